@@ -81,15 +81,23 @@ impl Controllers {
             None => {
                 let known = self.list.addresses();
                 channels.retain(|address, _| known.contains(address));
-                let opened = rpc::channel(address, Role::Controller, &self.credentials);
-                let opened = opened.map_err(|error| format!("cannot connect to {address}: {error}"))?;
+                let opened = self.channel(address)?;
                 channels.insert(address, opened.clone());
                 opened
             }
         };
-        Ok(AgentsClient::new(channel)
-            .max_decoding_message_size(MAX_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_MESSAGE_BYTES))
+        Ok(client_on(channel))
+    }
+
+    /// A client with a connection of its own, for a stream whose reader may stall. On the shared connection, that stream would use up
+    /// the flow-control window and block the heartbeats.
+    pub(crate) fn dedicated_client(&self, address: SocketAddr) -> Result<Client, String> {
+        self.channel(address).map(client_on)
+    }
+
+    fn channel(&self, address: SocketAddr) -> Result<Channel, String> {
+        let opened = rpc::channel(address, Role::Controller, &self.credentials);
+        opened.map_err(|error| format!("cannot connect to {address}: {error}"))
     }
 
     /// Which of these apps have been deleted. Controllers of earlier versions cannot say.
@@ -199,6 +207,10 @@ impl Controllers {
         }
         Err(last)
     }
+}
+
+fn client_on(channel: Channel) -> Client {
+    AgentsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES)
 }
 
 fn describe(address: SocketAddr, status: &Status) -> String {

@@ -146,7 +146,7 @@ impl Session {
         let mut open = Open {
             session: self,
             sender,
-            client,
+            address,
             reported: Reported::default(),
             sequence: 0,
             log_streams: HashMap::new(),
@@ -174,7 +174,7 @@ struct Reported {
 struct Open<'a> {
     session: &'a Session,
     sender: mpsc::Sender<AgentMessage>,
-    client: Client,
+    address: SocketAddr,
     reported: Reported,
     sequence: u64,
     log_streams: HashMap<u64, AbortHandle>,
@@ -240,6 +240,12 @@ impl Open<'_> {
         }
     }
 
+    /// A new connection to the controller of this session.
+    fn client(&self) -> Option<Client> {
+        let client = self.session.controllers.dedicated_client(self.address);
+        client.inspect_err(|why| tracing::warn!(why, "cannot answer a request of the controller")).ok()
+    }
+
     async fn send(&self, messages: Vec<AgentMessage>) -> bool {
         for message in messages {
             if self.sender.send(message).await.is_err() {
@@ -297,7 +303,7 @@ impl Open<'_> {
             }
             AgentDirective::LogWanted { stream, request } => {
                 self.log_streams.retain(|_, task| !task.is_finished());
-                let reading = self.session.logs.clone().push(self.client.clone(), stream, request);
+                let reading = self.session.logs.clone().push(self.client()?, stream, request);
                 self.log_streams.insert(stream, tokio::spawn(reading).abort_handle());
             }
             AgentDirective::LogUnwanted { stream } => {
@@ -307,7 +313,7 @@ impl Open<'_> {
             }
             AgentDirective::TerminalWanted { stream, request } => {
                 // It outlives this session: its client may come back through another controller.
-                tokio::spawn(self.terminals.clone().connect(self.client.clone(), stream, request));
+                tokio::spawn(self.terminals.clone().connect(self.client()?, stream, request));
             }
             AgentDirective::Trust(now) => {
                 if let Err(error) = apply_trust(&self.session.credentials, &self.session.renewal, now) {

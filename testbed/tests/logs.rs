@@ -1,7 +1,8 @@
 //! The output of servos that are gone, and a log drain whose receiver goes away and returns.
 
-use std::io::Read;
+use std::io::{BufRead, BufReader, Read};
 use std::net::{SocketAddr, TcpListener};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use pontoon_testbed::cluster::PATIENCE;
-use pontoon_testbed::{Cluster, Options, app, until};
+use pontoon_testbed::{Cluster, Options, app, skip::python_or_skip, until};
 
 const APP: &str = "procfile-hello";
 
@@ -151,4 +152,67 @@ fn the_output_of_servos_that_are_gone_is_found() -> Result<()> {
     let found = cluster.run(&["logs", "--app", APP, "--grep", "LISTENING"])?.ok()?;
     ensure!(found.lines().count() == 2 && found.contains(&source), "{found}");
     Ok(())
+}
+
+/// Prints 600,000 numbered lines, 100,000 a second at most, while `/flood` is being answered.
+const FLOOD: &str = r#"
+import http.server, os, time
+
+class Flood(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        if self.path == "/flood":
+            for first in range(1, 600_000, 1000):
+                print("\n".join(f"{'.' * 60} line {n}" for n in range(first, first + 1000)), flush=True)
+                time.sleep(0.01)
+        self.send_response(200)
+        self.end_headers()
+
+    def log_message(self, *args):
+        pass
+
+print("line 0", flush=True)
+http.server.ThreadingHTTPServer(("0.0.0.0", int(os.environ["PORT"])), Flood).serve_forever()
+"#;
+
+#[test]
+fn a_reader_that_falls_behind_blocks_nothing_and_is_told_of_each_gap() -> Result<()> {
+    if !python_or_skip("a flood of log lines") {
+        return Ok(());
+    }
+    let (cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
+    let files = [
+        ("Procfile", "web: python3 flood.py\n"),
+        ("requirements.txt", ""),
+        ("flood.py", FLOOD),
+        ("pontoon.toml", "name = \"flood\"\n"),
+    ];
+    cluster.run(&["deploy", &app::write(folder.path(), "flood", &files)?.to_string_lossy()])?.ok()?;
+    let mut reader = cluster.command(&["logs", "-f", "--app", "flood"])?.stdout(Stdio::piped()).spawn()?;
+    let mut lines = BufReader::new(reader.stdout.take().context("its output")?).lines();
+    let mut read = || {
+        ensure!(lines.next().context("a first line")??.ends_with("line 0"));
+        // Nothing is read meanwhile, as with `pontoon logs -f | less`.
+        ensure!(cluster.get(0, "flood.localhost", "/flood")?.0 == 200);
+        cluster.run(&["exec", "--app", "flood", "sleep 5"])?.ok()?;
+        let status = cluster.json(&["status"])?;
+        ensure!(status["hosts_up"] == status["hosts"], "{status}");
+
+        let (mut last, mut is_announced, mut gaps) = (0, false, 0);
+        while last < 600_000 {
+            let line = lines.next().with_context(|| format!("a line after {last}"))??;
+            if line.contains("[pontoon] output is missing here") {
+                (is_announced, gaps) = (true, gaps + 1);
+                continue;
+            }
+            let number: u32 = line.rsplit(' ').next().unwrap_or_default().parse().context(line.clone())?;
+            ensure!(number == last + 1 || (is_announced && number > last), "line {number} follows line {last}");
+            (last, is_announced) = (number, false);
+        }
+        ensure!(gaps > 0, "the flood was too small to overrun the log");
+        Ok(())
+    };
+    let result = read();
+    reader.kill()?;
+    reader.wait()?;
+    result
 }

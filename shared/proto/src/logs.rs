@@ -46,6 +46,15 @@ pub struct LogLine {
 }
 
 impl LogLine {
+    /// Stands for the output between two times, which its host has deleted before it was read.
+    pub fn gap(from: Timestamp, to: Timestamp) -> Self {
+        let seconds = to.since(from).as_secs_f64();
+        let text = format!(
+            "[pontoon] output is missing here: {seconds:.2} s of it were overwritten by newer output before they were read"
+        );
+        Self { at: Some(to), stderr: true, text }
+    }
+
     /// The line in the file of a build's log: `MILLISECONDS o|e TEXT`; `o` is stdout, `e` is stderr.
     pub fn to_text(&self) -> String {
         let kind = if self.stderr { 'e' } else { 'o' };

@@ -8,6 +8,7 @@ mod files;
 mod image;
 mod image_builder;
 mod labels;
+mod log_gaps;
 mod logs;
 #[cfg(test)]
 mod mock;
@@ -292,6 +293,7 @@ impl Runtime for DockerRuntime {
         follow: bool,
     ) -> BoxStream<'static, Result<LogLine, RuntimeError>> {
         let lines = logs::read(&self.engine, &self.servo_name(servo), tail, since, follow);
+        let lines = if follow { log_gaps::marked(self.engine.clone(), self.servo_name(servo), lines) } else { lines };
         let failed = move |error: EngineError| match status(&error) {
             // It does not exist or is being removed.
             Some(404 | 409) => RuntimeError::NoLog(servo),

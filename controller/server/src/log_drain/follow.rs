@@ -68,6 +68,7 @@ impl Follower {
             self.feed.look(|state| state.host(&servo.host).map(|host| host.runtime)) == Some(RuntimeKind::Process);
         let mut is_new = servo.created_at >= since;
         let source = format!("{}.{}", servo.process, servo.id);
+        let mut has_read = false;
         while self.feed.look(|state| state.servo(servo.id).is_some()) {
             let request = LogRequest {
                 host: servo.host.clone(),
@@ -75,10 +76,18 @@ impl Follower {
                 follow: true,
                 tail: (is_plain && !is_new).then_some(0),
             };
-            let from = since;
+            let (from, mut resumes) = (since, has_read);
             if let Ok(mut log) = self.logs.open(request).await {
                 while let Some(chunk) = log.next().await {
                     is_new = false;
+                    // The last line from before a break comes again, unless the host has deleted it meanwhile.
+                    if let Some(first) = chunk.lines.first()
+                        && std::mem::take(&mut resumes)
+                        && let Some(to) = first.at.filter(|at| *at > from)
+                    {
+                        queue.push(self.line(&servo.app, servo.host.as_str(), &source, LogLine::gap(from, to)));
+                    }
+                    has_read |= !chunk.lines.is_empty();
                     for line in chunk.lines.into_iter().filter(|line| line.at.is_none_or(|at| at >= from)) {
                         // After a break it goes on here, so that a line may come twice but none is missing.
                         since = since.max(line.at.unwrap_or(since));
