@@ -82,9 +82,11 @@ pub fn diff(want: &Assignment, have: &[Container], now: Timestamp) -> Vec<Action
     let have_by_id: BTreeMap<ServoId, &Container> = have.iter().map(|container| (container.servo, container)).collect();
     let wanted: BTreeMap<ServoId, &ServoSpec> = want.servos.iter().map(|spec| (spec.id, spec)).collect();
     let must_wait = |spec: &ServoSpec| {
-        spec.replaces().is_some_and(|old| {
+        let replaces = spec.replaces().is_some_and(|old| {
             have_by_id.contains_key(&old) || wanted.get(&old).is_some_and(|old| old.desired != Desired::Stop)
-        })
+        });
+        let has_volumes = !spec.one_off && spec.env.contains_key(ServoSpec::VOLUMES);
+        replaces || (has_volumes && have.iter().any(|other| is_predecessor(other, wanted.get(&other.servo), spec)))
     };
     let mut actions: Vec<Action> = wanted
         .values()
@@ -104,6 +106,15 @@ pub fn diff(want: &Assignment, have: &[Container], now: Timestamp) -> Vec<Action
             .map(|container| Action::Stop { servo: container.servo, grace: GRACE_UNKNOWN }),
     );
     actions
+}
+
+/// Whether `other` is a servo like `spec` that is on its way out. It may write to the volumes until it has ended, and the lock files of
+/// databases do not work across containers.
+fn is_predecessor(other: &Container, assigned: Option<&&ServoSpec>, spec: &ServoSpec) -> bool {
+    match assigned {
+        Some(old) => old.app == spec.app && old.process == spec.process && !old.desired.is_run(),
+        None => other.origin.as_ref().is_some_and(|origin| origin.app == spec.app),
+    }
 }
 
 fn action_for(spec: &ServoSpec, have: Option<&Container>, now: Timestamp) -> Option<Action> {

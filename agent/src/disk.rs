@@ -1,7 +1,8 @@
 //! Watches the free disk space. A host with a nearly full disk takes no new servos and builds, before those that run
 //! there fail.
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::sys::statvfs::statvfs;
@@ -46,6 +47,18 @@ impl Disks {
             }
             low.send_replace(now);
         }
+    }
+}
+
+/// Fails if `bytes` more in `folder` would leave its disk nearly full: a copy must not take the space of running apps.
+pub(crate) fn check_room(folder: &Path, bytes: u64) -> io::Result<()> {
+    let disk = statvfs(folder)?;
+    let left = disk.blocks_available().saturating_sub(bytes / disk.fragment_size());
+    match is_low(left, disk.blocks(), disk.fragment_size(), true) {
+        true => {
+            Err(io::Error::new(io::ErrorKind::StorageFull, "its disk has no room for the copy; free some space there"))
+        }
+        false => Ok(()),
     }
 }
 

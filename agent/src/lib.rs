@@ -20,9 +20,11 @@ mod build_log;
 mod builds;
 mod capacity;
 mod controllers;
+mod exec;
 mod firewall;
 mod garbage;
 mod hashing;
+mod internal;
 mod kept_logs;
 mod lines;
 mod logs;
@@ -32,7 +34,9 @@ mod session;
 mod terminals;
 #[cfg(test)]
 mod testing;
+mod tunnels;
 mod usage;
+mod volumes;
 mod writers;
 
 pub use config::{Config, ConfigError};

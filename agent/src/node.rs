@@ -24,6 +24,7 @@ use crate::controllers::Controllers;
 use crate::disk::Disks;
 use crate::firewall::Firewall;
 use crate::garbage::Garbage;
+use crate::internal::Internal;
 use crate::journal::{Journal, JournalError};
 use crate::kept_logs::KeptLogs;
 use crate::logs::LogReader;
@@ -33,7 +34,9 @@ use crate::runtime::docker::{DockerRuntime, DockerSettings};
 use crate::runtime::process::ProcessRuntime;
 use crate::runtime::{Runtime, RuntimeError};
 use crate::session::Session;
+use crate::tunnels::Tunnels;
 use crate::usage::Meter;
+use crate::volumes::{self, Sizes, Volumes};
 use crate::writers;
 
 /// The supervisor `pontoon-init`, PID 1 of every container; built with this crate.
@@ -173,7 +176,16 @@ async fn run_on(
     let parts_end = CancellationToken::new();
     let _guard = parts_end.clone().drop_guard();
     let mut parts = JoinSet::new();
-    let serving = neighbours::Server::new(config.name.clone(), Arc::clone(&blobs), Arc::clone(&controllers));
+    // Only root can read all files of volumes and change the rules of iptables.
+    let tunnels = (runtime.bridge().is_some() && nix::unistd::geteuid().is_root()).then(|| {
+        let internal =
+            Arc::new(Internal::new(&config, Arc::clone(&runtime), Arc::clone(&controllers), reconciler.in_flight()));
+        parts.spawn(Arc::clone(&internal).run(parts_end.clone()));
+        let (host, runtime, shutdown) = (config.name.clone(), Arc::clone(&runtime), parts_end.clone());
+        Tunnels { internal, volumes: Volumes { host, root: folders.volumes(), runtime, shutdown } }
+    });
+    let serving =
+        neighbours::Server::new(config.name.clone(), Arc::clone(&blobs), Arc::clone(&controllers), tunnels.clone());
     parts.spawn(serving.run(listener, credentials.clone(), parts_end.clone()));
     let (renewal, asked) = watch::channel(0);
     let disks = Disks(std::iter::once(folders.data.clone()).chain(runtime.storage().await).collect());
@@ -183,7 +195,9 @@ async fn run_on(
     parts.spawn(disks.watch(low_disk, parts_end.clone()));
     parts.spawn(writers::watch(Arc::clone(&runtime), disk_feed.clone(), writers, parts_end.clone()));
     let (usage, measured) = watch::channel(HostUsage::default());
-    parts.spawn(Meter { runtime: Arc::clone(&runtime), disks: measured_disks }.run(usage, parts_end.clone()));
+    let (sizes, volumes) = watch::channel(Sizes::new());
+    parts.spawn(volumes::measure(folders.volumes(), sizes, parts_end.clone()));
+    parts.spawn(Meter { runtime: Arc::clone(&runtime), disks: measured_disks, volumes }.run(usage, parts_end.clone()));
     let firewall = Firewall::new(&config).with(Arc::clone(&runtime));
     let (sources, known_sources) = watch::channel(firewall.remembered());
     let (firewall_report, firewall_reports) = watch::channel(None);
@@ -200,6 +214,7 @@ async fn run_on(
         sources,
         firewall: firewall_reports,
         usage: measured,
+        tunnels,
         logs: LogReader {
             runtime: Arc::clone(&runtime),
             board: board_feed,

@@ -1,15 +1,19 @@
-//! Health checks of servos: over HTTP, or by connecting to the port.
+//! Health checks of servos: over HTTP, by connecting to the port, or with a command.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http_body_util::Empty;
 use hyper::Request;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use pontoon_model::ServoStatus;
+use pontoon_model::{ServoId, ServoStatus};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+
+use crate::exec::Exec;
+use crate::runtime::Runtime;
 
 /// First interval between checks. Short, as most servos are ready within a second, and a deployment waits for that.
 const FAST_INTERVAL: Duration = Duration::from_millis(50);
@@ -24,12 +28,16 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// For `/`, which may be a slow page, most of all at the first request.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// A health command starts a process each time, so it runs less often.
+const COMMAND_INTERVAL: Duration = Duration::from_secs(1);
+/// As in Docker.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long checks must fail until a servo is unhealthy. Garbage collection, a slow query or a restart of a database
 /// take less.
 const UNHEALTHY_AFTER: Duration = Duration::from_secs(60);
 
 /// How to check a servo.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct Check {
     pub address: SocketAddr,
     /// A GET of this path must return a status from 200 to 399.
@@ -37,6 +45,38 @@ pub struct Check {
     /// The `Host` header. With a host but no path, `/` must return a status below 500. With neither, an accepted
     /// connection is enough.
     pub host: Option<String>,
+    /// Replaces the other checks.
+    pub command: Option<HealthCommand>,
+}
+
+/// `[health] command`
+#[derive(Clone)]
+pub struct HealthCommand {
+    pub runtime: Arc<dyn Runtime>,
+    pub servo: ServoId,
+    pub line: String,
+}
+
+impl std::fmt::Debug for HealthCommand {
+    /// Without the line, which may contain a password.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "HealthCommand({})", self.servo)
+    }
+}
+
+impl HealthCommand {
+    async fn run(&self) -> Health {
+        let running = async {
+            let mut exec = Exec::start(&*self.runtime, self.servo, &self.line).await?;
+            while exec.output().await?.is_some() {}
+            std::io::Result::Ok(())
+        };
+        match tokio::time::timeout(COMMAND_TIMEOUT, running).await {
+            Ok(Ok(())) => Health::Good,
+            Ok(Err(error)) => Health::Bad(format!("its health check fails: {error}"), None),
+            Err(_) => Health::Bad(format!("its health command took more than {} s", COMMAND_TIMEOUT.as_secs()), None),
+        }
+    }
 }
 
 /// The result of a check.
@@ -64,6 +104,7 @@ impl Check {
                     return Health::Bad(format!("not ready within {} s: {why}", timeout.as_secs()), status);
                 }
                 error if waited >= timeout => return error,
+                _ if self.command.is_some() => tokio::time::sleep(COMMAND_INTERVAL).await,
                 _ => tokio::time::sleep(if waited < FAST_PHASE { FAST_INTERVAL } else { SLOW_INTERVAL }).await,
             }
         }
@@ -75,6 +116,9 @@ impl Check {
 
     /// Runs one check. `page_timeout` is the timeout if no path is configured.
     async fn run(&self, page_timeout: Duration) -> Health {
+        if let Some(command) = &self.command {
+            return command.run().await;
+        }
         let Some(stream) = self.connect().await else {
             let port = self.address.port();
             let why = format!("nothing listens on port {port} (the app must listen on 0.0.0.0 and on $PORT)");
@@ -211,7 +255,7 @@ mod tests {
     }
 
     fn connect_only(address: SocketAddr) -> Check {
-        Check { address, path: None, host: None }
+        Check { address, path: None, host: None, command: None }
     }
 
     fn root(address: SocketAddr) -> Check {

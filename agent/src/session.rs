@@ -27,6 +27,7 @@ use crate::controllers::{Client, Controllers};
 use crate::firewall::{FirewallReport, Sources};
 use crate::logs::LogReader;
 use crate::terminals::Terminals;
+use crate::tunnels::Tunnels;
 
 /// Interval of heartbeats: a third of the time after which a host is suspect.
 const HEARTBEAT: Duration = Duration::from_secs(1);
@@ -60,6 +61,8 @@ pub(crate) struct Session {
     /// Whether the runtime does not answer. Then, too.
     pub(crate) silent: watch::Receiver<bool>,
     pub(crate) logs: LogReader,
+    /// `None` unless the agent runs as root and uses Docker.
+    pub(crate) tunnels: Option<Tunnels>,
     /// The addresses of balancers, for the firewall.
     pub(crate) sources: watch::Sender<Sources>,
     pub(crate) firewall: watch::Receiver<FirewallReport>,
@@ -127,6 +130,9 @@ impl Session {
         opening.metadata_mut().insert(known::READS, MetadataValue::from_static(known::ALL));
         if let Ok(architecture) = Architecture::from_rust(std::env::consts::ARCH).as_str().parse() {
             opening.metadata_mut().insert(known::ARCHITECTURE, architecture);
+        }
+        if self.tunnels.is_some() {
+            opening.metadata_mut().insert(known::PRIVILEGED, MetadataValue::from_static("true"));
         }
         if is_silent {
             opening.metadata_mut().insert(known::DOCKER_SILENT, MetadataValue::from_static("true"));
@@ -315,6 +321,10 @@ impl Open<'_> {
                 // It outlives this session: its client may come back through another controller.
                 tokio::spawn(self.terminals.clone().connect(self.client()?, stream, request));
             }
+            AgentDirective::TunnelWanted { stream, request } => {
+                tokio::spawn(self.session.tunnels.clone()?.call_back(self.client()?, stream, request.purpose));
+            }
+            AgentDirective::Internal(table) => self.session.tunnels.as_ref()?.internal.set_table(table),
             AgentDirective::Trust(now) => {
                 if let Err(error) = apply_trust(&self.session.credentials, &self.session.renewal, now) {
                     tracing::error!(%error, "cannot apply the cluster's list of trusted authorities");

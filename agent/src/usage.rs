@@ -14,12 +14,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::capacity;
 use crate::runtime::{Runtime, Used};
+use crate::volumes::Sizes;
 
 /// Measures every ten seconds and sends the result.
 pub(crate) struct Meter {
     pub(crate) runtime: Arc<dyn Runtime>,
     /// A folder on each disk that servos and builds write to.
     pub(crate) disks: Vec<PathBuf>,
+    pub(crate) volumes: watch::Receiver<Sizes>,
 }
 
 /// Counters at one time, which only grow.
@@ -46,6 +48,7 @@ impl Meter {
                 disk_total,
                 pressure: pressure(),
                 servos: servos(&before, &now),
+                volumes: self.volumes.borrow().clone(),
             });
             before = now;
         }

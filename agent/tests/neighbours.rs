@@ -11,9 +11,9 @@ use pontoon_kit::{Authority, Credentials, Role, rpc, tls};
 use pontoon_model::*;
 use pontoon_proto::services::neighbours_client::NeighboursClient;
 use pontoon_proto::services::neighbours_server::{Neighbours, NeighboursServer};
-use pontoon_proto::{BlobPart, BlobRequest, MAX_MESSAGE_BYTES, blobs};
+use pontoon_proto::{BlobPart, BlobRequest, MAX_MESSAGE_BYTES, TunnelAnswer, TunnelPart, blobs};
 use tokio::sync::Semaphore;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::support::{Controller, Host, servo};
 
@@ -29,6 +29,11 @@ struct Other(Arc<dyn Fn() -> Parts + Send + Sync>);
 #[tonic::async_trait]
 impl Neighbours for Other {
     type GetBlobStream = Parts;
+    type TunnelStream = TunnelAnswer;
+
+    async fn tunnel(&self, _: Request<Streaming<TunnelPart>>) -> Result<Response<TunnelAnswer>, Status> {
+        Err(Status::unimplemented("no tunnels here"))
+    }
 
     async fn get_blob(&self, _: Request<BlobRequest>) -> Result<Response<Parts>, Status> {
         Ok(Response::new((self.0)()))

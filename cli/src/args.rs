@@ -142,9 +142,15 @@ pub enum Command {
     /// Rent machines at EC2, DigitalOcean or Hetzner, and give them back
     #[command(subcommand)]
     Pool(verb::pool::Verb),
-    /// List or remove the volumes of apps
+    /// List, snapshot, restore, move or remove the volumes of apps
     #[command(subcommand)]
     Volume(verb::volume::Verb),
+    /// Create databases, attach them to apps, back them up and restore them
+    #[command(subcommand)]
+    Service(verb::service::Verb),
+    /// Let an app reach another one at an internal name
+    #[command(subcommand)]
+    Link(verb::link::Verb),
     /// Create, list or revoke API tokens and join tokens
     #[command(subcommand)]
     Token(verb::token::Verb),

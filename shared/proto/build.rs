@@ -70,14 +70,18 @@ fn main() {
                 ("push_log", "PushLog", ClientStream, "LogChunk", "LogPushed"),
                 ("deleted_apps", "DeletedApps", Unary, "AppList", "AppList"),
                 ("terminal", "Terminal", Both, "TerminalPart", "TerminalPart"),
+                ("tunnel", "Tunnel", Both, "TunnelPart", "TunnelPart"),
             ],
         ),
         service(
             &mut rows,
             Caller::Agent,
             "Neighbours",
-            "Methods of agents for other agents in the same site.",
-            &[("get_blob", "GetBlob", ServerStream, "BlobRequest", "BlobPart")],
+            "Methods of agents for other agents.",
+            &[
+                ("get_blob", "GetBlob", ServerStream, "BlobRequest", "BlobPart"),
+                ("tunnel", "Tunnel", Both, "TunnelPart", "TunnelPart"),
+            ],
         ),
         service(
             &mut rows,
@@ -124,6 +128,7 @@ fn main() {
                 ("history", "History", Unary, "HistoryRequest", "HistoryReply"),
                 ("open_tail", "OpenTail", ServerStream, "TailRequest", "TailChunk"),
                 ("open_terminal", "OpenTerminal", Both, "TerminalPart", "TerminalPart"),
+                ("tunnel", "Tunnel", Both, "TunnelPart", "TunnelPart"),
             ],
         ),
         service(

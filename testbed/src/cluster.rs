@@ -187,6 +187,10 @@ impl Cluster {
         &self.files.cluster
     }
 
+    pub fn agent_config(&self, agent: usize) -> &Path {
+        &self.files.agents[agent].config
+    }
+
     /// The data folders of all agents.
     pub fn agent_data(&self) -> Vec<PathBuf> {
         self.files.agents.iter().map(|file| file.data_dir.clone()).collect()
@@ -270,6 +274,15 @@ impl Cluster {
                 let (status, body) = self.get(balancer, host, "/")?;
                 ensure!(status == 200 && body.contains(part), "balancer {balancer}: {status} {body:.200}");
             }
+            Ok(())
+        })
+    }
+
+    /// Waits until `pontoon status` reports a problem that contains `part`.
+    pub fn until_problem(&self, part: &str) -> Result<()> {
+        until(&format!("the problem {part:?}"), PATIENCE, || {
+            let status = self.run(&["status"])?.stdout;
+            ensure!(status.contains(part), "{status}");
             Ok(())
         })
     }

@@ -54,6 +54,12 @@ pub fn python_or_skip(test: &str) -> bool {
     or_skip(test, docker::runs_python(), REQUIRE_DOCKER)
 }
 
+/// Like [`docker_or_skip`], for tests whose agents must run as root.
+pub fn root_or_skip(test: &str) -> bool {
+    let root = if nix::unistd::geteuid().is_root() { Ok(()) } else { Err(anyhow::anyhow!("it needs root")) };
+    or_skip(test, root.and_then(|()| docker::usable()), REQUIRE_DOCKER)
+}
+
 /// Like [`docker_or_skip`], for tests with an ACME authority.
 pub fn acme_or_skip(test: &str) -> bool {
     or_skip(test, Pebble::usable(), REQUIRE_ACME)

@@ -1,6 +1,6 @@
 """Uses the dashboard as a person would who has only a keyboard, with or without JavaScript, and checks every page with axe-core.
 
-usage: dashboard.py LINK AXE FOLDER NAME on|off|terminal     FOLDER has the source of an app, which becomes NAME
+usage: dashboard.py LINK AXE FOLDER NAME on|off|terminal|service     FOLDER has the source of an app, which becomes NAME
 """
 
 import sys
@@ -14,6 +14,7 @@ from playwright.sync_api import Page, sync_playwright
 MARKUP = "<img src=x onerror=alert(1)>\"'&amp;"
 RULES = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"]
 PATIENCE = 60
+IMAGE_PATIENCE = 400
 
 
 class Visitor:
@@ -35,9 +36,9 @@ class Visitor:
         self.page.keyboard.press("Control+A")
         self.page.keyboard.insert_text(text)
 
-    def until(self, text: str) -> None:
+    def until(self, text: str, patience: int = PATIENCE) -> None:
         """Waits for a text. Without JavaScript, a person loads the page again."""
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + patience
         while text not in self.text():
             assert time.monotonic() < deadline, f"no {text!r} on {self.page.url}: {self.text()}"
             time.sleep(0.5)
@@ -103,8 +104,8 @@ def visit(visitor: Visitor, link: str, folder: str, name: str) -> None:
     visitor.until("✓ live")
     visitor.press("button", "Go back to v1")
     visitor.until("rollback to v1")
-    paths = [f"/apps/{name}{tab}" for tab in ["", "/logs?text=listening", "/releases", "/variables", "/domains"]]
-    for path in ["/", "/hosts", "/activity", "/tokens", "/reference", "/apps/new", "/apps/nothing", *paths]:
+    paths = [f"/apps/{name}{tab}" for tab in ["", "/logs?text=listening", "/releases", "/variables", "/domains", "/data"]]
+    for path in ["/", "/data", "/hosts", "/activity", "/tokens", "/reference", "/apps/new", "/apps/nothing", *paths]:
         page.goto(base + path)
         visitor.check()
     page.goto(f"{base}/")
@@ -132,6 +133,47 @@ def use_terminal(visitor: Visitor, link: str, name: str) -> None:
     visitor.until("The command has ended with code 3.")
 
 
+def use_service(visitor: Visitor, link: str, name: str) -> None:
+    """Creates a service, attaches it to the app, and takes it through every action of its page."""
+    page = visitor.page
+    page.goto(link)
+    visitor.press("button", "Sign in")
+    visitor.press("link", "Data")
+    page.get_by_label("Kind").select_option("valkey")
+    visitor.fill("Name", "cache")
+    visitor.press("button", "Create")
+    visitor.until("✓ ready", IMAGE_PATIENCE)
+    visitor.fill("Variable", MARKUP)
+    visitor.press("button", "Attach")
+    assert "<img src=x" in visitor.text(), visitor.text()
+    page.go_back()
+    page.reload()
+    visitor.check()
+    visitor.fill("Variable", "CACHE_URL")
+    visitor.press("button", "Attach")
+    visitor.until(f"Attached to {name} as CACHE_URL")
+    visitor.press("button", "Take a snapshot")
+    visitor.until("test restore passed")
+    visitor.press("link", "Restore 1")
+    visitor.check()
+    visitor.press("button", "Restore snapshot 1")
+    visitor.until("snapshot 1 replaced it")
+    visitor.check()
+    host = page.get_by_label("Move to another host").input_value()
+    visitor.press("button", "Move")
+    visitor.press("button", f"Move to {host}")
+    visitor.until(f"finished moving to {host}")
+    visitor.press("link", "Detach cache")
+    visitor.press("button", "Detach cache")
+    visitor.press("link", "Data")
+    visitor.until("✓ ready")
+    visitor.check()
+    visitor.press("link", "cache")
+    visitor.press("link", "Destroy")
+    visitor.press("button", "Destroy cache")
+    visitor.until("the service was destroyed")
+
+
 def main() -> None:
     link, axe, folder, name, script = sys.argv[1:]
     with sync_playwright() as playwright:
@@ -144,6 +186,8 @@ def main() -> None:
         visitor = Visitor(page, Path(axe).read_text(), script != "off")
         if script == "terminal":
             use_terminal(visitor, link, name)
+        elif script == "service":
+            use_service(visitor, link, name)
         else:
             visit(visitor, link, folder, name)
         browser.close()

@@ -45,13 +45,19 @@ fn people_deploy_and_go_back_with_a_keyboard_and_without_javascript() -> Result<
 
 #[test]
 fn a_browser_has_a_terminal_in_a_servo() -> Result<()> {
-    if !skip::docker_or_skip("a terminal in a browser") {
-        return Ok(());
-    }
+    if skip::docker_or_skip("a terminal in a browser") { visit_with_docker("terminal") } else { Ok(()) }
+}
+
+#[test]
+fn a_service_is_created_restored_and_destroyed_in_a_browser() -> Result<()> {
+    if skip::root_or_skip("a service in a browser") { visit_with_docker("service") } else { Ok(()) }
+}
+
+fn visit_with_docker(what: &str) -> Result<()> {
     let python = match driver() {
         Ok(python) => python,
         Err(why) => {
-            skip::browser_or_skip("a terminal in a browser", Err(why));
+            skip::browser_or_skip(&format!("a {what} in a browser"), Err(why));
             return Ok(());
         }
     };
@@ -61,7 +67,7 @@ fn a_browser_has_a_terminal_in_a_servo() -> Result<()> {
     let axe = python.with_file_name("../axe.min.js");
     let test = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/dashboard.py");
     let mut visit = Command::new(&python);
-    visit.arg(test).arg(link(&cluster)?).args([&axe, &source]).args(["procfile-hello", "terminal"]);
+    visit.arg(test).arg(link(&cluster)?).args([&axe, &source]).args(["procfile-hello", what]);
     let output = visit.output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(())

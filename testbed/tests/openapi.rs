@@ -8,7 +8,8 @@ use pontoon_testbed::s3::python_tools;
 use pontoon_testbed::{Cluster, Options, app, skip};
 
 /// These answer with streams that do not end, reach other machines, or take away what the test itself needs.
-const LEFT_OUT: [&str; 23] = [
+const LEFT_OUT: [&str; 24] = [
+    "CreateService",
     "FollowEvents",
     "TailRequests",
     "OpenTerminal",

@@ -1,9 +1,14 @@
 //! Volumes of apps, in real containers.
 
 use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
-use pontoon_testbed::{Cluster, Options, app, skip::python_or_skip, until};
+use anyhow::{Context, Result, ensure};
+use pontoon_testbed::cluster::PATIENCE;
+use pontoon_testbed::skip::{python_or_skip, root_or_skip};
+use pontoon_testbed::{Cluster, Options, app, http, until};
+use serde_json::json;
 
 const HOST: &str = "diary.localhost";
 
@@ -29,6 +34,13 @@ class Diary(http.server.BaseHTTPRequestHandler):
 http.server.ThreadingHTTPServer(("0.0.0.0", int(os.environ["PORT"])), Diary).serve_forever()
 "#;
 
+fn diary(folder: &Path) -> Result<String> {
+    let manifest = "name = \"diary\"\n[volumes]\nkept = { path = \"/data\", size = \"20M\" }\n";
+    let procfile = ("Procfile", "web: python3 server.py\n");
+    let files = [procfile, ("requirements.txt", ""), ("server.py", SERVER), ("pontoon.toml", manifest)];
+    Ok(app::write(folder, "diary", &files)?.to_string_lossy().into_owned())
+}
+
 #[test]
 fn what_an_app_writes_to_a_volume_outlives_deploys_and_restarts() -> Result<()> {
     if !python_or_skip("volumes") {
@@ -36,11 +48,7 @@ fn what_an_app_writes_to_a_volume_outlives_deploys_and_restarts() -> Result<()> 
     }
     let cluster = Cluster::start(Options::docker())?;
     let folder = tempfile::tempdir()?;
-    let manifest = "name = \"diary\"\n[volumes]\nkept = { path = \"/data\" }\n";
-    let procfile = ("Procfile", "web: python3 server.py\n");
-    let files = [procfile, ("requirements.txt", ""), ("server.py", SERVER), ("pontoon.toml", manifest)];
-    let source = app::write(folder.path(), "diary", &files)?;
-    let source = source.to_string_lossy();
+    let source = diary(folder.path())?;
     cluster.run(&["deploy", &source])?.ok()?;
     let mut written = BTreeSet::new();
     let mut write = |entry: &str| {
@@ -61,7 +69,7 @@ fn what_an_app_writes_to_a_volume_outlives_deploys_and_restarts() -> Result<()> 
 
     let volumes = cluster.json(&["volume", "list"])?;
     ensure!(volumes[0]["name"] == "kept" && volumes[0]["in_use"] == true, "{volumes}");
-    let used = cluster.run(&["volume", "remove", "kept", "--app", "diary"])?.failed(1)?;
+    let used = cluster.run(&["volume", "remove", "kept", "--yes", "--app", "diary"])?.failed(1)?;
     ensure!(used.contains("uses kept; scale web of diary to 0 first"), "{used}");
     let beside = cluster.run(&["deploy", "--preview", &source])?.failed(1)?;
     ensure!(beside.contains("only one release can use at a time"), "{beside}");
@@ -70,9 +78,83 @@ fn what_an_app_writes_to_a_volume_outlives_deploys_and_restarts() -> Result<()> 
     cluster.run(&["app", "destroy", "diary", "--yes"])?.ok()?;
     let volumes = cluster.json(&["volume", "list"])?;
     ensure!(volumes[0]["in_use"] == false, "{volumes}");
-    until("the volume to be removed", pontoon_testbed::cluster::PATIENCE, || {
-        cluster.run(&["volume", "remove", "kept", "--app", "diary"])?.ok()
+    until("the volume to be removed", PATIENCE, || {
+        cluster.run(&["volume", "remove", "kept", "--yes", "--app", "diary"])?.ok()
     })?;
     ensure!(cluster.json(&["volume", "list"])?.as_array().is_some_and(Vec::is_empty));
     Ok(())
+}
+
+#[test]
+fn volumes_are_watched_moved_and_restored() -> Result<()> {
+    if !root_or_skip("copies of volumes") {
+        return Ok(());
+    }
+    let (mut cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
+    cluster.run(&["deploy", &diary(folder.path())?])?.ok()?;
+    let volume = |cluster: &Cluster, args: &[&str]| cluster.run(&[&["volume"], args, &["--app", "diary"]].concat());
+    let show = |cluster: &Cluster| cluster.json(&["volume", "show", "--app", "diary"]);
+    let has = |cluster: &Cluster, entries: &str| {
+        let found = cluster.get(0, HOST, "/")?;
+        ensure!(found == (200, entries.to_owned()), "{found:?}");
+        Ok(())
+    };
+    cluster.get(0, HOST, "/first")?;
+    cluster
+        .run(&["exec", "--app", "diary", "head -c 24000000 /dev/urandom >/data/large; md5sum /data/large >/data/sum"])?
+        .ok()?;
+    cluster.until_problem("diary: volume kept uses 22M of 20M")?;
+    volume(&cluster, &["snapshot"])?.ok()?;
+    let before = show(&cluster)?;
+    ensure!(before["snapshots"][0]["location"]["place"]["host"] != before["volumes"][0]["host"], "{before}");
+    cluster.get(0, HOST, "/second")?;
+
+    // The leader dies while the app is stopped, and the next one finishes the move.
+    let (leader, url) = (cluster.leader()?, format!("{}/v1/apps/diary/data/task", cluster.rest(0)));
+    let (status, text) =
+        http::send(|client| client.post(url).bearer_auth(cluster.token()).json(&json!({ "action": "move" })))?;
+    ensure!(status == 200, "{text}");
+    until("the app to be stopped", PATIENCE, || {
+        ensure!(show(&cluster)?["task"]["halted"] == true);
+        Ok(())
+    })?;
+    cluster.controllers[leader].kill()?;
+    until("the move", PATIENCE, || {
+        let now = show(&cluster)?;
+        ensure!(now["volumes"][0]["host"] != before["volumes"][0]["host"], "{now}");
+        has(&cluster, "/first\n/second\n")
+    })?;
+    cluster.run(&["exec", "--app", "diary", "md5sum --check /data/sum"])?.ok()?;
+
+    let asked = volume(&cluster, &["restore"])?.failed(2)?;
+    ensure!(asked.contains("without what was written since") && asked.contains("--yes"), "{asked}");
+    volume(&cluster, &["restore", "--yes"])?.ok()?;
+    has(&cluster, "/first\n")?;
+
+    // A damaged snapshot changes nothing.
+    cluster.get(0, HOST, "/third")?;
+    let on_hosts = |path: &str| -> Vec<PathBuf> {
+        cluster.agent_data().iter().map(|data| data.join("volumes").join(path)).filter(|path| path.exists()).collect()
+    };
+    let snapshot = on_hosts(before["snapshots"][0]["location"]["path"].as_str().context("a path")?);
+    fs::File::options().write(true).open(snapshot[0].join("content"))?.set_len(1_000_000)?;
+    let refused = volume(&cluster, &["restore", "--yes"])?.failed(1)?;
+    ensure!(refused.contains("it is damaged") && refused.contains("unchanged"), "{refused}");
+
+    volume(&cluster, &["prune", "--snapshots", "--yes"])?.ok()?;
+    until("only the volume to be left", PATIENCE, || {
+        let left: Vec<_> = on_hosts("diary").iter().flat_map(fs::read_dir).flatten().collect();
+        ensure!(left.len() == 1, "{left:?}");
+        Ok(())
+    })?;
+    has(&cluster, "/first\n/third\n")?;
+
+    // A volume that has vanished is not replaced with an empty one.
+    volume(&cluster, &["snapshot"])?.ok()?;
+    let current = show(&cluster)?["volumes"][0]["folder"].as_str().context("a folder")?.replace("volumes/", "");
+    fs::remove_dir_all(&on_hosts(&current)[0])?;
+    let refused = cluster.run(&["restart", "--app", "diary"])?.failed(1)?;
+    ensure!(refused.contains("is missing; mount its disk"), "{refused}");
+    volume(&cluster, &["restore", "--yes"])?.ok()?;
+    has(&cluster, "/first\n/third\n")
 }

@@ -108,3 +108,18 @@ fn a_servo_that_replaces_another_is_prepared_first_and_starts_when_that_one_has_
     let failed = container(2, State::Failed { retry_at: NOW });
     assert_eq!(diff(&with_old(Desired::Run), &[container(1, State::Running), failed], NOW), [prepare]);
 }
+
+#[test]
+fn a_servo_with_volumes_starts_only_after_its_predecessor_has_ended() {
+    let mut new = spec(2);
+    ServoSpec::add_volumes(&mut new.env, &[("/data".into(), "shop/data.1".into())].into());
+    let starts = |old: Option<Desired>, have: &[Container]| {
+        let old = old.map(|desired| ServoSpec { desired, ..spec(1) });
+        diff(&assignment(old.into_iter().chain([new.clone()]).collect()), have, NOW).contains(&Action::Start(new.id))
+    };
+    for old in [Some(drain()), Some(Desired::Stop), None] {
+        assert!(!starts(old, &[container(1, State::Running)]) && !starts(old, &[container(1, State::Busy)]), "{old:?}");
+        assert!(starts(old, &[]), "{old:?}");
+    }
+    assert!(starts(Some(Desired::Run), &[container(1, State::Running)]), "the app was scaled to two");
+}

@@ -5,6 +5,7 @@
 
 mod chain;
 mod metadata;
+pub(crate) mod redirect;
 #[cfg(test)]
 mod tests;
 
@@ -136,6 +137,7 @@ impl Firewall {
 
     /// Removes the rules, for a host that no longer runs servos.
     pub(crate) async fn remove(&self) {
+        redirect::clean_up().await;
         if let Some((metadata, bridge)) = self.bridge() {
             metadata.unblock(&bridge).await;
         }

@@ -1,4 +1,4 @@
-//! Serves the blobs of this host to its neighbours.
+//! Serves the blobs of this host to its neighbours, and tunnels to all other agents.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,17 +10,18 @@ use pontoon_kit::{Credentials, Role, rpc, tls};
 use pontoon_model::{BlobRef, Digest, HostName, MemoryBytes};
 use pontoon_proto::blobs::PART_BYTES;
 use pontoon_proto::services::neighbours_server::{Neighbours, NeighboursServer};
-use pontoon_proto::{BlobPart, BlobRequest, MAX_MESSAGE_BYTES, known};
+use pontoon_proto::{BlobPart, BlobRequest, MAX_MESSAGE_BYTES, Tunnel, TunnelAnswer, TunnelPart, known};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::ReaderStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 use crate::blobs::Blobs;
 use crate::config::Config;
 use crate::controllers::Controllers;
+use crate::tunnels::Tunnels;
 
 /// Blobs that are sent at once, including those that are waited for. More would only share the bandwidth, and the others find
 /// another neighbour.
@@ -48,12 +49,18 @@ pub(crate) struct Server {
     own_name: HostName,
     blobs: Arc<Blobs>,
     controllers: Arc<Controllers>,
+    tunnels: Option<Tunnels>,
     places: Arc<Semaphore>,
 }
 
 impl Server {
-    pub(crate) fn new(own_name: HostName, blobs: Arc<Blobs>, controllers: Arc<Controllers>) -> Self {
-        Self { own_name, blobs, controllers, places: Arc::new(Semaphore::new(MOST_AT_ONCE)) }
+    pub(crate) fn new(
+        own_name: HostName,
+        blobs: Arc<Blobs>,
+        controllers: Arc<Controllers>,
+        tunnels: Option<Tunnels>,
+    ) -> Self {
+        Self { own_name, blobs, controllers, tunnels, places: Arc::new(Semaphore::new(MOST_AT_ONCE)) }
     }
 
     /// Serves the connections of `listener` until `shutdown`.
@@ -109,6 +116,19 @@ impl Server {
 #[tonic::async_trait]
 impl Neighbours for Server {
     type GetBlobStream = ReceiverStream<Result<BlobPart, Status>>;
+    type TunnelStream = TunnelAnswer;
+
+    async fn tunnel(&self, request: Request<Streaming<TunnelPart>>) -> Result<Response<TunnelAnswer>, Status> {
+        let caller = rpc::caller(&request, Role::Agent)?.id;
+        let (TunnelPart::Request(request), tunnel, answer) = Tunnel::serve(request.into_inner()).await? else {
+            return Err(Status::invalid_argument("the first part of a tunnel is its request"));
+        };
+        request.check_agent(&caller)?;
+        // Hosts in different sites may have the same private address.
+        let tunnels = self.tunnels.clone().filter(|_| request.host == self.own_name);
+        tokio::spawn(tunnels.ok_or_else(|| Status::not_found("this is another host"))?.serve(request.purpose, tunnel));
+        Ok(answer)
+    }
 
     async fn get_blob(&self, request: Request<BlobRequest>) -> Result<Response<Self::GetBlobStream>, Status> {
         let host = rpc::caller(&request, Role::Agent)?.id;

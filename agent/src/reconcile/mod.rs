@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use crate::blobs::Blobs;
 use crate::board::Board;
 use crate::config::PortRange;
+use crate::internal::InFlight;
 use crate::journal::{Journal, JournalError, Memory};
 use crate::kept_logs::KeptLogs;
 use crate::ready::{Check, Health};
@@ -285,7 +286,14 @@ impl Reconciler {
         // Of a servo that is no longer assigned, the container tells the app only.
         let origin = self.tracks.get(&servo).and_then(|track| track.origin.as_ref());
         let known = known.or_else(|| Some((origin?.app.clone(), "servo".to_owned())));
-        self.tasks.stop(servo, grace, remove, known.map(|(app, process)| (app, format!("{process}.{servo}"))));
+        let owner = known.map(|(app, process)| (app, format!("{process}.{servo}")));
+        let drain = self.spec(servo).map(InFlight::limit).unwrap_or_default();
+        self.tasks.stop(servo, drain, grace, remove, owner);
+    }
+
+    /// The internal connections that servos get time to finish before they are stopped.
+    pub(crate) fn in_flight(&self) -> InFlight {
+        self.tasks.in_flight.clone()
     }
 
     fn settle(&mut self, servo: ServoId) -> Option<&mut Track> {

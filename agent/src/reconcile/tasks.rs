@@ -10,6 +10,7 @@ use tracing::Instrument as _;
 
 use super::Note;
 use crate::blobs::Blobs;
+use crate::internal::InFlight;
 use crate::kept_logs::KeptLogs;
 use crate::ready::{Check, Health, Trend};
 use crate::runtime::{Found, Launch, Runtime, RuntimeError};
@@ -45,6 +46,7 @@ pub(crate) struct StartSlot(#[expect(dead_code, reason = "held, not read")] Owne
 pub(super) struct Tasks {
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) blobs: Arc<Blobs>,
+    pub(super) in_flight: InFlight,
     kept_logs: KeptLogs,
     notes: mpsc::Sender<Note>,
     starts: Arc<Semaphore>,
@@ -61,7 +63,7 @@ impl Tasks {
     ) -> Self {
         let [starts, starting, stops] =
             [STARTS_AT_ONCE, STARTING_AT_ONCE, STOPS_AT_ONCE].map(|most| Arc::new(Semaphore::new(most)));
-        Self { runtime, blobs, kept_logs, notes, starts, starting, stops }
+        Self { runtime, blobs, in_flight: InFlight::default(), kept_logs, notes, starts, starting, stops }
     }
 
     /// All that is logged while a servo is started or stopped has its id.
@@ -117,10 +119,19 @@ impl Tasks {
     }
 
     /// Stops a servo and, with `remove`, removes its container. Its output is kept if its `owner` is known: the app, and the source
-    /// as in `web.s12`.
-    pub(super) fn stop(&self, servo: ServoId, grace: Duration, remove: bool, owner: Option<(AppName, String)>) {
+    /// as in `web.s12`. Internal connections may delay it by `drain`.
+    pub(super) fn stop(
+        &self,
+        servo: ServoId,
+        drain: Duration,
+        grace: Duration,
+        remove: bool,
+        owner: Option<(AppName, String)>,
+    ) {
         let (runtime, stops, kept) = (Arc::clone(&self.runtime), Arc::clone(&self.stops), self.kept_logs.clone());
+        let in_flight = self.in_flight.clone();
         self.spawn_for(servo, async move {
+            let _ = tokio::time::timeout(drain, in_flight.until_idle(servo)).await;
             let _permit = stops.acquire().await;
             let mut result = runtime.stop(servo, grace).await;
             if remove && result.is_ok() {

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use pontoon_model::{Exit, MemoryBytes, ServoId, ServoStatus, Timestamp};
+use pontoon_model::{Exit, MemoryBytes, ServoId, ServoSpec, ServoStatus, Timestamp};
 
 use super::tasks::{StartFailure, StartSlot};
 use super::track::{self, Phase, Track};
 use super::{Reconciler, UNREADY_GRACE, now, spent_exit};
-use crate::ready::Check;
+use crate::ready::{Check, HealthCommand};
 use crate::runtime::{Found, FoundState, RuntimeError};
 
 /// How many ports are tried without a backoff. Only free ports are chosen, so the second one usually works.
@@ -68,15 +68,17 @@ impl Reconciler {
         }
     }
 
-    /// The health check of a running servo, if it listens.
+    /// The health check of a running servo, if it listens or has a health command.
     pub(super) fn check(&self, servo: ServoId, found: &[Found]) -> Option<Check> {
         let found = found.iter().find(|found| found.servo == servo)?;
         let spec = self.spec(servo);
         let listens = spec.map_or(found.published.is_some(), |spec| spec.listens);
-        let address = found.probe.filter(|_| listens)?;
+        let line = spec.and_then(|spec| spec.env.get(ServoSpec::HEALTH_COMMAND)).cloned();
+        let command = line.map(|line| HealthCommand { runtime: self.tasks.runtime.clone(), servo, line });
+        let address = found.probe.filter(|_| listens || command.is_some())?;
         let path = spec.and_then(|spec| spec.health.path.clone());
         let host = spec.and_then(|spec| spec.check_host()).map(str::to_owned);
-        Some(Check { address, path, host })
+        Some(Check { address, path, host, command })
     }
 
     pub(super) fn wait_until_ready(&mut self, found: &Found, slot: Option<StartSlot>) {
@@ -198,7 +200,7 @@ impl Reconciler {
                 track.report.status = status;
                 track.report.address = address;
                 // Controllers of the first release send no host name, and do not know the status `unhealthy`.
-                if check.host.is_some() {
+                if check.host.is_some() || check.command.is_some() {
                     let token = track.begin_probe();
                     self.tasks.keep_checking(servo, attempt, check, healthy, token);
                 }

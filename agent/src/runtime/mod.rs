@@ -5,7 +5,7 @@ pub mod fake;
 pub mod process;
 mod shell;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use pontoon_model::{BuildSpec, Digest, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp};
+use pontoon_model::{AppName, BuildSpec, Digest, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp};
 use pontoon_proto::{ClientTerminal, LogLine};
 use tokio::io::AsyncWrite;
 use tokio::sync::mpsc;
@@ -37,6 +37,16 @@ pub struct Found {
     pub probe: Option<SocketAddr>,
     /// Whether its memory limit is enforced.
     pub limits_enforced: bool,
+}
+
+/// A running servo on the bridge network.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Endpoint {
+    pub servo: ServoId,
+    pub app: AppName,
+    pub ip: IpAddr,
+    /// The internal names in its `/etc/hosts`, in the order of their addresses.
+    pub names: Vec<String>,
 }
 
 /// The state of a found servo.
@@ -222,6 +232,23 @@ pub trait Runtime: Send + Sync + 'static {
     /// The network interface of this machine that all containers are connected to.
     fn bridge(&self) -> Option<String> {
         None
+    }
+
+    /// The address of this machine on the bridge.
+    fn gateway(&self) -> BoxFuture<'_, Option<IpAddr>> {
+        Box::pin(std::future::ready(None))
+    }
+
+    /// The running servos as of the last [`list`](Self::list); none if a servo was started since.
+    fn endpoints(&self) -> Arc<[Endpoint]> {
+        Arc::default()
+    }
+
+    /// Freezes all processes of a servo, or lets them continue.
+    fn set_paused(&self, servo: ServoId, _paused: bool) -> BoxFuture<'_, Result<(), RuntimeError>> {
+        Box::pin(std::future::ready(Err(RuntimeError::Unusable(format!(
+            "servo {servo} cannot be paused without Docker"
+        )))))
     }
 
     /// What the running servos use; without those that cannot be measured.

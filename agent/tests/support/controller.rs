@@ -169,6 +169,11 @@ impl Agents for Service {
     type SessionStream = Out<AgentDirective>;
     type GetBlobStream = Out<BlobPart>;
     type TerminalStream = Out<TerminalPart>;
+    type TunnelStream = TunnelAnswer;
+
+    async fn tunnel(&self, _: Request<Streaming<TunnelPart>>) -> Result<Response<TunnelAnswer>, Status> {
+        Err(Status::unimplemented("no tunnels here"))
+    }
 
     async fn session(
         &self,

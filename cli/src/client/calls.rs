@@ -14,7 +14,6 @@ use pontoon_api::query::LogQuery;
 use pontoon_api::requests::{AppRequests, TailLine};
 use pontoon_api::source::DOWNLOAD_TIMEOUT;
 use pontoon_api::usage::Usage;
-use pontoon_api::volumes::Volume;
 use pontoon_api::webhooks::{PutWebhook, Webhook, WebhookAdded};
 use pontoon_api::{
     App, Audit, Balancer, Build, ChangeEnv, ChangeLabels, Changed, Controller, CreateApp, CreateToken, CreatedToken,
@@ -236,14 +235,6 @@ impl Client {
 
     pub async fn report_metrics(&self, app: &AppName, values: &BTreeMap<String, u64>) -> Answer<Changed> {
         self.change(Call::change(Method::POST, format!("apps/{app}/metrics")).json(values)).await
-    }
-
-    pub async fn volumes(&self) -> Answer<Vec<Volume>> {
-        self.fetch(Call::get("volumes".into())).await
-    }
-
-    pub async fn remove_volume(&self, app: &AppName, name: &str) -> Answer<Changed> {
-        self.change(Call::change(Method::DELETE, format!("apps/{app}/volumes/{name}"))).await
     }
 
     pub async fn pools(&self) -> Answer<Vec<Pool>> {

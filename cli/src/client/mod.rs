@@ -1,6 +1,7 @@
 //! The REST client: sends each call to a controller that answers.
 
 mod calls;
+mod data;
 mod edge;
 mod error;
 mod event_stream;

@@ -1,8 +1,8 @@
 //! `pontoon app`: create, list, show, destroy.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 
-use anyhow::{Context as _, bail};
+use anyhow::bail;
 use clap::{Args, Subcommand};
 use pontoon_api::App;
 use pontoon_model::{AppLimits, AppName, MemoryBytes};
@@ -105,15 +105,10 @@ fn confirm(name: &AppName) -> anyhow::Result<()> {
     if !io::stdin().is_terminal() {
         return Err(Usage(format!("destroying {name} cannot be undone; add --yes to do it without a terminal")).into());
     }
-    let mut err = io::stderr().lock();
-    write!(
-        err,
+    let prompt = format!(
         "This permanently destroys {name} with its releases, environment and servos.\nType its name to confirm: "
-    )?;
-    err.flush()?;
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer).context("cannot read the answer")?;
-    if answer.trim() != name.as_str() {
+    );
+    if !super::confirm::types_name(name, &prompt)? {
         bail!("the name does not match {name}; nothing was destroyed");
     }
     Ok(())

@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use pontoon_api::backups::{Backups, SetBackups};
-use pontoon_model::{MemoryBytes, StoredBackup};
+use pontoon_api::volumes::AppData;
+use pontoon_model::{MemoryBytes, Place, StoredBackup};
 use tokio::time::{Instant, sleep};
 
 use crate::Usage;
@@ -28,7 +29,11 @@ pub enum Verb {
     /// Make a backup now
     Now(NowArgs),
     /// Make no more backups; the stored ones stay
-    Off,
+    Off {
+        /// Also if the target has snapshots of volumes, which the cluster can then no longer restore
+        #[arg(long)]
+        force: bool,
+    },
 }
 
 /// Arguments of `backups set`.
@@ -118,7 +123,14 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
                 format!("stored {} ({}), read back and whole", stored.name, MemoryBytes(stored.size))
             })?;
         }
-        Verb::Off => {
+        Verb::Off { force } => {
+            let is_there =
+                |data: &AppData| data.snapshots.iter().any(|one| matches!(one.location.place, Place::Storage(_)));
+            if !force && let Some(AppData { app, .. }) = client.all_data().await?.into_iter().find(is_there) {
+                anyhow::bail!(
+                    "the target has snapshots of {app}, and the cluster would forget their passphrase; add --force to go ahead"
+                );
+            }
             let changed = client.end_backups().await?;
             output::print(format, &changed, |_| "the cluster makes no more backups; the stored ones stay".to_owned())?;
         }

@@ -417,8 +417,18 @@ pub(super) fn processes(source: &Source) -> impl Iterator<Item = String> {
     })
 }
 
+/// Uploads a source that the client has made, and starts its build.
+pub(super) async fn start_build(client: &Client, app: &AppName, packed: &Packed) -> anyhow::Result<Build> {
+    let progress = Arc::new(Progress::start());
+    report(packed, false, &progress);
+    let source = upload(client, app, packed.file.path(), packed.size, &progress).await?.digest;
+    Ok(client
+        .start_build(app, &StartBuild { source, beside: None, version: None, canary: None, preview: None })
+        .await?)
+}
+
 /// Prints the build's log until it ends, and returns the deployment that it started.
-async fn follow_build(
+pub(super) async fn follow_build(
     client: &Client,
     app: &AppName,
     mut build: Build,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use pontoon_api::Host;
+use pontoon_api::volumes::CANNOT_LEAVE;
 use pontoon_model::{HostName, MachineRole};
 use tokio::time::Instant;
 
@@ -17,7 +18,7 @@ use crate::session::Session;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Move a host's servos to other hosts, and wait until it is empty
+    /// Move a host's servos and volumes to other hosts, and wait until it is empty
     Drain(DrainArgs),
     /// Let a drained host have servos again
     Undrain {
@@ -104,13 +105,17 @@ pub(super) async fn drain(session: &Session, args: &DrainArgs) -> anyhow::Result
 
 /// Why the servos of some app find no other host.
 async fn why_it_waits(session: &Session) -> Option<String> {
+    let problems = session.client.status().await.ok()?.problems;
+    if let Some(stuck) = problems.into_iter().find(|problem| problem.contains(CANNOT_LEAVE)) {
+        return Some(stuck);
+    }
     let apps = session.client.apps().await.ok()?;
     apps.into_iter().find_map(|app| Some(format!("{}: {}", app.name, app.waiting.first()?)))
 }
 
 fn remains(host: &Host, waits: Option<&str>) -> String {
     let left = match host.servos {
-        0 => "a build".to_owned(),
+        0 => "a build or volumes".to_owned(),
         servos => output::counted(servos.into(), "servo"),
     };
     let waits = waits.map(|why| format!(" ({why})")).unwrap_or_default();

@@ -14,6 +14,7 @@ pub mod ca;
 pub mod canary;
 pub mod cert;
 pub mod completions;
+mod confirm;
 pub mod context;
 pub mod controller;
 pub mod controllers;
@@ -41,6 +42,7 @@ pub mod init;
 #[cfg(feature = "server")]
 pub mod join;
 pub mod label;
+pub mod link;
 pub mod log_drain;
 pub mod login;
 pub mod logs;
@@ -64,6 +66,7 @@ pub mod routes;
 pub mod run;
 pub mod scale;
 mod secrets;
+pub mod service;
 #[cfg(feature = "server")]
 mod start;
 pub mod status;
@@ -148,6 +151,8 @@ async fn client_verb(command: Command, session: &Session) -> anyhow::Result<u8> 
         Command::Autoscale(verb) => autoscale::run(session, verb).await,
         Command::Pool(verb) => pool::run(session, verb).await,
         Command::Volume(verb) => volume::run(session, verb).await,
+        Command::Service(verb) => return service::run(session, verb).await,
+        Command::Link(verb) => link::run(session, verb).await,
         Command::Webhook(verb) => webhook::run(session, verb).await,
         Command::Events(args) => events::run(session, args).await,
         Command::Label(args) => label::run(session, args).await,

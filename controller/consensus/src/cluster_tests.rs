@@ -26,7 +26,7 @@ use pontoon_proto::{
     Inspected, LogChunk, LogRequest, MeasureRequest, MeasuredReply, MembershipReply, MembershipRequest, ProposeReply,
     ProposeRequest, RaftMessage, ReadIndexReply, ReadIndexRequest, RejoinReply, RejoinRequest, RelayBatch, Relayed,
     RequestStatsReply, RequestStatsRequest, SealingKeysReply, SealingKeysRequest, TailChunk, TailRequest, TerminalPart,
-    UsageReply, UsageRequest,
+    TunnelPart, UsageReply, UsageRequest,
 };
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -77,6 +77,7 @@ impl peers_server::Peers for PeersStub {
     type OpenLogStream = Stub<LogChunk>;
     type OpenTailStream = Stub<TailChunk>;
     type OpenTerminalStream = Stub<TerminalPart>;
+    type TunnelStream = Stub<TunnelPart>;
 
     async fn propose(&self, request: Request<ProposeRequest>) -> Result<Response<ProposeReply>, Status> {
         rpc::caller(&request, Role::Controller)?;
@@ -148,6 +149,9 @@ impl peers_server::Peers for PeersStub {
         &self,
         _: Request<Streaming<TerminalPart>>,
     ) -> Result<Response<Self::OpenTerminalStream>, Status> {
+        not_here()
+    }
+    async fn tunnel(&self, _: Request<Streaming<TunnelPart>>) -> Result<Response<Self::TunnelStream>, Status> {
         not_here()
     }
     async fn audit(&self, _: Request<AuditRequest>) -> Result<Response<AuditReply>, Status> {

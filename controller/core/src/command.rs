@@ -21,6 +21,10 @@ use serde::{Deserialize, Serialize};
 use crate::level;
 use crate::plan::Op;
 
+mod data;
+
+pub use data::*;
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateApp {
     /// Refused when taken.
@@ -160,13 +164,6 @@ pub struct ChangePool {
     pub change: PoolChange,
     /// A sentence for people; may be empty.
     pub why: String,
-}
-
-/// Forgets a volume that no servo uses.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RemoveVolume {
-    pub app: AppName,
-    pub volume: String,
 }
 
 /// Adds a log drain, or replaces the one of this name.
@@ -918,6 +915,12 @@ commands! {
     220, 1 => RemovePool,
     221, 1 => ChangePool,
     222, 1 => RemoveVolume,
+    223, 1 => PlaceVolumes,
+    224, 1 => StartVolumeTask,
+    225, 1 => AdvanceVolumeTask,
+    226, 1 => PruneVolumes,
+    227, 1 => ForgetLeftover,
+    228, 1 => ChangeLinks,
     #[cfg(feature = "next-level")]
     290, 1 => NextLevelProbe,
 }

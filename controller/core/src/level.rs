@@ -141,6 +141,15 @@ const NEEDS: &[(u16, u16, u32)] = &[
     // RemoveVolume and the row of volumes.
     (222, 1, 4),
     (73, 1, 4),
+    // Copies of volumes, and links: their commands and rows.
+    (223, 1, 4),
+    (224, 1, 4),
+    (225, 1, 4),
+    (226, 1, 4),
+    (227, 1, 4),
+    (228, 1, 4),
+    (74, 1, 4),
+    (75, 1, 4),
     // NameRelease, RollbackFiles, RestartServo, RejectSideRelease.
     (201, 1, 4),
     (198, 1, 4),
@@ -172,8 +181,9 @@ mod tests {
     use pontoon_model::wire::Wire;
     use pontoon_model::{
         AccessRow, AcmeRow, ApiToken, App, AutoscaleRow, BackupsRow, Build, Certificate, Challenge, ChosenTiming,
-        DomainRow, EdgeKeys, EdgeStamp, Host, JobsRow, LogDrainsRow, Machine, OpenPortsRow, OrderRow, PeerRow, PoolRow,
-        PortRow, Release, SealingKey, SideReleasesRow, SourcesRow, TrafficRow, VolumesRow, WebhooksRow,
+        CopiesRow, DomainRow, EdgeKeys, EdgeStamp, Host, JobsRow, LinksRow, LogDrainsRow, Machine, OpenPortsRow,
+        OrderRow, PeerRow, PoolRow, PortRow, Release, SealingKey, SideReleasesRow, SourcesRow, TrafficRow, VolumesRow,
+        WebhooksRow,
     };
 
     use super::*;
@@ -195,6 +205,8 @@ mod tests {
                 (AutoscaleRow::KIND, AutoscaleRow::VERSION),
                 (PoolRow::KIND, PoolRow::VERSION),
                 (VolumesRow::KIND, VolumesRow::VERSION),
+                (CopiesRow::KIND, CopiesRow::VERSION),
+                (LinksRow::KIND, LinksRow::VERSION),
                 (BackupsRow::KIND, BackupsRow::VERSION),
                 (LogDrainsRow::KIND, LogDrainsRow::VERSION),
                 (Release::KIND, Release::VERSION),

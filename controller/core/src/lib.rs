@@ -16,12 +16,14 @@ pub mod certificates;
 pub mod check;
 pub mod command;
 pub mod entry;
+pub mod internal;
 pub mod level;
 pub mod observed;
 pub mod placement;
 pub mod plan;
 pub mod state;
 pub mod view;
+pub mod volumes;
 
 pub use apply::apps::{MAX_SERVOS, check_env_value};
 pub use apply::trust::CERTIFICATE_LIFE;

@@ -98,6 +98,12 @@ pub enum Refusal {
     Unlabelled,
     /// The volumes of the app are on another host, or cannot be on this one.
     Volumeless,
+    /// The volumes of the app are being moved or replaced.
+    Halted,
+    /// Its agent can neither copy volumes nor carry internal connections.
+    Unprivileged,
+    /// It will be given back, so it keeps no data.
+    Rented,
     /// It runs another build.
     Building,
     /// It has too little free memory.
@@ -117,13 +123,16 @@ pub struct NoFit {
     foreign: u32,
     unlabelled: u32,
     volumeless: u32,
+    halted: u32,
+    unprivileged: u32,
+    rented: u32,
     building: u32,
     full: u32,
     most_free: MemoryBytes,
     memory: MemoryBytes,
     site: Option<SiteName>,
     /// The release is being built for this architecture.
-    awaits: Option<Architecture>,
+    awaits: Option<Box<Architecture>>,
 }
 
 /// Whether all servos of `host` would fit on the others together.
@@ -162,7 +171,7 @@ impl NoFit {
 
     /// For a release that is being built for the architecture of the hosts that would fit.
     pub(crate) fn awaiting(architecture: Architecture) -> Self {
-        Self { awaits: Some(architecture), ..Self::default() }
+        Self { awaits: Some(architecture.into()), ..Self::default() }
     }
 
     /// Whether a build will end the wait.
@@ -180,6 +189,9 @@ impl fmt::Display for NoFit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(architecture) = &self.awaits {
             return write!(f, "it is being built for {architecture}, too");
+        }
+        if self.halted > 0 {
+            return f.write_str("its volumes are being moved or replaced");
         }
         if self.hosts == 0 {
             return f.write_str("no host has joined; start an agent");
@@ -231,6 +243,13 @@ impl fmt::Display for NoFit {
         if self.volumeless > 0 {
             reasons.push(format!("{} {} its volumes", self.volumeless, lack(self.volumeless)));
         }
+        if self.unprivileged > 0 {
+            let needed = "Docker or an up-to-date agent that runs as root";
+            reasons.push(format!("{} {} {needed}", self.unprivileged, lack(self.unprivileged)));
+        }
+        if self.rented > 0 {
+            reasons.push(format!("{} {} rented", self.rented, is(self.rented)));
+        }
         if self.building > 0 {
             reasons.push(format!("{} {} building another app", self.building, is(self.building)));
         }
@@ -244,13 +263,19 @@ impl fmt::Display for NoFit {
 
 /// Why `host` does not fit; `None` if it does.
 pub fn refusal(state: &State, host: &Host, want: &Want<'_>) -> Option<Refusal> {
+    if want.runs_on.has_volumes() && state.volume_task(want.app).is_some_and(|task| task.halted) {
+        return Some(Refusal::Halted);
+    }
     if want.site.is_some_and(|site| *site != host.site) {
         return Some(Refusal::Elsewhere);
     }
     if host.state != HostState::Up {
         return Some(Refusal::Down);
     }
-    if host.is_left() {
+    // Until its volumes have moved, an app can run nowhere else.
+    let has_its_volumes =
+        || want.runs_on.has_volumes() && state.volumes_of(want.app).is_some_and(|row| row.host == host.name);
+    if host.is_left() && !has_its_volumes() {
         return Some(Refusal::Drained);
     }
     if host.facts.docker_silent {
@@ -268,8 +293,18 @@ pub fn refusal(state: &State, host: &Host, want: &Want<'_>) -> Option<Refusal> {
     if want.runs_on.has_volumes() && !has_place_for_volumes(state, host, want.app) {
         return Some(Refusal::Volumeless);
     }
+    if !host.facts.privileged && uses_links(state, want) {
+        return Some(Refusal::Unprivileged);
+    }
     let free = free(state, host);
     (free < want.size.memory).then_some(Refusal::Full { free })
+}
+
+fn uses_links(state: &State, want: &Want<'_>) -> bool {
+    let (RunsOn::Release(release) | RunsOn::Rebuilt(release)) = want.runs_on else { return false };
+    release.settings.service.is_some()
+        || state.links_of(want.app).next().is_some()
+        || state.links_to(want.app).next().is_some()
 }
 
 /// Rented machines come and go, agents of the first release know no volumes, and plain processes cannot have any.
@@ -374,7 +409,7 @@ pub(crate) fn choose_builder(
     best.cloned().ok_or_else(NoFit::default)
 }
 
-fn free(state: &State, host: &Host) -> MemoryBytes {
+pub(crate) fn free(state: &State, host: &Host) -> MemoryBytes {
     host.capacity.memory - state.reserved_memory(&host.name)
 }
 
@@ -414,9 +449,18 @@ fn fitting<'a>(
     want: &Want<'_>,
     other: impl Fn(&Host) -> Option<Refusal>,
 ) -> Result<Vec<&'a Arc<Host>>, NoFit> {
+    fitting_among(state, state.hosts_that_belong(), want, other)
+}
+
+pub(crate) fn fitting_among<'a>(
+    state: &State,
+    hosts: impl IntoIterator<Item = &'a Arc<Host>>,
+    want: &Want<'_>,
+    other: impl Fn(&Host) -> Option<Refusal>,
+) -> Result<Vec<&'a Arc<Host>>, NoFit> {
     let mut no_fit = NoFit { memory: want.size.memory, site: want.site.cloned(), ..NoFit::default() };
     let mut fitting = Vec::new();
-    for host in state.hosts_that_belong() {
+    for host in hosts {
         no_fit.hosts += 1;
         match refusal(state, host, want).or_else(|| other(host)) {
             None => fitting.push(host),
@@ -429,6 +473,9 @@ fn fitting<'a>(
             Some(Refusal::Foreign) => no_fit.foreign += 1,
             Some(Refusal::Unlabelled) => no_fit.unlabelled += 1,
             Some(Refusal::Volumeless) => no_fit.volumeless += 1,
+            Some(Refusal::Halted) => no_fit.halted += 1,
+            Some(Refusal::Unprivileged) => no_fit.unprivileged += 1,
+            Some(Refusal::Rented) => no_fit.rented += 1,
             Some(Refusal::Building) => no_fit.building += 1,
             Some(Refusal::Full { free }) => {
                 no_fit.full += 1;

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use pontoon_model::{
     App, AppName, Assignment, Build, BuildSpec, CpuMillis, Digest, EdgeEntry, EdgeKey, EdgeTable, HealthCheck, Host,
-    HostName, HostState, MemoryBytes, Phase, PortRow, ProcessName, Release, ReleaseNumber, Route, RouteServo,
-    RouteTable, Runtime, Secret, SecretPlace, Servo, ServoSpec, SideRelease, Size, VolumeSettings, side_release,
+    HostName, HostState, Location, MemoryBytes, Phase, PortRow, ProcessName, Release, ReleaseNumber, Route, RouteServo,
+    RouteTable, Runtime, Secret, SecretPlace, ServiceSettings, Servo, ServoSpec, SideRelease, Size, VolumesRow,
+    side_release,
 };
 
-use crate::State;
 use crate::level::CAREFUL_DEPLOYS;
+use crate::{State, internal};
 
 /// Time between SIGTERM and SIGKILL, as in Heroku and Kubernetes.
 pub const STOP_GRACE: Duration = Duration::from_secs(30);
@@ -101,10 +102,13 @@ fn servo_spec<E>(
     if let Some(signal) = release.settings.stop_signals.get(servo.process.as_str()) {
         env.insert(ServoSpec::STOP_SIGNAL.to_owned(), signal.clone());
     }
-    if let Some(row) = state.volumes_of(&servo.app) {
-        let folder = |(name, volume): (&String, &VolumeSettings)| Some((volume.path.clone(), row.folder(name)?));
-        let folders: BTreeMap<String, String> = release.settings.volumes.iter().filter_map(folder).collect();
-        ServoSpec::add_volumes(&mut env, &folders);
+    add_volumes(state, release, servo, &mut env);
+    if host.facts.privileged {
+        internal::add_names(state, release, &mut env);
+    }
+    let is_main = servo.one_off.is_none() && release.main_process() == Some(&servo.process);
+    if let Some(command) = release.settings.health_command.as_ref().filter(|_| is_main) {
+        env.insert(ServoSpec::HEALTH_COMMAND.to_owned(), command.clone());
     }
     if let Some(tasks) = release.settings.max_tasks {
         env.insert(ServoSpec::MAX_TASKS.to_owned(), tasks.to_string());
@@ -136,6 +140,31 @@ fn servo_spec<E>(
         desired: servo.desired,
         grace: STOP_GRACE,
     }))
+}
+
+/// A servo gets the volumes of its app, or new folders and the dump if it loads one.
+fn add_volumes(state: &State, release: &Release, servo: &Servo, env: &mut BTreeMap<String, String>) {
+    const DUMP_INSIDE: &str = "/.pontoon/dump";
+    let folder = |name: &str| match State::is_loader(servo) {
+        true => {
+            let task = state.volume_task(&servo.app).filter(|task| task.loader == Some(servo.id))?;
+            Some(VolumesRow::folder_of(&servo.app, name, task.attempt))
+        }
+        false => state.volumes_of(&servo.app)?.folder(name),
+    };
+    let mounts =
+        release.settings.volumes.iter().filter_map(|(name, volume)| Some((volume.path.clone(), folder(name)?)));
+    let mut folders: BTreeMap<String, String> = mounts.collect();
+    if let Some(dump) = folder(Location::DUMP) {
+        folders.insert(DUMP_INSIDE.to_owned(), dump);
+        env.insert(ServiceSettings::DUMP.to_owned(), format!("{DUMP_INSIDE}/{}", Location::FILE));
+    }
+    ServoSpec::add_volumes(env, &folders);
+    if let Some(row) = state.volumes_of(&servo.app) {
+        let existing =
+            row.volumes.iter().filter(|(_, volume)| volume.has_files).filter_map(|(name, _)| row.folder(name));
+        env.insert(ServoSpec::EXISTING_VOLUMES.to_owned(), existing.collect::<Vec<_>>().join(","));
+    }
 }
 
 fn build_spec<E>(

@@ -356,6 +356,19 @@ fn commands() -> Vec<Command> {
         }
         .into(),
         RemoveVolume { app: name("web"), volume: "data".into() }.into(),
+        PlaceVolumes { app: name("web"), host: name("a") }.into(),
+        StartVolumeTask { app: name("web"), action: VolumeAction::Restore { snapshot: 2, to: Some(name("a")) } }.into(),
+        AdvanceVolumeTask { app: name("web"), attempt: 7, step: TaskStep::Stored(snapshot().into()) }.into(),
+        PruneVolumes { app: name("web"), snapshots: true }.into(),
+        ForgetLeftover { app: name("web"), location: snapshot().location }.into(),
+        ChangeLinks {
+            app: name("web"),
+            set: [("db".into(), link())].into(),
+            unset: vec!["old".into()],
+            env: [("URL".into(), "u".into())].into(),
+            stage: true,
+        }
+        .into(),
         #[cfg(feature = "next-level")]
         NextLevelProbe { app, note: "n".into() }.into(),
     ]
@@ -409,6 +422,43 @@ fn pool_settings() -> PoolSettings {
         secret: "secret".into(),
         version: 7,
         dry_run: true,
+    }
+}
+
+fn link() -> Link {
+    Link { app: name("db"), process: Some(name("server")), variable: Some("URL".into()), standby: true }
+}
+
+fn snapshot() -> VolumeSnapshot {
+    VolumeSnapshot {
+        number: 2,
+        at: Timestamp(5),
+        location: Location { place: Place::Storage("s3://b".into()), path: "p".into() },
+        size: 9,
+        digest: Digest::of(b"d"),
+        volumes: ["data".into()].into(),
+        dump_of: Some("postgres".into()),
+        unverified: Some("why".into()),
+    }
+}
+
+fn copies(at: Timestamp) -> Copies {
+    let (location, action) =
+        (Location::on(&name("a"), "web/data.7".into()), VolumeAction::Move { to: Some(name("a")) });
+    Copies {
+        snapshots_made: 2,
+        snapshots: vec![snapshot()],
+        leftovers: vec![Leftover { location: location.clone(), since: at, why: "why".into(), delete_at: Some(at) }],
+        task: Some(VolumeTask {
+            id: 7,
+            started_at: at,
+            action,
+            attempt: 8,
+            halted: true,
+            scratch: vec![location],
+            loader: Some(ServoId(3)),
+        }),
+        ended: vec![EndedTask { id: 6, action: VolumeAction::Snapshot, at, error: Some("why".into()) }],
     }
 }
 
@@ -716,8 +766,10 @@ fn golden_bytes_of_every_row() {
         events: [PoolEvent { at, text: "why".into() }].into(),
     };
     row(&mut text, "PoolRow", &pool);
-    let volumes = [("data".into(), Volume { created_at: at, generation: 7 })].into();
+    let volumes = [("data".into(), Volume { created_at: at, generation: 7, has_files: false })].into();
     row(&mut text, "VolumesRow", &VolumesRow { app: name("web"), host: name("a"), volumes });
+    row(&mut text, "CopiesRow", &CopiesRow { app: name("web"), copies: copies(at) });
+    row(&mut text, "LinksRow", &LinksRow { app: name("web"), links: [("db".into(), link())].into() });
     row(&mut text, "LogDrainsRow", &LogDrainsRow { drains: [("logs".into(), log_drain())].into() });
     row(&mut text, "BackupsRow", &BackupsRow { target: backup_target(), progress });
     row(&mut text, "WebhooksRow", &WebhooksRow { hooks, notices: vec![notice], told });

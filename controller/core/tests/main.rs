@@ -2,6 +2,7 @@
 
 mod certificates;
 mod common;
+mod data;
 mod edge;
 mod firewall;
 mod golden;

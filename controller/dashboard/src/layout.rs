@@ -14,8 +14,14 @@ pub(crate) const XTERM_STYLE: &str = concat!("/assets/xterm.css?", env!("CARGO_P
 /// No scripts from text, and no styles within pages, as the content policy forbids both.
 const HTMX: &str = r#"{"allowEval": false, "includeIndicatorStyles": false, "historyEnabled": false}"#;
 
-const SECTIONS: [(&str, &str); 5] =
-    [("/", "Overview"), ("/hosts", "Hosts"), ("/activity", "Activity"), ("/tokens", "Tokens"), ("/reference", "API")];
+const SECTIONS: [(&str, &str); 6] = [
+    ("/", "Overview"),
+    ("/data", "Data"),
+    ("/hosts", "Hosts"),
+    ("/activity", "Activity"),
+    ("/tokens", "Tokens"),
+    ("/reference", "API"),
+];
 
 fn document(title: &str, content: Markup) -> Markup {
     html! {
@@ -69,6 +75,7 @@ pub(crate) fn app_page(app: &AppName, tab: &str, content: Markup) -> Markup {
         ("/releases", "Releases"),
         ("/variables", "Variables"),
         ("/domains", "Domains"),
+        ("/data", "Data"),
     ];
     let name = tabs.iter().find(|(path, _)| *path == tab).map_or("Build", |(_, name)| name);
     page(
@@ -90,6 +97,18 @@ pub(crate) fn app_page(app: &AppName, tab: &str, content: Markup) -> Markup {
 pub(crate) fn live(id: &str, seconds: u32, content: Markup) -> Markup {
     html! {
         div id=(id) hx-get="" hx-select={ "#" (id) } hx-swap="outerHTML" hx-trigger={ "every " (seconds) "s" } { (content) }
+    }
+}
+
+/// A table that scrolls sideways on narrow screens, also by keyboard.
+pub(crate) fn table(label: &str, columns: &[&str], rows: Markup) -> Markup {
+    html! {
+        div.scroll tabindex="0" role="region" aria-label=(label) {
+            table {
+                thead { tr { @for column in columns { th scope="col" { (column) } } } }
+                tbody { (rows) }
+            }
+        }
     }
 }
 

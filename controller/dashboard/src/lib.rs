@@ -43,7 +43,10 @@ pub struct Dashboard {
 /// Whether a path belongs to the dashboard. All others are for programs, which expect JSON.
 pub fn owns(path: &str) -> bool {
     let first = path.split('/').nth(1).unwrap_or_default();
-    matches!(first, "" | "sign-in" | "sign-out" | "apps" | "hosts" | "activity" | "tokens" | "reference" | "assets")
+    matches!(
+        first,
+        "" | "sign-in" | "sign-out" | "apps" | "data" | "hosts" | "activity" | "tokens" | "reference" | "assets"
+    )
 }
 
 impl Default for Dashboard {
@@ -69,6 +72,11 @@ impl Default for Dashboard {
             .route("/apps/{app}/variables", get(pages::variables::show).post(pages::variables::change))
             .route("/apps/{app}/domains", get(pages::domains::show).post(pages::domains::add))
             .route("/apps/{app}/domains/remove", post(pages::domains::remove))
+            .route("/apps/{app}/data", get(pages::app_data::show))
+            .route("/apps/{app}/data/{action}", get(pages::data_actions::ask).post(pages::data_actions::act))
+            .route("/apps/{app}/attach", post(pages::services::attach))
+            .route("/apps/{app}/standby", post(pages::services::add_standby))
+            .route("/data", get(pages::data::show).post(pages::services::create))
             .route("/hosts", get(pages::hosts::show))
             .route("/hosts/join", post(pages::hosts::join))
             .route("/hosts/{host}/drain", post(pages::hosts::drain))

@@ -28,6 +28,7 @@ mod mail;
 pub mod node;
 pub mod peers;
 mod pools;
+mod recipes;
 mod requests;
 pub mod rest;
 mod schedule;
@@ -38,6 +39,7 @@ mod tasks;
 pub mod tokens;
 pub mod trust;
 pub mod usage;
+mod volumes;
 mod web;
 mod webhook;
 

@@ -37,7 +37,7 @@ use crate::rest::{self, Api, ApiParts, Failures, Limits, Repositories, Rest, Tls
 use crate::sealing::{self, SealingKeeper, SealingKeys};
 use crate::sessions::{
     self, AgentDirectory, AgentsService, BalancerSourcesFeed, BalancersService, ConnectedMachines, ControllersFeed,
-    Heartbeats, Logs, TableFeed, Tails, Terminals,
+    Heartbeats, Logs, TableFeed, Tails, Terminals, Tunnels,
 };
 use crate::tasks::{Tasks, never_fails, once, until};
 use crate::tokens::TokenUses;
@@ -261,6 +261,7 @@ struct Parts {
     tails: Tails,
     logs: Logs,
     terminals: Terminals,
+    tunnels: Tunnels,
     repositories: Repositories,
     /// Stops everything but consensus and the gRPC server, which are needed to transfer leadership.
     stopping: CancellationToken,
@@ -277,6 +278,7 @@ impl Parts {
             replicator: Replicator::new(store.clone(), peers.clone()),
             logs: Logs::new(directory.clone(), peers.clone()),
             terminals: Terminals::new(directory.clone(), peers.clone()),
+            tunnels: Tunnels::new(directory.clone(), consensus.feed(), credentials.clone()),
             tails: Tails::new(peers.clone()),
             requests: RequestStats::default(),
             usage: UsageReports::default(),
@@ -319,6 +321,7 @@ impl Parts {
             history: &self.history,
             logs: &self.logs,
             terminals: &self.terminals,
+            tunnels: &self.tunnels,
             tails: &self.tails,
         };
         leader.spawn(tasks, &self.stopping);
@@ -487,6 +490,7 @@ impl Parts {
             heartbeats: self.heartbeats.clone(),
             logs: self.logs.clone(),
             terminals: self.terminals.clone(),
+            tunnels: self.tunnels.clone(),
             store: self.store.clone(),
             fetcher: self.fetcher.clone(),
             replicator: self.replicator.clone(),
@@ -527,6 +531,7 @@ impl Parts {
             store: self.store.clone(),
             logs: self.logs.clone(),
             terminals: self.terminals.clone(),
+            tunnels: self.tunnels.clone(),
             heartbeats: self.heartbeats.clone(),
             audit: self.audit.clone(),
             connected: self.connected.clone(),

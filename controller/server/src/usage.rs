@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use pontoon_consensus::Peers;
-use pontoon_model::{ControllerId, HostName};
+use pontoon_model::{ControllerId, HostName, MemoryBytes, VolumesRow};
 use pontoon_proto::{HostUsage, ReportedUsage, USAGE_EVERY, UsageReply};
 use tokio::time::Instant;
 
@@ -45,4 +45,9 @@ impl UsageReports {
         }
         newest.into_values().collect()
     }
+}
+
+/// The disk space of a volume, as its host has reported it.
+pub(crate) fn volume_size(reports: &[ReportedUsage], row: &VolumesRow, name: &str) -> Option<MemoryBytes> {
+    reports.iter().find(|report| report.host == row.host)?.usage.volumes.get(&row.folder(name)?).copied()
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use pontoon_model::labels::Labels;
-use pontoon_model::{AppLimits, AutoscaleRules, ProcessName, StoredBackup};
+use pontoon_model::{AppLimits, AutoscaleRules, Link, ProcessName, StoredBackup, VolumeAction};
 use schemars::SchemaGenerator;
 use serde_json::Value;
 
@@ -18,8 +18,9 @@ use crate::openapi::{Binary, Events, File, Git, Json, Lines, Metrics, OptionalJs
 use crate::pools::{Pool, PutPool};
 use crate::query::*;
 use crate::requests::{AppRequests, TailLine};
+use crate::services::{ChangeLinks, CreateService, CreatedService, Service, ServiceUrl};
 use crate::usage::Usage;
-use crate::volumes::Volume;
+use crate::volumes::{AppData, Prune, Volume};
 use crate::webhooks::{PutWebhook, Webhook, WebhookAdded};
 use crate::*;
 
@@ -221,6 +222,24 @@ endpoints! {
     ListVolumes: GET "/v1/volumes", Read, () => Json<Vec<Volume>>;
     /// Only without servos that use it. Its files stay on the host.
     RemoveVolume: DELETE "/v1/apps/{app}/volumes/{volume}", OwnApp, () => Json<Changed>;
+    /// The volumes and snapshots of all apps that have any.
+    ListData: GET "/v1/data", Read, () => Json<Vec<AppData>>;
+    /// Volumes, snapshots and tasks; also of an app that was destroyed.
+    ShowData: GET "/v1/apps/{app}/data", ReadApp, () => Json<AppData>;
+    /// The `index` of the answer is the id of the task. `destroy` and `failover` need `admin`.
+    StartVolumeTask: POST "/v1/apps/{app}/data/task", OwnApp, Json<VolumeAction> => Json<Changed>;
+    /// Leaves the volumes as they were.
+    CancelVolumeTask: DELETE "/v1/apps/{app}/data/task", OwnApp, () => Json<Changed>;
+    /// Deletes the files that were set aside.
+    PruneVolumes: POST "/v1/apps/{app}/data/prune", Admin, Json<Prune> => Json<Changed>;
+    /// By internal name.
+    ListLinks: GET "/v1/apps/{app}/links", ReadApp, () => Json<BTreeMap<String, Link>>;
+    /// Also attaches and detaches services. The token must cover the apps that new links lead to.
+    ChangeLinks: PATCH "/v1/apps/{app}/links", OwnApp, Json<ChangeLinks> => Json<Changed>;
+    ListServices: GET "/v1/services", Any, () => Json<Vec<Service>>;
+    /// A service is an app, so all endpoints of apps apply to it.
+    CreateService: POST "/v1/services", Admin, Json<CreateService> => Json<CreatedService>;
+    ShowServiceUrl: GET "/v1/apps/{app}/service-url", OwnApp, () => Json<ServiceUrl>;
     ListLogDrains: GET "/v1/log-drains", Read, () => Json<Vec<LogDrain>>;
     PutLogDrain: PUT "/v1/log-drains/{drain}", Admin, Json<PutLogDrain> => Json<Changed>;
     RemoveLogDrain: DELETE "/v1/log-drains/{drain}", Admin, () => Json<Changed>;

@@ -46,6 +46,7 @@ pub mod request;
 pub mod requests;
 pub mod response;
 pub mod runtimes;
+pub mod services;
 pub mod side_release;
 pub mod source;
 pub mod trust;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use pontoon_model::labels::check_name;
 use pontoon_model::{
     AppName, AutoscaleRules, HealthCheck, Job, MemoryBytes, PlacementRules, ProcessName, ReleaseSettings,
-    VolumeSettings,
+    ServiceSettings, SnapshotSchedule, VolumeSettings,
 };
 use serde::Deserialize;
 use serde::de::{self, Deserializer, Visitor};
@@ -65,6 +65,9 @@ pub struct Manifest {
     pub files: BTreeMap<String, String>,
     /// Folders that outlive its servos, by name.
     pub volumes: BTreeMap<String, VolumeSettings>,
+    pub snapshots: SnapshotsSection,
+    /// Makes the app a service that others can attach.
+    pub service: Option<ServiceSettings>,
     /// Commands that run on a schedule, by name.
     pub cron: BTreeMap<ProcessName, CronSection>,
     /// Rules by which the number of servos follows the load, by process type.
@@ -81,6 +84,8 @@ pub struct Health {
     pub kind: CheckKind,
     /// A servo is ready when `GET path` answers with a status from 200 to 399.
     pub path: Option<String>,
+    /// A servo is ready when this command succeeds in it.
+    pub command: Option<String>,
     /// How long a new servo may take to become ready: `60`, `"60s"` or `"2m"`.
     #[serde(deserialize_with = "seconds")]
     pub timeout: Option<Duration>,
@@ -138,6 +143,8 @@ pub struct BuildSection {
     pub packages: Vec<String>,
     /// The Dockerfile, if it has another name or is not in the top folder.
     pub dockerfile: Option<String>,
+    /// The process type that runs the image's own command, if that is not `web`.
+    pub process: Option<ProcessName>,
 }
 
 /// `[static]`
@@ -182,6 +189,16 @@ pub struct Limits {
     pub disk: Option<String>,
 }
 
+/// `[snapshots]`
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct SnapshotsSection {
+    /// The interval between snapshots of the volumes; 0 for none.
+    #[serde(deserialize_with = "seconds")]
+    pub every: Option<Duration>,
+    pub keep: Option<u32>,
+}
+
 /// `[cron.NAME]`
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -217,6 +234,11 @@ impl Manifest {
     /// The other settings.
     pub fn settings(&self) -> ReleaseSettings {
         let seconds = |duration: Duration| u32::try_from(duration.as_secs()).unwrap_or(u32::MAX);
+        let usual = SnapshotSchedule::default();
+        let snapshots = SnapshotSchedule {
+            every_secs: self.snapshots.every.map_or(usual.every_secs, seconds),
+            keep: self.snapshots.keep.unwrap_or(usual.keep),
+        };
         ReleaseSettings {
             tcp_check: self.health.kind == CheckKind::Tcp,
             watch_secs: self.deploy.watch.map(seconds),
@@ -225,6 +247,9 @@ impl Manifest {
             postdeploy: self.deploy.postdeploy.clone(),
             in_place: self.strategy().map(|strategy| strategy == Strategy::InPlace),
             volumes: self.volumes.clone(),
+            snapshots: (snapshots != usual).then_some(snapshots),
+            service: self.service.clone(),
+            health_command: self.health.command.clone(),
             stop_signals: self.stop_signals.iter().map(|(name, signal)| (name.to_string(), signal.clone())).collect(),
             placement: self.placement.clone(),
             files: self.files.clone(),
@@ -241,6 +266,12 @@ impl Manifest {
     }
 
     fn check_volumes(&self) -> Result<(), String> {
+        if self.snapshots.every.is_some_and(|every| !every.is_zero() && every.as_secs() < 60) {
+            return Err("[snapshots] every is at least \"1m\", or 0 for no scheduled snapshots".into());
+        }
+        if self.snapshots.keep.is_some_and(|keep| !(1..=100).contains(&keep)) {
+            return Err("[snapshots] keep is from 1 to 100".into());
+        }
         if self.volumes.len() > VolumeSettings::MOST {
             return Err(format!("[volumes] has more than {}", VolumeSettings::MOST));
         }
@@ -270,6 +301,10 @@ impl Manifest {
         check_packages(&self.build.packages).map_err(|why| format!("[build] packages {why}"))?;
         self.check_dockerfile()?;
         self.check_volumes()?;
+        self.service.iter().try_for_each(ServiceSettings::check).map_err(|why| format!("[service] {why}"))?;
+        if self.health.command.as_ref().is_some_and(|command| command.trim().is_empty() || self.health.path.is_some()) {
+            return Err("[health] command must not be empty, and cannot be combined with path".into());
+        }
         if self.deploy.release.as_ref().is_some_and(|command| command.trim().is_empty()) {
             return Err("[deploy] release is empty; write the command that runs before a new release starts".into());
         }

@@ -1,8 +1,11 @@
 //! Volumes: folders of apps that outlive their servos.
 
-use pontoon_model::{AppName, HostName, Timestamp};
+use pontoon_model::{AppName, EndedTask, HostName, Leftover, MemoryBytes, Timestamp, VolumeAction, VolumeSnapshot};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+/// In the problem of an app whose volumes hold up a drain.
+pub const CANNOT_LEAVE: &str = "its volumes cannot leave";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Volume {
@@ -14,4 +17,46 @@ pub struct Volume {
     pub folder: String,
     /// Whether the live release uses it.
     pub in_use: bool,
+    /// Its disk space, if its host has reported that lately.
+    pub used: Option<MemoryBytes>,
+    /// What it is expected to stay below.
+    pub size: Option<MemoryBytes>,
+    pub last_snapshot: Option<Timestamp>,
+}
+
+impl Volume {
+    /// As in `3G of 10G`.
+    pub fn usage(&self) -> String {
+        let used = self.used.map_or_else(|| "unknown".to_owned(), |used| used.to_string());
+        self.size.map_or(used.clone(), |size| format!("{used} of {size}"))
+    }
+}
+
+/// The volumes of an app and their copies. Lists have the oldest item first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AppData {
+    pub app: AppName,
+    pub volumes: Vec<Volume>,
+    pub snapshots: Vec<VolumeSnapshot>,
+    /// Files that are no longer used.
+    pub leftovers: Vec<Leftover>,
+    pub task: Option<RunningTask>,
+    /// The last ten tasks.
+    pub ended: Vec<EndedTask>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RunningTask {
+    pub id: u64,
+    pub action: VolumeAction,
+    pub started_at: Timestamp,
+    /// Whether the app is stopped for it.
+    pub halted: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Prune {
+    /// Also deletes all snapshots.
+    pub snapshots: bool,
 }

@@ -73,6 +73,15 @@ impl ServoSpec {
     /// The variable with its volumes, as JSON: paths, and their folders on the host. It is for the agent and not passed on.
     pub const VOLUMES: &str = "PONTOON_VOLUMES";
 
+    /// The variable with the folders of volumes that must exist, separated by commas. It is for the agent and not passed on.
+    pub const EXISTING_VOLUMES: &str = "PONTOON_EXISTING_VOLUMES";
+
+    /// The variable with its internal names, separated by commas. It is for the agent and not passed on.
+    pub const NAMES: &str = "PONTOON_NAMES";
+
+    /// The variable with `[health] command`. It is for the agent and not passed on.
+    pub const HEALTH_COMMAND: &str = "PONTOON_HEALTH_COMMAND";
+
     pub fn add_volumes(env: &mut BTreeMap<String, String>, folders: &BTreeMap<String, String>) {
         if !folders.is_empty() {
             env.insert(Self::VOLUMES.to_owned(), serde_json::to_string(folders).unwrap_or_default());

@@ -55,6 +55,9 @@ pub struct HostFacts {
     /// Its Docker engine does not answer. Running servos stay; new ones could not be started.
     #[serde(skip_serializing_if = "is_false")]
     pub docker_silent: bool,
+    /// Its agent runs as root and uses Docker, which it needs to copy volumes and to carry internal connections.
+    #[serde(skip_serializing_if = "is_false")]
+    pub privileged: bool,
     /// Facts of newer versions of Pontoon. They are kept, because controllers of different versions must store the same.
     #[serde(flatten)]
     pub newer: BTreeMap<String, serde_json::Value>,

@@ -25,6 +25,7 @@ pub mod host_versions;
 pub mod ids;
 pub mod job;
 pub mod labels;
+mod link;
 mod log_drain;
 pub mod names;
 pub mod peer;
@@ -36,9 +37,11 @@ pub mod route;
 pub mod runtime;
 mod schema;
 pub mod sealed;
+mod service;
 pub mod servo;
 pub mod settings;
 pub mod side_release;
+mod snapshot;
 pub mod sources;
 pub mod time;
 pub mod timing;
@@ -71,6 +74,7 @@ pub use ids::{
     BuildId, ControllerId, DeploymentId, IdempotencyKey, Incarnation, ReleaseNumber, RouteVersion, ServoId, TokenId,
 };
 pub use job::{Job, JobRun, JobsRow};
+pub use link::{InternalRoutes, InternalTable, InternalTarget, Link, LinksRow};
 pub use log_drain::{LogDrain, LogDrainsRow};
 pub use names::{AppName, BalancerName, ControllerName, HostName, InvalidName, ProcessName, SiteName};
 pub use peer::{PeerRow, Reach};
@@ -80,9 +84,13 @@ pub use release::{HealthCheck, Language, Process, Release, ReleaseReason, check_
 pub use route::{Route, RouteServo, RouteTable};
 pub use runtime::Runtime;
 pub use sealed::{BrokenSeal, Sealed, SealingKey, SealingKeyId, SecretPlace};
+pub use service::ServiceSettings;
 pub use servo::{Desired, Exit, Servo, ServoReport, ServoStatus};
 pub use settings::{CanaryPlan, OtherArchitecture, PlacementRules, PreviewPlan, Priority, ReleaseSettings};
 pub use side_release::{SideRelease, SideReleaseOrigin, SideReleasesRow};
+pub use snapshot::{
+    Copies, CopiesRow, EndedTask, Leftover, Location, Place, SnapshotSchedule, VolumeAction, VolumeSnapshot, VolumeTask,
+};
 pub use sources::{OpenPortsRow, SourcesRow};
 pub use time::Timestamp;
 pub use timing::ChosenTiming;

@@ -156,6 +156,11 @@ impl ProcessName {
         Self(EcoString::inline("cron"))
     }
 
+    /// The process type of the one-off that loads a dump of a service.
+    pub fn restore() -> Self {
+        Self(EcoString::inline("restore"))
+    }
+
     /// The process type of one-offs that people run.
     pub fn run() -> Self {
         Self(EcoString::inline("run"))

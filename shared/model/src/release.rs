@@ -32,6 +32,12 @@ pub struct Release {
 }
 
 impl Release {
+    /// The process type that links lead to by default: `web`, or else the first one.
+    pub fn main_process(&self) -> Option<&ProcessName> {
+        let running = self.processes.keys().filter(|process| **process != ProcessName::release());
+        running.min_by_key(|process| **process != ProcessName::web())
+    }
+
     /// The bundle for hosts of this architecture; `None` if the release was built for others only. If either architecture is unknown,
     /// the bundle is assumed to fit.
     pub fn bundle_for(&self, architecture: Option<&Architecture>) -> Option<BlobRef> {

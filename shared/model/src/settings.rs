@@ -6,7 +6,10 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Architecture, BlobRef, Digest, Job, Language, MemoryBytes, ProcessName, Runtime, Secret, VolumeSettings};
+use crate::{
+    Architecture, BlobRef, Digest, Job, Language, MemoryBytes, ProcessName, Runtime, Secret, ServiceSettings,
+    SnapshotSchedule, VolumeSettings,
+};
 
 /// Settings of a release. They are stored as JSON text ([`as_json`]), so that a setting can be added without a new layout of the
 /// rows and commands that contain them.
@@ -52,6 +55,15 @@ pub struct ReleaseSettings {
     /// `[volumes]`: folders that outlive its servos, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, VolumeSettings>,
+    /// `[snapshots]`, unless it has the defaults.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshots: Option<SnapshotSchedule>,
+    /// `[service]`: makes the app a service that others can attach.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service: Option<ServiceSettings>,
+    /// `[health] command`: a servo is healthy when this succeeds in it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health_command: Option<String>,
     /// `[limits] tasks`: how many processes and threads a servo may have. Without it, that follows its memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_tasks: Option<u32>,

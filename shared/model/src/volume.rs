@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::as_json;
-use crate::{AppName, HostName, Timestamp};
+use crate::{AppName, HostName, MemoryBytes, Timestamp};
 
 /// `[volumes] NAME`
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,6 +14,9 @@ use crate::{AppName, HostName, Timestamp};
 pub struct VolumeSettings {
     /// Where servos find it.
     pub path: String,
+    /// The size that it is expected to stay below, as in `10G`. It is not enforced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<String>,
     /// As in [`ReleaseSettings`](crate::ReleaseSettings).
     #[serde(flatten)]
     pub newer: BTreeMap<String, serde_json::Value>,
@@ -24,6 +27,10 @@ impl VolumeSettings {
 
     /// Folders that belong to the system or to Pontoon; a volume there would hide what programs need.
     const RESERVED: [&str; 10] = ["/app", "/bin", "/dev", "/etc", "/lib", "/pontoon", "/proc", "/sbin", "/sys", "/usr"];
+
+    pub fn size(&self) -> Option<MemoryBytes> {
+        self.size.as_ref()?.parse().ok()
+    }
 
     /// The error begins with the volume's name, which is also part of its folder's name on the host.
     pub fn check(&self, name: &str) -> Result<(), String> {
@@ -46,8 +53,11 @@ impl VolumeSettings {
                 "{name} has the path {path}, which servos need themselves; use a folder below it, or \"/data\""
             ));
         }
+        if let Some(Err(why)) = self.size.as_ref().map(|size| size.parse::<MemoryBytes>()) {
+            return Err(format!("{name} has an invalid size: {why}"));
+        }
         match self.newer.keys().next() {
-            Some(key) => Err(format!("{name} has no key {key}; there is path")),
+            Some(key) => Err(format!("{name} has no key {key}; there are path and size")),
             None => Ok(()),
         }
     }
@@ -59,6 +69,9 @@ pub struct Volume {
     pub created_at: Timestamp,
     /// Part of its folder's name, so that a new volume never has the files of a removed one.
     pub generation: u64,
+    /// Whether its folder is known to have existed. If that is missing later, the app must not start with an empty one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_files: bool,
 }
 
 /// The volumes of an app, all on one host. They are kept when the app is destroyed.
@@ -73,8 +86,16 @@ pub struct VolumesRow {
 impl VolumesRow {
     /// The folder of a volume, below that of all volumes on the host.
     pub fn folder(&self, name: &str) -> Option<String> {
-        let volume = self.volumes.get(name)?;
-        Some(format!("{}/{name}.{}", self.app, volume.generation))
+        Some(Self::folder_of(&self.app, name, self.volumes.get(name)?.generation))
+    }
+
+    pub fn folder_of(app: &AppName, name: &str, generation: u64) -> String {
+        format!("{app}/{name}.{generation}")
+    }
+
+    /// The folders of all volumes, by name.
+    pub fn folders(&self) -> BTreeMap<String, String> {
+        self.volumes.keys().filter_map(|name| Some((name.clone(), self.folder(name)?))).collect()
     }
 }
 

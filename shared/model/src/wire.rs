@@ -252,6 +252,9 @@ wire! {
     71, 1 => crate::AutoscaleRow;
     72, 1 => crate::PoolRow;
     73, 1 => crate::VolumesRow;
+    74, 1 => crate::CopiesRow;
+    75, 1 => crate::LinksRow;
+    304, 1 => crate::InternalTable;
 }
 
 #[cfg(test)]

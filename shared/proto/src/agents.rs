@@ -5,12 +5,12 @@ use std::net::IpAddr;
 
 use pontoon_model::settings::as_json;
 use pontoon_model::{
-    AppName, Assignment, BuildFacts, BuildId, BuildOutcome, Capacity, HostName, Incarnation, MemoryBytes, RuntimeKind,
-    ServoReport, SiteName,
+    AppName, Assignment, BuildFacts, BuildId, BuildOutcome, Capacity, HostName, Incarnation, InternalTable,
+    MemoryBytes, RuntimeKind, ServoReport, SiteName,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{HostUsage, KnownController, LogRequest, TerminalRequest, TrustUpdate};
+use crate::{HostUsage, KnownController, LogRequest, TerminalRequest, TrustUpdate, TunnelRequest};
 
 /// From an agent. A session begins with `Hello`, followed by a report of all servos.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,6 +99,10 @@ pub enum AgentDirective {
         stream: u64,
         request: TerminalRequest,
     },
+    /// Somebody wants a tunnel: call `Tunnel` with this `stream`. Only sent to [privileged](crate::known::PRIVILEGED) agents.
+    TunnelWanted { stream: u64, request: TunnelRequest },
+    /// Where internal names lead; sent at every change, and only to privileged agents.
+    Internal(InternalTable),
 }
 
 /// Who may connect to the servos of a host. The agent stores this on disk for its next start.

@@ -92,6 +92,34 @@ fn agents(text: &mut String) {
     message(text, "TerminalPart::Request", &TerminalPart::Request(request));
     message(text, "TerminalPart::Refused", &TerminalPart::Refused { why: "why".into() });
     message(text, "TerminalPart::Packet", &TerminalPart::Packet(Bytes::from_static(b"data")));
+    tunnels(text);
+}
+
+fn tunnels(text: &mut String) {
+    let request = |purpose| TunnelRequest { host: name("a"), purpose };
+    let connect = request(Purpose::Connect { from: name("b"), servo: ServoId(3), port: 5432 });
+    message(text, "AgentDirective::TunnelWanted", &AgentDirective::TunnelWanted { stream: 8, request: connect });
+    let target = InternalTarget { servo: ServoId(3), host: name("a"), agent: Some(known().grpc), rank: Some(1) };
+    let routes = InternalRoutes { names: [("db".into(), vec![target])].into(), callers: [name("b")].into() };
+    let table = InternalTable { apps: [(name("shop"), routes)].into() };
+    message(text, "InternalTable", &table);
+    message(text, "AgentDirective::Internal", &AgentDirective::Internal(table));
+    let folder = || "shop/data.7".to_owned();
+    for transfer in [
+        Transfer::Pack { app: name("shop"), folders: [("data".into(), folder())].into(), stopped: true },
+        Transfer::Dump { servo: ServoId(3), command: "dump".into() },
+        Transfer::Read { folder: folder() },
+        Transfer::Unpack { folders: [("data".into(), folder())].into(), bytes: 9 },
+        Transfer::Store { folder: folder(), decompress: true },
+        Transfer::Delete { folder: folder() },
+    ] {
+        message(text, "TunnelPart::Request", &TunnelPart::Request(request(Purpose::Transfer(transfer))));
+    }
+    message(text, "TunnelPart::Callback", &TunnelPart::Callback { stream: 8 });
+    message(text, "TunnelPart::Accepted", &TunnelPart::Accepted);
+    message(text, "TunnelPart::Data", &TunnelPart::Data(Bytes::from_static(b"data")));
+    message(text, "TunnelPart::End", &TunnelPart::End);
+    message(text, "TunnelPart::Failed", &TunnelPart::Failed { why: "why".into() });
 }
 
 fn known() -> KnownController {

@@ -74,6 +74,9 @@ pub const NO_MEMORY_LIMITS: &str = "pontoon-no-memory-limits";
 /// Request header of an agent's session: the architecture of its machine ([`pontoon_model::Architecture`]).
 pub const ARCHITECTURE: &str = "pontoon-architecture";
 
+/// Request header of an agent's session: it runs as root and uses Docker, so it serves tunnels and internal names.
+pub const PRIVILEGED: &str = "pontoon-privileged";
+
 /// Request header of an agent's session: its Docker engine does not answer.
 pub const DOCKER_SILENT: &str = "pontoon-docker-silent";
 

@@ -17,6 +17,7 @@ pub mod peers;
 pub mod raft;
 pub mod requests;
 pub mod terminals;
+pub mod tunnels;
 pub mod usage;
 
 #[cfg(test)]
@@ -49,6 +50,7 @@ pub use requests::{
     RequestStatsRequest, RequestsRow, ServoLoad, TailChunk, TailRequest,
 };
 pub use terminals::{ClientTerminal, TerminalPart, TerminalRequest};
+pub use tunnels::{Purpose, Transfer, Tunnel, TunnelAnswer, TunnelPart, TunnelRequest};
 pub use usage::{
     HistoryReply, HistoryRequest, HostUsage, ReportedUsage, ServoUsage, USAGE_EVERY, UsageReply, UsageRequest,
 };
@@ -82,6 +84,7 @@ pontoon_model::wire! {
     331, 1 => LogChunk;
     332, 1 => LogPushed;
     333, 1 => TerminalPart;
+    334, 1 => TunnelPart;
     340, 1 => ProposeRequest;
     341, 1 => ProposeReply;
     342, 1 => RelayBatch;

@@ -1,5 +1,7 @@
 //! What hosts and servos use. Agents report it, and controllers keep the newest report of each host in memory.
 
+use std::collections::BTreeMap;
+
 use pontoon_model::settings::as_json;
 use pontoon_model::{ControllerId, CpuMillis, HostName, MemoryBytes, Pressure, ServoId};
 use serde::{Deserialize, Serialize};
@@ -24,6 +26,9 @@ pub struct HostUsage {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pressure: Option<Pressure>,
     pub servos: Vec<ServoUsage>,
+    /// The disk space of volumes, by folder.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub volumes: BTreeMap<String, MemoryBytes>,
 }
 
 /// What a servo uses.

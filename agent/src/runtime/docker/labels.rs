@@ -12,6 +12,7 @@ pub(super) const HOST: &str = "pontoon.host";
 pub(super) const SERVO: &str = "pontoon.servo";
 pub(super) const BUILD: &str = "pontoon.build";
 pub(super) const BUNDLE: &str = "pontoon.bundle";
+const NAMES: &str = "pontoon.names";
 const APP: &str = "pontoon.app";
 const RELEASE: &str = "pontoon.release";
 /// The deployment of the servo.
@@ -32,7 +33,13 @@ pub(super) fn of_servo(settings: &DockerSettings, spec: &ServoSpec) -> HashMap<S
         (GENERATION.into(), spec.deployment.0.to_string()),
         (BUNDLE.into(), spec.bundle.digest.to_string()),
     ]);
+    labels.extend(spec.env.get(ServoSpec::NAMES).map(|names| (NAMES.into(), names.clone())));
     labels
+}
+
+/// The internal names that a container was created with. Its spec may have others by now.
+pub(super) fn names(labels: &HashMap<String, String>) -> Vec<String> {
+    labels.get(NAMES).into_iter().flat_map(|names| names.split(',')).map(str::to_owned).collect()
 }
 
 /// A Docker filter that matches the containers of this agent.

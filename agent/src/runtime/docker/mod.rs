@@ -21,7 +21,7 @@ mod session;
 mod usage;
 mod volumes;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -37,7 +37,7 @@ use pontoon_proto::LogLine;
 use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 
-use super::{BuildJob, Entered, Entry, Found, Launch, Runtime, RuntimeError, RuntimeEvent, Used};
+use super::{BuildJob, Endpoint, Entered, Entry, Found, Launch, Runtime, RuntimeError, RuntimeEvent, Used};
 
 /// The API version of Docker 20.10, the oldest supported version.
 const OLDEST_API: ClientVersion = ClientVersion { major_version: 1, minor_version: 41 };
@@ -84,6 +84,9 @@ pub struct DockerRuntime {
     /// The id of the network, which changes if somebody removes it and it is created again.
     network: Mutex<String>,
     just_ended: events::JustEnded,
+    endpoints: Mutex<Arc<[Endpoint]>>,
+    /// Servos that are paused for a snapshot. All others are resumed, so none stays frozen after a crash of the agent.
+    paused: Mutex<BTreeSet<ServoId>>,
     limits: SupportedLimits,
 }
 
@@ -123,6 +126,8 @@ impl DockerRuntime {
             image_builder,
             network: Mutex::new(network),
             just_ended: events::JustEnded::default(),
+            endpoints: Mutex::default(),
+            paused: Mutex::default(),
             limits,
         })
     }
@@ -313,6 +318,18 @@ impl Runtime for DockerRuntime {
     fn bridge(&self) -> Option<String> {
         // Docker's own choice, which it makes unless the network has another name for it.
         self.network().get(..12).map(|id| format!("br-{id}"))
+    }
+
+    fn gateway(&self) -> BoxFuture<'_, Option<std::net::IpAddr>> {
+        Box::pin(async { network::gateway(&self.engine, &self.network()).await })
+    }
+
+    fn endpoints(&self) -> Arc<[Endpoint]> {
+        self.endpoints.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn set_paused(&self, servo: ServoId, paused: bool) -> BoxFuture<'_, Result<(), RuntimeError>> {
+        Box::pin(self.pause_servo(servo, paused))
     }
 
     fn usage(&self) -> BoxFuture<'_, Vec<Used>> {

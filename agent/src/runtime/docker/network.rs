@@ -1,6 +1,7 @@
 //! The bridge network of the containers of a cluster. It does not allow traffic between them.
 
 use std::collections::HashMap;
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use bollard::Docker;
@@ -58,6 +59,11 @@ async fn create(engine: &Docker, settings: &DockerSettings, name: &str) -> Resul
         Err(error) if status(&error) == Some(409) => Ok(()),
         Err(error) => Err(unreachable(error)),
     }
+}
+
+pub(super) async fn gateway(engine: &Docker, id: &str) -> Option<IpAddr> {
+    let subnets = engine.inspect_network(id, None).await.ok()?.ipam?.config?;
+    subnets.into_iter().find_map(|subnet| subnet.gateway?.parse::<Ipv4Addr>().ok()).map(IpAddr::V4)
 }
 
 fn name_of(settings: &DockerSettings) -> String {

@@ -226,8 +226,11 @@ fn program(image: &ImageConfig, spec: &ServoSpec) -> Result<Program, String> {
     }
 }
 
-/// The port that a servo listens on: the exposed one, or the likeliest of several.
+/// The port that a servo listens on: that of the label `pontoon.port`, the exposed one, or the likeliest of several.
 fn port(image: &ImageConfig) -> u16 {
+    if let Some(port) = image.labels.as_ref().and_then(|labels| labels.get("pontoon.port")?.parse().ok()) {
+        return port;
+    }
     let number = |port: &String| port.strip_suffix("/tcp").unwrap_or(port).parse().ok();
     let exposed: Vec<u16> = image.exposed_ports.iter().flatten().filter_map(number).collect();
     match exposed[..] {

@@ -1,7 +1,8 @@
 //! The containers of servos.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
+use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bollard::errors::Error as EngineError;
@@ -16,10 +17,9 @@ use bollard::query_parameters::{
 use pontoon_model::{CpuMillis, MemoryBytes, Runtime, ServoId, ServoSpec, Size};
 use pontoon_terminal::{AWAIT, awaited_command};
 
-use super::{
-    DockerRuntime, INSIDE_PORT, SupportedLimits, USER, describe, files, labels, network, status, unreachable, volumes,
-};
-use crate::runtime::{Found, FoundState, Launch, RuntimeError, shell};
+use super::{DockerRuntime, INSIDE_PORT, SupportedLimits, USER, describe, files, labels, network, status, unreachable};
+use crate::internal::AddressBlock;
+use crate::runtime::{Endpoint, Found, FoundState, Launch, RuntimeError, shell};
 
 /// The maximum number of processes and threads: enough for a web server, but stops fork bombs.
 const PIDS: i64 = 256;
@@ -48,11 +48,11 @@ impl DockerRuntime {
     pub(super) async fn list_servos(&self) -> Result<Vec<Found>, RuntimeError> {
         let options = ListContainersOptionsBuilder::default().all(true).filters(&self.servo_filter()).build();
         let containers = self.engine.list_containers(Some(options)).await.map_err(unreachable)?;
-        let mut found = Vec::with_capacity(containers.len());
+        let (mut found, mut endpoints) = (Vec::with_capacity(containers.len()), Vec::new());
         for container in containers {
             let labels = container.labels.clone().unwrap_or_default();
             let Some(servo) = labels::servo(&labels) else { continue };
-            if container.state == Some(ContainerSummaryStateEnum::PAUSED) {
+            if container.state == Some(ContainerSummaryStateEnum::PAUSED) && !self.paused().contains(&servo) {
                 self.resume(servo).await;
             }
             let port = container.ports.iter().flatten().find(|port| port.public_port.is_some());
@@ -70,16 +70,40 @@ impl DockerRuntime {
                     None => continue,
                 },
             };
-            found.push(Found {
-                servo,
-                origin: labels::origin(&labels),
-                state,
-                published: port.and_then(|port| published(port, self.settings.listen_ip)),
-                probe: address(container.network_settings.and_then(|settings| settings.networks), inside),
-                limits_enforced: self.limits.memory,
-            });
+            let origin = labels::origin(&labels);
+            let probe = address(container.network_settings.and_then(|settings| settings.networks), inside);
+            if let (Some(origin), Some(probe), FoundState::Running) = (&origin, probe, state) {
+                endpoints.push(Endpoint {
+                    servo,
+                    app: origin.app.clone(),
+                    ip: probe.ip(),
+                    names: labels::names(&labels),
+                });
+            }
+            let published = port.and_then(|port| published(port, self.settings.listen_ip));
+            found.push(Found { servo, origin, state, published, probe, limits_enforced: self.limits.memory });
         }
+        self.set_endpoints(endpoints);
         Ok(found)
+    }
+
+    fn set_endpoints(&self, endpoints: Vec<Endpoint>) {
+        *self.endpoints.lock().unwrap_or_else(PoisonError::into_inner) = endpoints.into();
+    }
+
+    fn paused(&self) -> MutexGuard<'_, BTreeSet<ServoId>> {
+        self.paused.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) async fn pause_servo(&self, servo: ServoId, paused: bool) -> Result<(), RuntimeError> {
+        let name = self.servo_name(servo);
+        if paused {
+            self.paused().insert(servo);
+            return self.engine.pause_container(&name).await.map_err(unreachable);
+        }
+        let resumed = self.engine.unpause_container(&name).await;
+        self.paused().remove(&servo);
+        resumed.map_err(unreachable)
     }
 
     /// Continues a servo that somebody has paused with other tools.
@@ -172,7 +196,7 @@ impl DockerRuntime {
             None => program,
         };
         let options = CreateContainerOptionsBuilder::default().name(&self.servo_name(spec.id)).build();
-        let mounts = [self.provide_files(spec)?, self.provide_volumes(spec)?].concat();
+        let mounts = [self.provide_files(spec)?, self.provide_volumes(spec, &image, program.own_image).await?].concat();
         let mut body = self.body(launch, image, program);
         body.host_config.get_or_insert_default().mounts = Some(mounts);
         Ok(self.engine.create_container(Some(options), body).await.map(|_| ()))
@@ -183,14 +207,6 @@ impl DockerRuntime {
         files::provide(&self.settings, spec.id, &spec.files(), own_image).map_err(|error| RuntimeError::Start {
             servo: spec.id,
             why: format!("the files under [files] of pontoon.toml cannot be written into memory: {error}"),
-        })
-    }
-
-    fn provide_volumes(&self, spec: &ServoSpec) -> Result<Vec<Mount>, RuntimeError> {
-        let own_image = Runtime::of(spec.language, &spec.env).is_image();
-        volumes::provide(&self.settings.volumes, &spec.volumes(), own_image).map_err(|error| RuntimeError::Start {
-            servo: spec.id,
-            why: format!("its volumes cannot be used: {error}"),
         })
     }
 
@@ -207,10 +223,10 @@ impl DockerRuntime {
                 _ => RuntimeError::Start { servo, why },
             }
         })?;
-        let container = match launch.port {
-            Some(_) => self.inspect(servo).await?,
-            None => None,
-        };
+        // It may have the address of a servo that has just ended.
+        self.set_endpoints(Vec::new());
+        let is_checked = launch.port.is_some() || launch.spec.env.contains_key(ServoSpec::HEALTH_COMMAND);
+        let container = if is_checked { self.inspect(servo).await? } else { None };
         // If the servo has exited immediately, it has no address any more, and must be reported as exited.
         let state = match container.as_ref().and_then(|container| container.state.clone()) {
             Some(state) if state.running == Some(false) => ended(&state),
@@ -238,6 +254,8 @@ impl DockerRuntime {
             HashMap::from([(inside.clone(), Some(vec![binding]))])
         });
         let limits = limits(spec.size, self.limits);
+        let labels = labels::of_servo(&self.settings, spec);
+        let hosts = AddressBlock::of(&self.settings.host).hosts(&labels::names(&labels));
         ContainerCreateBody {
             image: Some(image),
             user: (!program.own_image).then(|| USER.into()),
@@ -245,13 +263,14 @@ impl DockerRuntime {
             working_dir: (!program.own_image).then(|| "/app".into()),
             entrypoint: Some(vec![INIT_INSIDE.into()]),
             cmd: Some([vec!["--".into()], program.words].concat()),
-            labels: Some(labels::of_servo(&self.settings, spec)),
+            labels: Some(labels),
             exposed_ports: launch.port.map(|_| vec![inside]),
             stop_signal: spec.env.get(ServoSpec::STOP_SIGNAL).cloned(),
             stop_timeout: Some(spec.grace.as_secs() as i64),
             host_config: Some(HostConfig {
                 binds: Some(vec![format!("{}:{INIT_INSIDE}:ro", self.settings.init.display())]),
                 port_bindings: bindings,
+                extra_hosts: Some(hosts),
                 network_mode: Some(self.network()),
                 log_config: Some(log_config(if spec.one_off { ONE_OFF_LOG_FILE } else { LOG_FILE })),
                 // The agent itself restarts servos, with increasing delays.
@@ -342,6 +361,9 @@ fn environment(spec: &ServoSpec, program: &Program) -> Vec<String> {
     env.remove(ServoSpec::STOP_SIGNAL);
     env.remove(ServoSpec::FILES);
     env.remove(ServoSpec::VOLUMES);
+    env.remove(ServoSpec::EXISTING_VOLUMES);
+    env.remove(ServoSpec::NAMES);
+    env.remove(ServoSpec::HEALTH_COMMAND);
     let inside = program.port.to_string();
     env.insert("PORT", &inside);
     if !program.own_image {

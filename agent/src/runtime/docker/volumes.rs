@@ -1,59 +1,99 @@
-//! Volumes of apps: plain folders on the host. The agent never removes them.
+//! Mounts the volumes of apps, which are plain folders on the host.
 
-use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, Permissions};
+use std::collections::HashMap;
+use std::fs::{self, Permissions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt, chown};
+use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::Path;
 
-use bollard::models::{Mount, MountType};
+use bollard::models::{
+    ContainerCreateBody, HostConfig, Mount, MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig,
+};
+use bollard::query_parameters::CreateContainerOptionsBuilder;
+use pontoon_model::ServoSpec;
 
-use super::UID;
+use super::{DockerRuntime, UID, describe, labels};
+use crate::runtime::RuntimeError;
+use crate::volumes::NewFolder;
 
-/// Makes the folders of volumes that do not exist yet, and returns the mounts. `folders` has the folder below `parent` for each path
-/// in the servo. `own_image`: the image of the app says who runs its programs, so everybody in the container may write.
-pub(super) fn provide(parent: &Path, folders: &BTreeMap<String, String>, own_image: bool) -> io::Result<Vec<Mount>> {
-    let named =
-        |error: io::Error, folder: &Path| io::Error::new(error.kind(), format!("{}: {error}", folder.display()));
-    let mount = |(inside, folder): (&String, &String)| {
-        let folder = parent.join(folder);
-        if !folder.exists() {
-            make(parent, &folder, own_image).map_err(|error| named(error, &folder))?;
+impl DockerRuntime {
+    /// Makes the folders that do not exist yet, and returns the mounts.
+    pub(super) async fn provide_volumes(
+        &self,
+        spec: &ServoSpec,
+        image: &str,
+        own_image: bool,
+    ) -> Result<Vec<Mount>, RuntimeError> {
+        let mut mounts = Vec::new();
+        for (inside, folder) in spec.volumes() {
+            let must_exist =
+                spec.env.get(ServoSpec::EXISTING_VOLUMES).is_some_and(|all| all.split(',').any(|one| one == folder));
+            let folder = self.settings.volumes.join(folder);
+            if must_exist && !folder.exists() {
+                let why = format!(
+                    "its volume {} is missing; mount its disk, run `pontoon volume restore`, or start empty with `pontoon volume remove`",
+                    folder.display()
+                );
+                return Err(RuntimeError::Start { servo: spec.id, why });
+            }
+            if !folder.exists() {
+                self.make_volume(&folder, own_image.then_some(image), &inside).await.map_err(|error| {
+                    let why = format!("its volume in {} cannot be created: {error}", folder.display());
+                    RuntimeError::Start { servo: spec.id, why }
+                })?;
+            }
+            let source = Some(folder.display().to_string());
+            mounts.push(Mount { typ: Some(MountType::BIND), source, target: Some(inside), ..Mount::default() });
         }
-        Ok(Mount {
-            typ: Some(MountType::BIND),
-            source: Some(folder.display().to_string()),
-            target: Some(inside.clone()),
-            ..Mount::default()
-        })
-    };
-    folders.iter().map(mount).collect()
-}
-
-/// Other users of the host cannot pass through `parent`. Containers do not: their mounts begin at the folder.
-fn make(parent: &Path, folder: &Path, own_image: bool) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
-    let temporary = folder.with_added_extension("new");
-    fs::create_dir_all(&temporary)?;
-    if own_image || chown(&temporary, Some(UID), Some(UID)).is_err() {
-        fs::set_permissions(&temporary, Permissions::from_mode(0o777))?;
+        Ok(mounts)
     }
-    fs::rename(&temporary, folder)
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    async fn make_volume(&self, folder: &Path, own_image: Option<&str>, inside: &str) -> io::Result<()> {
+        // Several servos of the app may start at once.
+        let _creating = self.images.creating.lock().await;
+        if folder.exists() {
+            return Ok(());
+        }
+        let new = NewFolder::create(folder)?;
+        // An image of the app says who runs its programs, so everybody in the container may write.
+        if own_image.is_some() || chown(new.path(), Some(UID), Some(UID)).is_err() {
+            fs::set_permissions(new.path(), Permissions::from_mode(0o777))?;
+        }
+        if let Some(image) = own_image {
+            self.populate(new.path(), image, inside).await?;
+        }
+        new.commit()
+    }
 
-    #[test]
-    fn a_volume_keeps_its_files() {
-        let parent = tempfile::tempdir().unwrap();
-        let folders = BTreeMap::from([("/data".to_owned(), "shop/data.7".to_owned())]);
-        let mounts = provide(&parent.path().join("volumes"), &folders, true).unwrap();
-        let source = mounts[0].source.clone().unwrap();
-        assert_eq!(mounts[0].target.as_deref(), Some("/data"));
-        fs::write(Path::new(&source).join("kept"), "1").unwrap();
-        let again = provide(&parent.path().join("volumes"), &folders, true).unwrap();
-        assert_eq!(fs::read(Path::new(again[0].source.as_ref().unwrap()).join("kept")).unwrap(), b"1");
+    /// Images expect a new volume to have the files and the owner that they have at its path. Docker copies these when it creates a
+    /// container with an empty volume of its own.
+    async fn populate(&self, folder: &Path, image: &str, inside: &str) -> io::Result<()> {
+        let device = folder.display().to_string();
+        let options =
+            [("type", "none"), ("o", "bind"), ("device", &device)].map(|(key, value)| (key.into(), value.into()));
+        let driver =
+            MountVolumeOptionsDriverConfig { name: Some("local".into()), options: Some(HashMap::from(options)) };
+        let mount = Mount {
+            typ: Some(MountType::VOLUME),
+            target: Some(inside.to_owned()),
+            volume_options: Some(MountVolumeOptions { driver_config: Some(driver), ..Default::default() }),
+            ..Mount::default()
+        };
+        let body = ContainerCreateBody {
+            image: Some(image.to_owned()),
+            cmd: Some(vec!["never-started".into()]),
+            labels: Some(labels::own(&self.settings)),
+            host_config: Some(HostConfig { mounts: Some(vec![mount]), ..Default::default() }),
+            ..Default::default()
+        };
+        let name = format!("pontoon-{}-{}-new-volume", self.settings.cluster, self.settings.host);
+        let copying = async {
+            self.remove_container(&name).await?;
+            self.engine
+                .create_container(Some(CreateContainerOptionsBuilder::default().name(&name).build()), body)
+                .await?;
+            self.remove_container(&name).await
+        };
+        copying.await.map_err(|error| io::Error::other(describe(&error)))
     }
 }

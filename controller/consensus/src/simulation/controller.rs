@@ -19,7 +19,7 @@ use pontoon_proto::{
     Inspected, LogChunk, LogRequest, MeasureRequest, MeasuredReply, MembershipReply, MembershipRequest, ProposeReply,
     ProposeRequest, ReadIndexReply, ReadIndexRequest, RejoinReply, RejoinRequest, RelayBatch, Relayed,
     RequestStatsReply, RequestStatsRequest, SealingKeysReply, SealingKeysRequest, TailChunk, TailRequest, TerminalPart,
-    UsageReply, UsageRequest,
+    TunnelPart, UsageReply, UsageRequest,
 };
 use tonic::body::Body;
 use tonic::{Request, Response, Status, Streaming};
@@ -284,6 +284,7 @@ impl peers_server::Peers for PeersStub {
     type OpenLogStream = Stub<LogChunk>;
     type OpenTailStream = Stub<TailChunk>;
     type OpenTerminalStream = Stub<TerminalPart>;
+    type TunnelStream = Stub<TunnelPart>;
 
     async fn propose(&self, request: Request<ProposeRequest>) -> Result<Response<ProposeReply>, Status> {
         transport::check_caller(&request)?;
@@ -351,6 +352,9 @@ impl peers_server::Peers for PeersStub {
         &self,
         _: Request<Streaming<TerminalPart>>,
     ) -> Result<Response<Self::OpenTerminalStream>, Status> {
+        not_here()
+    }
+    async fn tunnel(&self, _: Request<Streaming<TunnelPart>>) -> Result<Response<Self::TunnelStream>, Status> {
         not_here()
     }
     async fn audit(&self, _: Request<AuditRequest>) -> Result<Response<AuditReply>, Status> {

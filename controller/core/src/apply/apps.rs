@@ -32,6 +32,10 @@ impl State {
 
     pub(super) fn destroy_app(&mut self, command: &DestroyApp) -> Outcome {
         let app = self.app_or_reject(&command.name)?;
+        self.check_detached(&app.name)?;
+        self.release_volumes(&app.name);
+        self.links.remove(&app.name);
+        self.redirect_links(&app.name, None);
         // Its servos are no longer assigned, so the agents stop them. Balancers answer 404 from this route version on.
         let servos: Vec<_> = self.servos_of(&app.name).map(|servo| servo.id).collect();
         servos.into_iter().for_each(|id| self.remove_servo(id));
@@ -66,6 +70,15 @@ impl State {
         scale.size =
             Size { memory: command.memory.unwrap_or(old.size.memory), cpu: command.cpu.unwrap_or(old.size.cpu) };
         check_scale(&scale)?;
+        let is_stateful = self
+            .live_release(&app.name)
+            .is_some_and(|row| row.settings.service.is_some() && !row.settings.volumes.is_empty());
+        if is_stateful && scale.count.total() > 1 {
+            return Err(Rejected::invalid(format!(
+                "{} is a service, and two of its servos would write to the same files; give it more --memory instead",
+                app.name
+            )));
+        }
         let resized = scale.size != old.size;
         let grows = scale.count.total() > old.count.total() || scale.size.memory > old.size.memory;
         app.scale.insert(command.process.clone(), scale);

@@ -174,7 +174,7 @@ impl State {
             Rejected::not_found(format!("{name} has no release {of}; `pontoon releases` shows what it has"))
         })?;
         if !keep_env && !has_own_variables(&of) {
-            app.env = of.env.clone();
+            app.env = self.with_attachments(&app, of.env.clone());
         }
         let mut release = Release { created_at: self.header.time, env: app.env.clone(), reason, ..Release::clone(&of) };
         release.settings.preview = None;
@@ -183,6 +183,13 @@ impl State {
 
     /// Deploys release `before` again after a newer one broke. Its release command does not run again.
     pub(super) fn bring_back(&mut self, name: &AppName, before: ReleaseNumber) {
+        // Unlike a rollback, this also undoes the variable of a newly attached service, which may be what broke the app.
+        if let (Some(app), Some(release)) = (self.app(name), self.release(name, before))
+            && self.links.contains_key(name)
+            && !has_own_variables(release)
+        {
+            self.put_app(App { env: release.env.clone(), ..App::clone(app) });
+        }
         if let Ok(Reply::Release { deployment, .. }) =
             self.release_again(name, before, ReleaseReason::Rollback { to: before }, false)
             && let Some(row) = self.deployments.get(&deployment).cloned()

@@ -129,6 +129,9 @@ impl State {
             // Keep it for a while, so that clients can read its output and exit code.
             servo.desired = Desired::Drain { since_version: 0, since: self.header.time };
         }
+        if servo.status.is_up() {
+            self.note_mounted(&servo);
+        }
         if ended {
             self.note_end_of_run(&servo);
         }

@@ -12,6 +12,7 @@ mod in_place;
 mod jobs;
 mod labels;
 mod limits;
+mod links;
 mod log_drains;
 mod machines;
 mod one_offs;
@@ -23,6 +24,7 @@ mod side_release;
 pub(crate) mod tokens;
 pub(crate) mod trust;
 mod version_names;
+mod volume_tasks;
 mod volumes;
 mod webhooks;
 
@@ -93,6 +95,12 @@ impl State {
             Command::RemovePool(command) => self.remove_pool(command),
             Command::ChangePool(command) => self.change_pool(command),
             Command::RemoveVolume(command) => self.remove_volume(command),
+            Command::PlaceVolumes(command) => self.place_volumes(command),
+            Command::StartVolumeTask(command) => self.start_volume_task(command),
+            Command::AdvanceVolumeTask(command) => self.advance_volume_task(command),
+            Command::PruneVolumes(command) => self.prune_volumes(command),
+            Command::ForgetLeftover(command) => self.forget_leftover(command),
+            Command::ChangeLinks(command) => self.change_links(command),
             Command::StageEnv(StageEnv { app, set, unset }) => self.set_env(app, set, unset).map(|_| Reply::Done),
             Command::BuildSource(command) => self.build_source(command),
             Command::StartBuild(command) => {

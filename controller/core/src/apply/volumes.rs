@@ -1,8 +1,11 @@
 //! Volumes. Each app has all of its volumes on one host: that of the first servo that uses one.
 
-use pontoon_model::{AppName, HostName, HostState, ReleaseNumber, ReleaseSettings, Volume, VolumesRow};
+use pontoon_model::{
+    AppName, HostName, HostState, Leftover, Location, ReleaseNumber, ReleaseSettings, Servo, Timestamp, Volume,
+    VolumesRow,
+};
 
-use crate::command::RemoveVolume;
+use crate::command::{ForgetLeftover, PlaceVolumes, PruneVolumes, RemoveVolume};
 use crate::{Outcome, Rejected, Reply, State};
 
 impl State {
@@ -15,17 +18,41 @@ impl State {
         let mut row = self.volumes.get(app).map_or_else(new, |row| VolumesRow::clone(row));
         let (known, generation, created_at) = (row.volumes.len(), self.header.index, self.header.time);
         for name in release.settings.volumes.keys() {
-            row.volumes.entry(name.clone()).or_insert(Volume { created_at, generation });
+            row.volumes.entry(name.clone()).or_insert(Volume { created_at, generation, has_files: false });
         }
         if row.volumes.len() > known {
             self.volumes.insert(app.clone(), row.into());
         }
     }
 
-    /// Forgets a volume. Its files stay on the host.
+    /// Records that the volumes of a running servo exist.
+    pub(super) fn note_mounted(&mut self, servo: &Servo) {
+        let Some(row) = self.volumes_of(&servo.app).filter(|row| row.host == servo.host && !Self::is_loader(servo))
+        else {
+            return;
+        };
+        let (mut row, release) = (VolumesRow::clone(row), self.release(&servo.app, servo.release));
+        for (name, volume) in &mut row.volumes {
+            volume.has_files |= release.is_some_and(|release| release.settings.volumes.contains_key(name));
+        }
+        self.volumes.insert(servo.app.clone(), row.into());
+    }
+
+    pub(super) fn place_volumes(&mut self, PlaceVolumes { app, host }: &PlaceVolumes) -> Outcome {
+        self.app_or_reject(app)?;
+        if let Some(row) = self.volumes_of(app) {
+            return Err(Rejected::conflict(format!(
+                "{app} already has volumes on {}; use `pontoon volume move`",
+                row.host
+            )));
+        }
+        self.put_volumes(app, Some(VolumesRow { app: app.clone(), host: host.clone(), volumes: Default::default() }));
+        Ok(Reply::Done)
+    }
+
     pub(super) fn remove_volume(&mut self, command: &RemoveVolume) -> Outcome {
         let RemoveVolume { app, volume } = command;
-        let row = self.volumes.get(app).filter(|row| row.volumes.contains_key(volume)).ok_or_else(|| {
+        self.volumes.get(app).filter(|row| row.volumes.contains_key(volume)).ok_or_else(|| {
             Rejected::not_found(format!(
                 "{app} has no volume {volume}; `pontoon volume list` shows those that there are"
             ))
@@ -41,12 +68,62 @@ impl State {
                 servo.id, servo.process
             )));
         }
-        let mut row = VolumesRow::clone(row);
-        row.volumes.remove(volume);
-        match row.volumes.is_empty() {
-            true => self.volumes.remove(app),
-            false => self.volumes.insert(app.clone(), row.into()),
-        };
+        self.check_no_task(app)?;
+        self.set_aside(app, |name| name == volume, "it was removed", None);
+        Ok(Reply::Done)
+    }
+
+    /// For an app that is being destroyed. Its volumes wait for the next app of this name, but a new service starts empty.
+    pub(super) fn release_volumes(&mut self, app: &AppName) {
+        self.end_volume_task(app, Some("the app was destroyed".into()));
+        let is_service = self.service(app).is_some();
+        self.set_aside(app, |_| is_service, "the service was destroyed", None);
+    }
+
+    /// Turns volumes into leftovers.
+    pub(super) fn set_aside(
+        &mut self,
+        app: &AppName,
+        which: impl Fn(&str) -> bool,
+        why: &str,
+        delete_at: Option<Timestamp>,
+    ) {
+        let Some(mut row) = self.volumes_of(app).map(|row| VolumesRow::clone(row)) else { return };
+        for (_, folder) in row.folders().into_iter().filter(|(name, _)| which(name)) {
+            self.add_leftover(app, Location::on(&row.host, folder), why, delete_at);
+        }
+        row.volumes.retain(|name, _| !which(name));
+        self.put_volumes(app, Some(row).filter(|row| !row.volumes.is_empty()));
+    }
+
+    pub(super) fn add_leftover(&mut self, app: &AppName, location: Location, why: &str, delete_at: Option<Timestamp>) {
+        let leftover = Leftover { location, since: self.header.time, why: why.to_owned(), delete_at };
+        self.change_copies(app, |copies| copies.leftovers.push(leftover));
+    }
+
+    pub(super) fn prune_volumes(&mut self, PruneVolumes { app, snapshots }: &PruneVolumes) -> Outcome {
+        if *snapshots {
+            self.check_no_task(app)?;
+            self.delete_snapshots(app, |_| true);
+        }
+        let now = self.header.time;
+        self.change_copies(app, |copies| {
+            copies.leftovers.iter_mut().for_each(|leftover| leftover.delete_at = Some(now))
+        });
+        Ok(Reply::Done)
+    }
+
+    /// Deletes the snapshots with these numbers.
+    pub(super) fn delete_snapshots(&mut self, app: &AppName, which: impl Fn(u32) -> bool) {
+        let all = self.copies_of(app).map(|copies| copies.snapshots.clone()).unwrap_or_default();
+        for snapshot in all.into_iter().filter(|snapshot| which(snapshot.number)) {
+            self.add_leftover(app, snapshot.location, "an old snapshot", Some(self.header.time));
+        }
+        self.change_copies(app, |copies| copies.snapshots.retain(|snapshot| !which(snapshot.number)));
+    }
+
+    pub(super) fn forget_leftover(&mut self, ForgetLeftover { app, location }: &ForgetLeftover) -> Outcome {
+        self.change_copies(app, |copies| copies.leftovers.retain(|leftover| leftover.location != *location));
         Ok(Reply::Done)
     }
 }

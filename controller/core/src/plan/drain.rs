@@ -76,10 +76,13 @@ fn stop_at(draft: &Draft<'_>, servo: &Servo, version: RouteVersion, since: Times
 /// How long requests in flight may delay the stop of a servo that has been draining since `since`.
 fn longest_drain(draft: &Draft<'_>, servo: &Servo, since: Timestamp) -> Duration {
     let deployment = draft.state.app(&servo.app).and_then(|app| draft.state.deployment(app.deployment?));
-    if deployment.is_some_and(|row| matches!(row.phase, Phase::InPlace { old, .. } if old == servo.id)) {
+    let release = draft.state.release(&servo.app, servo.release);
+    // In both cases its successor cannot start before it has ended.
+    if deployment.is_some_and(|row| matches!(row.phase, Phase::InPlace { old, .. } if old == servo.id))
+        || release.is_some_and(|release| !release.settings.volumes.is_empty())
+    {
         return in_place::IN_FLIGHT_GRACE;
     }
-    let release = draft.state.release(&servo.app, servo.release);
     let longest = release.map(|release| release.settings.drain()).unwrap_or_default();
     let is_later = |other: &Servo| {
         other.one_off.is_none()

@@ -127,6 +127,9 @@ fn answers_with_errors(state: &State, app: &App, deployment: &Deployment) -> Opt
 pub fn unhealthy(state: &State, servo: &Servo) -> Option<String> {
     let ServoStatus::Unhealthy { http_status } = servo.status else { return None };
     let release = state.release(&servo.app, servo.release);
+    if release.is_some_and(|release| release.settings.health_command.is_some()) {
+        return Some(format!("servo {} on {} fails its health command", servo.id, servo.host));
+    }
     let path = release.and_then(|release| release.health.path.as_deref()).unwrap_or("/");
     let answers = http_status.map_or_else(|| "does not answer".to_owned(), |status| format!("answers {status} to"));
     Some(format!("servo {} on {} {answers} GET {path}", servo.id, servo.host))
@@ -259,7 +262,9 @@ fn make_room_for_healthy(draft: &mut Draft<'_>, app: &App, deployment: Deploymen
 /// cause may be elsewhere (a database), and then new servos are no better.
 fn to_replace(state: &State, app: &App, deployment: DeploymentId) -> Option<Servo> {
     let release = release_of(state, app, deployment).and_then(|number| state.release(&app.name, number))?;
-    release.health.path.as_ref()?;
+    // With volumes, the replacement would start beside it and write to the same files.
+    let has_check = release.health.path.is_some() || release.settings.health_command.is_some();
+    (has_check && release.settings.volumes.is_empty()).then_some(())?;
     servos_of_deployment(state, app, deployment).find(|servo| matches!(servo.status, ServoStatus::Unhealthy { .. }))
 }
 
@@ -323,7 +328,7 @@ fn drain_surplus(draft: &mut Draft<'_>, app: &App, process: &ProcessName, deploy
         let all: Vec<Servo> = servos_of_process(&draft.state, app, process, deployment).collect();
         let replaced = to_replace(&draft.state, app, deployment).map(|servo| servo.id);
         let is_lost =
-            |servo: &Servo| draft.state.is_left(&servo.host) || servo.could_not_start() || Some(servo.id) == replaced;
+            |servo: &Servo| draft.state.must_leave(servo) || servo.could_not_start() || Some(servo.id) == replaced;
         let is_ready = |servo: &Servo| servo.status.is_up() && !is_lost(servo);
         let on_kept_hosts = all.iter().filter(|servo| !is_lost(servo)).count();
         let ready = all.iter().filter(|servo| is_ready(servo)).count();
@@ -372,7 +377,7 @@ fn on_kept_hosts<'a>(
     process: &'a ProcessName,
     deployment: DeploymentId,
 ) -> impl Iterator<Item = Servo> + 'a {
-    servos_of_process(state, app, process, deployment).filter(move |servo| !state.is_left(&servo.host))
+    servos_of_process(state, app, process, deployment).filter(move |servo| !state.must_leave(servo))
 }
 
 /// A servo that exited and thereby fails the deployment.

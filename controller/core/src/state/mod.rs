@@ -3,6 +3,7 @@
 mod acme;
 mod answers;
 mod changes;
+mod data;
 mod difference;
 mod edge;
 mod firewall;
@@ -19,8 +20,8 @@ mod unsettled;
 use imbl::{OrdMap, OrdSet};
 use pontoon_model::{
     ApiToken, App, AppName, AutoscaleRow, BackupsRow, Balancer, BalancerName, Build, BuildId, ChosenTiming, Controller,
-    ControllerId, Deployment, DeploymentId, Digest, Host, HostName, JobsRow, LogDrainsRow, PoolRow, Release,
-    ReleaseNumber, RouteVersion, Servo, ServoId, Timestamp, TokenId, VolumesRow, WebhooksRow,
+    ControllerId, CopiesRow, Deployment, DeploymentId, Digest, Host, HostName, JobsRow, LinksRow, LogDrainsRow,
+    PoolRow, Release, ReleaseNumber, RouteVersion, Servo, ServoId, Timestamp, TokenId, VolumesRow, WebhooksRow,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -61,6 +62,8 @@ pub struct State {
     pub(crate) autoscale: OrdMap<AppName, Arc<AutoscaleRow>>,
     pub(crate) pools: OrdMap<String, Arc<PoolRow>>,
     pub(crate) volumes: OrdMap<AppName, Arc<VolumesRow>>,
+    pub(crate) copies: OrdMap<AppName, Arc<CopiesRow>>,
+    pub(crate) links: OrdMap<AppName, Arc<LinksRow>>,
     /// `None` without log drains.
     pub(crate) log_drains: Option<Arc<LogDrainsRow>>,
     /// `None` if the cluster makes no backups.

@@ -7,8 +7,7 @@ use pontoon_model::{
     ApiToken, App, AppName, AutoscaleRow, BackupsRow, Balancer, BalancerName, BlobRef, Build, BuildId, BuildState,
     ChosenTiming, Controller, ControllerId, Count, Deployment, DeploymentId, Desired, Digest, Host, HostName,
     HostState, JobRun, JobsRow, LogDrainsRow, MemoryBytes, OtherArchitecture, PoolRow, ProcessName, Release,
-    ReleaseNumber, ReleaseReason, RouteVersion, Scale, Servo, ServoId, SideRelease, Timestamp, TokenId, VolumesRow,
-    WebhooksRow,
+    ReleaseNumber, ReleaseReason, RouteVersion, Scale, Servo, ServoId, SideRelease, Timestamp, TokenId, WebhooksRow,
 };
 
 use super::{Acme, Edge, Settings, State, Trust};
@@ -225,14 +224,8 @@ impl State {
         self.pools.get(name)
     }
 
-    /// The volumes of all apps.
-    pub fn volumes(&self) -> impl Iterator<Item = &Arc<VolumesRow>> {
-        self.volumes.values()
-    }
-
-    /// The volumes of an app; `None` if it has none.
-    pub fn volumes_of(&self, app: &AppName) -> Option<&Arc<VolumesRow>> {
-        self.volumes.get(app)
+    pub fn live_release(&self, app: &AppName) -> Option<&Arc<Release>> {
+        self.release(app, self.app(app)?.live?.release)
     }
 
     /// The log drains; `None` if there are none.
@@ -386,7 +379,7 @@ impl State {
     }
 
     /// The newest build that made this bundle.
-    pub(crate) fn build_of(&self, app: &AppName, bundle: Digest) -> Option<&Arc<Build>> {
+    pub fn build_of(&self, app: &AppName, bundle: Digest) -> Option<&Arc<Build>> {
         let mut ended = self.unsettled.ended_builds(app).rev().filter_map(|id| self.build(id));
         ended.find(|build| build.bundle().is_some_and(|made| made.digest == bundle))
     }

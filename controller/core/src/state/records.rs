@@ -5,9 +5,9 @@ use std::sync::Arc;
 use pontoon_model::wire::{self, Envelope, Wire, WireError};
 use pontoon_model::{
     AccessRow, AcmeRow, ApiToken, App, AuthorityRow, AutoscaleRow, BackupsRow, Balancer, Build, Certificate, Challenge,
-    ChosenTiming, Controller, Deployment, DomainRow, EdgeKeys, EdgeStamp, Founding, Host, JobsRow, JoinToken,
-    LogDrainsRow, Machine, OpenPortsRow, OrderRow, PeerRow, PoolRow, PortRow, Release, RevokedKey, RouteVersion,
-    SealingKey, Servo, SideReleasesRow, SourcesRow, TrafficRow, VolumesRow, WebhooksRow,
+    ChosenTiming, Controller, CopiesRow, Deployment, DomainRow, EdgeKeys, EdgeStamp, Founding, Host, JobsRow,
+    JoinToken, LinksRow, LogDrainsRow, Machine, OpenPortsRow, OrderRow, PeerRow, PoolRow, PortRow, Release, RevokedKey,
+    RouteVersion, SealingKey, Servo, SideReleasesRow, SourcesRow, TrafficRow, VolumesRow, WebhooksRow,
 };
 
 use super::answers::AnsweredRow;
@@ -70,6 +70,8 @@ impl State {
             .chain(rows(self.log_drains.iter().cloned(), level))
             .chain(rows(self.pools.values().cloned(), level))
             .chain(rows(self.volumes.values().cloned(), level))
+            .chain(rows(self.links.values().cloned(), level))
+            .chain(rows(self.copies.values().cloned(), level))
             .chain(rows(self.autoscale.values().cloned(), level))
             .chain(self.edge_stamp().iter().map(wire::encode).collect::<Vec<_>>())
             .chain(self.answers.rows().map(|row| wire::encode(&row)))
@@ -228,6 +230,14 @@ impl State {
             VolumesRow::KIND => {
                 let row = VolumesRow::open(&envelope)?;
                 self.volumes.insert(row.app.clone(), row.into());
+            }
+            CopiesRow::KIND => {
+                let row = CopiesRow::open(&envelope)?;
+                self.copies.insert(row.app.clone(), row.into());
+            }
+            LinksRow::KIND => {
+                let row = LinksRow::open(&envelope)?;
+                self.links.insert(row.app.clone(), row.into());
             }
             LogDrainsRow::KIND => self.log_drains = Some(LogDrainsRow::open(&envelope)?.into()),
             PortRow::KIND => {

@@ -318,7 +318,7 @@ impl World {
         self.start_with(app, HealthCheck::default(), settings)
     }
 
-    fn build_with(&mut self, app: &AppName, health: HealthCheck, settings: ReleaseSettings) -> Outcome {
+    pub fn build_with(&mut self, app: &AppName, health: HealthCheck, settings: ReleaseSettings) -> Outcome {
         let reply = self.start_with(app, health, settings)?;
         self.built(reply)
     }

@@ -2,14 +2,18 @@
 
 pub(crate) mod activity;
 pub(crate) mod app;
+pub(crate) mod app_data;
 pub(crate) mod apps;
 pub(crate) mod builds;
+pub(crate) mod data;
+pub(crate) mod data_actions;
 pub(crate) mod domains;
 pub(crate) mod hosts;
 pub(crate) mod logs;
 pub(crate) mod overview;
 pub(crate) mod reference;
 pub(crate) mod releases;
+pub(crate) mod services;
 pub(crate) mod terminal;
 pub(crate) mod tokens;
 pub(crate) mod variables;

@@ -88,7 +88,7 @@ fn apps_table(apps: &[App]) -> Markup {
                                 th scope="row" { a #{ "app-" (app.name) } href={ "/apps/" (app.name) } { (app.name) } }
                                 td { (app_state(app)) }
                                 td { (app.live.map_or("–".to_owned(), |live| live.to_string())) }
-                                td { @if let Some(url) = app.urls.first() { a href=(url) { (url) } } @else { "–" } }
+                                td { @if let Some(url) = app.urls.first().filter(|_| app.scale.contains_key(&ProcessName::web())) { a href=(url) { (url) } } @else { "–" } }
                             }
                         }
                     }
@@ -99,15 +99,13 @@ fn apps_table(apps: &[App]) -> Markup {
 }
 
 pub(crate) fn app_state(app: &App) -> Markup {
-    // Other processes take no requests, and are not counted as ready here.
-    let serving = app.scale.iter().filter(|(process, _)| **process == ProcessName::web() || process.is_tcp());
-    let wanted: u32 = serving.map(|(_, scale)| scale.count + scale.sites.values().sum::<u32>()).sum();
+    let wanted: u32 = app.scale.values().map(|scale| scale.count + scale.sites.values().sum::<u32>()).sum();
     let ready = format!("{} of {wanted} ready", app.ready);
     match (app.live, app.deployment) {
         _ if !app.waiting.is_empty() => state(State::Bad, format!("{ready}; waiting")),
         (_, Some(_)) => state(State::Busy, "deploying"),
         (None, None) => state(State::Busy, "not deployed"),
-        (Some(_), None) if wanted == 0 => state(State::Good, "live, without web servos"),
+        (Some(_), None) if wanted == 0 => state(State::Good, "live, without servos"),
         (Some(_), None) if app.ready < wanted => state(State::Bad, ready),
         (Some(_), None) => state(State::Good, ready),
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{Stream, TryStreamExt as _};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use object_store::aws::AmazonS3Builder;
 use object_store::buffered::BufWriter;
 use object_store::local::LocalFileSystem;
@@ -14,10 +14,13 @@ use object_store::path::Path;
 use object_store::{ClientOptions, ObjectStore, ObjectStoreExt as _, RetryConfig};
 use pontoon_backup::seal::{SecretString, open_from, seal_with_random};
 use pontoon_backup::{Contents, verify};
-use pontoon_kit::clock;
+use pontoon_kit::{CancellationToken, clock};
 use pontoon_model::{BackupTarget, SecretPlace, StoredBackup, Timestamp};
+use pontoon_proto::blobs::PART_BYTES;
 use tokio::io::AsyncWriteExt as _;
 use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use crate::error::with_causes;
@@ -163,7 +166,23 @@ impl Target {
         passphrase: SecretString,
     ) -> Result<StoredBackup, String> {
         let name = name_of(cluster, at);
-        let path = self.folder.clone().join(name.as_str());
+        let size = self.write(&name, bytes, passphrase).await?;
+        Ok(StoredBackup { name, at, size })
+    }
+
+    /// Stores an encrypted file, and returns its size.
+    pub(crate) async fn write(
+        &self,
+        name: &str,
+        bytes: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+        passphrase: SecretString,
+    ) -> Result<u64, String> {
+        let path = self.path(name);
+        // The thread outlives this future, and must not go on copying without it.
+        let abandoned = CancellationToken::new();
+        let _guard = abandoned.clone().drop_guard();
+        let bytes = bytes
+            .map(move |part| if abandoned.is_cancelled() { Err(io::Error::other("it was cancelled")) } else { part });
         let writer = BufWriter::with_capacity(self.store.clone(), path.clone(), PART);
         let writer = writer.with_max_concurrency(PARTS_AT_ONCE);
         let copying = tokio::task::spawn_blocking(move || {
@@ -187,9 +206,35 @@ impl Target {
                 Err(error)
             }
         };
-        stored.map_err(|error| format!("{} did not take the backup: {}", self.url, reason(&error)))?;
-        let size = self.store.head(&path).await.map_err(|error| self.explain(&error))?.size;
-        Ok(StoredBackup { name, at, size })
+        stored.map_err(|error| format!("nothing was stored in {}: {}", self.url, reason(&error)))?;
+        Ok(self.store.head(&path).await.map_err(|error| self.explain(&error))?.size)
+    }
+
+    /// The content of a file that [`Self::write`] has stored.
+    pub(crate) async fn decrypted(
+        &self,
+        name: &str,
+        passphrase: SecretString,
+    ) -> Result<ReceiverStream<io::Result<Bytes>>, String> {
+        let (file, (sender, parts)) = (self.read(name).await?, mpsc::channel(2));
+        tokio::task::spawn_blocking(move || {
+            let copy = || {
+                let mut opened = open_from(file, passphrase).map_err(|error| io::Error::other(reason(&error)))?;
+                loop {
+                    let mut part = Vec::with_capacity(PART_BYTES);
+                    if (&mut opened).take(PART_BYTES as u64).read_to_end(&mut part)? == 0
+                        || sender.blocking_send(Ok(part.into())).is_err()
+                    {
+                        return Ok(());
+                    }
+                }
+            };
+            if let Err(error) = copy() {
+                // Fails only if the reader has gone.
+                let _ = sender.blocking_send(Err(error));
+            }
+        });
+        Ok(ReceiverStream::new(parts))
     }
 
     /// Reads a whole backup and checks it.
@@ -205,13 +250,26 @@ impl Target {
 
     /// A reader for threads that run no async code.
     pub async fn read(&self, name: &str) -> Result<impl Read + Send + use<>, String> {
-        let file = self.store.get(&self.folder.clone().join(name)).await.map_err(|error| self.explain(&error))?;
-        let bytes = file.into_stream().map_err(io::Error::other);
+        let (store, path) = (self.store.clone(), self.path(name));
+        let size = store.head(&path).await.map_err(|error| self.explain(&error))?.size;
+        // In parts, because the timeout of a request includes its whole body.
+        let part = move |from: u64| {
+            let (store, path) = (store.clone(), path.clone());
+            async move { store.get_range(&path, from..size.min(from + PART as u64)).await }
+        };
+        let bytes = stream::iter((0..size).step_by(PART)).then(part).map_err(io::Error::other).boxed();
         Ok(SyncIoBridge::new_with_handle(StreamReader::new(bytes), Handle::current()))
     }
 
     pub async fn remove(&self, name: &str) -> Result<(), String> {
-        self.store.delete(&self.folder.clone().join(name)).await.map_err(|error| self.explain(&error))
+        match self.store.delete(&self.path(name)).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(self.explain(&error)),
+        }
+    }
+
+    fn path(&self, name: &str) -> Path {
+        name.split('/').fold(self.folder.clone(), Path::join)
     }
 
     fn explain(&self, error: &object_store::Error) -> String {

@@ -15,6 +15,7 @@ mod metric_commands;
 mod planner;
 mod pools;
 mod storage;
+mod volumes;
 mod wait_reasons;
 mod webhooks;
 
@@ -28,9 +29,10 @@ use crate::log_drain::Follower;
 use crate::requests::RequestStats;
 use crate::rest::TokenHash;
 use crate::sealing::SealingKeys;
-use crate::sessions::{Heartbeats, Logs, Tails, Terminals};
+use crate::sessions::{Heartbeats, Logs, Tails, Terminals, Tunnels};
 use crate::tasks::{Tasks, never_fails, once, until};
 use crate::usage::UsageReports;
+use crate::volumes::Copier;
 use acme::{CertificateOrders, DnsHook};
 use autoscaler::Autoscaler;
 use backups::BackupMaker;
@@ -64,6 +66,7 @@ pub(crate) struct Leader<'a> {
     pub(crate) history: &'a History,
     pub(crate) logs: &'a Logs,
     pub(crate) terminals: &'a Terminals,
+    pub(crate) tunnels: &'a Tunnels,
     pub(crate) tails: &'a Tails,
 }
 
@@ -182,6 +185,18 @@ impl Leader<'_> {
             stopping: stopping(),
         };
         tasks.spawn("the making of backups", until(stopping(), backups.run()));
+
+        let copier = Copier {
+            own: self.consensus.id(),
+            feed: feed(),
+            proposer: proposer(),
+            peers: self.consensus.peers(),
+            sealing: sealing(),
+            usage: self.usage.clone(),
+            terminals: self.terminals.clone(),
+            tunnels: self.tunnels.clone(),
+        };
+        tasks.spawn("the copying of volumes", until(stopping(), volumes::run(copier, leadership())));
 
         if let Some(config) = self.config.founding.clone() {
             let founder = AuthorityFounder {

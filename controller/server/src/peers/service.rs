@@ -15,7 +15,7 @@ use pontoon_proto::{
     InspectRequest, Inspected, LogChunk, LogRequest, MeasureRequest, MeasuredReply, MembershipReply, MembershipRequest,
     ProposeReply, ProposeRequest, ReadIndexReply, ReadIndexRequest, RejoinReply, RejoinRequest, RelayBatch, Relayed,
     RequestStatsReply, RequestStatsRequest, SealingKeysReply, SealingKeysRequest, TailChunk, TailRequest, TerminalPart,
-    UsageReply, UsageRequest, known,
+    TunnelAnswer, TunnelPart, UsageReply, UsageRequest, known,
 };
 use tokio::sync::watch;
 use tokio_stream::wrappers::ReceiverStream;
@@ -30,7 +30,7 @@ use crate::history::History;
 use crate::leader::LeaderMemory;
 use crate::requests::RequestStats;
 use crate::sealing::SealingKeys;
-use crate::sessions::{ConnectedMachines, Heartbeats, Logs, Tails, Terminals};
+use crate::sessions::{ConnectedMachines, Heartbeats, Logs, Tails, Terminals, Tunnels};
 use crate::usage::UsageReports;
 use pontoon_consensus::joining::{hint, members, rejoin};
 use pontoon_consensus::{Consensus, Leadership, MembershipQueue, Proposer, Reads, StateFeed};
@@ -55,6 +55,7 @@ pub struct PeersService {
     pub logs: Logs,
     /// Opens terminal sessions with those agents.
     pub terminals: Terminals,
+    pub tunnels: Tunnels,
     /// The agents and balancers that are connected here.
     pub connected: ConnectedMachines,
     /// The request counts that those balancers report.
@@ -82,6 +83,7 @@ impl PeersRpc for PeersService {
     type GetBlobStream = BoxStream<BlobPart>;
     type OpenLogStream = BoxStream<LogChunk>;
     type OpenTailStream = BoxStream<TailChunk>;
+    type TunnelStream = TunnelAnswer;
     type OpenTerminalStream = ReceiverStream<Result<TerminalPart, Status>>;
 
     async fn propose(&self, request: Request<ProposeRequest>) -> RpcResult<ProposeReply> {
@@ -221,6 +223,11 @@ impl PeersRpc for PeersService {
         rpc::caller(&request, Role::Controller)?;
         // Not forwarded: the caller asks every controller itself.
         self.terminals.answer(request.into_inner(), self.shutdown.clone()).await.map(Response::new)
+    }
+
+    async fn tunnel(&self, request: Request<Streaming<TunnelPart>>) -> RpcResult<TunnelAnswer> {
+        let peer = rpc::caller(&request, Role::Controller)?;
+        self.tunnels.answer(&peer, request.into_inner(), self.shutdown.clone()).await
     }
 
     async fn audit(&self, request: Request<AuditRequest>) -> RpcResult<AuditReply> {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::extract::State as Context;
-use axum::response::IntoResponse;
 use pontoon_api::manifest::{Manifest, initial_scale};
 use pontoon_api::query::AppQuery;
 use pontoon_api::side_release::SetSideRelease;
@@ -38,7 +37,7 @@ pub(super) async fn start(
     key: Key,
     Path(app): Path<AppName>,
     Json(body): Json<StartBuild>,
-) -> ApiResult<impl IntoResponse> {
+) -> ApiResult<Applied<Build>> {
     find(&api.feed.snapshot(), &app)?;
     api.fetcher.ensure(&body.source).await?;
     let size = api.store.size(&body.source).await.ok_or(BlobError::Missing { digest: body.source })?;
@@ -98,6 +97,11 @@ fn preview_plan(api: &Api, state: &State, app: &AppName, own: &PreviewSettings) 
 fn check_variables(state: &State, app: &AppName, files: &Inspection) -> ApiResult<()> {
     let Some(text) = files.text("pontoon.toml") else { return Ok(()) };
     let (manifest, env) = (Manifest::parse(text).map_err(ApiError::invalid)?, &find(state, app)?.env);
+    if manifest.service.is_some() && !env.contains_key(model::ServiceSettings::PASSWORD) {
+        return Err(ApiError::invalid(format!(
+            "pontoon.toml has [service], but {app} is an ordinary app; create the service with `pontoon service create ./FOLDER NAME`"
+        )));
+    }
     let of_files = manifest.files.values().map(|name| (name, "[files]"));
     let mut needed = of_files.chain(manifest.secrets.keys().map(|name| (name, "[secrets]")));
     match needed.find(|(name, _)| !env.contains_key(*name)) {

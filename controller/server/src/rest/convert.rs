@@ -177,8 +177,9 @@ fn state_of(host: &Host, is_empty: bool) -> String {
 }
 
 pub(super) fn host(state: &State, host: &Host) -> api::Host {
-    // Also without builds.
-    let is_empty = state.reserved_memory(&host.name) == MemoryBytes::default();
+    // Also without builds and volumes.
+    let has_volumes = state.volumes().any(|row| row.host == host.name && !row.volumes.is_empty());
+    let is_empty = state.reserved_memory(&host.name) == MemoryBytes::default() && !has_volumes;
     api::Host {
         name: host.name.clone(),
         site: host.site.clone(),

@@ -44,7 +44,7 @@ pub(super) async fn change(
 
 /// Encrypts values. One that the app or one of its releases already has keeps its sealed form, so that it compares
 /// equal.
-fn sealed(
+pub(super) fn sealed(
     api: &Api,
     state: &State,
     app: &AppName,

@@ -15,6 +15,7 @@ mod change;
 mod controllers;
 mod controllers_header;
 mod convert;
+mod data_problems;
 mod dns;
 mod edge;
 mod env;
@@ -31,6 +32,7 @@ mod jobs;
 mod labels;
 mod large_response;
 mod limits;
+mod links;
 mod log_drains;
 mod logs;
 mod machines;
@@ -45,6 +47,7 @@ mod requests;
 mod sealing;
 mod serve;
 mod service;
+mod services;
 mod servos;
 mod side_release;
 mod source;
@@ -260,6 +263,16 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Api> {
         Endpoint::ShowMetrics => route(endpoint, metrics::show),
         Endpoint::ListVolumes => route(endpoint, volumes::list),
         Endpoint::RemoveVolume => route(endpoint, volumes::remove),
+        Endpoint::ListData => route(endpoint, volumes::list_data),
+        Endpoint::ShowData => route(endpoint, volumes::show),
+        Endpoint::StartVolumeTask => route(endpoint, volumes::start),
+        Endpoint::CancelVolumeTask => route(endpoint, volumes::cancel),
+        Endpoint::PruneVolumes => route(endpoint, volumes::prune),
+        Endpoint::ListLinks => route(endpoint, links::list),
+        Endpoint::ChangeLinks => route(endpoint, links::change),
+        Endpoint::ListServices => route(endpoint, services::list),
+        Endpoint::CreateService => route(endpoint, services::create),
+        Endpoint::ShowServiceUrl => route(endpoint, services::url),
         Endpoint::ListPools => route(endpoint, pools::list),
         Endpoint::PutPool => route(endpoint, pools::put),
         Endpoint::RemovePool => route(endpoint, pools::remove),

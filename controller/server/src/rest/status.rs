@@ -6,17 +6,18 @@ use std::time::Duration;
 
 use axum::extract::State as Context;
 use axum::response::Response;
+use pontoon_api::volumes::Volume;
 use pontoon_api::{Controller, Status};
 use pontoon_core::State;
 use pontoon_model::{App, AppName, BackupsRow, ControllerId, HostState, MachineRole, ProcessName, Servo, Timestamp};
 
-use super::Api;
 use super::caller::Caller;
 use super::controllers::{self, how_to_fix, is_voter, spare_voters};
 use super::error::ApiResult;
 use super::extract::Snapshot;
 use super::large_response::json_on_worker;
 use super::upgrade::{MAX_LAG, MIN_FREE_DISK};
+use super::{Api, data_problems, volumes};
 use crate::peers::{connected_all, requests_all};
 use crate::requests::merge;
 use pontoon_consensus::MemberStatus;
@@ -52,6 +53,7 @@ struct MachineReports {
     balancers: BTreeSet<String>,
     /// What the apps have answered in the last five minutes.
     answered: BTreeMap<AppName, RequestCounts>,
+    volumes: Vec<Volume>,
 }
 
 impl MachineReports {
@@ -59,15 +61,19 @@ impl MachineReports {
     async fn gather(api: &Api, state: &State) -> Self {
         let others = api.members.peers.others();
         let own = api.consensus.id();
-        let (controllers, connected, requests) =
-            tokio::join!(controllers::rows(api, state), connected_all(own, &others), requests_all(own, &others, None));
+        let (controllers, connected, requests, volumes) = tokio::join!(
+            controllers::rows(api, state),
+            connected_all(own, &others),
+            requests_all(own, &others, None),
+            volumes::all(api, state)
+        );
         let mut answered: BTreeMap<AppName, RequestCounts> = BTreeMap::new();
         for row in merge(requests.into_iter().chain([api.requests.answer(None)])) {
             answered.entry(row.app).or_default().add(&row.windows[2]);
         }
         let machines = connected.into_iter().chain([api.connected.list()]).flat_map(|reply| reply.machines);
         let balancers = machines.filter(|machine| machine.role == MachineRole::Balancer).map(|machine| machine.name);
-        Self { controllers, balancers: balancers.collect(), answered }
+        Self { controllers, balancers: balancers.collect(), answered, volumes }
     }
 }
 
@@ -97,6 +103,7 @@ fn summary(api: &Api, caller: &Caller, state: &State, reports: &MachineReports) 
     };
     problems.extend(apps.iter().filter_map(|app| app_problem(state, app, &servos)));
     problems.extend(apps.iter().flat_map(|app| answer_problems(state, app, reports.answered.get(&app.name))));
+    problems.extend(data_problems::all(state, &reports.volumes, |app| caller.can_read(app)));
     let waiting = waiting.iter().filter(|(app, _)| caller.can_read(app));
     problems.extend(waiting.flat_map(|(app, sentences)| sentences.iter().map(move |why| format!("{app}: {why}"))));
     let (now, ahead) = (api.feed.now(), api.feed.ahead().as_millis() as u64);

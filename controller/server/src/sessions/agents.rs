@@ -2,16 +2,17 @@
 //! assignment.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::Stream;
-use pontoon_core::{KeyedCommand, State, command, level, view};
+use pontoon_core::{KeyedCommand, State, command, internal, level, view};
 use pontoon_kit::{CancellationToken, Peer, Role, rpc};
 use pontoon_model::{BuildFacts, HostFacts, HostName, Incarnation, MachineRole, RuntimeKind};
 use pontoon_proto::known::{ARCHITECTURE, BLOBS_AT, DOCKER_SILENT, NO_MEMORY_LIMITS, OF_AGENTS, READS};
 use pontoon_proto::services::agents_server::Agents;
 use pontoon_proto::{
     AgentDirective, AgentHello, AgentMessage, AppList, BalancerSources, BlobPart, BlobRequest, BlobStored, LogChunk,
-    LogPushed, TerminalPart,
+    LogPushed, TerminalPart, TunnelAnswer, TunnelPart,
 };
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
@@ -26,7 +27,7 @@ use super::known::{self, Capabilities};
 use super::reports::PendingReports;
 use super::{
     AgentDirectory, BalancerSourcesFeed, ConnectedMachines, ControllersFeed, Heartbeats, LEAVE_GRACE, Logs,
-    OUTBOX_CAPACITY, SESSION_TIMEOUT, Terminals, agent_blobs, key_of, peering, push_trust, sources,
+    OUTBOX_CAPACITY, SESSION_TIMEOUT, Terminals, Tunnels, agent_blobs, key_of, peering, push_trust, sources,
     wait_until_leaderless,
 };
 use crate::blobs::{BlobStore, Fetcher, Replicator};
@@ -53,6 +54,7 @@ pub struct AgentsService {
     pub heartbeats: Heartbeats,
     pub logs: Logs,
     pub terminals: Terminals,
+    pub tunnels: Tunnels,
     pub store: BlobStore,
     /// Fetches blobs that this controller lacks.
     pub fetcher: Fetcher,
@@ -83,6 +85,7 @@ type BoxStream<T> = std::pin::Pin<Box<dyn Stream<Item = Result<T, Status>> + Sen
 impl Agents for AgentsService {
     type SessionStream = ReceiverStream<Result<AgentDirective, Status>>;
     type GetBlobStream = BoxStream<BlobPart>;
+    type TunnelStream = TunnelAnswer;
     type TerminalStream = ReceiverStream<Result<TerminalPart, Status>>;
 
     async fn session(&self, request: Request<Streaming<AgentMessage>>) -> RpcResult<Self::SessionStream> {
@@ -95,6 +98,7 @@ impl Agents for AgentsService {
                 architecture: header_of(&request, ARCHITECTURE),
                 blobs_at: header_of(&request, BLOBS_AT),
                 docker_silent: request.metadata().contains_key(DOCKER_SILENT),
+                privileged: capabilities.privileged,
                 ..HostFacts::default()
             },
         };
@@ -149,6 +153,11 @@ impl Agents for AgentsService {
         self.terminals.accept(&peer.id, request.into_inner()).await.map(Response::new)
     }
 
+    async fn tunnel(&self, request: Request<Streaming<TunnelPart>>) -> RpcResult<TunnelAnswer> {
+        let peer = rpc::caller(&request, Role::Agent)?;
+        self.tunnels.answer(&peer, request.into_inner(), self.shutdown.clone()).await
+    }
+
     async fn deleted_apps(&self, request: Request<AppList>) -> RpcResult<AppList> {
         rpc::caller(&request, Role::Agent)?;
         let mut apps = request.into_inner().apps;
@@ -186,6 +195,7 @@ impl AgentsService {
             () = peering::keep_recorded(&self.feed, &self.proposer, reported, update) => Ok(()),
             ended = self.push_assignments(&hello.host, hello.incarnation, index, outbox) => ended,
             ended = push_trust(self.feed.trust(), trust_updates, outbox, AgentDirective::Trust), if capabilities.trust => ended,
+            ended = self.push_internal(&hello.host, index, outbox), if capabilities.privileged => ended,
             ended = self.push_controllers(outbox), if capabilities.controllers => ended,
             ended = self.describe_after_upgrade(&hello, &machine) => ended,
             why = reports.commit_all(&hello.host, hello.incarnation, &self.proposer, &self.feed) => {
@@ -298,6 +308,25 @@ impl AgentsService {
             if feed.changed().await.is_err() {
                 // The controller is stopping; sessions end with it.
                 return std::future::pending().await;
+            }
+        }
+    }
+
+    /// Sends where the host's internal names lead, at once and at every change.
+    async fn push_internal(&self, host: &HostName, index: u64, outbox: &Outbox) -> Result<(), Status> {
+        let (mut feed, mut sent) = (self.feed.clone(), None);
+        let mut state = feed.at(index).await;
+        loop {
+            let (table, version) = (internal::table(&state, host), state.plan_version());
+            if sent.as_ref() != Some(&table) {
+                let pushed = outbox.send_timeout(Ok(AgentDirective::Internal(table.clone())), SESSION_TIMEOUT).await;
+                pushed.map_err(|_| Status::deadline_exceeded("the agent does not read its internal names"))?;
+                sent = Some(table);
+            }
+            // So all controllers together compute at most 1,000 tables a second.
+            tokio::time::sleep(Duration::from_millis(state.host_count() as u64)).await;
+            while state.plan_version() == version {
+                state = feed.changed().await;
             }
         }
     }

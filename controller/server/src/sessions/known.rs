@@ -66,6 +66,8 @@ pub(super) struct Capabilities {
     pub(super) terminals: bool,
     /// The output of servos that are gone.
     pub(super) kept_logs: bool,
+    /// Tunnels and internal names.
+    pub(super) privileged: bool,
 }
 
 impl Capabilities {
@@ -81,6 +83,7 @@ impl Capabilities {
             sources: has(known::SOURCES),
             terminals: has(known::TERMINALS),
             kept_logs: has(known::KEPT_LOGS),
+            privileged: request.metadata().contains_key(known::PRIVILEGED),
         }
     }
 }

@@ -4,6 +4,7 @@
 mod agent_blobs;
 mod agents;
 mod balancers;
+mod callbacks;
 mod command;
 mod connected;
 mod directory;
@@ -19,6 +20,7 @@ mod sources;
 mod tables;
 mod tails;
 mod terminals;
+mod tunnels;
 
 pub use agents::AgentsService;
 pub use balancers::BalancersService;
@@ -32,6 +34,7 @@ pub use sources::{BalancerSourcesFeed, publish_balancer_sources};
 pub use tables::{TableFeed, publish_tables};
 pub use tails::Tails;
 pub use terminals::{TerminalError, TerminalStream, Terminals};
+pub use tunnels::Tunnels;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,9 +1,7 @@
 //! Carries terminal sessions between a client of any controller and the agent of the servo's host, through at most one
 //! other controller. What client and agent say to each other passes as it is.
 
-use std::collections::HashMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
@@ -11,18 +9,17 @@ use futures_util::{Stream, StreamExt};
 use pontoon_kit::CancellationToken;
 use pontoon_model::HostName;
 use pontoon_proto::{AgentDirective, TerminalPart, TerminalRequest};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
 use super::AgentDirectory;
+use super::callbacks::{CALL_TIMEOUT, Callbacks};
 use pontoon_consensus::Peers;
 
 /// Queued packets in each direction, of at most 64 KiB each. When the queue is full, the sender waits.
 const BUFFER: usize = 8;
-/// For the agent to call back.
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// For another controller to say whether the agent is connected to it, which includes that call.
 const PEER_TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -54,27 +51,13 @@ pub struct TerminalStream {
 pub struct Terminals {
     directory: AgentDirectory,
     peers: Peers,
-    wanted: Wanted,
-}
-
-/// The streams that agents were asked for, until they call.
-#[derive(Clone, Default)]
-struct Wanted(Arc<Mutex<HashMap<u64, Call>>>);
-
-/// The host that is to call, and who waits for it.
-type Call = (HostName, oneshot::Sender<TerminalStream>);
-
-impl Wanted {
-    fn lock(&self) -> MutexGuard<'_, HashMap<u64, Call>> {
-        // Plain data: a panic elsewhere leaves it usable.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+    wanted: Callbacks<TerminalStream>,
 }
 
 impl Terminals {
     /// Uses the agents in `directory`, and `peers` for all others.
     pub fn new(directory: AgentDirectory, peers: Peers) -> Self {
-        Self { directory, peers, wanted: Wanted::default() }
+        Self { directory, peers, wanted: Callbacks::new() }
     }
 
     /// Connects to the agent, directly or through the controller that it is connected to.
@@ -122,15 +105,8 @@ impl Terminals {
             return Some(Err(TerminalError::OldAgent { host }));
         }
         let outbox = self.directory.outbox(&host)?;
-        let (stream, (sender, called)) = (rand::random(), oneshot::channel());
-        self.wanted.lock().insert(stream, (host.clone(), sender));
-        let calling = async {
-            outbox.send(Ok(AgentDirective::TerminalWanted { stream, request: request.clone() })).await.ok()?;
-            called.await.ok()
-        };
-        let opened = timeout(CALL_TIMEOUT, calling).await;
-        self.wanted.lock().remove(&stream);
-        Some(opened.ok().flatten().ok_or(TerminalError::Silent { host }))
+        let wanted = |stream| AgentDirective::TerminalWanted { stream, request: request.clone() };
+        Some(self.wanted.ask(&host, &outbox, wanted).await.ok_or(TerminalError::Silent { host }))
     }
 
     /// Accepts the call of an agent that was asked for a session. Returns the parts for it.
@@ -142,15 +118,8 @@ impl Terminals {
         let Some(TerminalPart::Begin { stream }) = first_part(&mut inbound).await? else {
             return Err(Status::invalid_argument("the first part from an agent is Begin"));
         };
-        let wanted = self.wanted.lock().remove(&stream);
-        let (wanted_host, client) =
-            wanted.ok_or_else(|| Status::not_found("nobody waits for this session any more"))?;
-        if wanted_host.as_str() != host {
-            return Err(Status::permission_denied("another host was asked for this session"));
-        }
         let (to_agent, receiver) = mpsc::channel(BUFFER);
-        let opened = client.send(TerminalStream { to_agent, from_agent: inbound.boxed() });
-        opened.map_err(|_| Status::not_found("nobody waits for this session any more"))?;
+        self.wanted.deliver(host, stream, TerminalStream { to_agent, from_agent: inbound.boxed() })?;
         Ok(ReceiverStream::new(receiver))
     }
 

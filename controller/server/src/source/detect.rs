@@ -57,7 +57,7 @@ pub fn detect(files: &Inspection, last: Option<&Runtime>) -> Result<Detected, So
     // An image has a command of its own, which others may replace.
     if commands.is_empty() || is_image {
         let web = (rules.web)(files, &manifest)?;
-        commands.entry(ProcessName::web()).or_insert(web.command);
+        commands.entry(manifest.build.process.clone().unwrap_or_else(ProcessName::web)).or_insert(web.command);
         (commands_from, is_site, build) = (web.because, web.is_site, web.build);
     }
     if let Some(command) = &manifest.deploy.release {

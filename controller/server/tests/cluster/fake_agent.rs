@@ -127,6 +127,8 @@ async fn session(
                 AgentDirective::Controllers { .. }
                 | AgentDirective::Trust(_)
                 | AgentDirective::Sources(_)
+                | AgentDirective::TunnelWanted { .. }
+                | AgentDirective::Internal(_)
                 | AgentDirective::TerminalWanted { .. },
             ) => {
                 panic!("the controller sent a directive that this client does not support")

@@ -26,8 +26,8 @@ use super::{fake_agent, fake_balancer};
 
 /// Written by hand: the methods of each service and the role that may call them.
 const MATRIX: &[(&str, &[&str], MayCall)] = &[
-    ("Agents", &["Session", "GetBlob", "PutBlob", "PushLog", "DeletedApps", "Terminal"], MayCall::Agent),
-    ("Neighbours", &["GetBlob"], MayCall::Agent),
+    ("Agents", &["Session", "GetBlob", "PutBlob", "PushLog", "DeletedApps", "Terminal", "Tunnel"], MayCall::Agent),
+    ("Neighbours", &["GetBlob", "Tunnel"], MayCall::Agent),
     ("Balancers", &["Session"], MayCall::Balancer),
     ("Enrolment", &["Join", "Renew", "Revoked"], MayCall::Anybody),
     (
@@ -50,6 +50,7 @@ const MATRIX: &[(&str, &[&str], MayCall)] = &[
             "Requests",
             "OpenTail",
             "OpenTerminal",
+            "Tunnel",
             "EdgeProgress",
             "SealingKeys",
             "Usage",
@@ -265,6 +266,9 @@ async fn as_another(cluster: &Cluster, path: &str) -> Option<Result<(), Status>>
         | "/pontoon.Agents/PushLog"
         | "/pontoon.Agents/DeletedApps"
         | "/pontoon.Agents/Terminal"
+        | "/pontoon.Agents/Tunnel"
+        | "/pontoon.Neighbours/Tunnel"
+        | "/pontoon.Peers/Tunnel"
         | "/pontoon.Neighbours/GetBlob"
         | "/pontoon.Enrolment/Join"
         | "/pontoon.Enrolment/Revoked"

@@ -1,0 +1,118 @@
+//! Accepts the connections that servos open to internal names.
+
+use std::io;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use pontoon_model::{AppName, InternalTable};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep};
+
+use super::carry::carry;
+use super::dial::targets;
+use super::{AddressBlock, Internal};
+use crate::firewall::redirect;
+
+/// Open connections of one app on one host: more than databases accept, and few enough to leave file descriptors for other apps.
+const MOST_PER_APP: usize = 1000;
+/// How often to look whether the network was created again.
+const POLL: Duration = Duration::from_secs(1);
+/// How often to check the rules: reloading a firewall may delete them.
+const CHECK_RULES: Duration = Duration::from_secs(30);
+const RETRY: Duration = Duration::from_secs(10);
+/// For the last bytes from a servo that is gone.
+const LINGER: Duration = Duration::from_secs(2);
+
+impl Internal {
+    /// Never returns.
+    pub(super) async fn listen(self: &Arc<Self>) {
+        loop {
+            if let Err(error) = self.listen_on_bridge().await {
+                tracing::warn!(%error, "the servos of this host cannot use internal names; retrying");
+                sleep(RETRY).await;
+            }
+        }
+    }
+
+    /// Returns when there is another bridge.
+    async fn listen_on_bridge(self: &Arc<Self>) -> io::Result<()> {
+        let found = self.runtime.bridge().zip(self.runtime.gateway().await);
+        let (bridge, gateway) = found.ok_or_else(|| io::Error::other("Docker reports no address for the bridge"))?;
+        let listener = TcpListener::bind((gateway, 0)).await?;
+        let (address, block) = (listener.local_addr()?, AddressBlock::of(&self.host).to_string());
+        let keeping_rules = async {
+            let mut next_check = Instant::now();
+            while self.runtime.bridge().as_ref() == Some(&bridge) {
+                if Instant::now() >= next_check {
+                    // The rules from before may still work, so the listener stays.
+                    if let Err(why) = redirect::ensure(&bridge, &block, address).await {
+                        tracing::warn!(why, "cannot set the iptables rules for internal names; retrying");
+                    }
+                    next_check = Instant::now() + CHECK_RULES;
+                }
+                sleep(POLL).await;
+            }
+        };
+        tokio::select! {
+            () = keeping_rules => Ok(()),
+            () = self.accept(&listener) => Ok(()),
+        }
+    }
+
+    async fn accept(self: &Arc<Self>, listener: &TcpListener) {
+        loop {
+            let Ok((stream, _)) = listener.accept().await else {
+                // Probably out of file descriptors.
+                sleep(POLL).await;
+                continue;
+            };
+            let internal = Arc::clone(self);
+            tokio::spawn(async move {
+                if let Err(error) = internal.forward(stream).await {
+                    tracing::info!(%error, "refused a connection to an internal name");
+                }
+            });
+        }
+    }
+
+    async fn forward(self: Arc<Self>, stream: TcpStream) -> io::Result<()> {
+        let (source, destination) = (stream.peer_addr()?.ip(), rustix::net::sockopt::ip_original_dst(&stream)?);
+        let caller = match self.endpoint(|endpoint| endpoint.ip == source).await {
+            Ok(caller) => caller,
+            // A program can connect before Docker lists its container as running.
+            Err(_) => {
+                sleep(POLL).await;
+                self.endpoint(|endpoint| endpoint.ip == source).await?
+            }
+        };
+        let name = AddressBlock::of(&self.host).name(&caller.names, *destination.ip());
+        let name = name.ok_or_else(|| io::Error::other(format!("{} has no name for {destination}", caller.app)))?;
+        let _permit = self.permit(&caller.app)?;
+        let (servo, mut tunnel) = self.dial(&caller.app, name, destination.port()).await?;
+        // After a detach or a failover, the app must not go on writing to the old database.
+        let unlinked = async {
+            let is_gone = |table: &InternalTable| {
+                !targets(table, &caller.app, name).into_iter().flatten().any(|target| target.servo == servo)
+            };
+            let _ = self.table.subscribe().wait_for(is_gone).await;
+            sleep(LINGER).await;
+        };
+        let result = tokio::select! {
+            result = carry(stream, &mut tunnel, None) => result,
+            () = unlinked => Err(io::Error::other("the name no longer leads to this servo")),
+        };
+        tunnel.close(result).await;
+        Ok(())
+    }
+
+    fn permit(&self, app: &AppName) -> io::Result<OwnedSemaphorePermit> {
+        let mut all = self.permits.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, permits| permits.available_permits() < MOST_PER_APP);
+        let permits = all.entry(app.clone()).or_insert_with(|| Arc::new(Semaphore::new(MOST_PER_APP)));
+        let permit = Arc::clone(permits).try_acquire_owned();
+        permit.map_err(|_| {
+            io::Error::other(format!("{app} already has {MOST_PER_APP} internal connections on this host"))
+        })
+    }
+}

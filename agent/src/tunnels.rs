@@ -1,0 +1,32 @@
+//! Serves the tunnels that controllers and other agents open to this host.
+
+use std::sync::Arc;
+
+use pontoon_proto::{Purpose, Tunnel, TunnelPart};
+
+use crate::controllers::Client;
+use crate::internal::Internal;
+use crate::volumes::Volumes;
+
+#[derive(Clone)]
+pub(crate) struct Tunnels {
+    pub(crate) internal: Arc<Internal>,
+    pub(crate) volumes: Volumes,
+}
+
+impl Tunnels {
+    /// Calls the controller that has asked for a tunnel, and serves it over this call.
+    pub(crate) async fn call_back(self, mut client: Client, stream: u64, purpose: Purpose) {
+        match Tunnel::call(TunnelPart::Callback { stream }, |parts| client.tunnel(parts)).await {
+            Ok(tunnel) => self.serve(purpose, tunnel).await,
+            Err(status) => tracing::debug!(why = status.message(), "the caller of a tunnel has gone"),
+        }
+    }
+
+    pub(crate) async fn serve(self, purpose: Purpose, tunnel: Tunnel) {
+        match purpose {
+            Purpose::Connect { from, servo, port } => self.internal.serve(from, servo, port, tunnel).await,
+            Purpose::Transfer(transfer) => self.volumes.serve(transfer, tunnel).await,
+        }
+    }
+}

@@ -1,0 +1,271 @@
+//! Tasks that copy the volumes of an app. A task writes only to new folders, and its last step switches to them, so one that fails or
+//! is interrupted leaves the data as it was.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use pontoon_model::{
+    AppName, Count, Desired, EndedTask, HostName, HostState, Location, ProcessName, Scale, Servo, Volume, VolumeAction,
+    VolumeSnapshot, VolumeTask, VolumesRow,
+};
+
+use super::deploys::nothing_live;
+use crate::command::{AdvanceVolumeTask, DestroyApp, StartVolumeTask, TaskStep};
+use crate::placement::{self, RunsOn, Want};
+use crate::{Outcome, Rejected, Reply, State, volumes};
+
+/// How long the old host keeps volumes that have moved: long enough to notice that something is wrong.
+const KEPT_AFTER_MOVE: Duration = Duration::from_secs(24 * 3600);
+/// Ended tasks that are remembered for each app.
+const KEPT_TASKS: usize = 10;
+
+impl State {
+    pub(super) fn start_volume_task(&mut self, StartVolumeTask { app, action }: &StartVolumeTask) -> Outcome {
+        self.check_no_task(app)?;
+        let (id, started_at, action) = (self.header.index, self.header.time, self.checked_action(app, action)?);
+        let task = VolumeTask { id, started_at, action, attempt: id, halted: false, scratch: Vec::new(), loader: None };
+        self.change_copies(app, |copies| copies.task = Some(task));
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn check_no_task(&self, app: &AppName) -> Result<(), Rejected> {
+        self.volume_task(app).map_or(Ok(()), |task| {
+            Err(Rejected::conflict(format!(
+                "{app} is busy {}; wait, or run `pontoon volume cancel --app {app}`",
+                task.action
+            )))
+        })
+    }
+
+    /// The action with its host filled in, or why it is not possible now.
+    pub fn checked_action(&self, app: &AppName, action: &VolumeAction) -> Result<VolumeAction, Rejected> {
+        match action {
+            VolumeAction::Snapshot => drop(self.readable_volumes(app)?),
+            VolumeAction::Destroy => {
+                self.app_or_reject(app)?;
+                self.check_detached(app)?;
+                self.readable_volumes(app)?;
+            }
+            VolumeAction::Move { to } => {
+                let from = &self.readable_volumes(app)?.host;
+                if to.as_ref() == Some(from) {
+                    return Err(Rejected::conflict(format!("the volumes of {app} are already on {from}")));
+                }
+                if self.app(app).is_some_and(|app| app.deployment.is_some()) {
+                    return Err(Rejected::conflict(format!(
+                        "{app} is being deployed; its volumes can move after that"
+                    )));
+                }
+                return Ok(VolumeAction::Move { to: Some(volumes::new_host(self, app, to.as_ref())?) });
+            }
+            VolumeAction::Restore { snapshot, to } => {
+                self.check_snapshot(app, *snapshot)?;
+                let current = self.readable_volumes(app).ok().map(|row| row.host.clone());
+                let stays = current.filter(|host| to.as_ref().map_or(!self.is_left(host), |to| to == host));
+                let to = stays.map_or_else(|| volumes::new_host(self, app, to.as_ref()), Ok)?;
+                return Ok(VolumeAction::Restore { snapshot: *snapshot, to: Some(to) });
+            }
+            VolumeAction::Failover => {
+                let standby = self.standby_or_reject(app)?;
+                self.check_no_task(&standby)?;
+                self.readable_volumes(&standby)?;
+                self.live_release(&standby).ok_or_else(|| {
+                    Rejected::conflict(format!(
+                        "{standby} has not finished its first copy; see `pontoon logs --app {standby}`"
+                    ))
+                })?;
+            }
+        }
+        Ok(action.clone())
+    }
+
+    fn standby_or_reject(&self, app: &AppName) -> Result<AppName, Rejected> {
+        let none = || Rejected::conflict(format!("{app} has no standby; `pontoon service standby {app}` adds one"));
+        self.standby_of(app).cloned().ok_or_else(none)
+    }
+
+    fn readable_volumes(&self, app: &AppName) -> Result<&VolumesRow, Rejected> {
+        let row = self.volumes_of(app).filter(|row| !row.volumes.is_empty());
+        let row = row.ok_or_else(|| Rejected::not_found(format!("{app} has no volumes; see `pontoon volume list`")))?;
+        let why = match self.host(&row.host).filter(|host| host.state == HostState::Up) {
+            Some(host) if host.facts.privileged => return Ok(row),
+            Some(_) => "whose agent cannot copy them; upgrade it, and run it as root".to_owned(),
+            None => format!("which is down; wait for it, or run `pontoon volume restore --app {app}`"),
+        };
+        Err(Rejected::conflict(format!("the volumes of {app} are on {}, {why}", row.host)))
+    }
+
+    fn check_snapshot(&self, app: &AppName, number: u32) -> Result<(), Rejected> {
+        let mut all = self.copies_of(app).into_iter().flat_map(|copies| &copies.snapshots);
+        let snapshot = all.find(|snapshot| snapshot.number == number).ok_or_else(|| {
+            Rejected::not_found(format!("{app} has no snapshot {number}; `pontoon volume show --app {app}` lists them"))
+        })?;
+        if let Some(primary) = self.primary_of(app) {
+            return Err(Rejected::conflict(format!(
+                "{app} is a standby and gets its data from {primary}; restore that instead"
+            )));
+        }
+        let service = self.live_release(app).and_then(|release| release.settings.service.as_ref());
+        match &snapshot.dump_of {
+            Some(kind) if service.is_none_or(|service| service.kind != *kind) => Err(Rejected::conflict(format!(
+                "snapshot {number} is a dump, which only a {kind} service can load; run `pontoon service create {kind} {app}` first"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn advance_volume_task(
+        &mut self,
+        AdvanceVolumeTask { app, attempt, step }: &AdvanceVolumeTask,
+    ) -> Outcome {
+        let task = self.volume_task(app).filter(|task| task.attempt == *attempt).cloned();
+        let task = task.ok_or_else(|| Rejected::conflict(format!("this task of {app} has ended or started over")))?;
+        match step {
+            TaskStep::Begin => {
+                self.discard_attempt(app);
+                let attempt = self.header.index;
+                self.change_task(app, |task| task.attempt = attempt);
+            }
+            TaskStep::Reserve(locations) => self.change_task(app, |task| task.scratch.extend(locations.clone())),
+            TaskStep::Halt => self.halt(app),
+            TaskStep::Load(host) => return self.start_loader(app, host),
+            TaskStep::Stored(snapshot) => self.keep_snapshot(app, &task, snapshot),
+            TaskStep::Copied(names) => self.switch_volumes(app, &task, names)?,
+            TaskStep::Promoted => self.fail_over(app, &task)?,
+            TaskStep::Fail(why) => self.end_volume_task(app, Some(why.clone())),
+        }
+        Ok(Reply::Done)
+    }
+
+    fn change_task(&mut self, app: &AppName, change: impl FnOnce(&mut VolumeTask)) {
+        self.change_copies(app, |copies| {
+            if let Some(task) = &mut copies.task {
+                change(task);
+            }
+        });
+    }
+
+    fn halt(&mut self, app: &AppName) {
+        self.change_task(app, |task| task.halted = true);
+        for servo in self.volume_users(app).cloned().collect::<Vec<_>>() {
+            match servo.one_off {
+                Some(_) => self.put_servo(Servo { desired: Desired::Stop, ..Servo::clone(&servo) }),
+                None => drop(self.drain_servo(servo.id, servo.version)),
+            }
+        }
+    }
+
+    fn check_halted(&self, app: &AppName, task: &VolumeTask) -> Result<(), Rejected> {
+        match task.halted && self.volume_users(app).next().is_none() {
+            true => Ok(()),
+            false => Err(Rejected::conflict(format!("servos of {app} still use its volumes"))),
+        }
+    }
+
+    fn start_loader(&mut self, name: &AppName, host: &HostName) -> Outcome {
+        let live = self.app_or_reject(name)?.live.ok_or_else(|| nothing_live(name))?;
+        let command = self.service(name).and_then(|service| service.restore.clone());
+        let command =
+            command.ok_or_else(|| Rejected::conflict(format!("{name} has no restore command under [service]")))?;
+        let (process, size) = (ProcessName::restore(), volumes::loader_size(self, name));
+        let want =
+            Want { app: name, process: &process, deployment: live.deployment, size, site: None, runs_on: RunsOn::Any };
+        let host = self.host(host).filter(|host| placement::refusal(self, host, &want).is_none()).cloned().ok_or_else(|| {
+            Rejected::conflict(format!(
+                "{host} has no room for a servo with {} that loads the dump; free some memory, or choose another host",
+                size.memory
+            ))
+        })?;
+        let servo = self.add_servo(&want, &host, live.release, Some(command.into()));
+        self.change_task(name, |task| task.loader = Some(servo));
+        Ok(Reply::Servo(servo))
+    }
+
+    fn keep_snapshot(&mut self, app: &AppName, task: &VolumeTask, snapshot: &VolumeSnapshot) {
+        self.change_task(app, |task| task.scratch.retain(|location| *location != snapshot.location));
+        let keep = volumes::schedule(self, app).keep as usize;
+        let mut kept = BTreeSet::new();
+        self.change_copies(app, |copies| {
+            copies.snapshots_made += 1;
+            copies.snapshots.push(VolumeSnapshot { number: copies.snapshots_made, ..snapshot.clone() });
+            let newest = copies.snapshots.iter().rev();
+            // Dumps that could not be restored never push out the last good one.
+            let verified = newest.clone().find(|snapshot| snapshot.unverified.is_none());
+            kept.extend(newest.take(keep).chain(verified).map(|snapshot| snapshot.number));
+        });
+        self.delete_snapshots(app, |number| !kept.contains(&number));
+        if task.action != VolumeAction::Destroy {
+            return self.end_volume_task(app, None);
+        }
+        // Somebody may have attached it meanwhile. Then the task has the error, and the app stays.
+        self.end_volume_task(app, self.check_detached(app).err().map(|rejected| rejected.message));
+        let _ = self.destroy_app(&DestroyApp { name: app.clone() });
+    }
+
+    fn switch_volumes(&mut self, app: &AppName, task: &VolumeTask, names: &BTreeSet<String>) -> Result<(), Rejected> {
+        self.check_halted(app, task)?;
+        let (old, now) = (self.volumes_of(app).cloned(), self.header.time);
+        let (to, why, delete_at) = match &task.action {
+            VolumeAction::Move { to: Some(to) } if old.as_ref().is_some_and(|row| row.volumes.keys().eq(names)) => {
+                (to, format!("it moved to {to}"), Some(now.plus(KEPT_AFTER_MOVE)))
+            }
+            VolumeAction::Restore { snapshot, to: Some(to) } => (to, format!("snapshot {snapshot} replaced it"), None),
+            _ => {
+                return Err(Rejected::conflict(format!(
+                    "the volumes of {app} changed while they were copied; try again"
+                )));
+            }
+        };
+        let moves = old.as_ref().is_some_and(|row| row.host != *to);
+        self.set_aside(app, |name| moves || names.contains(name), &why, delete_at);
+        let mut volumes = self.volumes_of(app).map(|row| row.volumes.clone()).unwrap_or_default();
+        for name in names {
+            let created_at = old.as_ref().and_then(|row| row.volumes.get(name)).map_or(now, |volume| volume.created_at);
+            volumes.insert(name.clone(), Volume { created_at, generation: task.attempt, has_files: true });
+        }
+        let row = VolumesRow { app: app.clone(), host: to.clone(), volumes };
+        let used: Vec<Location> = row.folders().into_values().map(|folder| Location::on(to, folder)).collect();
+        self.put_volumes(app, Some(row));
+        // A cluster that is restored from an older backup would use the old folders. Fails only if there is no backup target.
+        let _ = self.ask_backup();
+        self.change_task(app, |task| task.scratch.retain(|location| !used.contains(location)));
+        self.end_volume_task(app, None);
+        Ok(())
+    }
+
+    /// The links keep their names, so attached apps need no new variables. The old primary stays stopped.
+    fn fail_over(&mut self, name: &AppName, task: &VolumeTask) -> Result<(), Rejected> {
+        self.check_halted(name, task)?;
+        let (mut app, standby) = (self.app_or_reject(name)?, self.standby_or_reject(name)?);
+        for process in self.live_release(name).into_iter().flat_map(|release| release.processes.keys()) {
+            app.scale.insert(process.clone(), Scale { count: Count::default(), ..app.scale_of(process) });
+        }
+        self.put_app(app);
+        self.redirect_links(name, Some(&standby));
+        self.end_volume_task(name, None);
+        Ok(())
+    }
+
+    fn discard_attempt(&mut self, app: &AppName) {
+        let Some(task) = self.volume_task(app).cloned() else { return };
+        if let Some(loader) = task.loader.and_then(|id| self.servo(id)) {
+            self.put_servo(Servo { desired: Desired::Stop, ..Servo::clone(loader) });
+        }
+        for location in task.scratch {
+            self.add_leftover(app, location, "temporary files", Some(self.header.time));
+        }
+        self.change_task(app, |task| (task.scratch, task.loader) = (Vec::new(), None));
+    }
+
+    /// Does nothing if the app has no task.
+    pub(super) fn end_volume_task(&mut self, app: &AppName, error: Option<String>) {
+        let Some(VolumeTask { id, action, .. }) = self.volume_task(app).cloned() else { return };
+        self.discard_attempt(app);
+        let ended = EndedTask { id, action, at: self.header.time, error };
+        self.change_copies(app, |copies| {
+            copies.task = None;
+            copies.ended.push(ended);
+            copies.ended.drain(..copies.ended.len().saturating_sub(KEPT_TASKS));
+        });
+    }
+}

@@ -1,0 +1,87 @@
+//! Commands for volumes and links.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pontoon_model::settings::as_json;
+use pontoon_model::{AppName, HostName, Link, Location, Secret, VolumeAction, VolumeSnapshot};
+use serde::{Deserialize, Serialize};
+
+/// Sets aside a volume that no servo uses.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveVolume {
+    pub app: AppName,
+    pub volume: String,
+}
+
+/// Chooses the host for the volumes of an app that has none yet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlaceVolumes {
+    pub app: AppName,
+    pub host: HostName,
+}
+
+/// Asks the leader to do something with the volumes of an app. The task's id is the index of the entry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartVolumeTask {
+    pub app: AppName,
+    #[serde(with = "as_json")]
+    pub action: VolumeAction,
+}
+
+/// Refused unless `attempt` is the current one of the app's task.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdvanceVolumeTask {
+    pub app: AppName,
+    pub attempt: u64,
+    #[serde(with = "as_json")]
+    pub step: TaskStep,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TaskStep {
+    /// Begins a new attempt, and discards what the last one wrote.
+    Begin,
+    /// Announces what is about to be written.
+    Reserve(Vec<Location>),
+    /// Stops the app's servos until the task ends.
+    Halt,
+    /// Starts the one-off that loads a dump into the attempt's folders on this host.
+    Load(HostName),
+    /// Ends a snapshot. The state assigns its number.
+    Stored(Box<VolumeSnapshot>),
+    /// Ends a move or restore: the attempt's folders become these volumes.
+    Copied(BTreeSet<String>),
+    /// Ends a failover.
+    Promoted,
+    /// Ends the task, and leaves the volumes as they were.
+    Fail(String),
+}
+
+/// Has the leader delete an app's leftovers, and with `snapshots` also its snapshots.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PruneVolumes {
+    pub app: AppName,
+    pub snapshots: bool,
+}
+
+/// Records that a leftover was deleted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForgetLeftover {
+    pub app: AppName,
+    #[serde(with = "as_json")]
+    pub location: Location,
+}
+
+/// Changes the links of an app together with their variables, and replaces its servos if they need new names or values.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeLinks {
+    pub app: AppName,
+    #[serde(with = "as_json")]
+    pub set: BTreeMap<String, Link>,
+    pub unset: Vec<String>,
+    /// The values of the variables of `set`.
+    pub env: BTreeMap<String, Secret>,
+    /// Leaves the running servos as they are.
+    pub stage: bool,
+}

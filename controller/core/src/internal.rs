@@ -1,0 +1,65 @@
+//! Internal names: which ones a servo has, and where they lead.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pontoon_model::{
+    AppName, Host, HostName, HostState, InternalRoutes, InternalTable, InternalTarget, Link, ProcessName, Release,
+    ServiceSettings, Servo, ServoSpec,
+};
+
+use crate::State;
+
+/// Gives a servo of `release` the names of its app's links and of its own process types.
+pub(crate) fn add_names(state: &State, release: &Release, env: &mut BTreeMap<String, String>) {
+    let mut names: Vec<String> = state.links_of(&release.app).map(|(name, _)| name.clone()).collect();
+    let own = release.processes.keys().filter(|process| !names.iter().any(|name| name == process.as_str()));
+    names.extend(own.map(own_name).collect::<Vec<_>>());
+    env.insert(ServoSpec::NAMES.to_owned(), names.join(","));
+    if let Some((name, _)) = state.links_of(&release.app).find(|(_, link)| link.standby) {
+        env.insert(ServiceSettings::PRIMARY.to_owned(), format!("{name}{}", Link::SUFFIX));
+    }
+}
+
+/// Nobody has asked for this name, so it has no short form, which could hide a machine in the local network.
+fn own_name(process: &ProcessName) -> String {
+    format!("{process}{}", Link::SUFFIX)
+}
+
+pub fn table(state: &State, host: &HostName) -> InternalTable {
+    let Some(host) = state.host(host) else { return InternalTable::default() };
+    let apps: BTreeSet<&AppName> = state.servos_on(&host.name).map(|servo| &servo.app).collect();
+    InternalTable { apps: apps.into_iter().map(|app| (app.clone(), routes(state, host, app))).collect() }
+}
+
+fn routes(state: &State, host: &Host, app: &AppName) -> InternalRoutes {
+    let mut names: BTreeMap<String, Vec<InternalTarget>> = BTreeMap::new();
+    for servo in state.servos_of(app).filter(|servo| servo.one_off.is_none()) {
+        names.entry(own_name(&servo.process)).or_default().extend(target(state, host, servo));
+    }
+    for (name, link) in state.links_of(app) {
+        let is_meant = |servo: &Servo| {
+            let main = || state.release(&link.app, servo.release)?.main_process();
+            servo.one_off.is_none() && link.process.as_ref().or_else(main) == Some(&servo.process)
+        };
+        let servos = state.servos_of(&link.app).filter(|servo| is_meant(servo));
+        names.insert(name.clone(), servos.filter_map(|servo| target(state, host, servo)).collect());
+    }
+    let calling = state.links_to(app).map(|(from, ..)| from).chain([app]);
+    let callers = calling.flat_map(|app| state.servos_of(app)).map(|servo| servo.host.clone()).collect();
+    InternalRoutes { names, callers }
+}
+
+/// As with requests from outside, servos in the caller's site come first, and those of silent hosts last.
+fn target(state: &State, from: &Host, servo: &Servo) -> Option<InternalTarget> {
+    let (app, host) = (state.app(&servo.app)?, state.host(&servo.host)?);
+    // The processes of a first release may need each other to become ready.
+    let is_current = state.is_live_of(app, servo) || app.live.is_none();
+    let is_ready = is_current && servo.desired.is_run() && servo.status.is_up();
+    let rank = u8::from(host.site != from.site) + 2 * u8::from(host.state != HostState::Up);
+    Some(InternalTarget {
+        servo: servo.id,
+        host: host.name.clone(),
+        agent: host.facts.blobs_at,
+        rank: is_ready.then_some(rank),
+    })
+}

@@ -1,0 +1,113 @@
+//! Volumes, their copies, links and services in the state.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pontoon_model::{
+    AppName, Copies, CopiesRow, HostState, Link, LinksRow, ProcessName, ServiceSettings, Servo, VolumeTask, VolumesRow,
+};
+
+use super::State;
+
+impl State {
+    /// The volumes of all apps.
+    pub fn volumes(&self) -> impl Iterator<Item = &Arc<VolumesRow>> {
+        self.volumes.values()
+    }
+
+    pub fn volumes_of(&self, app: &AppName) -> Option<&Arc<VolumesRow>> {
+        self.volumes.get(app)
+    }
+
+    /// The servos that have mounted volumes of the app, or will.
+    pub fn volume_users<'a>(&'a self, app: &'a AppName) -> impl Iterator<Item = &'a Arc<Servo>> {
+        self.servos_of(app).filter(|servo| self.uses_volumes(servo))
+    }
+
+    /// Whether the servo is to be replaced on another host. One with volumes stays on a drained host until these have moved.
+    pub(crate) fn must_leave(&self, servo: &Servo) -> bool {
+        self.is_left(&servo.host) && (self.host_is(&servo.host, HostState::Lost) || !self.uses_volumes(servo))
+    }
+
+    fn uses_volumes(&self, servo: &Servo) -> bool {
+        !Self::is_loader(servo)
+            && self.release(&servo.app, servo.release).is_some_and(|row| !row.settings.volumes.is_empty())
+    }
+
+    /// Whether the servo loads a dump. It never gets the volumes that the app uses.
+    pub fn is_loader(servo: &Servo) -> bool {
+        servo.one_off.is_some() && servo.process == ProcessName::restore()
+    }
+
+    pub fn copies(&self) -> impl Iterator<Item = &Arc<CopiesRow>> {
+        self.copies.values()
+    }
+
+    pub fn copies_of(&self, app: &AppName) -> Option<&Copies> {
+        self.copies.get(app).map(|row| &row.copies)
+    }
+
+    pub fn volume_task(&self, app: &AppName) -> Option<&VolumeTask> {
+        self.copies_of(app)?.task.as_ref()
+    }
+
+    /// The links of an app, with their names.
+    pub fn links_of(&self, app: &AppName) -> impl Iterator<Item = (&String, &Link)> {
+        self.links.get(app).into_iter().flat_map(|row| &row.links)
+    }
+
+    /// The links that lead to `target`, each with its app and name.
+    pub fn links_to<'a>(&'a self, target: &'a AppName) -> impl Iterator<Item = (&'a AppName, &'a String, &'a Link)> {
+        let all = self.links.values().flat_map(|row| row.links.iter().map(|(name, link)| (&row.app, name, link)));
+        all.filter(move |(_, _, link)| link.app == *target)
+    }
+
+    /// `None` if the app is not a service. Until it has a live release, its newest build decides.
+    pub fn service(&self, app: &AppName) -> Option<&ServiceSettings> {
+        if let Some(release) = self.live_release(app) {
+            return release.settings.service.as_ref();
+        }
+        let builds = self.unsettled.builds.iter().copied().chain(self.unsettled.ended_builds(app));
+        let builds = builds.filter_map(|id| self.build(id)).filter(|build| build.app == *app);
+        builds.max_by_key(|build| build.id)?.settings.service.as_ref()
+    }
+
+    /// The service that `app` is the standby of.
+    pub fn primary_of(&self, app: &AppName) -> Option<&AppName> {
+        self.links_of(app).find(|(_, link)| link.standby).map(|(_, link)| &link.app)
+    }
+
+    pub fn standby_of<'a>(&'a self, service: &'a AppName) -> Option<&'a AppName> {
+        self.links_to(service).find(|(_, _, link)| link.standby).map(|(app, ..)| app)
+    }
+
+    /// `None` removes the row.
+    pub(crate) fn put_volumes(&mut self, app: &AppName, row: Option<VolumesRow>) {
+        match row {
+            Some(row) => self.volumes.insert(app.clone(), row.into()),
+            None => self.volumes.remove(app),
+        };
+        self.touch_plan();
+    }
+
+    pub(crate) fn change_copies(&mut self, app: &AppName, change: impl FnOnce(&mut Copies)) {
+        let mut copies = self.copies_of(app).cloned().unwrap_or_default();
+        change(&mut copies);
+        let is_empty = copies.snapshots.is_empty() && copies.leftovers.is_empty() && copies.task.is_none();
+        match is_empty && !self.volumes.contains_key(app) {
+            true => self.copies.remove(app),
+            false => self.copies.insert(app.clone(), CopiesRow { app: app.clone(), copies }.into()),
+        };
+        self.touch_plan();
+    }
+
+    pub(crate) fn edit_links(&mut self, app: &AppName, change: impl FnOnce(&mut BTreeMap<String, Link>)) {
+        let mut links = self.links.get(app).map(|row| row.links.clone()).unwrap_or_default();
+        change(&mut links);
+        match links.is_empty() {
+            true => self.links.remove(app),
+            false => self.links.insert(app.clone(), LinksRow { app: app.clone(), links }.into()),
+        };
+        self.touch_plan();
+    }
+}

@@ -1,0 +1,132 @@
+//! Decisions about volumes: which tasks are due, and which hosts get copies.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pontoon_model::{
+    AppName, DeploymentId, Host, HostName, HostState, MemoryBytes, Place, ProcessName, Release, Size, SnapshotSchedule,
+    Timestamp, VolumeAction, VolumesRow,
+};
+
+use crate::placement::{self, Refusal, RunsOn, Want};
+use crate::{Rejected, State};
+
+/// The first snapshot comes early, so that new data is not without a copy for a whole day.
+const FIRST_SNAPSHOT: Duration = Duration::from_secs(3600);
+
+pub fn schedule(state: &State, app: &AppName) -> SnapshotSchedule {
+    state.live_release(app).and_then(|release| release.settings.snapshots).unwrap_or_default()
+}
+
+/// What the cluster should start by itself: a move off a drained host, or a scheduled snapshot.
+pub fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> {
+    let (app, copies) = (&row.app, state.copies_of(&row.app));
+    let every = Duration::from_secs(schedule(state, app).every_secs.into());
+    let next_snapshot = match copies.and_then(|copies| copies.snapshots.last()) {
+        Some(last) => last.at.plus(every),
+        None => row.volumes.values().map(|volume| volume.created_at).min()?.plus(every.min(FIRST_SNAPSHOT)),
+    };
+    // Also for an app that sleeps or only runs jobs. A standby has the data of its primary.
+    let is_used = state.live_release(app).is_some_and(|release| !release.settings.volumes.is_empty());
+    let needs_snapshot = is_used && !every.is_zero() && now >= next_snapshot && state.primary_of(app).is_none();
+    let wanted =
+        [(state.is_left(&row.host), VolumeAction::Move { to: None }), (needs_snapshot, VolumeAction::Snapshot)];
+    wanted.into_iter().filter(|(is_wanted, _)| *is_wanted).map(|(_, action)| action).find(|action| {
+        copies.is_none_or(|copies| copies.may_retry(action, now)) && state.checked_action(app, action).is_ok()
+    })
+}
+
+/// Where the next snapshot goes: to the backup target, or else as far from the volumes as possible.
+pub fn snapshot_place(state: &State, row: &VolumesRow) -> Place {
+    if let Some(backups) = state.backups() {
+        return Place::Storage(backups.target.url.clone());
+    }
+    let site = state.host(&row.host).map(|host| &host.site);
+    let is_usable = |host: &&Arc<Host>| {
+        host.state == HostState::Up
+            && !host.is_left()
+            && !host.is_low_on_disk()
+            && unfit_for_data(state, host).is_none()
+    };
+    // Spread, so that no host has all snapshots of an app.
+    let held = |host: &Host| {
+        let all = state.copies_of(&row.app).into_iter().flat_map(|copies| &copies.snapshots);
+        all.filter(|snapshot| snapshot.location.place == Place::Host(host.name.clone())).count()
+    };
+    let best = state
+        .hosts()
+        .filter(is_usable)
+        .min_by_key(|host| (host.name == row.host, Some(&host.site) == site, held(host)));
+    Place::Host(best.map_or(&row.host, |host| &host.name).clone())
+}
+
+/// Another host with room for all servos of the app: `wanted`, or the best one, preferably in the same site.
+pub fn new_host(state: &State, app: &AppName, wanted: Option<&HostName>) -> Result<HostName, Rejected> {
+    let current = state.volumes_of(app).and_then(|row| state.host(&row.host));
+    let hosts = hosts_for(state, app, total_memory(state, app), wanted, current.map(|host| &host.name))?;
+    let is_far = |host: &Host| current.is_some_and(|current| current.site != host.site);
+    Ok(best(state, hosts, is_far))
+}
+
+/// The host for the standby of a service: `wanted`, or the best one, preferably in another site.
+pub fn standby_host(state: &State, primary: &AppName, wanted: Option<&HostName>) -> Result<HostName, Rejected> {
+    let current = state.volumes_of(primary).and_then(|row| state.host(&row.host));
+    let hosts = hosts_for(state, primary, total_memory(state, primary), wanted, current.map(|host| &host.name))?;
+    Ok(best(state, hosts, |host| current.is_some_and(|current| current.site == host.site)))
+}
+
+/// The host for the test restore of a dump: preferably that of the service, which has its image.
+pub fn loader_host(state: &State, app: &AppName) -> Result<HostName, Rejected> {
+    let hosts = hosts_for(state, app, loader_size(state, app).memory, None, None)?;
+    Ok(best(state, hosts, |host| state.volumes_of(app).is_some_and(|row| row.host != host.name)))
+}
+
+/// Loading a dump takes a server like that of the service.
+pub(crate) fn loader_size(state: &State, app: &AppName) -> Size {
+    let process = state.live_release(app).and_then(|release| release.main_process());
+    state.app(app).zip(process).map(|(app, process)| app.scale_of(process).size).unwrap_or_default()
+}
+
+fn total_memory(state: &State, app: &AppName) -> MemoryBytes {
+    let Some((app, release)) = state.app(app).zip(state.live_release(app)) else { return MemoryBytes(0) };
+    let scales = release.processes.keys().map(|process| app.scale_of(process));
+    MemoryBytes(scales.map(|scale| scale.size.memory.0 * u64::from(scale.count.total())).sum())
+}
+
+fn best(state: &State, mut hosts: Vec<&Arc<Host>>, is_worse: impl Fn(&Host) -> bool) -> HostName {
+    hosts.sort_by_key(|host| (is_worse(host), Reverse(placement::free(state, host))));
+    hosts[0].name.clone()
+}
+
+/// The hosts that could run the app if they had its volumes; at least one.
+fn hosts_for<'a>(
+    state: &'a State,
+    app: &AppName,
+    memory: MemoryBytes,
+    only: Option<&HostName>,
+    except: Option<&HostName>,
+) -> Result<Vec<&'a Arc<Host>>, Rejected> {
+    let mut release = state.live_release(app).map(|release| Release::clone(release));
+    release.iter_mut().for_each(|release| release.settings.volumes.clear());
+    let (process, size) = (ProcessName::web(), Size { memory, ..Size::default() });
+    let runs_on = release.as_ref().map_or(RunsOn::Any, RunsOn::Release);
+    let want = Want { app, process: &process, deployment: DeploymentId(0), size, site: None, runs_on };
+    let is_candidate = |host: &&Arc<Host>| only.is_none_or(|only| *only == host.name) && Some(&host.name) != except;
+    let candidates: Vec<_> = state.hosts_that_belong().filter(is_candidate).collect();
+    if candidates.is_empty() {
+        let name = only.map(|name| format!(" named {name}")).unwrap_or_default();
+        return Err(Rejected::conflict(format!(
+            "there is no other host{name} for the data of {app}; see `pontoon hosts`"
+        )));
+    }
+    placement::fitting_among(state, candidates, &want, |host| unfit_for_data(state, host))
+        .map_err(|no_fit| Rejected::conflict(format!("there is no place for the data of {app}: {no_fit}")))
+}
+
+fn unfit_for_data(state: &State, host: &Host) -> Option<Refusal> {
+    match host.facts.privileged {
+        true => placement::is_rented(state, host).then_some(Refusal::Rented),
+        false => Some(Refusal::Unprivileged),
+    }
+}

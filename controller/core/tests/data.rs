@@ -1,0 +1,257 @@
+//! Volumes that move and are restored, links, and failovers. The tests take the steps of the leader themselves.
+
+use std::time::Duration;
+
+use pontoon_core::command::*;
+use pontoon_core::{Outcome, RejectedKind, Reply, internal, volumes};
+use pontoon_model::*;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use crate::common::{World, assignment, refused};
+
+fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
+    text.parse().unwrap()
+}
+
+/// Hosts `a` and `b` in one site and `c` in another, with the service `db` on `a`.
+fn world() -> World {
+    let mut world = World::new();
+    (2..=4).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
+    for (host, site) in [("a", "east"), ("b", "east"), ("c", "west")] {
+        world.host(host, site, MemoryBytes::mib(4096));
+        let incarnation = world.state.host(&name(host)).unwrap().incarnation;
+        let facts = HostFacts { architecture: Some(name("amd64")), privileged: true, ..HostFacts::default() };
+        world.apply(DescribeHost { host: name(host), incarnation, facts }).unwrap();
+    }
+    service(&mut world, "db", "a");
+    world
+}
+
+fn service(world: &mut World, app: &str, host: &str) {
+    world.apply(CreateApp { name: name(app) }).unwrap();
+    world.apply(PlaceVolumes { app: name(app), host: name(host) }).unwrap();
+    let settings = ReleaseSettings {
+        volumes: [("data".into(), VolumeSettings { path: "/data".into(), ..Default::default() })].into(),
+        service: Some(ServiceSettings { kind: "postgres".into(), restore: Some("load".into()), ..Default::default() }),
+        snapshots: Some(SnapshotSchedule { keep: 2, ..Default::default() }),
+        in_place: Some(true),
+        ..Default::default()
+    };
+    world.build_with(&name(app), HealthCheck::default(), settings).unwrap();
+    world.converge();
+}
+
+fn start(world: &mut World, action: VolumeAction) -> Outcome {
+    world.apply(StartVolumeTask { app: name("db"), action })
+}
+
+fn attempt(world: &World) -> u64 {
+    world.state.volume_task(&name("db")).map_or(0, |task| task.attempt)
+}
+
+fn step(world: &mut World, step: TaskStep) -> Outcome {
+    world.apply(AdvanceVolumeTask { app: name("db"), attempt: attempt(world), step })
+}
+
+fn copied() -> TaskStep {
+    TaskStep::Copied(["data".into()].into())
+}
+
+fn snapshot(world: &mut World, unverified: Option<&str>) -> Outcome {
+    start(world, VolumeAction::Snapshot)?;
+    let location = Location::on(&name("c"), format!("db/_snapshot.{}", attempt(world)));
+    step(world, TaskStep::Reserve(vec![location.clone()]))?;
+    let (at, digest, volumes) = (world.input().now, Digest::of(b""), ["data".into()].into());
+    let (dump_of, unverified) = (Some("postgres".into()), unverified.map(Into::into));
+    step(
+        world,
+        TaskStep::Stored(
+            VolumeSnapshot { number: 0, at, location, size: 1, digest, volumes, dump_of, unverified }.into(),
+        ),
+    )
+}
+
+fn copies(world: &World) -> Copies {
+    world.state.copies_of(&name("db")).cloned().unwrap_or_default()
+}
+
+fn volume(world: &World) -> Location {
+    let row = world.state.volumes_of(&name("db")).unwrap();
+    Location::on(&row.host, row.folder("data").unwrap())
+}
+
+fn hosts_of(world: &World, app: &str) -> Vec<String> {
+    world.state.servos_of(&name(app)).map(|servo| servo.host.to_string()).collect()
+}
+
+fn due(world: &World, after_minutes: u64) -> Option<VolumeAction> {
+    let now = world.input().now.plus(Duration::from_secs(after_minutes * 60));
+    volumes::due(&world.state, world.state.volumes_of(&name("db")).unwrap(), now)
+}
+
+fn link(world: &mut World, app: &str, link: Link) {
+    let env = link.variable.iter().map(|variable| (variable.clone(), Secret::from("url"))).collect();
+    world
+        .apply(ChangeLinks { app: name(app), set: [("db".into(), link)].into(), unset: vec![], env, stage: false })
+        .unwrap();
+    world.converge();
+}
+
+fn attach_shop(world: &mut World) {
+    world.apply(CreateApp { name: name("shop") }).unwrap();
+    world.build(&name("shop")).unwrap();
+    world.converge();
+    link(world, "shop", Link { variable: Some("URL".into()), ..Link::to(name("db")) });
+}
+
+#[test]
+fn a_drain_moves_volumes_within_the_site_once_their_servos_have_stopped() {
+    let mut world = world();
+    world.apply(DrainHost { host: name("a"), drain: true }).unwrap();
+    let action = due(&world, 0).unwrap();
+    start(&mut world, action).unwrap();
+    step(&mut world, TaskStep::Halt).unwrap();
+    refused(step(&mut world, copied()), RejectedKind::Conflict, "still use");
+    world.converge();
+    refused(world.apply(RunOneOff { app: name("db"), command: "ls".into() }), RejectedKind::Conflict, "being moved");
+    step(&mut world, copied()).unwrap();
+    world.converge();
+    assert_eq!(hosts_of(&world, "db"), ["b"]);
+    assert!(copies(&world).leftovers[0].delete_at > Some(world.input().now));
+}
+
+#[test]
+fn after_a_failed_move_the_app_runs_again_on_its_drained_host() {
+    let mut world = world();
+    let before = volume(&world);
+    world.apply(DrainHost { host: name("a"), drain: true }).unwrap();
+    start(&mut world, VolumeAction::Move { to: None }).unwrap();
+    step(&mut world, TaskStep::Halt).unwrap();
+    world.converge();
+    step(&mut world, TaskStep::Fail("no room".into())).unwrap();
+    world.converge();
+    assert_eq!((hosts_of(&world, "db"), volume(&world)), (vec!["a".to_owned()], before));
+    assert_eq!((due(&world, 4), due(&world, 6)), (None, Some(VolumeAction::Move { to: None })));
+}
+
+#[test]
+fn a_former_leader_cannot_finish_a_task() {
+    let mut world = world();
+    start(&mut world, VolumeAction::Move { to: None }).unwrap();
+    step(&mut world, TaskStep::Halt).unwrap();
+    world.converge();
+    let former = attempt(&world);
+    step(&mut world, TaskStep::Begin).unwrap();
+    refused(
+        world.apply(AdvanceVolumeTask { app: name("db"), attempt: former, step: copied() }),
+        RejectedKind::Conflict,
+        "started over",
+    );
+}
+
+#[test]
+fn snapshots_follow_their_schedule_go_to_another_site_and_keep_a_good_one() {
+    let mut world = world();
+    assert_eq!((due(&world, 50), due(&world, 60)), (None, Some(VolumeAction::Snapshot)));
+    assert_eq!(
+        volumes::snapshot_place(&world.state, world.state.volumes_of(&name("db")).unwrap()),
+        Place::Host(name("c"))
+    );
+    for unverified in [None, None, Some("bad"), Some("bad"), Some("bad")] {
+        snapshot(&mut world, unverified).unwrap();
+    }
+    assert_eq!(copies(&world).snapshots.iter().map(|snapshot| snapshot.number).collect::<Vec<_>>(), [2, 4, 5]);
+    assert_eq!((due(&world, 23 * 60), due(&world, 24 * 60)), (None, Some(VolumeAction::Snapshot)));
+}
+
+#[test]
+fn the_servo_that_loads_a_dump_never_gets_the_live_volume() {
+    let mut world = world();
+    start(&mut world, VolumeAction::Snapshot).unwrap();
+    let Ok(Reply::Servo(loader)) = step(&mut world, TaskStep::Load(name("a"))) else { panic!("no loader") };
+    let mounts = |world: &World| {
+        assignment(&world.state, &name("a")).servos.iter().find(|spec| spec.id == loader).unwrap().volumes()
+    };
+    assert_ne!(mounts(&world)["/data"], volume(&world).path);
+    step(&mut world, TaskStep::Fail("cancelled".into())).unwrap();
+    assert!(mounts(&world).is_empty());
+}
+
+#[test]
+fn an_attached_service_survives_a_rollback_and_cannot_be_destroyed() {
+    let mut world = world();
+    attach_shop(&mut world);
+    world.apply(Rollback { app: name("shop"), to: None }).unwrap();
+    world.converge();
+    assert!(world.state.live_release(&name("shop")).unwrap().env.contains_key("URL"));
+    refused(world.apply(DestroyApp { name: name("db") }), RejectedKind::Conflict, "attached to shop");
+    let detach =
+        ChangeLinks { app: name("shop"), set: [].into(), unset: vec!["db".into()], env: [].into(), stage: false };
+    world.apply(detach).unwrap();
+    assert!(world.state.app(&name("shop")).unwrap().env.is_empty());
+    let files = volume(&world);
+    world.apply(DestroyApp { name: name("db") }).unwrap();
+    assert!(
+        matches!(&copies(&world).leftovers[..], [Leftover { location, delete_at: None, .. }] if *location == files)
+    );
+}
+
+#[test]
+fn a_failover_keeps_the_name_and_leaves_the_old_primary_stopped() {
+    let mut world = world();
+    attach_shop(&mut world);
+    assert_eq!(volumes::standby_host(&world.state, &name("db"), None), Ok(name("c")));
+    service(&mut world, "standby", "c");
+    link(&mut world, "standby", Link { standby: true, ..Link::to(name("db")) });
+    let reached = |world: &World| {
+        let table = internal::table(&world.state, &name(&hosts_of(world, "shop")[0]));
+        table.apps[&name::<AppName>("shop")].names["db"]
+            .iter()
+            .map(|target| target.host.to_string())
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(reached(&world), ["a"]);
+    start(&mut world, VolumeAction::Failover).unwrap();
+    refused(step(&mut world, TaskStep::Promoted), RejectedKind::Conflict, "still use");
+    step(&mut world, TaskStep::Halt).unwrap();
+    world.converge();
+    step(&mut world, TaskStep::Promoted).unwrap();
+    world.converge();
+    assert_eq!(reached(&world), ["c"]);
+    assert!(hosts_of(&world, "db").is_empty() && world.state.primary_of(&name("standby")).is_none());
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 100, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn no_order_of_steps_deletes_data_in_use_or_starts_a_servo_without_it(steps in prop::collection::vec(0..13_u8, 60)) {
+        let mut world = world();
+        for which in steps {
+            let (app, newest) = (name::<AppName>("db"), copies(&world).snapshots_made);
+            let new = ["a", "b", "c"].map(|host| Location::on(&name(host), format!("db/data.{}", attempt(&world))));
+            // Most orders are wrong, and are refused.
+            let _ = match which {
+                0 => snapshot(&mut world, None),
+                1 => start(&mut world, VolumeAction::Move { to: None }),
+                2 => start(&mut world, VolumeAction::Restore { snapshot: newest, to: None }),
+                3 => step(&mut world, TaskStep::Begin),
+                4 => step(&mut world, TaskStep::Reserve(new.into())),
+                5 => step(&mut world, TaskStep::Halt),
+                6 | 7 => step(&mut world, copied()),
+                8 => step(&mut world, TaskStep::Fail("why".into())),
+                9 => world.apply(Restart { app: app.clone() }),
+                10 => world.apply(DrainHost { host: name("a"), drain: !world.state.is_left(&name("a")) }),
+                _ => {
+                    world.converge();
+                    Ok(Reply::Done)
+                }
+            };
+            let (Copies { snapshots, leftovers, .. }, volume) = (copies(&world), volume(&world));
+            prop_assert!(world.state.volume_users(&app).all(|servo| Place::Host(servo.host.clone()) == volume.place));
+            let used: Vec<Location> = snapshots.into_iter().map(|snapshot| snapshot.location).chain([volume]).collect();
+            prop_assert!(leftovers.iter().all(|leftover| !used.contains(&leftover.location)));
+        }
+    }
+}

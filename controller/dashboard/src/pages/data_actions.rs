@@ -1,0 +1,107 @@
+//! Actions on the data of an app. Each has a page that says what it does and asks first.
+
+use axum::extract::{Form, Path, Query};
+use axum::response::Redirect;
+use http::Method;
+use maud::{Markup, html};
+use pontoon_api::services::ChangeLinks;
+use pontoon_api::volumes::Prune;
+use pontoon_model::{AppName, VolumeAction};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use super::data::page_of;
+use super::then;
+use crate::api::{Answer, Api, Failure, encoded};
+use crate::layout;
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Action {
+    Snapshot,
+    Restore,
+    Move,
+    Cancel,
+    Remove,
+    Prune,
+    Detach,
+    Failover,
+    Destroy,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Subject {
+    key: Option<String>,
+    /// The snapshot, host, volume or link that the action is about.
+    #[serde(default)]
+    item: String,
+}
+
+/// A link to the page that asks.
+pub(super) fn offer(app: &AppName, action: &str, item: &str, text: &str) -> Markup {
+    html! {
+        a id={ (action) "-" (app) "-" (item) } href={ (page_of(app)) "/" (action) "?item=" (encoded(item)) } {
+            (text) @if !item.is_empty() { span.hidden { " " (item) } }
+        }
+    }
+}
+
+pub(crate) async fn ask(
+    _: Api,
+    Path((app, action)): Path<(AppName, Action)>,
+    Query(Subject { item, .. }): Query<Subject>,
+) -> Markup {
+    let (title, effect) = match action {
+        Action::Snapshot => ("Take a snapshot".into(), "The app keeps running."),
+        Action::Restore => (
+            format!("Restore snapshot {item}"),
+            "The app restarts without what was written since. Its current files are set aside.",
+        ),
+        Action::Move => (format!("Move to {item}"), "The app is stopped while its volumes are copied."),
+        Action::Cancel => ("Cancel the task".into(), "The volumes stay as they were."),
+        Action::Remove => {
+            (format!("Remove the volume {item}"), "Its files are set aside, and the next volume of this name is empty.")
+        }
+        Action::Prune => ("Delete the files that were set aside".into(), "This cannot be undone. Snapshots are kept."),
+        Action::Detach => (format!("Detach {item}"), "The app loses its connections to it, and the variable."),
+        Action::Failover => (
+            "Promote the standby".into(),
+            "This service stops, and its apps use the standby. If either is unhealthy, writes that the standby has not received are missing.",
+        ),
+        Action::Destroy => {
+            (format!("Destroy {app}"), "A final backup is made first. Its files and snapshots are kept.")
+        }
+    };
+    let content = html! {
+        h2 { (title) "?" }
+        p { (effect) }
+        form method="post" { (layout::once()) input type="hidden" name="item" value=(item); button { (title) } }
+        p { a href=(page_of(&app)) { "Go back" } }
+    };
+    layout::app_page(&app, "/data", content)
+}
+
+pub(crate) async fn act(
+    api: Api,
+    Path((app, action)): Path<(AppName, Action)>,
+    Form(Subject { key, item }): Form<Subject>,
+) -> Answer<Redirect> {
+    let task = |action: VolumeAction| (Method::POST, "data/task".to_owned(), serde_json::json!(action));
+    let (method, path, body) = match action {
+        Action::Snapshot => task(VolumeAction::Snapshot),
+        Action::Restore => task(VolumeAction::Restore { snapshot: item.parse().map_err(Failure::of)?, to: None }),
+        Action::Move => task(VolumeAction::Move { to: Some(item.parse().map_err(Failure::of)?) }),
+        Action::Failover => task(VolumeAction::Failover),
+        Action::Destroy => task(VolumeAction::Destroy),
+        Action::Cancel => (Method::DELETE, "data/task".into(), serde_json::Value::Null),
+        Action::Remove => (Method::DELETE, format!("volumes/{}", encoded(item)), serde_json::Value::Null),
+        Action::Prune => (Method::POST, "data/prune".into(), serde_json::json!(Prune::default())),
+        Action::Detach => {
+            (Method::PATCH, "links".into(), serde_json::json!(ChangeLinks { unset: vec![item], ..Default::default() }))
+        }
+    };
+    then(
+        api.change::<IgnoredAny>(method, &format!("/v1/apps/{app}/{path}"), key.as_deref(), &body).await,
+        &page_of(&app),
+    )
+}

@@ -1,0 +1,99 @@
+//! The part of an app's data page that only services have, and the forms that create and attach them.
+
+use axum::extract::{Form, Path};
+use axum::response::Redirect;
+use http::Method;
+use maud::{Markup, html};
+use pontoon_api::App;
+use pontoon_api::services::{ChangeLinks, CreateService, Service};
+use pontoon_model::AppName;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use super::data::{link, page_of, time_or_never};
+use super::data_actions::offer;
+use super::then;
+use crate::api::{Answer, Api, Failure};
+use crate::layout::{self, State, state};
+
+/// Empty if the app is not a service.
+pub(super) async fn section(api: &Api, name: &AppName) -> Answer<Markup> {
+    let services: Vec<Service> = api.get("/v1/services").await?;
+    let Some(service) = services.iter().find(|service| service.name == *name) else { return Ok(html! {}) };
+    let mut apps: Vec<App> = api.get("/v1/apps").await?;
+    apps.retain(|app| {
+        services.iter().all(|other| other.name != app.name) && service.attached.iter().all(|to| to.app != app.name)
+    });
+    Ok(html! {
+        section aria-labelledby="service" {
+            div.title { h2 #service { "Service" } (offer(name, "destroy", "", "Destroy")) }
+            (layout::live("service-state", 3, facts(service)))
+            @for to in &service.attached {
+                p { "Attached to " (link(&to.variable, &to.app)) " as " code { (to.variable) } ". " (offer(&to.app, "detach", &to.link, "Detach")) }
+            }
+            @if !apps.is_empty() {
+                form method="post" action={ "/apps/" (name) "/attach" } {
+                    (layout::once())
+                    label for="app" { "Attach to an app" }
+                    select #app name="app" { @for app in &apps { option { (app.name) } } }
+                    label for="variable" { "Variable" }
+                    input #variable name="variable" required value=(service.variable) autocomplete="off" spellcheck="false";
+                    label.check { input type="checkbox" name="replace" value="true"; " Overwrite the variable if the app has it" }
+                    button { "Attach" }
+                }
+            }
+        }
+    })
+}
+
+fn facts(service: &Service) -> Markup {
+    html! {
+        dl.facts {
+            div { dt { "Kind" } dd { (service.kind) } }
+            div { dt { "State" } dd { (state(State::of(&service.state), &service.state)) } }
+            div { dt { "Last backup" } dd { (time_or_never(service.last_backup)) } }
+            @if let Some(primary) = &service.standby_of {
+                div { dt { "Standby of" } dd { (link("primary", primary)) ". " (offer(primary, "failover", "", "Promote")) } }
+            } @else if let Some(standby) = &service.standby {
+                div { dt { "Standby" } dd { (link("standby", standby)) } }
+            } @else if service.supports_standby {
+                div { dt { "Standby" } dd { form.inline method="post" action={ "/apps/" (service.name) "/standby" } { button #add-standby { "Add a standby" } } } }
+            }
+        }
+    }
+}
+
+#[derive(Deserialize)]
+pub(crate) struct New {
+    kind: String,
+    name: String,
+}
+
+pub(crate) async fn create(api: Api, Form(New { kind, name }): Form<New>) -> Answer<Redirect> {
+    send(&api, CreateService { kind: Some(kind), ..CreateService::named(name.trim().parse().map_err(Failure::of)?) })
+        .await
+}
+
+pub(crate) async fn add_standby(api: Api, Path(primary): Path<AppName>) -> Answer<Redirect> {
+    let name = format!("{primary}-standby").parse().map_err(Failure::of)?;
+    send(&api, CreateService { standby_of: Some(primary), ..CreateService::named(name) }).await
+}
+
+async fn send(api: &Api, service: CreateService) -> Answer<Redirect> {
+    then(api.change::<IgnoredAny>(Method::POST, "/v1/services", None, &service).await, &page_of(&service.name))
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Attach {
+    key: Option<String>,
+    app: AppName,
+    variable: String,
+    #[serde(default)]
+    replace: bool,
+}
+
+pub(crate) async fn attach(api: Api, Path(service): Path<AppName>, Form(form): Form<Attach>) -> Answer<Redirect> {
+    let body = ChangeLinks { replace: form.replace, ..ChangeLinks::attach(&service, form.variable.trim().to_owned()) };
+    let path = format!("/v1/apps/{}/links", form.app);
+    then(api.change::<IgnoredAny>(Method::PATCH, &path, form.key.as_deref(), &body).await, &page_of(&service))
+}

@@ -1,0 +1,83 @@
+//! Opens tunnels to agents: for the leader, and for agents that cannot reach each other directly.
+
+use std::io;
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use pontoon_consensus::StateFeed;
+use pontoon_kit::{CancellationToken, Credentials, Peer, Role, rpc};
+use pontoon_model::HostName;
+use pontoon_proto::services::peers_client::PeersClient;
+use pontoon_proto::{AgentDirective, Purpose, Transfer, Tunnel, TunnelAnswer, TunnelPart, TunnelRequest};
+use tonic::{Response, Status, Streaming};
+
+use super::AgentDirectory;
+use super::callbacks::Callbacks;
+
+#[derive(Clone)]
+pub struct Tunnels {
+    directory: AgentDirectory,
+    feed: StateFeed,
+    credentials: Credentials,
+    callbacks: Callbacks<Tunnel>,
+}
+
+impl Tunnels {
+    pub fn new(directory: AgentDirectory, feed: StateFeed, credentials: Credentials) -> Self {
+        Self { directory, feed, credentials, callbacks: Callbacks::new() }
+    }
+
+    /// Starts a transfer, through whichever controller has the session of the host.
+    pub(crate) async fn open(&self, host: &HostName, transfer: Transfer) -> io::Result<Tunnel> {
+        let request = TunnelRequest { host: host.clone(), purpose: Purpose::Transfer(transfer) };
+        if let Some(tunnel) = self.open_here(request.clone()).await {
+            return tunnel.accepted().await;
+        }
+        let mut calls = FuturesUnordered::new();
+        for controller in self.feed.snapshot().controllers() {
+            let channel =
+                rpc::channel(controller.grpc, Role::Controller, &self.credentials).map_err(io::Error::other)?;
+            let (mut client, first) = (PeersClient::new(channel), TunnelPart::Request(request.clone()));
+            calls.push(async move { Tunnel::call(first, |parts| client.tunnel(parts)).await });
+        }
+        while let Some(answer) = calls.next().await {
+            if let Ok(tunnel) = answer {
+                return tunnel.accepted().await;
+            }
+        }
+        Err(io::Error::new(io::ErrorKind::ConnectionAborted, format!("host {host} does not answer")))
+    }
+
+    async fn open_here(&self, request: TunnelRequest) -> Option<Tunnel> {
+        let host = request.host.clone();
+        self.directory.capabilities(&host).filter(|capabilities| capabilities.privileged)?;
+        self.callbacks
+            .ask(&host, &self.directory.outbox(&host)?, |stream| AgentDirective::TunnelWanted { stream, request })
+            .await
+    }
+
+    /// Serves the callback of an agent, or a request for a tunnel to an agent that is connected here.
+    pub async fn answer(
+        &self,
+        caller: &Peer,
+        inbound: Streaming<TunnelPart>,
+        shutdown: CancellationToken,
+    ) -> Result<Response<TunnelAnswer>, Status> {
+        let (first, tunnel, answer) = Tunnel::serve(inbound).await?;
+        match first {
+            TunnelPart::Callback { stream } if caller.role == Role::Agent => {
+                self.callbacks.deliver(&caller.id, stream, tunnel)?
+            }
+            TunnelPart::Request(request) => {
+                if caller.role != Role::Controller {
+                    request.check_agent(&caller.id)?;
+                }
+                let to_agent = self.open_here(request).await;
+                let to_agent =
+                    to_agent.ok_or_else(|| Status::not_found("the agent is not connected to this controller"))?;
+                tokio::spawn(shutdown.run_until_cancelled_owned(tunnel.join(to_agent)));
+            }
+            _ => return Err(Status::invalid_argument("a tunnel begins with a request or a callback")),
+        }
+        Ok(answer)
+    }
+}

@@ -1,0 +1,40 @@
+#!/bin/bash
+# MongoDB. Apps connect as `app`, who has all privileges.
+# shellcheck source=../common.sh source-path=SCRIPTDIR
+. ./common.sh
+
+# Not /data/db: the image declares that as a volume of Docker, which would hide ours.
+readonly data=/data/mongodb account=(--username app "--password=$SERVICE_PASSWORD" --authenticationDatabase admin)
+
+ping() { mongosh --quiet --eval 'db.runCommand({ ping: 1 })' "$@"; }
+
+# Without access control, so not on the port that is checked and attached.
+start_privately() {
+    mkdir -p $data
+    mongod --dbpath $data --bind_ip 127.0.0.1 --port 27018 --quiet &
+    await ping --port 27018
+}
+
+stop() {
+    kill $!
+    wait $!
+}
+
+case $1 in
+    serve)
+        lock_volume
+        # Restored data may come from a service with another password.
+        mark=$(printf %s "$SERVICE_PASSWORD" | sha256sum)
+        if [ "$mark" != "$(cat /data/account 2>/dev/null)" ]; then
+            start_privately
+            mongosh --quiet --port 27018 admin --eval '
+                if (db.getUser("app")) db.dropUser("app");
+                db.createUser({ user: "app", pwd: process.env.SERVICE_PASSWORD, roles: ["root"] })'
+            stop
+            echo "$mark" >/data/account
+        fi
+        exec mongod --dbpath $data --bind_ip_all --auth --quiet
+        ;;
+    check) ping "${account[@]}" ;;
+    connect) exec mongosh --quiet "${account[@]}" app "${@:2}" ;;
+esac

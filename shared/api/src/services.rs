@@ -1,0 +1,108 @@
+//! Services, and the links between apps.
+
+use std::collections::BTreeMap;
+
+use pontoon_model::{AppName, BuildId, HostName, Link, MemoryBytes, Timestamp};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A kind of service that comes with Pontoon.
+#[derive(Debug, Clone, Copy)]
+pub struct Kind {
+    pub name: &'static str,
+    alias: &'static str,
+    /// As in its recipe.
+    pub variable: &'static str,
+}
+
+impl Kind {
+    pub const ALL: [Self; 4] = [
+        Self { name: "postgres", alias: "postgresql", variable: "DATABASE_URL" },
+        Self { name: "mariadb", alias: "mysql", variable: "DATABASE_URL" },
+        Self { name: "valkey", alias: "redis", variable: "REDIS_URL" },
+        Self { name: "mongodb", alias: "mongo", variable: "MONGODB_URI" },
+    ];
+
+    pub fn named(name: &str) -> Result<Self, String> {
+        let is_meant = |kind: &Self| name.eq_ignore_ascii_case(kind.name) || name.eq_ignore_ascii_case(kind.alias);
+        Self::ALL.into_iter().find(is_meant).ok_or_else(|| {
+            let known = Self::ALL.map(|kind| kind.name).join(", ");
+            format!("{name:?} is not a kind of service; choose one of {known}, or a folder such as ./search")
+        })
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Service {
+    pub name: AppName,
+    pub kind: String,
+    /// `creating`, `failed`, `stopped`, or the state of its servo.
+    pub state: String,
+    pub host: Option<HostName>,
+    /// The variable that attached apps get by default.
+    pub variable: String,
+    /// The command that opens its shell.
+    pub connect: Option<String>,
+    pub attached: Vec<Attachment>,
+    pub supports_standby: bool,
+    pub standby: Option<AppName>,
+    pub standby_of: Option<AppName>,
+    pub last_backup: Option<Timestamp>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Attachment {
+    pub app: AppName,
+    /// The name of the app's link. After a failover it differs from that of the service.
+    pub link: String,
+    pub variable: String,
+}
+
+/// Without `kind` and `standby_of`, deploy the source of the service next.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CreateService {
+    pub name: AppName,
+    pub kind: Option<String>,
+    pub standby_of: Option<AppName>,
+    /// Random by default.
+    pub password: Option<String>,
+    pub memory: Option<MemoryBytes>,
+    pub host: Option<HostName>,
+}
+
+impl CreateService {
+    pub fn named(name: AppName) -> Self {
+        Self { name, kind: None, standby_of: None, password: None, memory: None, host: None }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CreatedService {
+    pub build: Option<BuildId>,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ServiceUrl {
+    /// With the password. It works in apps that have a link to the service.
+    pub url: String,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ChangeLinks {
+    /// By internal name. A link with a `variable` attaches a service.
+    pub set: BTreeMap<String, Link>,
+    pub unset: Vec<String>,
+    /// Allows an attachment to overwrite a variable.
+    pub replace: bool,
+    /// Leaves the running servos as they are; new names come with the next deploy.
+    pub stage: bool,
+}
+
+impl ChangeLinks {
+    pub fn attach(service: &AppName, variable: String) -> Self {
+        let link = Link { variable: Some(variable), ..Link::to(service.clone()) };
+        Self { set: [(service.to_string(), link)].into(), ..Self::default() }
+    }
+}

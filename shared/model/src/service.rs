@@ -1,0 +1,78 @@
+//! Services: apps such as databases, which other apps attach.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Link;
+
+/// `[service]`. The commands are lines as in a Procfile.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceSettings {
+    /// For example `postgres`. A dump can only be restored into a service of the same kind.
+    pub kind: String,
+    /// The variable that attached apps get by default.
+    pub variable: String,
+    /// Its value, with `{host}` and `{password}` to be filled in.
+    pub url: String,
+    /// Opens a shell of the service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connect: Option<String>,
+    /// Writes a dump to standard output, in the running servo.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dump: Option<String>,
+    /// Loads the dump in `$PONTOON_DUMP` into empty volumes, in a servo of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<String>,
+    /// Makes a standby the primary, in its running servo.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promote: Option<String>,
+    /// As in [`ReleaseSettings`](crate::ReleaseSettings).
+    #[serde(flatten)]
+    pub newer: std::collections::BTreeMap<String, serde_json::Value>,
+}
+
+impl ServiceSettings {
+    /// The variable of a service with its password.
+    pub const PASSWORD: &str = "SERVICE_PASSWORD";
+    /// The variable of a standby with the host name of its primary.
+    pub const PRIMARY: &str = "PONTOON_PRIMARY";
+    /// The variable of the restore command with the path of the dump.
+    pub const DUMP: &str = "PONTOON_DUMP";
+
+    /// The URL for an app that has the service under the internal name `link`.
+    pub fn url_for(&self, link: &str, password: &str) -> String {
+        // RFC 3986, section 2.3.
+        let escape = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            true => char::from(byte).to_string(),
+            false => format!("%{byte:02X}"),
+        };
+        let password: String = password.bytes().map(escape).collect();
+        self.url.replace("{host}", &format!("{link}{}", Link::SUFFIX)).replace("{password}", &password)
+    }
+
+    pub fn check(&self) -> Result<(), String> {
+        if let Some(key) = self.newer.keys().next() {
+            return Err(format!("has no key {key}; there are kind, variable, url, connect, dump, restore and promote"));
+        }
+        if !self.url.contains("{host}") {
+            return Err("url must contain {host}, as in \"redis://:{password}@{host}:6379\"".into());
+        }
+        if self.dump.is_some() != self.restore.is_some() {
+            return Err("needs both dump and restore, or neither".into());
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_cannot_change_the_meaning_of_the_url() {
+        let service = ServiceSettings { url: "postgres://app:{password}@{host}/app".into(), ..Default::default() };
+        assert_eq!(
+            service.url_for("db", "a@b/c:%#? {host}ü"),
+            "postgres://app:a%40b%2Fc%3A%25%23%3F%20%7Bhost%7D%C3%BC@db.internal/app"
+        );
+    }
+}

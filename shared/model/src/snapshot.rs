@@ -1,0 +1,198 @@
+//! Copies of an app's volumes, and the tasks that make them.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::settings::as_json;
+use crate::{AppName, Digest, HostName, ServoId, Timestamp};
+
+/// `[snapshots]`
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotSchedule {
+    /// 0: only on request.
+    pub every_secs: u32,
+    pub keep: u32,
+}
+
+impl Default for SnapshotSchedule {
+    fn default() -> Self {
+        Self { every_secs: 24 * 3600, keep: 7 }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Place {
+    /// Below `volumes/` in the data folder of this host's agent.
+    Host(HostName),
+    /// In the backup target with this URL.
+    Storage(String),
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Host(host) => write!(f, "host {host}"),
+            Self::Storage(url) => f.write_str(url),
+        }
+    }
+}
+
+/// A folder on a host, or a file in the backup target.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Location {
+    pub place: Place,
+    pub path: String,
+}
+
+impl Location {
+    /// Takes the place of a volume's name in the folder of a snapshot.
+    pub const SNAPSHOT: &str = "_snapshot";
+    /// The same for a dump that is being restored.
+    pub const DUMP: &str = "_dump";
+    /// The only file in these folders.
+    pub const FILE: &str = "content";
+
+    pub fn on(host: &HostName, path: String) -> Self {
+        Self { place: Place::Host(host.clone()), path }
+    }
+}
+
+/// All volumes of an app at one instant.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VolumeSnapshot {
+    /// Counts up for each app.
+    pub number: u32,
+    /// It has every write from before this time.
+    pub at: Timestamp,
+    pub location: Location,
+    /// Compressed, in bytes.
+    pub size: u64,
+    /// Of the compressed content.
+    pub digest: Digest,
+    pub volumes: BTreeSet<String>,
+    /// The kind of service if it is a dump; `None` if it has the files.
+    pub dump_of: Option<String>,
+    /// Why the test restore of a dump failed.
+    pub unverified: Option<String>,
+}
+
+impl VolumeSnapshot {
+    /// What it is, for people.
+    pub fn describe(&self) -> String {
+        match (&self.dump_of, &self.unverified) {
+            (None, _) => "files".to_owned(),
+            (Some(kind), None) => format!("{kind} dump, test restore passed"),
+            (Some(kind), Some(why)) => format!("{kind} dump, test restore failed: {why}"),
+        }
+    }
+}
+
+/// Files that are no longer used.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Leftover {
+    pub location: Location,
+    pub since: Timestamp,
+    pub why: String,
+    /// `None`: they stay until somebody prunes them.
+    pub delete_at: Option<Timestamp>,
+}
+
+/// What a task does with the volumes of an app.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "action", rename_all = "snake_case")]
+pub enum VolumeAction {
+    Snapshot,
+    /// Takes a final snapshot, and destroys the app.
+    Destroy,
+    /// Without `to`, the cluster chooses a host.
+    Move {
+        to: Option<HostName>,
+    },
+    /// Without `to`, the volumes stay on their host if that is up.
+    Restore {
+        snapshot: u32,
+        to: Option<HostName>,
+    },
+    /// Stops a service, and makes its standby the primary.
+    Failover,
+}
+
+impl fmt::Display for VolumeAction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Snapshot => f.write_str("taking a snapshot"),
+            Self::Destroy => f.write_str("taking a final snapshot"),
+            Self::Move { to: Some(host) } => write!(f, "moving to {host}"),
+            Self::Move { to: None } => f.write_str("moving to another host"),
+            Self::Restore { snapshot, .. } => write!(f, "restoring snapshot {snapshot}"),
+            Self::Failover => f.write_str("failing over to the standby"),
+        }
+    }
+}
+
+/// A task that the leader works on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeTask {
+    /// Raft index of its start.
+    pub id: u64,
+    pub started_at: Timestamp,
+    /// With the host that was chosen.
+    pub action: VolumeAction,
+    /// Raft index at which the current attempt began, and the generation of the folders that it writes. Each leader makes its own
+    /// attempt, so a former one can neither write into its folders nor finish the task.
+    pub attempt: u64,
+    /// Whether the app's servos are kept from running.
+    pub halted: bool,
+    /// What the attempt may have written. Whatever it does not keep is deleted.
+    pub scratch: Vec<Location>,
+    /// The one-off that loads a dump.
+    pub loader: Option<ServoId>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct EndedTask {
+    pub id: u64,
+    pub action: VolumeAction,
+    pub at: Timestamp,
+    pub error: Option<String>,
+}
+
+/// The copies of an app's volumes. They are kept when the app is destroyed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopiesRow {
+    pub app: AppName,
+    #[serde(with = "as_json")]
+    pub copies: Copies,
+}
+
+/// Lists have the oldest item first.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Copies {
+    pub snapshots_made: u32,
+    pub snapshots: Vec<VolumeSnapshot>,
+    pub leftovers: Vec<Leftover>,
+    pub task: Option<VolumeTask>,
+    pub ended: Vec<EndedTask>,
+}
+
+impl Copies {
+    /// The failures of tasks like `action` since the last one that succeeded, newest first.
+    pub fn failures(&self, action: &VolumeAction) -> impl Iterator<Item = &EndedTask> + use<'_> {
+        let kind = std::mem::discriminant(action);
+        let alike = self.ended.iter().rev().filter(move |task| std::mem::discriminant(&task.action) == kind);
+        alike.take_while(|task| task.error.is_some())
+    }
+
+    /// Whether the cluster may start `action` by itself. After a failure it backs off, from 5 minutes to more than 5 hours, because each
+    /// attempt interrupts the app.
+    pub fn may_retry(&self, action: &VolumeAction, now: Timestamp) -> bool {
+        let backoff = Duration::from_secs(150 << self.failures(action).count().min(7));
+        self.task.is_none() && self.failures(action).next().is_none_or(|last| now.since(last.at) >= backoff)
+    }
+}

@@ -1,0 +1,261 @@
+//! Tunnels: streams of bytes to an agent, for internal connections and for the data of volumes.
+//!
+//! The caller sends a request, and the agent accepts it or fails. Then each side sends data and ends with `End`; a stream that stops
+//! without it is broken. Each tunnel has a connection of its own, so a slow one blocks nothing else.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, StreamExt};
+use pontoon_model::settings::as_json;
+use pontoon_model::{AppName, HostName, ServoId};
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Response, Status, Streaming};
+
+/// Parts that wait in each direction.
+const QUEUE: usize = 4;
+/// For the first part of a call, and for the answer to it, which may take a callback of the agent.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(8);
+/// For the other side to read the last parts.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a transfer may make no progress. Flushing gigabytes to an SD card takes minutes; dead peers are found by keep-alive pings.
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TunnelPart {
+    /// The first part from a caller.
+    Request(TunnelRequest),
+    /// The first part from an agent that answers [`crate::AgentDirective::TunnelWanted`].
+    Callback {
+        stream: u64,
+    },
+    Accepted,
+    Data(Bytes),
+    End,
+    Failed {
+        why: String,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TunnelRequest {
+    pub host: HostName,
+    #[serde(with = "as_json")]
+    pub purpose: Purpose,
+}
+
+impl TunnelRequest {
+    /// Agents may only ask for connections, in their own name. Everything else is for controllers.
+    pub fn check_agent(&self, caller: &str) -> Result<(), Status> {
+        match &self.purpose {
+            Purpose::Connect { from, .. } if from.as_str() == caller => Ok(()),
+            _ => Err(Status::permission_denied("an agent may only open connections, and only for its own host")),
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Purpose {
+    /// A TCP connection to a servo.
+    Connect {
+        from: HostName,
+        servo: ServoId,
+        port: u16,
+    },
+    Transfer(Transfer),
+}
+
+/// Folders are relative to the agent's `volumes/`, and maps have the folder for each volume. All data is compressed with zstd. The agent
+/// never writes into a folder that exists.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Transfer {
+    /// Sends an archive of volumes. With `stopped`, first waits until no servo of the app runs.
+    Pack {
+        app: AppName,
+        folders: BTreeMap<String, String>,
+        stopped: bool,
+    },
+    /// Sends the output of a command.
+    Dump {
+        servo: ServoId,
+        command: String,
+    },
+    /// Sends what `Store` has stored.
+    Read {
+        folder: String,
+    },
+    /// Receives an archive. Refused unless there is room for `bytes`.
+    Unpack {
+        folders: BTreeMap<String, String>,
+        bytes: u64,
+    },
+    /// Receives one file.
+    Store {
+        folder: String,
+        decompress: bool,
+    },
+    Delete {
+        folder: String,
+    },
+}
+
+/// The answer of a gRPC method that serves a tunnel.
+pub type TunnelAnswer = BoxStream<'static, Result<TunnelPart, Status>>;
+
+/// One end of a tunnel.
+pub struct Tunnel {
+    pub sender: TunnelSender,
+    pub receiver: TunnelReceiver,
+}
+
+#[derive(Clone)]
+pub struct TunnelSender(mpsc::Sender<TunnelPart>);
+
+pub struct TunnelReceiver(TunnelAnswer);
+
+impl Tunnel {
+    fn new(sender: mpsc::Sender<TunnelPart>, parts: TunnelAnswer) -> Self {
+        Self { sender: TunnelSender(sender), receiver: TunnelReceiver(parts.fuse().boxed()) }
+    }
+
+    /// Both ends of a tunnel within this process.
+    pub fn pair() -> (Self, Self) {
+        let ((to_one, of_one), (to_other, of_other)) = (mpsc::channel(QUEUE), mpsc::channel(QUEUE));
+        (Self::new(to_other, answer(of_one)), Self::new(to_one, answer(of_other)))
+    }
+
+    /// The client's end: calls a gRPC `method`, and sends `first`.
+    pub async fn call<F>(
+        first: TunnelPart,
+        method: impl FnOnce(ReceiverStream<TunnelPart>) -> F,
+    ) -> Result<Self, Status>
+    where
+        F: Future<Output = Result<Response<Streaming<TunnelPart>>, Status>>,
+    {
+        let (sender, parts) = mpsc::channel(QUEUE);
+        sender.try_send(first).expect("the queue is empty");
+        let answer = timeout(OPEN_TIMEOUT, method(ReceiverStream::new(parts))).await;
+        let answer = answer.map_err(|_| Status::deadline_exceeded("no answer in time"))??;
+        Ok(Self::new(sender, answer.into_inner().boxed()))
+    }
+
+    /// The server's end, with the client's first part and the answer that the method must return.
+    pub async fn serve(
+        mut inbound: Streaming<TunnelPart>,
+    ) -> Result<(TunnelPart, Self, Response<TunnelAnswer>), Status> {
+        let first = timeout(OPEN_TIMEOUT, inbound.message()).await.unwrap_or(Ok(None))?;
+        let first = first.ok_or_else(|| Status::invalid_argument("the call sent nothing"))?;
+        let (sender, parts) = mpsc::channel(QUEUE);
+        Ok((first, Self::new(sender, inbound.boxed()), Response::new(answer(parts))))
+    }
+
+    /// Waits until the agent has accepted the request.
+    pub async fn accepted(mut self) -> io::Result<Self> {
+        match timeout(OPEN_TIMEOUT, self.receiver.part()).await?? {
+            TunnelPart::Accepted => Ok(self),
+            _ => Err(broken()),
+        }
+    }
+
+    /// Forwards everything between two tunnels until both directions have ended.
+    pub async fn join(self, other: Self) {
+        async fn forward(TunnelReceiver(mut from): TunnelReceiver, to: TunnelSender) {
+            while let Some(Ok(part)) = from.next().await
+                && to.send(part).await.is_ok()
+            {}
+        }
+        tokio::join!(forward(self.receiver, other.sender), forward(other.receiver, self.sender));
+    }
+
+    /// Reports an error, and waits for the other side to close: dropping a tunnel discards the parts that are on their way.
+    pub async fn close(self, result: io::Result<()>) {
+        let Self { sender, mut receiver } = self;
+        let closing = async {
+            if let Err(error) = result {
+                // Fails only if the other side is gone.
+                let _ = sender.send(TunnelPart::Failed { why: error.to_string() }).await;
+            }
+            drop(sender);
+            while let Some(Ok(_)) = receiver.0.next().await {}
+        };
+        let _ = timeout(CLOSE_TIMEOUT, closing).await;
+    }
+
+    /// The data of a transfer.
+    pub fn into_bytes(self) -> BoxStream<'static, io::Result<Bytes>> {
+        let next = |mut tunnel: Self| async move {
+            let data = timeout(STALL_TIMEOUT, tunnel.receiver.data()).await??;
+            Ok(data.map(|data| (data, tunnel)))
+        };
+        stream::try_unfold(self, next).boxed()
+    }
+}
+
+impl TunnelSender {
+    pub async fn send(&self, part: TunnelPart) -> io::Result<()> {
+        self.0.send(part).await.map_err(|_| broken())
+    }
+}
+
+impl TunnelReceiver {
+    /// `None` at the regular end.
+    pub async fn data(&mut self) -> io::Result<Option<Bytes>> {
+        match self.part().await? {
+            TunnelPart::Data(data) => Ok(Some(data)),
+            TunnelPart::End => Ok(None),
+            _ => Err(broken()),
+        }
+    }
+
+    async fn part(&mut self) -> io::Result<TunnelPart> {
+        match self.0.next().await {
+            Some(Ok(TunnelPart::Failed { why })) => Err(io::Error::other(why)),
+            Some(Ok(part)) => Ok(part),
+            _ => Err(broken()),
+        }
+    }
+}
+
+fn answer(parts: mpsc::Receiver<TunnelPart>) -> TunnelAnswer {
+    ReceiverStream::new(parts).map(Ok).boxed()
+}
+
+fn broken() -> io::Error {
+    io::Error::new(io::ErrorKind::ConnectionAborted, "the connection to the host was lost")
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::TryStreamExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn data_without_an_end_is_an_error() {
+        for (last, is_whole) in [(Some(TunnelPart::End), true), (None, false)] {
+            let (agent, caller) = Tunnel::pair();
+            for part in [TunnelPart::Data("half".into())].into_iter().chain(last) {
+                agent.sender.send(part).await.unwrap();
+            }
+            drop(agent);
+            assert_eq!(caller.into_bytes().try_collect::<Vec<_>>().await.is_ok(), is_whole);
+        }
+    }
+
+    #[test]
+    fn an_agent_can_neither_read_volumes_nor_speak_for_another_host() {
+        let request = |purpose| TunnelRequest { host: "b".parse().unwrap(), purpose };
+        let connect = request(Purpose::Connect { from: "a".parse().unwrap(), servo: ServoId(1), port: 80 });
+        assert!(connect.check_agent("a").is_ok() && connect.check_agent("c").is_err());
+        assert!(
+            request(Purpose::Transfer(Transfer::Read { folder: "shop/_snapshot.1".into() })).check_agent("a").is_err()
+        );
+    }
+}
