@@ -127,7 +127,7 @@ fn postgres_keeps_acknowledged_writes_through_deploys_a_drain_and_a_lost_host() 
     ensure!(attached.contains("db is attached to ledger"), "{attached}");
 
     writes.survive(&cluster, &["deploy", &source])?;
-    writes.survive(&cluster, &["restart", "--app", "db"])?;
+    writes.survive(&cluster, &["scale", "--memory", "300M", "--app", "db"])?;
     let (first, _) = host_of(&cluster, "db")?;
     writes.survive(&cluster, &["host", "drain", &first])?;
     let (second, agent) = host_of(&cluster, "db")?;
@@ -146,7 +146,7 @@ fn postgres_keeps_acknowledged_writes_through_deploys_a_drain_and_a_lost_host() 
     let agent = lose_host_of(&mut cluster, "db")?;
     let lost = Instant::now();
     let told = cluster.run(&["service", "restore", "db", "--yes"])?.ok()?;
-    ensure!(told.contains(&format!("on {first}. Writes after 20")) && told.contains("are missing"), "{told}");
+    ensure!(told.contains(&format!("on {first}. Writes after 20")) && told.contains("may be missing"), "{told}");
     let missing = writes.missing(&cluster)?;
     ensure!(!missing.is_empty() && missing.iter().all(|at| (dumped..lost).contains(at)), "{missing:?}");
 

@@ -117,7 +117,8 @@ fn confirm(name: &AppName) -> anyhow::Result<()> {
 fn list(apps: &[App]) -> String {
     let row = |app: &App| {
         let wanted: u32 = app.scale.values().map(super::scale::total).sum();
-        let url = app.urls.first().cloned().unwrap_or_default();
+        let has_web = app.live.is_none() || app.scale.keys().any(|process| process.as_str() == "web");
+        let url = app.urls.first().filter(|_| has_web).cloned().unwrap_or_default();
         [app.name.to_string(), or_none(app.live), format!("{}/{wanted}", app.ready), age(app.created_at), url]
     };
     table(["NAME", "LIVE", "READY", "AGE", "URL"], apps.iter().map(row))

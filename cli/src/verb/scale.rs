@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::Args;
-use pontoon_api::{AppScale, Changed, Servo, SetScale};
+use pontoon_api::{App, AppScale, Changed, Servo, SetScale};
 use pontoon_model::{AppName, CpuMillis, MemoryBytes, ProcessName, SiteName};
 
 use super::wait;
@@ -80,11 +80,16 @@ impl FromStr for SiteCount {
 
 /// Changes the scale and waits until all servos are ready; without arguments, prints the current scale.
 pub async fn run(session: &Session, args: ScaleArgs) -> anyhow::Result<()> {
-    let changes = changes(&args)?;
+    let mut changes = changes(&args)?;
     let app = app_of(&args.app)?;
     if changes.is_empty() {
         let scale = session.client.app(&app).await?.scale;
         return Ok(output::print(session.format, &scale, list)?);
+    }
+    // A size alone is for web, or for the only process type, such as that of a service.
+    if let [SetScale { process: process @ None, .. }] = &mut changes[..] {
+        let App { live, scale, .. } = session.client.app(&app).await?;
+        *process = scale.keys().next().filter(|_| live.is_some() && scale.len() == 1).cloned();
     }
     let mut last = Changed::default();
     for change in &changes {

@@ -1,6 +1,7 @@
 //! Decisions about volumes: which tasks are due, and which hosts get copies.
 
 use std::cmp::Reverse;
+use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use pontoon_model::{
     Timestamp, VolumeAction, VolumesRow,
 };
 
+use crate::command::StartVolumeTask;
 use crate::placement::{self, Refusal, RunsOn, Want};
 use crate::{Rejected, State};
 
@@ -19,8 +21,19 @@ pub fn schedule(state: &State, app: &AppName) -> SnapshotSchedule {
     state.live_release(app).and_then(|release| release.settings.snapshots).unwrap_or_default()
 }
 
-/// What the cluster should start by itself: a move off a drained host, or a scheduled snapshot.
-pub fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> {
+/// The task that the cluster should start by itself. It runs one snapshot and one move at a time: more would share the bandwidth, and
+/// each app would be stopped for longer. The app that has waited longest is next, so one with slow snapshots cannot starve the others.
+pub fn next_task(state: &State, now: Timestamp) -> Option<StartVolumeTask> {
+    let running: Vec<_> =
+        state.copies().filter_map(|row| Some(discriminant(&row.copies.task.as_ref()?.action))).collect();
+    let all =
+        state.volumes().filter_map(|row| Some(StartVolumeTask { app: row.app.clone(), action: due(state, row, now)? }));
+    let possible = all.filter(|task| !running.contains(&discriminant(&task.action)));
+    possible.min_by_key(|task| Some(state.copies_of(&task.app)?.ended.last()?.id))
+}
+
+/// A move off a drained host, or a scheduled snapshot.
+fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> {
     let (app, copies) = (&row.app, state.copies_of(&row.app));
     let every = Duration::from_secs(schedule(state, app).every_secs.into());
     let next_snapshot = match copies.and_then(|copies| copies.snapshots.last()) {
@@ -115,10 +128,11 @@ fn hosts_for<'a>(
     let is_candidate = |host: &&Arc<Host>| only.is_none_or(|only| *only == host.name) && Some(&host.name) != except;
     let candidates: Vec<_> = state.hosts_that_belong().filter(is_candidate).collect();
     if candidates.is_empty() {
-        let name = only.map(|name| format!(" named {name}")).unwrap_or_default();
-        return Err(Rejected::conflict(format!(
-            "there is no other host{name} for the data of {app}; see `pontoon hosts`"
-        )));
+        return Err(Rejected::conflict(match only {
+            Some(host) if only == except => format!("the data of {app} is already on {host}; choose another host"),
+            Some(host) => format!("there is no host {host}; see `pontoon hosts`"),
+            None => format!("there is no other host for the data of {app}; add one"),
+        }));
     }
     placement::fitting_among(state, candidates, &want, |host| unfit_for_data(state, host))
         .map_err(|no_fit| Rejected::conflict(format!("there is no place for the data of {app}: {no_fit}")))

@@ -87,7 +87,7 @@ fn hosts_of(world: &World, app: &str) -> Vec<String> {
 
 fn due(world: &World, after_minutes: u64) -> Option<VolumeAction> {
     let now = world.input().now.plus(Duration::from_secs(after_minutes * 60));
-    volumes::due(&world.state, world.state.volumes_of(&name("db")).unwrap(), now)
+    volumes::next_task(&world.state, now).map(|task| task.action)
 }
 
 fn link(world: &mut World, app: &str, link: Link) {
@@ -163,6 +163,18 @@ fn snapshots_follow_their_schedule_go_to_another_site_and_keep_a_good_one() {
     }
     assert_eq!(copies(&world).snapshots.iter().map(|snapshot| snapshot.number).collect::<Vec<_>>(), [2, 4, 5]);
     assert_eq!((due(&world, 23 * 60), due(&world, 24 * 60)), (None, Some(VolumeAction::Snapshot)));
+}
+
+#[test]
+fn apps_take_turns_with_their_snapshots() {
+    let mut world = world();
+    service(&mut world, "other", "b");
+    snapshot(&mut world, None).unwrap();
+    let later = world.input().now.plus(Duration::from_secs(48 * 3600));
+    let next = volumes::next_task(&world.state, later).unwrap();
+    assert_eq!(next.app.as_str(), "other");
+    world.apply(next).unwrap();
+    assert_eq!(volumes::next_task(&world.state, later), None);
 }
 
 #[test]

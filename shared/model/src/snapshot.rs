@@ -36,7 +36,7 @@ pub enum Place {
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Host(host) => write!(f, "host {host}"),
+            Self::Host(host) => host.fmt(f),
             Self::Storage(url) => f.write_str(url),
         }
     }

@@ -64,7 +64,7 @@ pub(crate) async fn restore(session: &Session, app: &AppName, args: RestoreArgs)
     args.yes.confirm(app, &effect)?;
     let data = run(session, app, VolumeAction::Restore { snapshot, to: args.to }).await?;
     let done = format!(
-        "restored snapshot {snapshot} of {app} on {}. Writes after {time} are missing; the previous files were set aside \
+        "restored snapshot {snapshot} of {app} on {}. Writes after {time} may be missing; the previous files were set aside \
          (`pontoon volume show --app {app}`)",
         host(&data)
     );

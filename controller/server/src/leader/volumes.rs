@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pontoon_consensus::Leadership;
-use pontoon_core::command::{ForgetLeftover, StartVolumeTask};
+use pontoon_core::command::ForgetLeftover;
 use pontoon_core::{State, volumes};
-use pontoon_model::{AppName, HostState, Location, Place, VolumeAction};
+use pontoon_model::{AppName, HostState, Location, Place};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
@@ -40,16 +40,7 @@ async fn work(copier: &Copier) {
             let start = || AbortOnDropHandle::new(tokio::spawn(copier.clone().run(app.clone(), task.clone())));
             running.entry((app.clone(), task.id)).or_insert_with(start);
         }
-        // One snapshot and one move at a time: more would share the bandwidth, and each app would be stopped for longer.
-        let is_free = |action: &VolumeAction| {
-            let mut tasks = state.copies().filter_map(|row| row.copies.task.as_ref());
-            tasks.all(|task| std::mem::discriminant(&task.action) != std::mem::discriminant(action))
-        };
-        let due = state.volumes().find_map(|row| {
-            let action = volumes::due(&state, row, copier.feed.now()).filter(is_free)?;
-            Some(StartVolumeTask { app: row.app.clone(), action })
-        });
-        if let Some(start) = due
+        if let Some(start) = volumes::next_task(&state, copier.feed.now())
             && let Err(error) = copier.commit(start).await
         {
             tracing::debug!(%error, "could not start a task for volumes");

@@ -98,7 +98,7 @@ pub(super) async fn cancel(
     Path(app): Path<AppName>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Applied<Changed>> {
-    let task = state.volume_task(&app).ok_or_else(|| ApiError::not_found(format!("{app} has no task to cancel")))?;
+    let task = state.volume_task(&app).ok_or_else(|| ApiError::conflict(format!("{app} has no task to cancel")))?;
     if task.action == VolumeAction::Failover && task.halted {
         return Err(ApiError::conflict("the standby may already be promoted; wait for the failover to end"));
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use pontoon_kit::{Authority, Credentials, Identity, Role, rpc};
-use pontoon_model::{ControllerId, MachineRole};
+use pontoon_model::{ControllerId, HostName, MachineRole, ServoId};
 use pontoon_proto::services::agents_client::AgentsClient;
 use pontoon_proto::services::balancers_client::BalancersClient;
 use pontoon_proto::services::enrolment_client::EnrolmentClient;
@@ -12,9 +12,9 @@ use pontoon_proto::services::peers_client::PeersClient;
 use pontoon_proto::services::raft_client::RaftClient;
 use pontoon_proto::{
     AgentMessage, BalancerMessage, ConnectedRequest, DescribeRequest, EdgeProgressRequest, HistoryRequest,
-    InspectRequest, METHODS, MayCall, MeasureRequest, MembershipReply, MembershipRequest, RaftMessage,
+    InspectRequest, METHODS, MayCall, MeasureRequest, MembershipReply, MembershipRequest, Purpose, RaftMessage,
     ReadIndexRequest, RejoinRequest, RelayBatch, RenewReply, RenewRequest, RequestStatsRequest, SealingKeysRequest,
-    UsageRequest,
+    TunnelPart, TunnelRequest, UsageRequest,
 };
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -214,6 +214,12 @@ async fn as_another(cluster: &Cluster, path: &str) -> Option<Result<(), Status>>
             let hello = tokio_stream::iter([AgentMessage::Hello(fake_agent::hello("one"))]);
             first_of(AgentsClient::new(channel(Role::Agent)).session(hello).await).await
         }
+        "/pontoon.Agents/Tunnel" => {
+            let host: HostName = "one".parse().unwrap();
+            let purpose = Purpose::Connect { from: host.clone(), servo: ServoId(1), port: 80 };
+            let request = tokio_stream::iter([TunnelPart::Request(TunnelRequest { host, purpose })]);
+            first_of(AgentsClient::new(channel(Role::Agent)).tunnel(request).await).await
+        }
         "/pontoon.Balancers/Session" => {
             let hello = tokio_stream::iter([BalancerMessage::Hello(fake_balancer::hello("one", 0))]);
             first_of(BalancersClient::new(channel(Role::Balancer)).session(hello).await).await
@@ -266,7 +272,6 @@ async fn as_another(cluster: &Cluster, path: &str) -> Option<Result<(), Status>>
         | "/pontoon.Agents/PushLog"
         | "/pontoon.Agents/DeletedApps"
         | "/pontoon.Agents/Terminal"
-        | "/pontoon.Agents/Tunnel"
         | "/pontoon.Neighbours/Tunnel"
         | "/pontoon.Peers/Tunnel"
         | "/pontoon.Neighbours/GetBlob"
@@ -304,7 +309,7 @@ async fn nobody_is_heard_as_another_by_any_method() {
         assert_eq!(status.code(), Code::PermissionDenied, "{path}: {status}");
         cells += 1;
     }
-    assert_eq!(cells, METHODS.len() - 16);
+    assert_eq!(cells, METHODS.len() - 18);
     let known = cluster.get(0, "/v1/controllers").await;
     assert_eq!(known.as_array().map(Vec::len), Some(1), "{known}");
     cluster.stop_all().await;

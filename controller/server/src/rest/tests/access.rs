@@ -343,6 +343,7 @@ fn has_reached(path: &str, status: u16) -> bool {
             "/7/drain",
             "/t999",
             "/backups/stored",
+            "/service-url",
         ]
         .iter()
         .any(|end| path.ends_with(end))
