@@ -20,7 +20,12 @@ pub(crate) struct DotenvError {
 pub(crate) struct DotenvErrors(Vec<DotenvError>);
 
 pub(crate) fn parse(text: &str) -> Result<BTreeMap<String, String>, DotenvErrors> {
-    let (mut rest, mut line, mut all) = (text.trim_start_matches('\u{feff}'), 1, BTreeMap::new());
+    Ok(variables(text)?.into_iter().map(|Variable { name, value, .. }| (name, value)).collect())
+}
+
+/// In the order of their lines.
+pub(crate) fn variables(text: &str) -> Result<Vec<Variable>, DotenvErrors> {
+    let (mut rest, mut line, mut all) = (text.trim_start_matches('\u{feff}'), 1, Vec::new());
     let mut errors = Vec::new();
     while !rest.is_empty() {
         let after = match one(rest) {
@@ -41,7 +46,12 @@ pub(crate) fn parse(text: &str) -> Result<BTreeMap<String, String>, DotenvErrors
     if errors.is_empty() { Ok(all) } else { Err(DotenvErrors(errors)) }
 }
 
-type Variable = (String, String);
+pub(crate) struct Variable {
+    pub(crate) name: String,
+    pub(crate) value: String,
+    /// Whether it is in single quotes, or escapes its dollar signs.
+    pub(crate) is_literal: bool,
+}
 
 /// Parses the first line: the variable, if it sets one, and the remaining text. A quoted value may have several lines.
 fn one(text: &str) -> Result<(Option<Variable>, &str), String> {
@@ -56,6 +66,7 @@ fn one(text: &str) -> Result<(Option<Variable>, &str), String> {
         return Err("a variable's name is one word; write NAME=VALUE".to_owned());
     }
     let value = value.trim_start();
+    let is_literal = value.starts_with('\'') || (value.starts_with('"') && value.contains("\\$"));
     let (value, after) = match value.chars().next() {
         Some('`') => return Err(format!("the value of {name} begins with `; put it in ' or \"")),
         Some(quote @ ('\'' | '"')) => {
@@ -68,7 +79,7 @@ fn one(text: &str) -> Result<(Option<Variable>, &str), String> {
             (value[..comment.unwrap_or(value.len())].trim_end().to_owned(), after)
         }
     };
-    Ok((Some((name.to_owned(), value)), after))
+    Ok((Some(Variable { name: name.to_owned(), value, is_literal }), after))
 }
 
 /// Parses a value up to its closing quote, and returns it with the text after its line.

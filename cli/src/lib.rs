@@ -6,6 +6,7 @@
 
 pub mod args;
 pub mod client;
+mod compose;
 pub mod context;
 #[cfg(feature = "server")]
 pub mod dev;

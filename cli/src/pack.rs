@@ -1,5 +1,6 @@
 //! Packs a directory as a reproducible tar.gz, without ignored files.
 
+mod generated;
 mod image;
 pub(crate) mod list;
 
@@ -14,6 +15,8 @@ use flate2::write::GzEncoder;
 use pontoon_api::source::{MAX_ENTRIES, MAX_PACKED, MAX_UNPACKED};
 use tempfile::NamedTempFile;
 
+pub(crate) use generated::pack_generated;
+pub(crate) use image::is_image_name;
 pub use image::pack_image;
 
 /// Ignore rules in addition to `.gitignore`. They take precedence, so that `!NAME` includes a file that git ignores.

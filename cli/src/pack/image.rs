@@ -15,9 +15,8 @@ const GZIP: [u8; 2] = [0x1f, 0x8b];
 /// Packs `image`, a file or a name, with the settings of the pontoon.toml in `folder`.
 pub fn pack_image(folder: &Path, image: &str) -> Result<Packed, PackError> {
     let saved = Path::new(image);
-    let is_name = image.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-/:@".contains(&byte));
     let is_path = image.starts_with(['.', '/']) || [".tar", ".gz", ".tgz"].iter().any(|end| image.ends_with(end));
-    if !saved.is_file() && (is_path || !is_name) {
+    if !saved.is_file() && (is_path || !is_image_name(image)) {
         return Err(PackError::NoImage { image: image.to_owned() });
     }
     let write = |source| PackError::Write { path: std::env::temp_dir(), source };
@@ -47,7 +46,11 @@ pub fn pack_image(folder: &Path, image: &str) -> Result<Packed, PackError> {
     })
 }
 
-fn add<W: Write>(archive: &mut Builder<W>, name: &str, text: &str) -> io::Result<()> {
+pub(crate) fn is_image_name(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-/:@".contains(&byte))
+}
+
+pub(super) fn add<W: Write>(archive: &mut Builder<W>, name: &str, text: &str) -> io::Result<()> {
     let mut header = Header::new_gnu();
     header.set_mode(0o644);
     header.set_size(text.len() as u64);

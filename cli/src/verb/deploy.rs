@@ -31,7 +31,7 @@ const RELEASE: &str = "release";
 #[derive(Debug, Args)]
 #[command(mut_arg("app", |app| app.help("Name of the app [default: the name in the source's pontoon.toml]")))]
 pub struct DeployArgs {
-    /// Directory with the app's source, or a .zip or .tar.gz of it
+    /// Directory with the app's source, a .zip or .tar.gz of it, or a compose file
     #[arg(default_value = ".")]
     pub path: PathBuf,
     #[command(flatten)]
@@ -164,6 +164,13 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
     let manifest = if is_archive { Manifest::default() } else { manifest_of(&args.path)? };
     if args.dry_run {
         return dry_run::run(session, &args, &manifest).await;
+    }
+    if let Some(file) = crate::compose::find_in(&args.path).filter(|_| !args.path.join(crate::manifest::FILE).exists())
+    {
+        output::note(&format!(
+            "this deploys the folder as one app; for its services, run `pontoon deploy {}`",
+            file.display()
+        ));
     }
     let chosen = which_app::choose(client, &args, &manifest).await?;
     let app = chosen.name.clone();
@@ -427,8 +434,19 @@ pub(super) async fn start_build(client: &Client, app: &AppName, packed: &Packed)
         .await?)
 }
 
+/// Follows a build and its deployment.
+pub(super) async fn until_live(
+    client: &Client,
+    app: &AppName,
+    build: Build,
+) -> anyhow::Result<pontoon_api::Deployment> {
+    let progress = Progress::start();
+    let deployment = follow_build(client, app, build, &progress).await?;
+    wait::deployment(client, app, deployment, &progress).await
+}
+
 /// Prints the build's log until it ends, and returns the deployment that it started.
-pub(super) async fn follow_build(
+async fn follow_build(
     client: &Client,
     app: &AppName,
     mut build: Build,

@@ -14,6 +14,7 @@ pub mod ca;
 pub mod canary;
 pub mod cert;
 pub mod completions;
+mod compose;
 mod confirm;
 pub mod context;
 pub mod controller;
@@ -133,6 +134,7 @@ pub fn dispatch(cli: Cli) -> anyhow::Result<u8> {
 async fn client_verb(command: Command, session: &Session) -> anyhow::Result<u8> {
     match command {
         Command::App(verb) => app::run(session, verb).await,
+        Command::Deploy(args) if crate::compose::is_compose_file(&args.path) => compose::run(session, *args).await,
         Command::Deploy(args) => deploy::run(session, *args).await.map(drop),
         Command::Git(verb) => git::run(session, verb).await,
         Command::Registry(verb) => registry::run(session, verb).await,

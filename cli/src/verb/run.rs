@@ -206,7 +206,7 @@ pub(super) fn shell_command(arguments: &[String]) -> String {
 }
 
 /// Quotes an argument for a shell, if necessary.
-pub(super) fn quoted(argument: &str) -> String {
+pub(crate) fn quoted(argument: &str) -> String {
     let plain = |c: u8| c.is_ascii_alphanumeric() || b"-_./:=@%+,".contains(&c);
     if !argument.is_empty() && argument.bytes().all(plain) {
         argument.to_owned()

@@ -97,10 +97,7 @@ fn unnamed(file: &Path, name: &str) -> anyhow::Error {
 /// An app's name made from the folder's: `My Shop_2` gives `my-shop-2`.
 pub(super) fn name_from_folder(path: &Path) -> Option<AppName> {
     let folder = path.canonicalize().ok()?;
-    let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
-    let name: String = folder.file_name()?.to_str()?.chars().map(plain).collect();
-    let words: Vec<&str> = name.split('-').filter(|word| !word.is_empty()).collect();
-    let name = words.join("-");
+    let name = crate::compose::slug(folder.file_name()?.to_str()?);
     let name = name.get(..AppName::MAX_LEN).unwrap_or(&name);
     name.trim_end_matches('-').parse().ok()
 }

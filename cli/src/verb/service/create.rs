@@ -13,7 +13,6 @@ use super::{AttachArgs, NameArg, attach, find};
 use crate::args::WaitArg;
 use crate::output::{self, or_none};
 use crate::pack::{self, Limits, Packed};
-use crate::progress::Progress;
 use crate::session::Session;
 use crate::verb::{deploy, wait};
 use crate::{Usage, manifest, small_file};
@@ -123,9 +122,7 @@ async fn create(session: &Session, service: &CreateService, own: Option<Packed>)
             (Some(id), _) => wait::appeared(async || client.build(name, id).await).await?,
             (None, own) => deploy::start_build(client, name, &own.context("the cluster has started no build")?).await?,
         };
-        let progress = Progress::start();
-        let deployment = deploy::follow_build(client, name, build, &progress).await?;
-        wait::deployment(client, name, deployment, &progress).await.map(drop)
+        deploy::until_live(client, name, build).await.map(drop)
     };
     let starting = async {
         starting

@@ -1,0 +1,102 @@
+//! `$NAME` and `${NAME:-default}` in the values of a compose file.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, bail, ensure};
+
+/// Of defaults within defaults.
+const MAX_DEPTH: usize = 16;
+/// All expanded text together, in bytes: variables that refer to each other can double it with each line.
+const MAX_TOTAL: usize = 16 * 1024 * 1024;
+
+type Values = BTreeMap<String, String>;
+
+pub(super) struct Variables {
+    values: Values,
+    missing: RefCell<BTreeSet<String>>,
+    total: Cell<usize>,
+}
+
+impl Variables {
+    pub(super) fn new(values: Values) -> Self {
+        Self { values, missing: RefCell::default(), total: Cell::new(0) }
+    }
+
+    pub(super) fn add_defaults(&mut self, mut defaults: Values) {
+        defaults.append(&mut self.values);
+        self.values = defaults;
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<String> {
+        self.values.get(name).cloned()
+    }
+
+    /// Those that were used without a value or a default.
+    pub(super) fn missing(&self) -> BTreeSet<String> {
+        self.missing.borrow().clone()
+    }
+
+    /// `more` has further variables, of lower precedence.
+    pub(super) fn expand(&self, text: &str, more: &Values) -> anyhow::Result<String> {
+        let (mut expanded, mut rest) = (String::new(), text);
+        while let Some((before, after)) = rest.split_once('$') {
+            let (name, behind) = split_name(after);
+            let value;
+            (value, rest) = match after.strip_prefix('{') {
+                Some(inner) => {
+                    let end = closing_brace(inner)?;
+                    (self.substitute(&inner[..end], more)?, &inner[end + 1..])
+                }
+                None if name.is_empty() => ("$".to_owned(), after.strip_prefix('$').unwrap_or(after)),
+                None => (self.substitute(name, more)?, behind),
+            };
+            self.total.set(self.total.get() + value.len());
+            ensure!(self.total.get() <= MAX_TOTAL, "its variables expand to more than {MAX_TOTAL} bytes");
+            expanded.extend([before, &value]);
+        }
+        Ok(expanded + rest)
+    }
+
+    /// The value of what stands between the braces.
+    fn substitute(&self, expression: &str, more: &Values) -> anyhow::Result<String> {
+        let (name, rule) = split_name(expression);
+        let value = self
+            .values
+            .get(name)
+            .or_else(|| more.get(name))
+            .filter(|value| !(value.is_empty() && rule.starts_with(':')));
+        let mut word = rule.strip_prefix(':').unwrap_or(rule).chars();
+        match (word.next().filter(|_| !name.is_empty()), value) {
+            (None | Some('-' | '?'), Some(value)) => Ok(value.clone()),
+            (Some('-'), None) | (Some('+'), Some(_)) => self.expand(word.as_str(), more),
+            (Some('+'), None) => Ok(String::new()),
+            (Some('?'), None) => bail!("set the variable {name}, in .env or in your shell: {}", word.as_str()),
+            (None, None) if !name.is_empty() => {
+                self.missing.borrow_mut().insert(name.to_owned());
+                Ok(String::new())
+            }
+            _ => bail!("${{{name}…}} is not a valid substitution; write $$ for a dollar sign"),
+        }
+    }
+}
+
+fn split_name(text: &str) -> (&str, &str) {
+    let is_part =
+        |(at, byte): &(usize, u8)| byte.is_ascii_alphabetic() || *byte == b'_' || (*at > 0 && byte.is_ascii_digit());
+    text.split_at(text.bytes().enumerate().take_while(is_part).count())
+}
+
+fn closing_brace(text: &str) -> anyhow::Result<usize> {
+    let mut depth = 0;
+    for (at, byte) in text.bytes().enumerate() {
+        match byte {
+            b'}' if depth == 0 => return Ok(at),
+            b'}' => depth -= 1,
+            b'{' => depth += 1,
+            _ => {}
+        }
+        ensure!(depth < MAX_DEPTH, "substitutions are nested more than {MAX_DEPTH} deep");
+    }
+    None.context("a ${ has no closing }; write $$ for a dollar sign")
+}

@@ -1,0 +1,140 @@
+//! A value of a compose file with its path. Keys are taken out as they are read, so what is left at the end was ignored.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::str::FromStr;
+
+use anyhow::{Context, anyhow, bail};
+use serde_json::Value;
+
+use super::Variables;
+
+#[derive(Clone)]
+pub(super) struct Node {
+    /// As in `services.web.ports`.
+    pub(super) path: String,
+    pub(super) value: Value,
+}
+
+impl Node {
+    pub(super) fn parse(text: &str, variables: &Variables) -> anyhow::Result<Self> {
+        // `no` and `022` stay text. Errors do not quote lines, which may contain passwords.
+        let options = serde_saphyr::options! { strict_booleans: true, leading_zero_numbers_as_strings: true, with_snippet: false };
+        let mut value = serde_saphyr::from_str_with_options(text, options)
+            .map_err(|error| anyhow!("it is not valid YAML: {error}"))?;
+        expand(&mut value, "", variables)?;
+        Ok(Self { path: String::new(), value })
+    }
+
+    fn child(&self, key: &str, value: Value) -> Self {
+        Self { path: below(&self.path, key), value }
+    }
+
+    pub(super) fn take(&mut self, key: &str) -> Self {
+        let value = self.value.as_object_mut().and_then(|map| map.remove(key)).unwrap_or_default();
+        self.child(key, value)
+    }
+
+    /// Many keys take either a mapping, or just the value of its `key`.
+    pub(super) fn take_or_self(&mut self, key: &str) -> Self {
+        if self.value.is_object() { self.take(key) } else { self.clone() }
+    }
+
+    pub(super) fn is_set(&self) -> bool {
+        !self.value.is_null()
+    }
+
+    /// For a key that cannot be ignored safely.
+    pub(super) fn refuse(&mut self, key: &str, advice: &str) -> anyhow::Result<()> {
+        let node = self.take(key);
+        if node.is_set() { bail!("{} is not supported; {advice}", node.path) } else { Ok(()) }
+    }
+
+    /// Names the keys that are left, except extensions.
+    pub(super) fn ignored(&self) -> Option<String> {
+        let keys = self.value.as_object()?.keys().filter(|key| !key.starts_with("x-"));
+        let keys: Vec<&str> = keys.map(String::as_str).collect();
+        let place = if self.path.is_empty() { "the top level" } else { &self.path };
+        (!keys.is_empty()).then(|| format!("ignored in {place}: {}", keys.join(", ")))
+    }
+
+    pub(super) fn text(&self) -> anyhow::Result<Option<String>> {
+        match &self.value {
+            Value::Null => Ok(None),
+            Value::String(text) => Ok(Some(text.clone())),
+            Value::Bool(_) | Value::Number(_) => Ok(Some(self.value.to_string())),
+            Value::Array(_) | Value::Object(_) => {
+                bail!("{} must be a single value; check its indentation and quotes", self.path)
+            }
+        }
+    }
+
+    pub(super) fn required(&self) -> anyhow::Result<String> {
+        self.text()?.with_context(|| format!("{} needs a value", self.path))
+    }
+
+    pub(super) fn parsed<T: FromStr<Err: Display>>(&self) -> anyhow::Result<Option<T>> {
+        self.text()?.map(|text| text.parse().map_err(|error| anyhow!("{}: {error}", self.path))).transpose()
+    }
+
+    /// A single value counts as a list of one.
+    pub(super) fn items(self) -> Vec<Self> {
+        match self.value {
+            Value::Null => Vec::new(),
+            Value::Array(items) => items.into_iter().map(|value| Self { path: self.path.clone(), value }).collect(),
+            _ => vec![self],
+        }
+    }
+
+    pub(super) fn texts(self) -> anyhow::Result<Vec<String>> {
+        self.items().iter().map(Self::required).collect()
+    }
+
+    /// A mapping, or a list of `KEY` and `KEY=VALUE`.
+    pub(super) fn entries(mut self) -> anyhow::Result<Vec<(String, Self)>> {
+        let pair = |text: String| {
+            text.split_once('=').map_or((text.clone(), Value::Null), |(key, value)| (key.into(), value.into()))
+        };
+        let pairs: Vec<(String, Value)> = match self.value.as_object_mut() {
+            Some(map) => std::mem::take(map).into_iter().collect(),
+            None => self.clone().texts()?.into_iter().map(pair).collect(),
+        };
+        Ok(pairs.into_iter().map(|(key, value)| (key.clone(), self.child(&key, value))).collect())
+    }
+
+    /// Like [`Self::entries`]. A name without a value has that of the variable, if there is one.
+    pub(super) fn values(self, variables: &Variables) -> anyhow::Result<BTreeMap<String, String>> {
+        let mut values = BTreeMap::new();
+        for (name, value) in self.entries()? {
+            values.extend(value.text()?.or_else(|| variables.get(&name)).map(|value| (name, value)));
+        }
+        Ok(values)
+    }
+
+    /// A command: a list of words, or a line that is split without running a shell.
+    pub(super) fn words(self) -> anyhow::Result<Option<Vec<String>>> {
+        match &self.value {
+            Value::Null => Ok(None),
+            Value::String(line) => {
+                shlex::split(line).map(Some).with_context(|| format!("{} has an unclosed quote", self.path))
+            }
+            _ => self.texts().map(Some),
+        }
+    }
+}
+
+fn expand(value: &mut Value, path: &str, variables: &Variables) -> anyhow::Result<()> {
+    match value {
+        Value::String(text) => variables
+            .expand(text, &BTreeMap::new())
+            .map(|expanded| *text = expanded)
+            .map_err(|why| anyhow!("{path}: {why}")),
+        Value::Array(items) => items.iter_mut().try_for_each(|item| expand(item, path, variables)),
+        Value::Object(map) => map.iter_mut().try_for_each(|(key, item)| expand(item, &below(path, key), variables)),
+        _ => Ok(()),
+    }
+}
+
+fn below(path: &str, key: &str) -> String {
+    if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") }
+}

@@ -1,0 +1,226 @@
+//! One service of a compose file as an app.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, anyhow, bail, ensure};
+use pontoon_api::SetScale;
+use pontoon_api::manifest::Manifest;
+use pontoon_model::{AppName, MemoryBytes, ProcessName};
+use serde_json::{Value, json};
+
+use super::image::Image;
+use super::mounts::Volume;
+use super::{Node, Shared, ports, read, read_env, slug};
+use crate::pack::{self, PackError, Packed};
+use crate::verb::run::quoted;
+
+const DOCKERFILE: &str = "pontoon.Dockerfile";
+/// Keys that ask for what servos do anyway.
+const IMPLIED: [&str; 3] = ["restart", "expose", "init"];
+
+pub(crate) struct Service {
+    pub(crate) name: String,
+    pub(crate) app: AppName,
+    pub(crate) process: ProcessName,
+    /// Only what the file says.
+    pub(crate) scale: SetScale,
+    pub(crate) env: BTreeMap<String, String>,
+    pub(crate) image: Image,
+    /// By name.
+    pub(crate) volumes: BTreeMap<String, Volume>,
+    pub(crate) manifest: String,
+    pub(super) aliases: Vec<String>,
+    pub(super) needs: Vec<String>,
+}
+
+/// The services whose successful end this one waits for.
+pub(super) fn awaited(service: &Node) -> impl Iterator<Item = String> {
+    let all = service.value["depends_on"].as_object().into_iter().flatten();
+    all.filter(|(_, how)| how["condition"] == "service_completed_successfully").map(|(name, _)| name.clone())
+}
+
+impl Service {
+    /// Images are made for Docker's default, which is no limit, so they get more than other apps.
+    pub(crate) const MEMORY: MemoryBytes = MemoryBytes::mib(512);
+
+    pub(super) fn translate(
+        name: &str,
+        mut node: Node,
+        shared: &Shared,
+        notes: &mut Vec<String>,
+    ) -> anyhow::Result<Self> {
+        node.refuse("extends", "write the merged file with `docker compose config`, and deploy that")?;
+        node.refuse("volumes_from", "give each service its own volumes")?;
+        node.refuse("network_mode", "remove it, and list the port to publish under `ports`")?;
+        let app = match slug(name) {
+            same if same == shared.project.as_str() => shared.project.clone(),
+            other => format!("{}-{other}", shared.project)
+                .parse()
+                .with_context(|| format!("{name} needs a shorter name, or the project does (--app NAME)"))?,
+        };
+        let mut image = Image::of(&mut node, shared, notes)?;
+        let public = ports::public(node.take("ports"), &app, notes)?;
+        let mut env = environment(&mut node, shared, &mut image)?;
+        // Pontoon sets PORT itself, to the port of this label.
+        if let Some(port) = public.as_ref().map(|(_, port)| port.to_string()).or(env.remove("PORT")) {
+            image.set("LABEL pontoon.port=", &port)?;
+        }
+        let process = public.map_or_else(|| "server".parse(), |(process, _)| Ok(process))?;
+        let required = node.take("depends_on").entries()?.into_iter().filter(|(_, how)| how.value["required"] != false);
+        let mut service = Self {
+            name: name.to_owned(),
+            app,
+            scale: SetScale { process: Some(process.clone()), ..scale(&mut node, notes)? },
+            process,
+            env,
+            image,
+            volumes: BTreeMap::new(),
+            manifest: String::new(),
+            aliases: aliases(&mut node)?,
+            needs: required.map(|(name, _)| name).collect(),
+        };
+        service.add_mounts(node.take("volumes"), shared, notes)?;
+        let command = service.override_program(&mut node)?;
+        service.manifest = toml::to_string(&service.settings(&mut node, command, shared)?)?;
+        Manifest::parse(&service.manifest).map_err(|why| anyhow!("{}: the generated {why}", node.path))?;
+        IMPLIED.iter().for_each(|key| drop(node.take(key)));
+        notes.extend(node.ignored());
+        Ok(service)
+    }
+
+    pub(crate) fn is_web(&self) -> bool {
+        self.process == ProcessName::web()
+    }
+
+    pub(crate) fn pack(&self) -> Result<Packed, PackError> {
+        // The empty Procfile replaces that of the folder, whose commands would replace those of the image.
+        let texts = [(DOCKERFILE, &*self.image.dockerfile), (crate::manifest::FILE, &self.manifest), ("Procfile", "")];
+        pack::pack_generated(self.image.context.as_deref(), &texts, &self.image.copies)
+    }
+
+    /// Returns its `command`.
+    fn override_program(&mut self, node: &mut Node) -> anyhow::Result<Option<Vec<String>>> {
+        for (key, instruction) in [("working_dir", "WORKDIR "), ("user", "USER "), ("stop_signal", "STOPSIGNAL ")] {
+            node.take(key).text()?.map_or(Ok(()), |value| self.image.set(instruction, &value))?;
+        }
+        let (entrypoint, command) = (node.take("entrypoint").words()?, node.take("command").words()?);
+        if let Some(words) = &entrypoint {
+            self.image.set_words("ENTRYPOINT", words);
+        }
+        // Another entrypoint also drops the command of the image.
+        if entrypoint.is_some() || command.is_some() {
+            self.image.set_words("CMD", command.as_deref().unwrap_or_default());
+        }
+        Ok(command)
+    }
+
+    /// The content of its `pontoon.toml`.
+    fn settings(&mut self, node: &mut Node, command: Option<Vec<String>>, shared: &Shared) -> anyhow::Result<Value> {
+        let volumes: BTreeMap<_, _> =
+            self.volumes.iter().map(|(name, volume)| (name, json!({ "path": volume.path }))).collect();
+        let mut settings = json!({
+            "build": { "runtime": "dockerfile", "dockerfile": DOCKERFILE, "process": self.process },
+            // Many images install themselves at their first start.
+            "health": { "type": "tcp", "timeout": "5m" },
+            "volumes": volumes,
+        });
+        if let Some(command) = health_command(node.take("healthcheck"))? {
+            settings["health"]["command"] = command.into();
+        }
+        if shared.one_shots.contains(&self.name) {
+            let command = command
+                .with_context(|| format!("others wait for {} to complete, so it needs a `command`", node.path))?;
+            (settings["deploy"]["release"], self.scale.count) = (shell_line(&command).into(), Some(0));
+        }
+        for mut secret in node.take("secrets").items() {
+            let name = secret.take_or_self("source").required()?;
+            let target = secret.take("target").text()?.unwrap_or_else(|| name.clone());
+            let path = if target.starts_with('/') { target } else { format!("/run/secrets/{target}") };
+            let variable = format!("COMPOSE_SECRET_{}", slug(&name).replace('-', "_").to_ascii_uppercase());
+            self.env.insert(variable.clone(), secret_value(&name, shared)?);
+            settings["files"][path] = variable.into();
+        }
+        Ok(settings)
+    }
+}
+
+fn environment(node: &mut Node, shared: &Shared, image: &mut Image) -> anyhow::Result<BTreeMap<String, String>> {
+    let mut env = BTreeMap::new();
+    for mut file in node.take("env_file").items() {
+        let path = shared.folder.join(file.take_or_self("path").required()?);
+        if path.exists() || file.take("required").parsed()?.unwrap_or(true) {
+            env.extend(read_env(&path, &shared.variables)?);
+        }
+    }
+    env.extend(node.take("environment").values(&shared.variables)?);
+    for name in env.keys() {
+        let is_name = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-:".contains(c));
+        ensure!(is_name && !name.starts_with("PONTOON_"), "{}: {name:?} cannot be the name of a variable", node.path);
+    }
+    // The variables of apps have the names that shells allow. Others, such as `discovery.type`, go into the image.
+    for (name, value) in
+        env.extract_if(.., |name, _| name.contains(['.', '-', ':']) || name.starts_with(|c: char| c.is_ascii_digit()))
+    {
+        image.set(&format!("ENV {name}="), &value)?;
+    }
+    Ok(env)
+}
+
+fn secret_value(name: &str, shared: &Shared) -> anyhow::Result<String> {
+    let mut secret = shared.secrets.clone().take(name);
+    if let Some(file) = secret.take("file").text()? {
+        return read(&shared.folder.join(file));
+    }
+    let value = secret.take("environment").text()?.and_then(|variable| shared.variables.get(&variable));
+    value.with_context(|| format!("{} needs a `file`, or an `environment` variable that is set", secret.path))
+}
+
+fn scale(node: &mut Node, notes: &mut Vec<String>) -> anyhow::Result<SetScale> {
+    let mut deploy = node.take("deploy");
+    let mut resources = deploy.take("resources");
+    let mut limits = resources.take("limits");
+    let scale = SetScale {
+        count: deploy.take("replicas").parsed()?.or(node.take("scale").parsed()?),
+        memory: memory(&limits.take("memory"))?.or(memory(&node.take("mem_limit"))?),
+        cpu: limits.take("cpus").parsed()?.or(node.take("cpus").parsed()?),
+        ..SetScale::default()
+    };
+    notes.extend([deploy, resources, limits].iter().filter_map(Node::ignored));
+    Ok(scale)
+}
+
+/// Docker also takes fractions, as in `1.5G`.
+fn memory(node: &Node) -> anyhow::Result<Option<MemoryBytes>> {
+    let Some(text) = node.text()? else { return Ok(None) };
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    match (number.trim().parse::<f64>(), format!("1{unit}").parse()) {
+        (Ok(number), Ok(MemoryBytes(unit))) => Ok(Some(MemoryBytes((number * unit as f64) as u64))),
+        _ => bail!("{}: {text:?} is not an amount of memory; write it as in 512M", node.path),
+    }
+}
+
+/// The other names at which Docker would let other services find it.
+fn aliases(node: &mut Node) -> anyhow::Result<Vec<String>> {
+    let mut names = [node.take("container_name").texts()?, node.take("hostname").texts()?].concat();
+    for (_, mut network) in node.take("networks").entries()? {
+        names.extend(network.take("aliases").texts()?);
+    }
+    Ok(names)
+}
+
+fn health_command(mut check: Node) -> anyhow::Result<Option<String>> {
+    let (test, is_disabled) = (check.take("test"), check.take("disable").parsed()?.unwrap_or(false));
+    let in_shell = |line: &str| Some(format!("/bin/sh -c {}", quoted(line)));
+    let is_line = test.value.is_string();
+    Ok(match test.texts()?.split_first().filter(|_| !is_disabled).map(|(kind, words)| (kind.as_str(), words)) {
+        None | Some(("NONE", _)) => None,
+        Some((line, _)) if is_line => in_shell(line),
+        Some(("CMD-SHELL", [line, ..])) => in_shell(line),
+        Some(("CMD", words)) => Some(shell_line(words)),
+        Some(_) => bail!("{}.test must begin with CMD, CMD-SHELL or NONE", check.path),
+    })
+}
+
+fn shell_line(words: &[String]) -> String {
+    words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
+}
