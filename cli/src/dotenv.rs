@@ -20,15 +20,15 @@ pub(crate) struct DotenvError {
 pub(crate) struct DotenvErrors(Vec<DotenvError>);
 
 pub(crate) fn parse(text: &str) -> Result<BTreeMap<String, String>, DotenvErrors> {
-    Ok(variables(text)?.into_iter().map(|Variable { name, value, .. }| (name, value)).collect())
+    Ok(variables(text, "$")?.into_iter().collect())
 }
 
-/// In the order of their lines.
-pub(crate) fn variables(text: &str) -> Result<Vec<Variable>, DotenvErrors> {
+/// In the order of their lines. A dollar sign that is escaped or in single quotes becomes `dollar`, for callers that expand the others.
+pub(crate) fn variables(text: &str, dollar: &str) -> Result<Vec<Variable>, DotenvErrors> {
     let (mut rest, mut line, mut all) = (text.trim_start_matches('\u{feff}'), 1, Vec::new());
     let mut errors = Vec::new();
     while !rest.is_empty() {
-        let after = match one(rest) {
+        let after = match one(rest, dollar) {
             Ok((set, after)) => {
                 all.extend(set);
                 after
@@ -46,15 +46,11 @@ pub(crate) fn variables(text: &str) -> Result<Vec<Variable>, DotenvErrors> {
     if errors.is_empty() { Ok(all) } else { Err(DotenvErrors(errors)) }
 }
 
-pub(crate) struct Variable {
-    pub(crate) name: String,
-    pub(crate) value: String,
-    /// Whether it is in single quotes, or escapes its dollar signs.
-    pub(crate) is_literal: bool,
-}
+/// Its name and value.
+type Variable = (String, String);
 
 /// Parses the first line: the variable, if it sets one, and the remaining text. A quoted value may have several lines.
-fn one(text: &str) -> Result<(Option<Variable>, &str), String> {
+fn one<'a>(text: &'a str, dollar: &str) -> Result<(Option<Variable>, &'a str), String> {
     let (first, after) = text.split_once('\n').unwrap_or((text, ""));
     let first = first.trim();
     if first.is_empty() || first.starts_with('#') {
@@ -66,12 +62,11 @@ fn one(text: &str) -> Result<(Option<Variable>, &str), String> {
         return Err("a variable's name is one word; write NAME=VALUE".to_owned());
     }
     let value = value.trim_start();
-    let is_literal = value.starts_with('\'') || (value.starts_with('"') && value.contains("\\$"));
     let (value, after) = match value.chars().next() {
         Some('`') => return Err(format!("the value of {name} begins with `; put it in ' or \"")),
         Some(quote @ ('\'' | '"')) => {
             let begin = text.find(quote).map_or("", |at| &text[at + 1..]);
-            quoted(begin, quote).map_err(|why| format!("the value of {name} {why}"))?
+            quoted(begin, quote, dollar).map_err(|why| format!("the value of {name} {why}"))?
         }
         Some('#') => return Err(format!("the value of {name} begins with #; put it in ' or \"")),
         _ => {
@@ -79,11 +74,11 @@ fn one(text: &str) -> Result<(Option<Variable>, &str), String> {
             (value[..comment.unwrap_or(value.len())].trim_end().to_owned(), after)
         }
     };
-    Ok((Some(Variable { name: name.to_owned(), value, is_literal }), after))
+    Ok((Some((name.to_owned(), value)), after))
 }
 
 /// Parses a value up to its closing quote, and returns it with the text after its line.
-fn quoted(text: &str, quote: char) -> Result<(String, &str), String> {
+fn quoted<'a>(text: &'a str, quote: char, dollar: &str) -> Result<(String, &'a str), String> {
     let mut value = String::new();
     let mut rest = text.char_indices();
     while let Some((at, c)) = rest.next() {
@@ -98,7 +93,11 @@ fn quoted(text: &str, quote: char) -> Result<(String, &str), String> {
                     )),
                 };
             }
-            '\\' if quote == '"' => value.push(escaped(&mut rest.by_ref().map(|(_, c)| c))?),
+            '\\' if quote == '"' => match escaped(&mut rest.by_ref().map(|(_, c)| c))? {
+                '$' => value.push_str(dollar),
+                c => value.push(c),
+            },
+            '$' if quote == '\'' => value.push_str(dollar),
             c => value.push(c),
         }
     }

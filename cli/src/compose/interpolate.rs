@@ -10,7 +10,7 @@ const MAX_DEPTH: usize = 16;
 /// All expanded text together, in bytes: variables that refer to each other can double it with each line.
 const MAX_TOTAL: usize = 16 * 1024 * 1024;
 
-type Values = BTreeMap<String, String>;
+pub(super) type Values = BTreeMap<String, String>;
 
 pub(super) struct Variables {
     values: Values,

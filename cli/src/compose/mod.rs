@@ -1,6 +1,7 @@
 //! Translates a compose file into apps: one for each service, with a generated Dockerfile and `pontoon.toml`, and linked to all others
 //! under their service names. Nothing here talks to the cluster, so a file is refused before anything has changed.
 
+mod env_file;
 mod image;
 mod interpolate;
 mod mounts;
@@ -17,8 +18,8 @@ use anyhow::{Context, anyhow, bail, ensure};
 use pontoon_api::source::MAX_TEXT;
 use pontoon_model::{AppName, Link};
 
-use crate::{dotenv, small_file};
-use interpolate::Variables;
+use crate::small_file;
+use interpolate::{Values, Variables};
 use node::Node;
 pub(crate) use service::Service;
 
@@ -64,7 +65,7 @@ pub(crate) fn load(
     let folder = std::path::absolute(path)?.parent().context("it is not a file")?.canonicalize()?;
     let mut variables = Variables::new(environment);
     if folder.join(".env").is_file() {
-        variables.add_defaults(read_env(&folder.join(".env"), &variables)?);
+        variables.add_defaults(env_file::expanded(&folder.join(".env"), &variables, Values::new())?);
     }
     let mut top = Node::parse(&text, &variables)?;
     let own_name = variables.get("COMPOSE_PROJECT_NAME").or(top.take("name").text()?);
@@ -163,22 +164,6 @@ fn ordered(mut waiting: Vec<Service>) -> anyhow::Result<Vec<Service>> {
 fn read(path: &Path) -> anyhow::Result<String> {
     let text = small_file::read(path, MAX_TEXT.0).with_context(|| format!("cannot read {}", path.display()))?;
     Ok(text.trim_start_matches('\u{feff}').to_owned())
-}
-
-/// As in Docker Compose, values may refer to earlier variables unless they are in single quotes.
-fn read_env(path: &Path, known: &Variables) -> anyhow::Result<BTreeMap<String, String>> {
-    let mut values = BTreeMap::new();
-    for dotenv::Variable { name, value, is_literal } in
-        dotenv::variables(&read(path)?).with_context(|| path.display().to_string())?
-    {
-        let value = if is_literal {
-            value
-        } else {
-            known.expand(&value, &values).with_context(|| format!("{name} in {}", path.display()))?
-        };
-        values.insert(name, value);
-    }
-    Ok(values)
 }
 
 /// Lowercase letters and digits, with a hyphen for everything else.

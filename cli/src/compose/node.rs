@@ -116,7 +116,10 @@ impl Node {
         match &self.value {
             Value::Null => Ok(None),
             Value::String(line) => {
-                shlex::split(line).map(Some).with_context(|| format!("{} has an unclosed quote", self.path))
+                // `#` is hidden from shlex, which would take it for the start of a comment.
+                let words = shlex::split(&line.replace('#', "\0"));
+                let words = words.with_context(|| format!("{} has an unclosed quote", self.path))?;
+                Ok(Some(words.iter().map(|word| word.replace('\0', "#")).collect()))
             }
             _ => self.texts().map(Some),
         }

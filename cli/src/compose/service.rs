@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::image::Image;
 use super::mounts::Volume;
-use super::{Node, Shared, ports, read, read_env, slug};
+use super::{Node, Shared, env_file, ports, read, slug};
 use crate::pack::{self, PackError, Packed};
 use crate::verb::run::quoted;
 
@@ -145,14 +145,8 @@ impl Service {
 }
 
 fn environment(node: &mut Node, shared: &Shared, image: &mut Image) -> anyhow::Result<BTreeMap<String, String>> {
-    let mut env = BTreeMap::new();
-    for mut file in node.take("env_file").items() {
-        let path = shared.folder.join(file.take_or_self("path").required()?);
-        if path.exists() || file.take("required").parsed()?.unwrap_or(true) {
-            env.extend(read_env(&path, &shared.variables)?);
-        }
-    }
-    env.extend(node.take("environment").values(&shared.variables)?);
+    let own = node.take("environment").values(&shared.variables)?;
+    let mut env = env_file::merged(node.take("env_file"), own, shared)?;
     for name in env.keys() {
         let is_name = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-:".contains(c));
         ensure!(is_name && !name.starts_with("PONTOON_"), "{}: {name:?} cannot be the name of a variable", node.path);

@@ -47,6 +47,31 @@ fn the_environment_comes_from_anchors_files_and_the_shell() {
     }
 }
 
+/// The values are those of `docker compose config` 5.5.
+#[test]
+fn env_files_are_read_as_in_docker_compose() {
+    let cases = [
+        ("e", r#"V="\$SET $SET""#, "$SET shell"),
+        ("e", r#"V="\\$SET""#, r"\shell"),
+        ("e", "V=\"a\n\\$SET\"", "a\n$SET"),
+        ("e", "V='$$SET'", "$$SET"),
+        ("[first, e]", "V=$FIRST", "1"),
+        ("e, environment: [OWN=own]", "V=$OWN", "own"),
+        ("[{ path: e, format: raw }]", "# a=b\r\n\r\n V=\"$SET\" #c\r\n", "\"$SET\" #c"),
+    ];
+    let read = cases.map(|(files, text, _)| {
+        let yaml = format!("services:\n  a: {{ image: a, env_file: {files} }}");
+        with_files(yaml, &[("first", "FIRST=1"), ("e", text)]).unwrap().services[0].env["V"].clone()
+    });
+    assert_eq!(read, cases.map(|(_, _, value)| value));
+}
+
+#[test]
+fn a_command_has_no_comments() {
+    let project = with_keys("command: 'join #general now'").unwrap();
+    assert_eq!(project.services[0].image.dockerfile, "FROM a\nCMD [\"join\",\"#general\",\"now\"]\n");
+}
+
 #[test]
 fn only_an_http_port_that_is_open_to_all_becomes_public() {
     for (ports, process, port) in [

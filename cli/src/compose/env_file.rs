@@ -1,0 +1,44 @@
+//! `.env`, and the `env_file` of a service.
+
+use std::path::Path;
+
+use anyhow::{Context, bail};
+
+use super::{Node, Shared, Values, Variables, read};
+use crate::dotenv;
+
+/// The variables of these files and of `own`, the service's `environment`, which they can refer to but not override.
+pub(super) fn merged(files: Node, own: Values, shared: &Shared) -> anyhow::Result<Values> {
+    let mut values = own.clone();
+    for mut file in files.items() {
+        let path = shared.folder.join(file.take_or_self("path").required()?);
+        if !path.exists() && file.take("required").parsed()? == Some(false) {
+            continue;
+        }
+        match file.take("format").text()?.as_deref() {
+            None => values = expanded(&path, &shared.variables, values)?,
+            Some("raw") => values.extend(raw(&read(&path)?, &shared.variables)),
+            Some(other) => bail!("{}: the format {other:?} is unknown; remove it, or use raw", file.path),
+        }
+    }
+    values.extend(own);
+    Ok(values)
+}
+
+/// Adds a file to `values`. Its lines can refer to those, to earlier lines and to `known`.
+pub(super) fn expanded(path: &Path, known: &Variables, mut values: Values) -> anyhow::Result<Values> {
+    for (name, value) in dotenv::variables(&read(path)?, "$$").with_context(|| path.display().to_string())? {
+        let value = known.expand(&value, &values).with_context(|| format!("{name} in {}", path.display()))?;
+        values.insert(name, value);
+    }
+    Ok(values)
+}
+
+/// As for `docker run --env-file`: everything after `=` is the value, and a name alone takes its value from `known`.
+fn raw(text: &str, known: &Variables) -> Values {
+    let variable = |line: &str| match line.split_once('=') {
+        Some((name, value)) => Some((name.to_owned(), value.to_owned())),
+        None => known.get(line).map(|value| (line.to_owned(), value)),
+    };
+    text.lines().map(str::trim_start).filter(|line| !line.starts_with('#')).filter_map(variable).collect()
+}
