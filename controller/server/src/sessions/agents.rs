@@ -184,7 +184,9 @@ impl AgentsService {
     ) -> Result<(), Status> {
         let hello = read_hello(peer, &mut inbound).await?;
         let guard = self.directory.register(hello.host.clone(), outbox.clone(), capabilities);
-        let index = self.register(&hello, &machine).await?;
+        // Read once: the feature level can rise while the registration is being committed.
+        let with_facts = self.has_facts();
+        let index = self.register(&hello, &machine, with_facts).await?;
         tracing::info!(host = %hello.host, site = %hello.site, incarnation = %hello.incarnation, "an agent is connected");
         let reports = Arc::new(PendingReports::default());
         let (open_ports, reported) = watch::channel(None);
@@ -197,7 +199,7 @@ impl AgentsService {
             ended = push_trust(self.feed.trust(), trust_updates, outbox, AgentDirective::Trust), if capabilities.trust => ended,
             ended = self.push_internal(&hello.host, index, outbox), if capabilities.privileged => ended,
             ended = self.push_controllers(outbox), if capabilities.controllers => ended,
-            ended = self.describe_after_upgrade(&hello, &machine) => ended,
+            ended = self.describe_after_upgrade(&hello, &machine), if !with_facts => ended,
             why = reports.commit_all(&hello.host, hello.incarnation, &self.proposer, &self.feed) => {
                 Err(Status::unavailable(format!("reports cannot be committed: {why}")))
             }
@@ -212,8 +214,7 @@ impl AgentsService {
     }
 
     /// Registers the host; returns the log index at which the state has this start of the agent.
-    async fn register(&self, hello: &AgentHello, machine: &MachineFacts) -> Result<u64, Status> {
-        let with_facts = self.has_facts();
+    async fn register(&self, hello: &AgentHello, machine: &MachineFacts, with_facts: bool) -> Result<u64, Status> {
         let register = command::RegisterHost {
             name: hello.host.clone(),
             site: hello.site.clone(),
@@ -242,13 +243,11 @@ impl AgentsService {
 
     /// Registers the host again once every controller can decode everything about it.
     async fn describe_after_upgrade(&self, hello: &AgentHello, machine: &MachineFacts) -> Result<(), Status> {
-        if !self.has_facts() {
-            let mut feed = self.feed.clone();
-            while !self.has_facts() {
-                feed.changed().await;
-            }
-            self.register(hello, machine).await?;
+        let mut feed = self.feed.clone();
+        while !self.has_facts() {
+            feed.changed().await;
         }
+        self.register(hello, machine, true).await?;
         std::future::pending().await
     }
 
