@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from playwright.sync_api import Page, sync_playwright
+from playwright.sync_api import Page, expect, sync_playwright
 
 # It must stay text on every page.
 MARKUP = "<img src=x onerror=alert(1)>\"'&amp;"
@@ -36,13 +36,13 @@ class Visitor:
         self.page.keyboard.press("Control+A")
         self.page.keyboard.insert_text(text)
 
-    def until(self, text: str, patience: int = PATIENCE) -> None:
+    def until(self, text: str, patience: int = PATIENCE, reload: bool = False) -> None:
         """Waits for a text. Without JavaScript, a person loads the page again."""
         deadline = time.monotonic() + patience
         while text not in self.text():
             assert time.monotonic() < deadline, f"no {text!r} on {self.page.url}: {self.text()}"
             time.sleep(0.5)
-            if not self.has_script:
+            if reload or not self.has_script:
                 self.page.reload()
 
     def text(self) -> str:
@@ -69,10 +69,29 @@ def visit(visitor: Visitor, link: str, folder: str, name: str) -> None:
     visitor.press("button", "Sign in")
     assert page.url == f"{base}/", f"not signed in: {page.url}"
     visitor.check()
+    deploy(visitor, folder, name)
+    type_markup(visitor, base, name)
+    promote_and_go_back(visitor, base, folder, name)
+    change_what_another_has_changed(visitor, base, name)
+    paths = [f"/apps/{name}{tab}" for tab in ["", "/logs", "/logs?text=listening", "/releases", "/variables", "/domains", "/data"]]
+    for path in ["/", "/data", "/hosts", "/activity", "/tokens", "/reference", "/apps/new", "/apps/nothing", *paths]:
+        page.goto(base + path)
+        assert page.locator("main img").count() == 0, f"text became an element on {path}"
+        visitor.check()
+    if visitor.has_script:
+        watch_updates(visitor, base, name)
+    sign_out(visitor, base, name)
 
+
+def deploy(visitor: Visitor, folder: str, name: str) -> None:
+    page = visitor.page
     visitor.press("link", "New app")
     visitor.fill("Name", name)
     visitor.press("button", "Create")
+    page.get_by_label("Or an archive").set_input_files({"name": "a.zip", "mimeType": "application/zip", "buffer": b"a letter"})
+    visitor.press("button", "Deploy the archive")
+    assert "archive" in page.get_by_role("alert").inner_text(), visitor.text()
+    page.go_back()
     page.get_by_label("A folder with the app's source").set_input_files(folder)
     visitor.press("button", "Deploy the folder")
     visitor.until(f"Go to {name}")
@@ -80,11 +99,22 @@ def visit(visitor: Visitor, link: str, folder: str, name: str) -> None:
     visitor.press("link", f"Go to {name}")
     visitor.until("1 of 1 ready")
 
+
+def type_markup(visitor: Visitor, base: str, name: str) -> None:
+    """The app prints its variable GREETING when it starts."""
+    page = visitor.page
     visitor.press("link", "Variables")
     visitor.fill("Name", "GREETING")
     visitor.fill("Value", MARKUP)
     visitor.press("button", "Set")
     assert MARKUP in page.locator("td pre").all_text_contents(), visitor.text()
+    visitor.press("link", "Logs")
+    visitor.until(f"greeting: {MARKUP}")
+    page.goto(f"{base}/apps/{name}/domains")
+    visitor.fill("Certificate and intermediates, as PEM", MARKUP)
+    visitor.fill("Private key, as PEM", MARKUP)
+    visitor.press("button", "Upload")
+    assert "PEM" in page.get_by_role("alert").inner_text(), visitor.text()
     page.goto(f"{base}/apps/{name}/domains")
     visitor.fill("Domain", MARKUP)
     visitor.press("button", "Add")
@@ -100,18 +130,79 @@ def visit(visitor: Visitor, link: str, folder: str, name: str) -> None:
     visitor.press("link", "Back to the tokens")
     assert MARKUP in visitor.text(), visitor.text()
 
-    page.goto(f"{base}/apps/{name}/releases")
-    visitor.until("✓ live")
+
+def promote_and_go_back(visitor: Visitor, base: str, folder: str, name: str) -> None:
+    page = visitor.page
+    page.goto(f"{base}/apps/{name}")
+    visitor.until("1 of 1 ready")
+    page.get_by_label("A folder with the app's source").set_input_files(folder)
+    visitor.press("button", "Preview the folder")
+    visitor.until("The preview is ready")
+    visitor.check()
+    visitor.press("link", "Make it live or stop it")
+    visitor.check()
+    visitor.press("button", "Make v3 live")
+    visitor.until("Go back to v2")
     visitor.press("button", "Go back to v1")
     visitor.until("rollback to v1")
-    paths = [f"/apps/{name}{tab}" for tab in ["", "/logs?text=listening", "/releases", "/variables", "/domains", "/data"]]
-    for path in ["/", "/data", "/hosts", "/activity", "/tokens", "/reference", "/apps/new", "/apps/nothing", *paths]:
-        page.goto(base + path)
-        visitor.check()
+    # Only servos that are gone have printed it.
+    page.goto(f"{base}/apps/{name}")
+    visitor.until("v4")
+    visitor.press("link", "Logs")
+    visitor.fill("Lines that contain", "STOPPED")
+    visitor.press("button", "Search")
+    visitor.until("Lines found: 3.", reload=True)
+
+
+def change_what_another_has_changed(visitor: Visitor, base: str, name: str) -> None:
+    other = Visitor(visitor.page.context.new_page(), visitor.axe, visitor.has_script)
+    for path, fields, button, refusal in [
+        ("", [{"web servos": "2"}, {"web servos": "3"}], "Scale web", "has changed to 2 ×"),
+        ("/variables", [{"Name": "COLOUR", "Value": value} for value in ["red", "blue"]], "Set", "Somebody has set COLOUR"),
+    ]:
+        for person in [other, visitor]:
+            person.page.goto(f"{base}/apps/{name}{path}")
+        for person, values in zip([other, visitor], fields):
+            for label, value in values.items():
+                person.fill(label, value)
+            person.press("button", button)
+        assert refusal in visitor.text(), visitor.text()
+    other.page.reload()
+    assert "red" in other.page.locator("td pre").all_text_contents(), other.text()
+    other.page.close()
+
+
+def watch_updates(visitor: Visitor, base: str, name: str) -> None:
+    """An update keeps the focus, and a page that gets none says so."""
+    page = visitor.page
+    page.goto(f"{base}/apps/{name}/logs")
+    output = page.get_by_role("region", name="Output")
+    output.focus()
+    before = output.element_handle()
+    page.wait_for_function("old => !old.isConnected", arg=before)
+    expect(output).to_be_focused()
+    page.context.set_offline(True)
+    visitor.until("This page is out of date")
+    page.context.set_offline(False)
+    expect(page.locator("#stale")).to_be_hidden(timeout=PATIENCE * 1000)
+
+
+def sign_out(visitor: Visitor, base: str, name: str) -> None:
+    """Pages that are still open learn of it, and a copy of the cookie is worthless."""
+    page, context = visitor.page, visitor.page.context
+    other = Visitor(context.new_page(), visitor.axe, visitor.has_script)
+    other.page.goto(f"{base}/apps/{name}")
+    cookies = context.cookies()
     page.goto(f"{base}/")
     visitor.press("button", "Sign out")
+    if other.has_script:
+        other.page.wait_for_url("**/sign-in*")
+    else:
+        other.press("button", "Restart")
+    assert "Your session has ended" in other.text(), other.text()
+    context.add_cookies(cookies)
     page.goto(f"{base}/hosts")
-    assert page.url == f"{base}/sign-in", "the session goes on after signing out"
+    assert page.url.startswith(f"{base}/sign-in"), "the session goes on after signing out"
 
 
 def use_terminal(visitor: Visitor, link: str, name: str) -> None:

@@ -21,7 +21,7 @@ fn driver() -> Result<PathBuf> {
 }
 
 #[test]
-fn people_deploy_and_go_back_with_a_keyboard_and_without_javascript() -> Result<()> {
+fn people_deploy_promote_and_go_back_with_a_keyboard_and_without_javascript() -> Result<()> {
     let python = match driver() {
         Ok(python) => python,
         Err(why) => {
@@ -32,6 +32,7 @@ fn people_deploy_and_go_back_with_a_keyboard_and_without_javascript() -> Result<
     let cluster = Cluster::start(Options::process())?;
     let folder = tempfile::tempdir()?;
     let source = app::copy_of("procfile-hello", folder.path())?;
+    std::fs::write(source.join("Procfile"), "web: echo \"greeting: $GREETING\"; exec perl server.pl\n")?;
     let axe = python.with_file_name("../axe.min.js");
     for (name, script) in [("with-script", "on"), ("without-script", "off")] {
         let test = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/dashboard.py");

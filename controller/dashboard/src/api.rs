@@ -1,11 +1,15 @@
 //! Calls of the REST API on behalf of a visitor.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::io;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{FromRequestParts, Request};
 use axum::response::{IntoResponse, Redirect, Response};
 use form_urlencoded::byte_serialize;
+use futures_util::StreamExt as _;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
 use http::{Extensions, HeaderValue, Method, StatusCode};
@@ -14,11 +18,15 @@ use hyper::upgrade::OnUpgrade;
 use pontoon_api::LogLine;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio_util::codec::{FramedRead, LinesCodec, LinesCodecError};
+use tokio_util::io::StreamReader;
 
 use crate::{Origin, layout, session};
 
 /// Larger answers of the API are not for pages.
 const MAX_ANSWER: usize = 64 * 1024 * 1024;
+/// How long a page waits for a log.
+const LOG_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The API as a signed-in visitor may use it.
 #[derive(Clone)]
@@ -34,6 +42,16 @@ pub(crate) struct Failure {
     pub(crate) message: String,
 }
 
+/// What was found in a log.
+#[derive(Debug)]
+pub(crate) struct Log {
+    pub(crate) lines: Vec<LogLine>,
+    /// Including older ones than `lines`.
+    pub(crate) found: usize,
+    /// Whether all of the log was read.
+    pub(crate) is_complete: bool,
+}
+
 pub(crate) type Answer<T> = Result<T, Failure>;
 
 impl Api {
@@ -45,10 +63,26 @@ impl Api {
         read(&self.call(Method::GET, path, None, Body::empty()).await?)
     }
 
-    /// The lines of a log, as far as it has been written.
-    pub(crate) async fn log(&self, path: &str) -> Answer<Vec<LogLine>> {
-        let lines = self.call(Method::GET, path, None, Body::empty()).await?;
-        Ok(lines.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect())
+    /// The newest `most` lines of a log that are `wanted`, in the order of their times.
+    pub(crate) async fn log(&self, path: &str, most: usize, wanted: impl Fn(&LogLine) -> bool) -> Answer<Log> {
+        let body = self.open(Method::GET, path, None, Body::empty()).await?;
+        let reader = StreamReader::new(body.map_err(io::Error::other).into_data_stream());
+        let mut lines = FramedRead::new(reader, LinesCodec::new_with_max_length(MAX_ANSWER));
+        let (mut newest, mut found, mut at) = (BTreeMap::new(), 0, 0);
+        let reading = async {
+            while let Some(line) = lines.next().await {
+                let Some(line) = serde_json::from_str::<LogLine>(&line?).ok().filter(&wanted) else { continue };
+                // A line without a time stays behind the one before it.
+                (at, found) = (line.at.unwrap_or(at), found + 1);
+                newest.insert((at, found), line);
+                if newest.len() > most {
+                    newest.pop_first();
+                }
+            }
+            Ok::<_, LinesCodecError>(())
+        };
+        let is_complete = matches!(tokio::time::timeout(LOG_PATIENCE, reading).await, Ok(Ok(())));
+        Ok(Log { lines: newest.into_values().collect(), found, is_complete })
     }
 
     /// A change. If a form is sent twice, `key` has it applied once.
@@ -80,6 +114,11 @@ impl Api {
     }
 
     pub(crate) async fn call(&self, method: Method, path: &str, key: Option<&str>, body: Body) -> Answer<Vec<u8>> {
+        collect(self.open(method, path, key, body).await?).await
+    }
+
+    /// The body of a successful answer.
+    async fn open(&self, method: Method, path: &str, key: Option<&str>, body: Body) -> Answer<Body> {
         let mut request =
             Request::builder().method(method).uri(path).header(AUTHORIZATION, format!("Bearer {}", self.token));
         request = request.header(CONTENT_TYPE, "application/json");
@@ -89,14 +128,17 @@ impl Api {
         let request = request.body(body).map_err(Failure::internal)?;
         let answer = (self.origin.rest)(request, self.origin.from).await;
         let status = answer.status();
-        let body = Limited::new(answer.into_body(), MAX_ANSWER).collect().await;
-        let body = body.map_err(Failure::internal)?.to_bytes();
         if status.is_success() {
-            return Ok(body.into());
+            return Ok(answer.into_body());
         }
+        let body = collect(answer.into_body()).await?;
         let said = serde_json::from_slice::<pontoon_api::ErrorBody>(&body).ok().map(|body| body.error.message);
         Err(Failure { status, message: said.unwrap_or_else(|| format!("the controller answered {status}")) })
     }
+}
+
+async fn collect(body: Body) -> Answer<Vec<u8>> {
+    Ok(Limited::new(body, MAX_ANSWER).collect().await.map_err(Failure::internal)?.to_bytes().into())
 }
 
 fn read<T: DeserializeOwned>(body: &[u8]) -> Answer<T> {
@@ -118,6 +160,13 @@ impl Failure {
         Self::invalid(error.to_string())
     }
 
+    /// Of a form that would overwrite a change that its sender has not seen.
+    pub(crate) fn outdated(what: impl Display) -> Self {
+        let message =
+            format!("{what} since you opened the page, so your change was not applied. Load the page again to see it.");
+        Self { status: StatusCode::CONFLICT, message }
+    }
+
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
         Self { status: StatusCode::BAD_REQUEST, message: message.into() }
     }
@@ -126,7 +175,7 @@ impl Failure {
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         if self.status == StatusCode::UNAUTHORIZED {
-            return Redirect::to("/sign-in?ended=true").into_response();
+            return Redirect::to(session::ENDED).into_response();
         }
         (self.status, layout::error("That did not work", &self.message)).into_response()
     }

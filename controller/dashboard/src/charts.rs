@@ -8,6 +8,8 @@ use crate::text::time;
 
 const WIDTH: f64 = 300.0;
 const HEIGHT: f64 = 60.0;
+/// Makes a point visible that no line leads from.
+const DOT: &str = "h0";
 /// Rows of the table.
 const ROWS: usize = 24;
 
@@ -59,7 +61,7 @@ fn path(step_seconds: u64, points: &[(u64, Option<f64>)], highest: f64) -> Strin
             HEIGHT - 1.0 - value / highest.max(f64::MIN_POSITIVE) * (HEIGHT - 2.0),
         );
         let is_next = before.is_some_and(|before| at - before <= 2 * step_seconds * 1000);
-        let _ = write!(text, "{}{x:.1} {y:.1}", if is_next { 'L' } else { 'M' });
+        let _ = write!(text, "{}{x:.1} {y:.1}{}", if is_next { 'L' } else { 'M' }, if is_next { "" } else { DOT });
         before = Some(*at);
     }
     text
@@ -73,8 +75,8 @@ mod tests {
     fn a_line_is_interrupted_where_nothing_is_known() {
         let points =
             [(0, Some(0.0)), (60_000, Some(5.0)), (120_000, None), (180_000, Some(10.0)), (600_000, Some(10.0))];
-        assert_eq!(path(60, &points, 10.0), "M0.0 59.0L30.0 30.0M90.0 1.0M300.0 1.0");
+        assert_eq!(path(60, &points, 10.0), "M0.0 59.0h0L30.0 30.0M90.0 1.0h0M300.0 1.0h0");
         assert_eq!(path(60, &[], 0.0), "");
-        assert_eq!(path(60, &[(0, Some(0.0))], 0.0), "M0.0 59.0", "without a division by zero");
+        assert_eq!(path(60, &[(0, Some(0.0))], 0.0), "M0.0 59.0h0", "without a division by zero");
     }
 }

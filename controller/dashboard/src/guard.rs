@@ -5,12 +5,12 @@ use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::header::{
-    CACHE_CONTROL, CONTENT_SECURITY_POLICY, HOST, HeaderName, HeaderValue, ORIGIN, REFERRER_POLICY, UPGRADE,
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, HOST, HeaderName, HeaderValue, LOCATION, ORIGIN, REFERRER_POLICY, UPGRADE,
     X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
 };
 use http::{HeaderMap, Method, StatusCode};
 
-use crate::layout;
+use crate::{layout, session};
 
 /// Everything comes from the controller itself, and no page has scripts or styles within its text.
 pub(crate) const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
@@ -28,12 +28,17 @@ pub(crate) async fn check(request: Request<Body>, next: Next) -> Response {
     let changes = !matches!(*request.method(), Method::GET | Method::HEAD);
     // A WebSocket of another site would have the cookie in browsers that do not know `SameSite`.
     let changes = changes || request.headers().contains_key(UPGRADE);
+    let is_update = session::is_update(request.headers());
     let mut answer = if changes && !is_same_origin(request.headers()) {
         let why = "The form was sent by another site, or by a browser that does not say which. Open the page again.";
         (StatusCode::FORBIDDEN, layout::error("Not accepted", why)).into_response()
     } else {
         next.run(request).await
     };
+    // htmx would follow the redirect itself, and replace the part of the page with nothing.
+    if is_update && let Some(to) = answer.headers_mut().remove(LOCATION) {
+        answer = [("hx-redirect", to)].into_response();
+    }
     for (name, value) in HEADERS {
         // The page with a terminal has a policy of its own.
         answer.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));

@@ -5,14 +5,12 @@ use std::fmt::Display;
 use maud::{DOCTYPE, Markup, html};
 use pontoon_model::AppName;
 
-/// With each version, browsers fetch style and script anew.
-const STYLE: &str = concat!("/assets/style.css?", env!("CARGO_PKG_VERSION"));
-const SCRIPT: &str = concat!("/assets/htmx.js?", env!("CARGO_PKG_VERSION"));
-pub(crate) const TERMINAL: &str = concat!("/assets/terminal.js?", env!("CARGO_PKG_VERSION"));
-pub(crate) const XTERM: &str = concat!("/assets/xterm.js?", env!("CARGO_PKG_VERSION"));
-pub(crate) const XTERM_STYLE: &str = concat!("/assets/xterm.css?", env!("CARGO_PKG_VERSION"));
+use crate::assets;
+use crate::text::message;
+
 /// No scripts from text, and no styles within pages, as the content policy forbids both.
-const HTMX: &str = r#"{"allowEval": false, "includeIndicatorStyles": false, "historyEnabled": false}"#;
+const HTMX: &str =
+    r#"{"allowEval": false, "includeIndicatorStyles": false, "historyEnabled": false, "timeout": 15000}"#;
 
 const SECTIONS: [(&str, &str); 6] = [
     ("/", "Overview"),
@@ -33,9 +31,10 @@ fn document(title: &str, content: Markup) -> Markup {
                 meta name="color-scheme" content="light dark";
                 meta name="htmx-config" content=(HTMX);
                 title { (title) " – Pontoon" }
-                link rel="icon" href="/assets/icon.svg" type="image/svg+xml";
-                link rel="stylesheet" href=(STYLE);
-                script src=(SCRIPT) defer {}
+                link rel="icon" href=(assets::url("icon.svg")) type="image/svg+xml";
+                link rel="stylesheet" href=(assets::url("style.css"));
+                script src=(assets::url("htmx.js")) defer {}
+                script type="module" src=(assets::url("pages.js")) {}
             }
             body { (content) }
         }
@@ -60,9 +59,10 @@ pub(crate) fn page(title: &str, section: &str, content: Markup) -> Markup {
                         a href=(path) aria-current=[(path == section).then_some("page")] { (name) }
                     }
                 }
+                button.quiet #pause type="button" hidden { "Pause updates" }
                 form method="post" action="/sign-out" { button.quiet { "Sign out" } }
             }
-            main #main tabindex="-1" { (content) }
+            main #main tabindex="-1" { p.problem #stale role="alert" hidden {} (content) }
         },
     )
 }
@@ -100,6 +100,11 @@ pub(crate) fn live(id: &str, seconds: u32, content: Markup) -> Markup {
     }
 }
 
+/// A command or token, with a button that copies it.
+pub(crate) fn to_copy(text: &str) -> Markup {
+    html! { pre tabindex="0" { (text) } button.copy type="button" hidden { "Copy" } }
+}
+
 /// A table that scrolls sideways on narrow screens, also by keyboard.
 pub(crate) fn table(label: &str, columns: &[&str], rows: Markup) -> Markup {
     html! {
@@ -117,8 +122,8 @@ pub(crate) fn error(title: &str, why: &str) -> Markup {
         title,
         html! {
             h1 { (title) }
-            p.problem role="alert" { (why) }
-            p { a href="/" { "Go to the overview" } }
+            p.problem role="alert" { (message(why)) }
+            p { "Go back in your browser to try again, or " a href="/" { "go to the overview" } "." }
         },
     )
 }

@@ -4,6 +4,7 @@
 //! checks of scopes, the limits and the audit log of the API apply. Pages work without script, and htmx keeps them current.
 
 mod api;
+mod assets;
 mod charts;
 mod guard;
 mod layout;
@@ -19,10 +20,9 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::middleware::from_fn;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum::routing::{get, post};
 use futures_util::future::BoxFuture;
-use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use tower::Service;
 
 /// Answers a request to the REST API.
@@ -72,6 +72,7 @@ impl Default for Dashboard {
             .route("/apps/{app}/variables", get(pages::variables::show).post(pages::variables::change))
             .route("/apps/{app}/domains", get(pages::domains::show).post(pages::domains::add))
             .route("/apps/{app}/domains/remove", post(pages::domains::remove))
+            .route("/apps/{app}/certificate", post(pages::domains::upload_certificate))
             .route("/apps/{app}/data", get(pages::app_data::show))
             .route("/apps/{app}/data/{action}", get(pages::data_actions::ask).post(pages::data_actions::act))
             .route("/apps/{app}/attach", post(pages::services::attach))
@@ -87,14 +88,7 @@ impl Default for Dashboard {
             .route("/tokens/{token}/revoke", post(pages::tokens::revoke))
             .fallback(pages::missing)
             .layer(from_fn(guard::check));
-        let assets = Router::new()
-            .route("/assets/style.css", get(|| asset("text/css; charset=utf-8", include_str!("../assets/style.css"))))
-            .route("/assets/icon.svg", get(|| asset("image/svg+xml", include_str!("../assets/icon.svg"))))
-            .route("/assets/terminal.js", get(|| asset("text/javascript", include_str!("../assets/terminal.js"))))
-            .route("/assets/xterm.js", get(|| asset("text/javascript", include_str!("../assets/xterm.min.js"))))
-            .route("/assets/xterm.css", get(|| asset("text/css; charset=utf-8", include_str!("../assets/xterm.css"))))
-            .route("/assets/htmx.js", get(|| asset("text/javascript", include_str!("../assets/htmx.min.js"))));
-        Self { routes: assets.merge(pages) }
+        Self { routes: Router::new().route("/assets/{name}", get(assets::serve)).merge(pages) }
     }
 }
 
@@ -105,9 +99,4 @@ impl Dashboard {
         let Ok(answer) = self.routes.clone().call(request).await;
         answer
     }
-}
-
-async fn asset(kind: &'static str, text: &'static str) -> Response {
-    // Their addresses have the version, see `layout`.
-    ([(CONTENT_TYPE, kind), (CACHE_CONTROL, "public, max-age=31536000, immutable")], text).into_response()
 }

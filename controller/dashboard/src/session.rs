@@ -15,6 +15,10 @@ use crate::api::{Answer, Api, Failure, encoded};
 use crate::{Origin, layout};
 
 const NAME: &str = "pontoon_session";
+/// The name of the tokens that links are exchanged for.
+const TOKEN_NAME: &str = "dashboard";
+/// Where visitors are sent whose session is over.
+pub(crate) const ENDED: &str = "/sign-in?ended=true";
 /// How long a session lasts, in seconds: a working day.
 const LIFE: u64 = 12 * 60 * 60;
 
@@ -32,7 +36,14 @@ pub(crate) fn without_cookie(parts: &Parts) -> Response {
         return Html("<!doctype html><meta http-equiv=\"refresh\" content=\"0\"><title>Pontoon</title>")
             .into_response();
     }
-    Redirect::to("/sign-in").into_response()
+    // Only a page that was opened in a session sends forms and asks for updates.
+    let has_ended = parts.method != Method::GET || is_update(&parts.headers);
+    Redirect::to(if has_ended { ENDED } else { "/sign-in" }).into_response()
+}
+
+/// Whether htmx asks for a part of a page.
+pub(crate) fn is_update(headers: &HeaderMap) -> bool {
+    headers.contains_key("hx-request")
 }
 
 #[derive(Deserialize)]
@@ -45,7 +56,7 @@ pub(crate) struct Asked {
 }
 
 pub(crate) async fn ask(Query(Asked { token, ended }): Query<Asked>) -> Response {
-    let why = ended.then_some("Your session has ended.");
+    let why = ended.then_some("Your session has ended. If you have just sent a form, nothing was changed.");
     form(&token, why).into_response()
 }
 
@@ -115,13 +126,26 @@ async fn check(origin: Origin, token: &str) -> Answer<String> {
 async fn exchange(origin: Origin, link: &str) -> Answer<String> {
     let link = Api::new(origin.clone(), check(origin.clone(), link).await?);
     let own: Token = link.get("/v1/token").await?;
-    let session = CreateToken { name: Some("dashboard".into()), scopes: own.scopes, ttl_seconds: Some(LIFE) };
+    let session = CreateToken { name: Some(TOKEN_NAME.into()), scopes: own.scopes.clone(), ttl_seconds: Some(LIFE) };
     let session: CreatedToken = link.change(Method::POST, "/v1/tokens", None, &session).await?;
-    link.call(Method::DELETE, &format!("/v1/tokens/{}", encoded(own.id)), None, Body::empty()).await?;
+    revoke(&link, &own).await?;
     Ok(session.token)
 }
 
-pub(crate) async fn end() -> Response {
+async fn revoke(api: &Api, token: &Token) -> Answer<()> {
+    api.call(Method::DELETE, &format!("/v1/tokens/{}", encoded(token.id)), None, Body::empty()).await.map(drop)
+}
+
+/// Also revokes a token that was made for this session, so that a copy of the cookie is worthless.
+pub(crate) async fn end(Extension(origin): Extension<Origin>, headers: HeaderMap) -> Response {
+    if let Some(api) = token_of(&headers).map(|token| Api::new(origin, token))
+        && let Ok(own) = api.get::<Token>("/v1/token").await
+        && own.name == TOKEN_NAME
+        && own.expires_at.is_some_and(|at| at <= own.created_at + LIFE * 1000)
+    {
+        // Without a leader it stays until it expires.
+        drop(revoke(&api, &own).await);
+    }
     let cookie = format!("{NAME}=; Path=/; HttpOnly; SameSite=Strict; Max-Age=0");
     ([(SET_COOKIE, cookie)], Redirect::to("/sign-in")).into_response()
 }

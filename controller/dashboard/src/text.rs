@@ -22,6 +22,16 @@ pub(crate) fn since(now: u64, at: u64) -> String {
     if at > now { format!("in {span}") } else { format!("{span} ago") }
 }
 
+/// A message of the API, with the commands between its backticks set as code.
+pub(crate) fn message(text: &str) -> Markup {
+    let is_paired = text.matches('`').count().is_multiple_of(2);
+    html! {
+        @if is_paired {
+            @for (at, part) in text.split('`').enumerate() { @if at % 2 == 1 { code { (part) } } @else { (part) } }
+        } @else { (text) }
+    }
+}
+
 pub(crate) fn millis(ms: Option<f64>) -> String {
     match ms {
         None => "–".to_owned(),
@@ -34,6 +44,12 @@ pub(crate) fn millis(ms: Option<f64>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn commands_in_a_message_become_code_and_everything_stays_text() {
+        assert_eq!(message("<b> see `ps <i>`").0, "&lt;b&gt; see <code>ps &lt;i&gt;</code>");
+        assert_eq!(message("a ` alone").0, "a ` alone");
+    }
 
     #[test]
     fn times_are_rounded_down() {

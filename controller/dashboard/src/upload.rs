@@ -1,6 +1,10 @@
 //! Uploads from browsers: an archive, or a folder as a list of files.
 
-use std::io::{self, Write};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Read, Seek as _, SeekFrom};
+use std::ops::Range;
+use std::path::Path;
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -8,14 +12,20 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
+use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use multer::{Constraints, Field, Multipart, SizeLimit};
-use pontoon_api::source::MAX_PACKED;
+use pontoon_api::source::{MAX_PACKED, MAX_TEXT};
+use pontoon_kit::text::decode_lossy;
+use tokio::io::{AsyncSeekExt as _, AsyncWriteExt as _};
 use tokio_util::io::ReaderStream;
 
 use crate::api::{Answer, Failure};
 
 /// What an unpacked folder may have. The API limits the packed archive.
 const MAX_FOLDER: u64 = 2 * 1024 * 1024 * 1024;
+const MAX_FILES: usize = 200_000;
+/// In the order in which their rules apply, which is also that of their names.
+const IGNORE_FILES: [&str; 2] = [".gitignore", ".pontoonignore"];
 /// Folders that builds make anew, and that may have more files than everything else.
 const LEFT_OUT: [&str; 4] = [".git", "node_modules", ".venv", "__pycache__"];
 
@@ -26,41 +36,59 @@ pub(crate) async fn receive(request: Request<Body>) -> Answer<Body> {
     let limits = SizeLimit::new().whole_stream(MAX_FOLDER).per_field(MAX_PACKED.0);
     let stream = request.into_body().into_data_stream();
     let mut form = Multipart::with_constraints(stream, boundary, Constraints::new().size_limit(limits));
-    let file = tempfile::tempfile().map_err(Failure::internal)?;
-    let mut folder = Folder::new(file);
+    let mut spool = tokio::fs::File::from_std(tempfile::tempfile().map_err(Failure::internal)?);
+    let (mut files, mut end) = (BTreeMap::new(), 0);
     while let Some(mut field) = form.next_field().await.map_err(refused)? {
         if field.name() == Some("archive") {
-            return archive(&mut field).await;
+            append(&mut field, &mut spool).await?;
+            return read_back(spool).await;
         }
         if let Some(path) = field.file_name().and_then(inside) {
-            let content = field.bytes().await.map_err(refused)?;
-            folder.add(&path, &content).map_err(Failure::internal)?;
+            let start = end;
+            end += append(&mut field, &mut spool).await?;
+            files.insert(path, start..end);
+            if files.len() > MAX_FILES {
+                return Err(too_large());
+            }
         }
     }
-    let file = folder.end().map_err(Failure::internal)?;
-    match file {
-        Some(file) => Ok(Body::from_stream(ReaderStream::new(tokio::fs::File::from_std(file)))),
-        None => Err(Failure::invalid("Nothing was chosen, or the folder is empty.")),
+    if files.is_empty() {
+        return Err(Failure::invalid("Nothing was chosen, or the folder is empty."));
     }
+    let folder = Folder { spool: spool.into_std().await, files };
+    let packed = tokio::task::spawn_blocking(move || folder.pack()).await.map_err(Failure::internal)?;
+    read_back(packed.map_err(Failure::internal)?.into()).await
 }
 
-async fn archive(field: &mut Field<'_>) -> Answer<Body> {
-    let mut file = tempfile::tempfile().map_err(Failure::internal)?;
+/// Returns the length of the field.
+async fn append(field: &mut Field<'_>, file: &mut tokio::fs::File) -> Answer<u64> {
+    let mut length = 0;
     while let Some(part) = field.chunk().await.map_err(refused)? {
-        file.write_all(&part).map_err(Failure::internal)?;
+        file.write_all(&part).await.map_err(Failure::internal)?;
+        length += part.len() as u64;
     }
-    io::Seek::rewind(&mut file).map_err(Failure::internal)?;
-    Ok(Body::from_stream(ReaderStream::new(tokio::fs::File::from_std(file))))
+    file.flush().await.map_err(Failure::internal)?;
+    Ok(length)
+}
+
+async fn read_back(mut file: tokio::fs::File) -> Answer<Body> {
+    file.rewind().await.map_err(Failure::internal)?;
+    Ok(Body::from_stream(ReaderStream::new(file)))
+}
+
+fn too_large() -> Failure {
+    Failure {
+        status: StatusCode::PAYLOAD_TOO_LARGE,
+        message: format!(
+            "An upload may have {MAX_FILES} files of up to {MAX_PACKED}, and 2 GiB in all. `pontoon deploy` does not even send what \
+             .gitignore names."
+        ),
+    }
 }
 
 fn refused(error: multer::Error) -> Failure {
     match error {
-        multer::Error::FieldSizeExceeded { .. } | multer::Error::StreamSizeExceeded { .. } => Failure {
-            status: StatusCode::PAYLOAD_TOO_LARGE,
-            message: format!(
-                "A file may have {MAX_PACKED}, and all together 2 GiB. `pontoon deploy` leaves out what .gitignore names."
-            ),
-        },
+        multer::Error::FieldSizeExceeded { .. } | multer::Error::StreamSizeExceeded { .. } => too_large(),
         error => Failure::invalid(format!("The upload was interrupted: {error}. Send it again.")),
     }
 }
@@ -72,36 +100,105 @@ fn inside(path: &str) -> Option<String> {
     (!parts.is_empty() && parts.iter().all(is_plain)).then(|| parts.join("/"))
 }
 
-/// Packs files one by one, so that only one is in memory.
+/// The files of a folder. They are packed when all have arrived, since the rules of what to leave out may come last.
 struct Folder {
-    archive: tar::Builder<GzEncoder<std::fs::File>>,
-    is_empty: bool,
+    /// All contents, one after the other.
+    spool: File,
+    /// Where each file is in the spool, by its path.
+    files: BTreeMap<String, Range<u64>>,
 }
 
 impl Folder {
-    fn new(file: std::fs::File) -> Self {
-        Self { archive: tar::Builder::new(GzEncoder::new(file, Compression::fast())), is_empty: true }
+    fn pack(&self) -> io::Result<File> {
+        let rules = self.rules()?;
+        let mut archive = tar::Builder::new(GzEncoder::new(tempfile::tempfile()?, Compression::fast()));
+        for (path, place) in self.files.iter().filter(|(path, _)| !is_ignored(&rules, Path::new(path))) {
+            let mut content = BufReader::new(self.open(place)?);
+            // Browsers do not say which files are programs; those that name their interpreter are.
+            let start = content.fill_buf()?;
+            let is_program = start.starts_with(b"#!") || start.starts_with(b"\x7fELF");
+            let mut header = tar::Header::new_gnu();
+            header.set_size(place.end - place.start);
+            header.set_mode(if is_program { 0o755 } else { 0o644 });
+            archive.append_data(&mut header, path, content)?;
+        }
+        archive.into_inner()?.finish()
     }
 
-    fn add(&mut self, path: &str, content: &[u8]) -> io::Result<()> {
-        let mut header = tar::Header::new_gnu();
-        header.set_size(content.len() as u64);
-        // Browsers do not say which files are programs; those that name their interpreter are.
-        header.set_mode(if content.starts_with(b"#!") || content.starts_with(b"\x7fELF") { 0o755 } else { 0o644 });
-        self.is_empty = false;
-        self.archive.append_data(&mut header, path, content)
+    fn open(&self, place: &Range<u64>) -> io::Result<impl Read> {
+        (&self.spool).seek(SeekFrom::Start(place.start))?;
+        Ok((&self.spool).take(place.end - place.start))
     }
 
-    fn end(self) -> io::Result<Option<std::fs::File>> {
-        let mut file = self.archive.into_inner()?.finish()?;
-        io::Seek::rewind(&mut file)?;
-        Ok((!self.is_empty).then_some(file))
+    /// The ignore rules of each folder that has any, up to a length for all of them together.
+    fn rules(&self) -> io::Result<BTreeMap<&Path, Gitignore>> {
+        let (mut builders, mut room) = (BTreeMap::new(), MAX_TEXT.0);
+        for (path, place) in self.files.iter().map(|(path, place)| (Path::new(path), place)) {
+            let Some(folder) = path.parent().filter(|_| IGNORE_FILES.iter().any(|name| path.ends_with(name))) else {
+                continue;
+            };
+            room = room.checked_sub(place.end - place.start).ok_or_else(|| {
+                io::Error::other(format!("the ignore files have more than {MAX_TEXT}; write patterns such as *.log"))
+            })?;
+            let mut content = Vec::new();
+            self.open(place)?.read_to_end(&mut content)?;
+            let builder = builders.entry(folder).or_insert_with(|| GitignoreBuilder::new(folder));
+            // Git passes over a line that is no pattern, too.
+            decode_lossy(&content).lines().for_each(|line| drop(builder.add_line(None, line)));
+        }
+        builders.into_iter().map(|(folder, rules)| Ok((folder, rules.build().map_err(io::Error::other)?))).collect()
     }
+}
+
+/// As in git: the nearest rule decides, and nothing in an ignored folder comes back.
+fn is_ignored(rules: &BTreeMap<&Path, Gitignore>, file: &Path) -> bool {
+    file.ancestors().any(|path| {
+        let above = path.ancestors().skip(1).filter_map(|folder| rules.get(folder));
+        let nearest = above.map(|rules| rules.matched(path, path != file)).find(|found| !found.is_none());
+        nearest.is_some_and(|found| found.is_ignore())
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use http_body_util::BodyExt as _;
+
     use super::*;
+
+    /// The files that are packed of a folder as a browser sends it, with their contents.
+    async fn packed(files: &[(&str, &str)]) -> Vec<(String, String)> {
+        let part = |(path, content): &(&str, &str)| {
+            format!(
+                "--b\r\nContent-Disposition: form-data; name=\"files\"; filename=\"shop/{path}\"\r\n\r\n{content}\r\n"
+            )
+        };
+        let form = files.iter().map(part).collect::<String>() + "--b--\r\n";
+        let request = Request::builder().header(CONTENT_TYPE, "multipart/form-data; boundary=b").body(form.into());
+        let archive = receive(request.unwrap()).await.unwrap().collect().await.unwrap().to_bytes();
+        let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(&archive[..]));
+        let entries = archive.entries().unwrap().map(Result::unwrap);
+        entries.map(|entry| (entry.path().unwrap().display().to_string(), io::read_to_string(entry).unwrap())).collect()
+    }
+
+    #[tokio::test]
+    async fn what_the_ignore_files_name_is_left_out_even_if_they_come_last() {
+        let found = packed(&[
+            (".env", "SECRET=1"),
+            ("main.py", "print(1)"),
+            ("empty", ""),
+            ("build/app.js", "x"),
+            ("web/build/kept.js", "y"),
+            ("web/a.log", "x"),
+            ("web/kept.log", "z"),
+            ("docs/a.md", "x"),
+            ("web/.gitignore", "!kept.log\n"),
+            (".pontoonignore", "docs/\n.*ignore"),
+            (".gitignore", "\u{feff}.env\r\n/build\r\n*.log\r\n!build/app.js\r\n"),
+        ])
+        .await;
+        let expected = [("empty", ""), ("main.py", "print(1)"), ("web/build/kept.js", "y"), ("web/kept.log", "z")];
+        assert_eq!(found, expected.map(|(path, content)| (path.to_owned(), content.to_owned())));
+    }
 
     #[test]
     fn files_keep_their_path_below_the_chosen_folder() {

@@ -1,13 +1,16 @@
 //! The first page of an app: how it does, and the forms that people use every day.
 
+use std::collections::BTreeMap;
+
 use axum::extract::{Form, Path};
 use axum::response::Redirect;
 use http::Method;
 use maud::{Markup, html};
+use pontoon_api::autoscale::Autoscale;
 use pontoon_api::history::{AppPoint, History};
 use pontoon_api::requests::AppRequests;
 use pontoon_api::usage::Usage;
-use pontoon_api::{App, LogLine, Servo, SetScale};
+use pontoon_api::{App, AppScale, Servo, SetScale};
 use pontoon_model::{AppName, CpuMillis, MemoryBytes, ProcessName};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -17,7 +20,7 @@ use super::{Once, apps, logs, then};
 use crate::api::{Answer, Api, Failure};
 use crate::charts;
 use crate::layout::{self, State, state};
-use crate::text::millis;
+use crate::text::{message, millis, time};
 
 pub(crate) async fn show(api: Api, Path(name): Path<AppName>) -> Answer<Markup> {
     let base = format!("/v1/apps/{name}");
@@ -29,22 +32,23 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>) -> Answer<Markup> 
         api.get::<Usage>("/v1/usage"),
         api.get::<AppRequests>(&requests),
         api.get::<History<AppPoint>>(&history),
-        api.log(&log),
+        api.log(&log, 15, |_| true),
     );
     let (app, servos) = (app?, servos?);
-    let usage = usage.unwrap_or_default();
+    let (usage, autoscale) =
+        (usage.unwrap_or_default(), api.get(&format!("{base}/autoscale")).await.unwrap_or_default());
     Ok(layout::app_page(
         &name,
         "",
         html! {
-            (layout::live("app", 5, html! { (summary(&app)) (traffic(requests.ok())) (servos_table(&servos, &usage)) }))
+            (layout::live("app", 5, html! { (summary(&app, &servos)) (traffic(requests.ok())) (servos_table(&servos, &usage)) }))
             @if let Ok(history) = history { (figures(&history)) }
             section aria-labelledby="log" {
                 div.title { h2 #log { "Latest output" } a href={ "/apps/" (name) "/logs" } { "All logs" } }
-                (layout::live("lines", 5, last_lines(lines)))
+                (layout::live("lines", 5, logs::lines_or_why(&lines)))
             }
-            (apps::deploy_form(&name))
-            (scale_form(&app))
+            (apps::deploy_form(&app))
+            (scale_form(&app, &autoscale))
             section aria-labelledby="restart" {
                 h2 #restart { "Restart" }
                 p { "Replaces all servos. No request is lost." }
@@ -54,15 +58,22 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>) -> Answer<Markup> 
     ))
 }
 
-fn summary(app: &App) -> Markup {
+fn summary(app: &App, servos: &[Servo]) -> Markup {
+    let mut sites = BTreeMap::new();
+    for servo in servos.iter().filter(|servo| servo.state == "ready") {
+        *sites.entry(&servo.site).or_insert(0) += 1;
+    }
     html! {
         dl.facts {
             div { dt { "State" } dd { (app_state(app)) } }
             div { dt { "Release" } dd { (app.live.map_or("none".to_owned(), |live| live.to_string())) } }
+            @if !sites.is_empty() {
+                div { dt { "Servos per site" } dd { @for (site, count) in &sites { (site) ": " (count) br; } } }
+            }
             div { dt { "Address" } dd { @for url in &app.urls { a href=(url) { (url) } br; } @if app.urls.is_empty() { "none yet" } } }
         }
         @if !app.waiting.is_empty() {
-            div.problem role="status" { ul { @for why in &app.waiting { li { (why) } } } }
+            div.problem role="status" { ul { @for why in &app.waiting { li { (message(why)) } } } }
         }
     }
 }
@@ -129,14 +140,7 @@ fn figures(history: &History<AppPoint>) -> Markup {
     }
 }
 
-fn last_lines(lines: Answer<Vec<LogLine>>) -> Markup {
-    match lines {
-        Ok(lines) => logs::lines(&lines),
-        Err(failure) => html! { p { (failure.message) } },
-    }
-}
-
-fn scale_form(app: &App) -> Markup {
+fn scale_form(app: &App, autoscale: &Autoscale) -> Markup {
     html! {
         section aria-labelledby="scale" {
             h2 #scale { "Scale" }
@@ -144,19 +148,36 @@ fn scale_form(app: &App) -> Markup {
                 form.row method="post" action={ "/apps/" (app.name) "/scale" } {
                     (layout::once())
                     input type="hidden" name="process" value=(process);
+                    input type="hidden" name="seen" value=(described(scale));
                     label { (process) " servos" input type="number" name="count" min="0" max="1000" required value=(scale.count); }
                     label { "Memory of each" input name="memory" required size="8" value=(scale.memory); }
                     label { "Cores of each" input name="cpu" required size="5" value=(scale.cpu); }
                     button { "Scale " (process) }
                 }
+                @if let Some(rules) = autoscale.rules.get(process) {
+                    p.hint { "Rules keep " (process) " between " (rules.min) " and " (rules.max) " servos, and will override this number." }
+                }
+            }
+            @if !autoscale.decisions.is_empty() {
+                (layout::table("Latest decisions of the rules", &["When", "Process", "Servos", "Why"], html! {
+                    @for decision in autoscale.decisions.iter().rev().take(5) {
+                        tr { td { (time(decision.at.0)) } td { (decision.process) } td { (decision.from) " to " (decision.to) } td { small { (decision.text) } } }
+                    }
+                }))
             }
         }
     }
 }
 
+fn described(AppScale { count, memory, cpu, .. }: &AppScale) -> String {
+    format!("{count} × {memory} and {cpu} cores")
+}
+
 #[derive(Deserialize)]
 pub(crate) struct NewScale {
     key: Option<String>,
+    /// The scale that the page has shown.
+    seen: String,
     process: String,
     count: String,
     memory: String,
@@ -169,6 +190,13 @@ pub(crate) async fn scale(api: Api, Path(name): Path<AppName>, Form(form): Form<
         form.count.trim().parse().map_err(|_| Failure::invalid("The number of servos is a whole number, as in 2."))?;
     let memory: MemoryBytes = form.memory.parse().map_err(Failure::invalid)?;
     let cpu: CpuMillis = form.cpu.parse().map_err(Failure::of)?;
+    let app: App = api.get(&format!("/v1/apps/{name}")).await?;
+    // A form that is sent twice finds its own values.
+    let is_other =
+        |now: &&AppScale| described(now) != form.seen && (now.count, now.memory, now.cpu) != (count, memory, cpu);
+    if let Some(now) = app.scale.get(&process).filter(is_other) {
+        return Err(Failure::outdated(format!("The scale of {process} has changed to {}", described(now))));
+    }
     let body =
         SetScale { process: Some(process), count: Some(count), sites: None, memory: Some(memory), cpu: Some(cpu) };
     let path = format!("/v1/apps/{name}/scale");

@@ -1,11 +1,12 @@
 //! Creating and deploying apps from a folder or an archive.
 
 use axum::body::Body;
-use axum::extract::{Form, Path, Request};
+use axum::extract::{Form, Path, Query, Request};
 use axum::response::Redirect;
 use http::Method;
 use maud::{Markup, html};
-use pontoon_api::{Build, CreateApp, Source, StartBuild};
+use pontoon_api::side_release::SetSideRelease;
+use pontoon_api::{App, Build, CreateApp, Source, StartBuild};
 use pontoon_model::AppName;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -44,8 +45,11 @@ pub(crate) async fn create(api: Api, Form(form): Form<New>) -> Answer<Redirect> 
 }
 
 /// Browsers send a folder as its files, each with its path; so this works without script.
-pub(crate) fn deploy_form(name: &AppName) -> Markup {
-    let action = format!("/apps/{name}/deploy");
+pub(crate) fn deploy_form(app: &App) -> Markup {
+    let action = format!("/apps/{}/deploy", app.name);
+    let preview = |what: &str| {
+        html! { @if app.live.is_some() { button formaction={ (action) "?preview=true" } { "Preview the " (what) } } }
+    };
     html! {
         section aria-labelledby="deploy" {
             h2 #deploy { "Deploy" }
@@ -53,25 +57,40 @@ pub(crate) fn deploy_form(name: &AppName) -> Markup {
                 form method="post" enctype="multipart/form-data" action=(action) {
                     label for="folder" { "A folder with the app's source" }
                     input #folder type="file" name="files" webkitdirectory multiple required;
-                    p.hint { "Drop it here or choose it." }
-                    button { "Deploy the folder" }
+                    p.hint { "Drop it here or choose it. What " code { ".gitignore" } " names is left out." }
+                    button { "Deploy the folder" } " " (preview("folder"))
                 }
                 form method="post" enctype="multipart/form-data" action=(action) {
                     label for="archive" { "Or an archive" }
                     input #archive type="file" name="archive" accept=".zip,.tar,.gz,.tgz,.zst" required;
                     p.hint { "zip, tar, tar.gz or tar.zst" }
-                    button { "Deploy the archive" }
+                    button { "Deploy the archive" } " " (preview("archive"))
                 }
             }
         }
     }
 }
 
-pub(crate) async fn deploy(api: Api, Path(name): Path<AppName>, request: Request<Body>) -> Answer<Redirect> {
+#[derive(Deserialize)]
+pub(crate) struct Target {
+    /// Beside the live release, under a host name of its own.
+    #[serde(default)]
+    preview: bool,
+}
+
+pub(crate) async fn deploy(
+    api: Api,
+    Path(name): Path<AppName>,
+    Query(Target { preview }): Query<Target>,
+    request: Request<Body>,
+) -> Answer<Redirect> {
+    // Nothing is written to the disk for a cookie that is not valid.
+    api.get::<IgnoredAny>(&format!("/v1/apps/{name}")).await?;
     let archive = upload::receive(request).await?;
     let source = api.call(Method::POST, &format!("/v1/apps/{name}/source"), None, archive).await?;
     let source: Source = serde_json::from_slice(&source).map_err(Failure::internal)?;
-    let body = StartBuild { source: source.digest, beside: None, version: None, canary: None, preview: None };
+    let beside = preview.then(SetSideRelease::default);
+    let body = StartBuild { source: source.digest, beside, version: None, canary: None, preview: None };
     let build: Build = api.change(Method::POST, &format!("/v1/apps/{name}/builds"), None, &body).await?;
     Ok(Redirect::to(&format!("/apps/{name}/builds/{}", build.id.0)))
 }

@@ -2,6 +2,7 @@
 
 use axum::extract::Path;
 use maud::{Markup, html};
+use pontoon_api::side_release::SideRelease;
 use pontoon_api::{Build, Deployment};
 use pontoon_model::AppName;
 
@@ -9,20 +10,26 @@ use super::logs;
 use crate::api::{Answer, Api, encoded};
 use crate::layout::{self, State, state};
 
+/// `pontoon builds log` prints all lines.
+const SHOWN: usize = 5_000;
+
 pub(crate) async fn show(api: Api, Path((name, build)): Path<(AppName, String)>) -> Answer<Markup> {
     let path = format!("/v1/apps/{name}/builds/{}", encoded(&build));
     let build: Build = api.get(&path).await?;
-    let log = api.log(&format!("{path}/log")).await.unwrap_or_default();
+    let log = api.log(&format!("{path}/log"), SHOWN, |_| true).await;
     let deployment = match build.deployment {
         Some(id) => api.get::<Deployment>(&format!("/v1/apps/{name}/deployments/{}", id.0)).await.ok(),
         None => None,
     };
+    let beside: Vec<SideRelease> = api.get(&format!("/v1/apps/{name}/beside")).await?;
+    let preview = beside.iter().find(|one| one.release == build.release && one.state == "serving");
     let is_over = build.state == "failed"
+        || preview.is_some()
         || deployment.as_ref().is_some_and(|row| ["done", "failed"].contains(&row.state.as_str()));
     let content = html! {
         dl.facts {
             div { dt { "Build" } dd { (state(State::of(&build.state), &build.state)) } }
-            @if let Some(deployment) = &deployment {
+            @if let (Some(deployment), None) = (&deployment, preview) {
                 div { dt { "Deployment of " (deployment.release) } dd { (state(State::of(&deployment.state), &deployment.state)) " " (deployment.ready) " of " (deployment.wanted) " ready" } }
             }
         }
@@ -30,10 +37,13 @@ pub(crate) async fn show(api: Api, Path((name, build)): Path<(AppName, String)>)
             p.problem { (why) }
         }
         @for warning in deployment.iter().flat_map(|row| &row.warnings) { p.problem { (warning) } }
-        @if deployment.as_ref().is_some_and(|row| row.state == "done") {
+        @if let Some(preview) = preview {
+            p { "The preview is ready. " @for url in &preview.urls { a href=(url) { (url) } " " } }
+            p { a href={ "/apps/" (name) "/releases" } { "Make it live or stop it" } }
+        } @else if deployment.as_ref().is_some_and(|row| row.state == "done") {
             p { a href={ "/apps/" (name) } { "Go to " (name) } }
         }
-        (logs::lines(&log))
+        (logs::lines_or_why(&log))
     };
     Ok(layout::app_page(
         &name,

@@ -5,7 +5,7 @@ use axum::response::Redirect;
 use http::Method;
 use maud::{Markup, html};
 use pontoon_api::dns::DnsCheck;
-use pontoon_api::edge::{AddDomain, CertificateState, Domain};
+use pontoon_api::edge::{AddDomain, CertificateState, Domain, PutCertificate};
 use pontoon_model::AppName;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -67,6 +67,17 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>, Query(Check { dns 
                     button { "Add" }
                 }
             }
+            section aria-labelledby="upload" {
+                h2 #upload { "Use a certificate of your own" }
+                form method="post" action={ "/apps/" (name) "/certificate" } {
+                    (layout::once())
+                    label for="chain" { "Certificate and intermediates, as PEM" }
+                    textarea #chain name="chain" rows="3" required autocomplete="off" spellcheck="false" {}
+                    label for="private" { "Private key, as PEM" }
+                    textarea #private name="private" rows="3" required autocomplete="off" spellcheck="false" {}
+                    button { "Upload" }
+                }
+            }
         },
     ))
 }
@@ -108,4 +119,21 @@ pub(crate) async fn remove(api: Api, Path(name): Path<AppName>, Form(form): Form
         api.change::<IgnoredAny>(Method::DELETE, &path, form.key.as_deref(), &()).await,
         &format!("/apps/{name}/domains"),
     )
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Pasted {
+    key: Option<String>,
+    chain: String,
+    private: String,
+}
+
+pub(crate) async fn upload_certificate(
+    api: Api,
+    Path(name): Path<AppName>,
+    Form(form): Form<Pasted>,
+) -> Answer<Redirect> {
+    let body = PutCertificate { chain: form.chain, key: form.private };
+    let changed = api.change::<IgnoredAny>(Method::POST, "/v1/certificates", form.key.as_deref(), &body).await;
+    then(changed, &format!("/apps/{name}/domains"))
 }

@@ -3,49 +3,92 @@
 use axum::extract::{Path, Query};
 use maud::{Markup, html};
 use pontoon_api::LogLine;
+use pontoon_kit::clock::{rfc3339, unix_millis};
 use pontoon_model::AppName;
 use serde::Deserialize;
 
-use crate::api::{Answer, Api};
+use crate::api::{Answer, Api, Log};
 use crate::layout;
 
-/// Lines that are searched, and shown.
-const TAIL: usize = 2_000;
 const SHOWN: usize = 500;
+/// In hours. Hosts keep output for 14 days.
+const PERIODS: [(u64, &str); 3] = [(1, "hour"), (24, "day"), (14 * 24, "14 days")];
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 pub(crate) struct Search {
-    #[serde(default)]
     text: String,
+    servo: String,
+    hours: Option<u64>,
 }
 
-pub(crate) async fn show(api: Api, Path(name): Path<AppName>, Query(Search { text }): Query<Search>) -> Answer<Markup> {
-    let all = api.log(&format!("/v1/apps/{name}/logs?tail={TAIL}")).await?;
-    let wanted = text.trim().to_lowercase();
-    let found: Vec<LogLine> = all.into_iter().filter(|line| line.text.to_lowercase().contains(&wanted)).collect();
-    let shown = &found[found.len().saturating_sub(SHOWN)..];
-    Ok(layout::app_page(
-        &name,
-        "/logs",
+impl Search {
+    fn is_empty(&self) -> bool {
+        self.text.is_empty() && self.servo.is_empty() && self.hours.is_none()
+    }
+
+    fn hours(&self) -> u64 {
+        self.hours.unwrap_or(24)
+    }
+}
+
+pub(crate) async fn show(api: Api, Path(name): Path<AppName>, Query(search): Query<Search>) -> Answer<Markup> {
+    let output = if search.is_empty() {
+        let log = api.log(&format!("/v1/apps/{name}/logs?tail={SHOWN}"), SHOWN, |_| true).await?;
+        layout::live("lines", 3, lines(&log))
+    } else {
+        let since = unix_millis().saturating_sub(search.hours().saturating_mul(3_600_000));
+        let (text, servo) = (search.text.trim().to_lowercase(), search.servo.trim());
+        // Sources are called `web.s12`.
+        let is_of_servo =
+            |source: &str| servo.is_empty() || source == servo || source.split('.').any(|part| part == servo);
+        let wanted = |line: &LogLine| is_of_servo(&line.source) && line.text.to_lowercase().contains(&text);
+        let log = api.log(&format!("/v1/apps/{name}/logs?past=true&since={since}"), SHOWN, wanted).await?;
         html! {
-            form.row role="search" {
-                label { "Lines that contain" input type="search" name="text" value=(text); }
-                button { "Search" }
+            p {
+                "Lines found: " (log.found) @if log.found > SHOWN { ", of which these are the newest " (SHOWN) } ". "
+                a href={ "/apps/" (name) "/logs" } { "Follow the output again" }
             }
-            (layout::live("lines", 3, html! {
-                p { (shown.len()) " of " (found.len()) " lines found in the last " (TAIL) " of each servo" }
-                (lines(shown))
-            }))
-        },
-    ))
+            (lines(&log))
+        }
+    };
+    Ok(layout::app_page(&name, "/logs", html! { (form(&search)) (output) }))
 }
 
-pub(crate) fn lines(lines: &[LogLine]) -> Markup {
+fn form(search: &Search) -> Markup {
     html! {
-        @if lines.is_empty() { p { "No output." } } @else {
+        form.row role="search" {
+            label { "Lines that contain" input type="search" name="text" value=(search.text); }
+            label { "Servo or process" input name="servo" size="10" placeholder="all" value=(search.servo); }
+            label {
+                "In the last"
+                select name="hours" {
+                    @for (hours, name) in PERIODS { option value=(hours) selected[hours == search.hours()] { (name) } }
+                }
+            }
+            button { "Search" }
+        }
+        p.hint { "A search includes servos that are gone. Times are in UTC." }
+    }
+}
+
+/// For pages that have more to show than a log.
+pub(crate) fn lines_or_why(log: &Answer<Log>) -> Markup {
+    match log {
+        Ok(log) => lines(log),
+        Err(failure) => html! { p { (failure.message) } },
+    }
+}
+
+fn lines(log: &Log) -> Markup {
+    html! {
+        @if !log.is_complete {
+            p.problem { "Lines are missing: the log could not be read to its end in time. " code { "pontoon logs" } " waits longer." }
+        }
+        @if log.lines.is_empty() { p { "No output." } } @else {
             pre.log tabindex="0" role="region" aria-label="Output" {
-                @for line in lines {
-                    span.source { (line.source) } " " @if line.stderr { span.stderr { (line.text) } } @else { (line.text) } "\n"
+                @for line in &log.lines {
+                    span.source { @if let Some(at) = line.at { (rfc3339(at / 1000)) " " } (line.source) } " " (line.text) "\n"
                 }
             }
         }

@@ -10,7 +10,7 @@ use pontoon_model::ProcessName;
 use super::activity;
 use crate::api::{Answer, Api};
 use crate::layout::{self, State, state};
-use crate::text::time;
+use crate::text::{message, time};
 
 const CHANGES: u32 = 8;
 
@@ -60,7 +60,7 @@ fn health(status: &Status) -> Markup {
                 h2 { (state(State::Bad, match status.problems.len() { 1 => "1 problem".to_owned(), n => format!("{n} problems") })) }
                 ul {
                     @for (at, problem) in status.problems.iter().enumerate() {
-                        li { (problem) @if let Some(since) = status.problems_since.get(at) { " (since " (time(*since)) ")" } }
+                        li { (message(problem)) @if let Some(since) = status.problems_since.get(at) { " (began " (time(*since)) ")" } }
                     }
                 }
             }

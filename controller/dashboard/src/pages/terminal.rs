@@ -11,7 +11,7 @@ use pontoon_model::AppName;
 
 use crate::api::{Answer, Api, Failure, encoded};
 use crate::guard::POLICY;
-use crate::layout;
+use crate::{assets, layout};
 
 pub(crate) async fn show(api: Api, Path((app, servo)): Path<(AppName, String)>) -> Answer<Response> {
     let servo: Servo = api.get(&format!("/v1/apps/{app}/servos/{}", encoded(&servo))).await?;
@@ -33,9 +33,9 @@ fn page(app: &AppName, servo: &Servo, nonce: &str) -> Markup {
             p { "On host " (servo.host) ". " kbd { "F6" } " leaves the terminal. " a #leave href={ "/apps/" (app) } { "Back to " (app) } }
             noscript { p.problem { "The terminal needs JavaScript. " code { "pontoon exec " (servo.id) " bash" } " works without a browser." } }
             p #terminal-status role="status" { "Connecting…" }
-            link rel="stylesheet" href=(layout::XTERM_STYLE);
-            div #terminal nonce=(nonce) data-xterm=(layout::XTERM) data-session={ "/apps/" (app) "/servos/" (servo.id) "/session" } {}
-            script type="module" src=(layout::TERMINAL) {}
+            link rel="stylesheet" href=(assets::url("xterm.css"));
+            div #terminal nonce=(nonce) data-xterm=(assets::url("xterm.js")) data-session={ "/apps/" (app) "/servos/" (servo.id) "/session" } {}
+            script type="module" src=(assets::url("terminal.js")) {}
         },
     )
 }

@@ -82,7 +82,7 @@ pub(crate) async fn create(api: Api, Form(form): Form<New>) -> Answer<Markup> {
         html! {
             h1 { "New token" }
             p { "Copy it now: it is not shown again." }
-            pre tabindex="0" { (made.token) }
+            (layout::to_copy(&made.token))
             p { a href="/tokens" { "Back to the tokens" } }
         },
     ))

@@ -7,7 +7,7 @@ use axum::response::Redirect;
 use http::Method;
 use maud::{Markup, html};
 use pontoon_api::ChangeEnv;
-use pontoon_model::AppName;
+use pontoon_model::{AppName, Digest};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -36,6 +36,7 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>) -> Answer<Markup> 
                                     form.inline method="post" action=(action) {
                                         (layout::once())
                                         input type="hidden" name="remove" value=(variable);
+                                        input type="hidden" name="seen" value=(fingerprint((variable, value)));
                                         button { "Remove " span.hidden { (variable) } }
                                     }
                                 }
@@ -48,6 +49,7 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>) -> Answer<Markup> 
                 h2 #set { "Set a variable" }
                 form method="post" action=(action) {
                     (layout::once())
+                    input type="hidden" name="seen" value=(variables.iter().map(fingerprint).collect::<Vec<_>>().join(" "));
                     label for="name" { "Name" }
                     input #name name="name" required autocomplete="off" spellcheck="false";
                     label for="value" { "Value" }
@@ -60,10 +62,16 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>) -> Answer<Markup> 
     ))
 }
 
+fn fingerprint((name, value): (&String, &String)) -> String {
+    Digest::of(format!("{name}={value}").as_bytes()).short()
+}
+
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Change {
     key: Option<String>,
+    /// The fingerprints of the variables that the page has shown.
+    seen: String,
     name: String,
     value: String,
     stage: bool,
@@ -79,6 +87,13 @@ pub(crate) async fn change(api: Api, Path(app): Path<AppName>, Form(form): Form<
         None => drop(change.set.insert(form.name.trim().to_owned(), form.value.replace("\r\n", "\n"))),
     }
     let path = format!("/v1/apps/{app}/env");
+    let now: BTreeMap<String, String> = api.get(&path).await?;
+    let mut overwritten = now
+        .iter()
+        .filter(|(name, value)| change.unset.contains(name) || change.set.get(*name).is_some_and(|new| new != *value));
+    if let Some((name, _)) = overwritten.find(|variable| !form.seen.contains(&fingerprint(*variable))) {
+        return Err(Failure::outdated(format!("Somebody has set {name}")));
+    }
     then(
         api.change::<IgnoredAny>(Method::PATCH, &path, form.key.as_deref(), &change).await,
         &format!("/apps/{app}/variables"),
