@@ -24,17 +24,23 @@ pub fn get(address: SocketAddr, host: &str, path: &str) -> Result<(u16, String)>
 
 /// Requests `/` over TLS, like a browser that trusts `root` and resolves `name` to `address`.
 pub fn get_tls(address: SocketAddr, name: &str, root: &str) -> Result<(u16, String)> {
-    let client = reqwest::Client::builder()
-        .timeout(TIMEOUT)
-        .no_proxy()
-        .add_root_certificate(reqwest::Certificate::from_pem(root.as_bytes())?)
-        .resolve(name, address)
-        .build()?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(async {
-        let answer = client.get(format!("https://{name}:{}/", address.port())).send().await?;
-        Ok((answer.status().as_u16(), answer.text().await?))
-    })
+    let client = trusting(root, name, address)?.build()?;
+    send(|_| client.get(format!("https://{name}:{}/", address.port())))
+}
+
+/// Sends a form to the dashboard of the controller at this port of loopback, like a browser that trusts `root`. Returns the status.
+pub fn post_form_to_controller(port: u16, root: &str, path: &str, form: &str) -> Result<u16> {
+    const NAME: &str = "controller.pontoon.internal";
+    let client =
+        trusting(root, NAME, ([127, 0, 0, 1], port).into())?.redirect(reqwest::redirect::Policy::none()).build()?;
+    let request = client.post(format!("https://{NAME}:{port}{path}")).header("sec-fetch-site", "same-origin");
+    let request = request.header("content-type", "application/x-www-form-urlencoded").body(form.to_owned());
+    Ok(send(|_| request)?.0)
+}
+
+fn trusting(root: &str, name: &str, address: SocketAddr) -> reqwest::Result<reqwest::ClientBuilder> {
+    let root = reqwest::Certificate::from_pem(root.as_bytes())?;
+    Ok(reqwest::Client::builder().timeout(TIMEOUT).no_proxy().add_root_certificate(root).resolve(name, address))
 }
 
 /// A client that ignores proxy settings in the environment.

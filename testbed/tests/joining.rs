@@ -85,6 +85,14 @@ impl Made {
         let login = ["login", &url, "--fingerprint", fingerprint, "--token-stdin", "--name", "made"];
         until("the first controller to answer", PATIENCE, || ok(&at, &login, token))?;
         ensure!(!std::fs::read_to_string(at.join("north/token"))?.contains(token), "only its hash is kept");
+        let link = format!("link={}", word_after(&said, &format!("{url}/sign-in?token="))?);
+        let authority = std::fs::read_to_string(at.join("north/ca/ca.pem"))?;
+        let sign_in = || http::post_form_to_controller(r1.parse()?, &authority, "/sign-in", &link);
+        until("the printed link to sign a browser in", PATIENCE, || {
+            ensure!(sign_in()? == 303);
+            Ok(())
+        })?;
+        ensure!(sign_in()? == 401, "the link works once");
 
         let contact = format!("127.0.0.1:{g1}");
         let to_join = |role: &'static str, uses: &'static str| -> Result<String> {

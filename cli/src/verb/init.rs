@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::Args;
+use pontoon_controller::leader::{FIRST_LINK_LIFE, first_link_file};
 use pontoon_enrol::Admitted;
 use pontoon_kit::pki::{LIFE, new_api_token};
 use pontoon_kit::{Authority, Identity, Role, file};
@@ -12,7 +13,7 @@ use pontoon_model::{ControllerId, ControllerName, Digest, SiteName};
 use serde_json::json;
 
 use super::join::{JoinArgs, Kept, Place, check_text, folder_of, make_folder, name_or_host};
-use super::start;
+use super::{dashboard, start};
 use crate::args::Format;
 use crate::client::{GRPC_PORT, REST_PORT};
 use crate::output;
@@ -135,10 +136,8 @@ pub fn init(args: &InitArgs, format: Format) -> anyhow::Result<()> {
     if Identity::load(&tls).is_err() {
         authority.issue(Role::Controller, name.as_str())?.save(&tls)?;
     }
-    let token = new_api_token();
-    // Only its hash is stored, so that nobody who reads the disk can use it.
-    let kept = format!("sha256:{}\n", Digest::of(token.as_bytes()));
-    write(&folder.join("token"), &kept)?;
+    let token_file = folder.join("token");
+    let (token, link) = (make_token(&token_file)?, make_token(&first_link_file(&token_file))?);
     write(&path, &text)?;
     let rest = args.listen.rest(ip);
     let fingerprint = authority.fingerprint()?;
@@ -146,21 +145,37 @@ pub fn init(args: &InitArgs, format: Format) -> anyhow::Result<()> {
         true => (format!("http://{rest}"), format!("pontoon login http://{rest}")),
         false => (format!("https://{rest}"), format!("pontoon login https://{rest} --fingerprint {fingerprint}")),
     };
+    let link = dashboard::link(&url, &link);
+    let warning = match args.listen.plain_http {
+        true => "",
+        false => {
+            " The browser will warn that it does not know the cluster's authority; with `pontoon dashboard` it does not."
+        }
+    };
     let made = json!({
-        "cluster": cluster, "name": name, "token": token, "url": url, "grpc": own.grpc, "fingerprint": fingerprint.to_string(),
+        "dashboard": link, "cluster": cluster, "name": name, "token": token, "url": url, "grpc": own.grpc, "fingerprint": fingerprint.to_string(),
         "config": path, "authority_key": folder.join("ca/ca-key.pem"),
     });
     let text = format!(
         "created cluster {cluster} with controller {name} at {}\n\n    admin token (shown only now): {token}\n\nstart it with\n\n    \
          {}\n\nand then, here or on any machine that reaches it,\n\n    {login}\n    pontoon dashboard\n    pontoon token \
-         create --role controller\n\nKeep {} secret: with this key anybody can add machines to the cluster. Once the cluster runs, \
+         create --role controller\n\nThis link signs one browser in, within {} minutes of the start.{warning}\n\n    {link}\n\n\
+         Keep {} secret: with this key anybody can add machines to the cluster. Once the cluster runs, \
          its controllers store the key sealed, so move the file to a safe place. You need it only if the cluster's single \
          controller loses its certificate.",
         own.grpc,
         start::command(Role::Controller, &path),
+        FIRST_LINK_LIFE.as_secs() / 60,
         folder.join("ca/ca-key.pem").display(),
     );
     Ok(output::print(format, &made, |_| text)?)
+}
+
+/// Only its hash is stored, so that nobody who reads the disk can use it.
+fn make_token(path: &Path) -> anyhow::Result<String> {
+    let token = new_api_token();
+    write(path, &format!("sha256:{}\n", Digest::of(token.as_bytes())))?;
+    Ok(token)
 }
 
 /// Issues a new certificate for a controller that has lost its own, signed by the cluster's first authority. If the

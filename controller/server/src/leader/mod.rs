@@ -39,6 +39,7 @@ use backups::BackupMaker;
 use balance::BalanceKeeper;
 use canary::CanaryJudge;
 use edge_keys::EdgeKeyRotator;
+pub use first_token::{FIRST_LINK_LIFE, first_link_file};
 use founding::AuthorityFounder;
 use jobs::JobStarter;
 use log_drains::LogDrainKeeper;
@@ -209,7 +210,9 @@ impl Leader<'_> {
             tasks.spawn("the founding of the authority", once(stopping(), founder.run()));
         }
         if let Some(token) = self.token {
-            let adopting = first_token::adopt(token.digest(), proposer(), feed(), leadership());
+            let link = self.config.token_file.as_deref().map(first_link_file);
+            let link = link.and_then(|path| TokenHash::load(&path).ok()).map(TokenHash::digest);
+            let adopting = first_token::adopt(token.digest(), link, proposer(), feed(), leadership());
             tasks.spawn("the first token", once(stopping(), adopting));
         }
     }

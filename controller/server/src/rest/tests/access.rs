@@ -45,7 +45,7 @@ impl Fixture {
             assert_eq!(api.call(Method::POST, "/v1/apps", json!({"name": app})).await.0, 200);
         }
         let (proposer, feed) = (api.api.proposer.clone(), api.api.feed.clone());
-        let adopting = adopt(api.api.token.unwrap().digest(), proposer, feed, api.api.leadership.clone());
+        let adopting = adopt(api.api.token.unwrap().digest(), None, proposer, feed, api.api.leadership.clone());
         tokio::time::timeout(ELECTED, adopting).await.expect("a first token");
         api
     }
