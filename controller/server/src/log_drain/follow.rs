@@ -129,6 +129,7 @@ impl Follower {
             // Wakes up now and then to see whether the app is still there.
             let Ok(Some(chunk)) = timeout(RETRY, chunks.next()).await else { continue };
             let balancer = chunk.balancer.map(|name| name.to_string()).unwrap_or_default();
+            queue.count_dropped(chunk.left_out);
             let missing =
                 (chunk.left_out > 0).then(|| format!("[pontoon] {} requests are missing here", chunk.left_out));
             let missing = missing.map(|text| LogLine { at: None, stderr: true, text });

@@ -13,7 +13,7 @@ use pontoon_consensus::{Proposer, StateFeed};
 use pontoon_core::command::NoteLogDrain;
 use pontoon_kit::Backoff;
 use pontoon_model::{AppName, LogDrain, Timestamp, Trouble};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 pub(crate) use follow::Follower;
 use queue::Queue;
@@ -63,20 +63,30 @@ impl Sending {
             }
         };
         let (mut noted, mut is_troubled) = (Instant::now(), self.drain.trouble.is_some());
+        let mut unnoted: Option<Timestamp> = None;
         loop {
-            let batch = queue.next().await;
+            // The last lines before a quiet time are recorded, too.
+            let Ok(batch) = timeout_at(noted + NOTE_EVERY, queue.next()).await else {
+                if let Some(upto) = unnoted.take() {
+                    self.note(upto, queue.take_dropped(), None).await;
+                }
+                noted = Instant::now();
+                continue;
+            };
             let (mut failures, mut backoff) = (0, Backoff::new(PAUSES.0, PAUSES.1));
             while let Err(error) = sender.send(&batch).await {
                 failures += 1;
                 if failures == 1 {
                     tracing::info!(drain = self.name, error, "a log drain takes nothing; trying again");
+                }
+                if failures == 1 || noted.elapsed() >= NOTE_EVERY {
                     self.note(self.drain.upto, queue.take_dropped(), Some(self.trouble(failures, error))).await;
-                    is_troubled = true;
+                    (noted, is_troubled) = (Instant::now(), true);
                 }
                 tokio::time::sleep(backoff.wait()).await;
             }
-            if is_troubled || noted.elapsed() >= NOTE_EVERY {
-                let upto = batch.iter().map(|line| line.at).max().unwrap_or(self.drain.upto);
+            unnoted = unnoted.max(batch.iter().map(|line| line.at).max());
+            if let Some(upto) = unnoted.take_if(|_| is_troubled || noted.elapsed() >= NOTE_EVERY) {
                 self.note(upto, queue.take_dropped(), None).await;
                 (noted, is_troubled) = (Instant::now(), false);
             }

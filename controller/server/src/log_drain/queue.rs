@@ -27,10 +27,18 @@ pub(super) struct Queue {
 struct Waiting {
     lines: VecDeque<Line>,
     bytes: usize,
-    /// Lines that did not fit since there was room last.
-    missing: u64,
-    /// The same, since the last report.
+    /// How many lines did not fit since there was room last, and the last of them.
+    missing: Option<(u64, Line)>,
+    /// How many did not since the last report.
     dropped: u64,
+}
+
+impl Waiting {
+    fn note_of_missing(&mut self) -> Option<Line> {
+        let (count, last) = self.missing.take()?;
+        let text = format!("[pontoon] {count} lines are missing here: the log drain was too slow");
+        Some(Line { text, source: "pontoon".to_owned(), stderr: true, ..last })
+    }
 }
 
 fn size(line: &Line) -> usize {
@@ -47,14 +55,12 @@ impl Queue {
     pub(super) fn push(&self, line: Line) {
         let mut waiting = self.lock();
         if waiting.bytes + size(&line) > MAX_BYTES {
-            waiting.missing += 1;
+            let count = waiting.missing.take().map_or(0, |(count, _)| count);
+            waiting.missing = Some((count + 1, line));
             waiting.dropped += 1;
             return;
         }
-        if waiting.missing > 0 {
-            let text = format!("[pontoon] {} lines are missing here: the log drain was too slow", waiting.missing);
-            let note = Line { text, source: "pontoon".to_owned(), stderr: true, ..line.clone() };
-            waiting.missing = 0;
+        if let Some(note) = waiting.note_of_missing() {
             waiting.bytes += size(&note);
             waiting.lines.push_back(note);
         }
@@ -62,6 +68,11 @@ impl Queue {
         waiting.lines.push_back(line);
         drop(waiting);
         self.filled.notify_one();
+    }
+
+    /// Counts lines that never came here.
+    pub(super) fn count_dropped(&self, lines: u64) {
+        self.lock().dropped += lines;
     }
 
     /// The next lines, at least one.
@@ -74,8 +85,12 @@ impl Queue {
         }
         let mut waiting = self.lock();
         let count = waiting.lines.len().min(BATCH);
-        let batch: Vec<Line> = waiting.lines.drain(..count).collect();
+        let mut batch: Vec<Line> = waiting.lines.drain(..count).collect();
         waiting.bytes -= batch.iter().map(size).sum::<usize>();
+        if waiting.lines.is_empty() {
+            // No later line may ever come.
+            batch.extend(waiting.note_of_missing());
+        }
         batch
     }
 
@@ -104,9 +119,13 @@ mod tests {
             queue.push(line(long.clone()));
         }
         assert_eq!((queue.take_dropped(), queue.take_dropped()), (2, 0));
-        assert_eq!(queue.next().await.len(), 3);
-        queue.push(line("later".into()));
-        let texts: Vec<String> = queue.next().await.into_iter().map(|line| line.text).collect();
-        assert_eq!(texts, ["[pontoon] 2 lines are missing here: the log drain was too slow", "later"]);
+        let note = "[pontoon] 2 lines are missing here: the log drain was too slow";
+        assert_eq!(queue.next().await[3].text, note, "although no line follows");
+
+        for text in [&long, &long, &long, &long, &long, "later"] {
+            queue.push(line(text.to_owned()));
+        }
+        let texts: Vec<String> = queue.next().await.into_iter().skip(3).map(|line| line.text).collect();
+        assert_eq!(texts, [note, "later"]);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use jiff::Timestamp;
@@ -12,7 +12,7 @@ use rustls_pki_types::ServerName;
 use serde_json::json;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
 use super::Line;
@@ -96,9 +96,16 @@ impl Syslog {
                 self.unsure.retain(|(at, _)| at.elapsed() < UNSURE);
                 self.unsure.push_back((Instant::now(), frames));
             }
-            Err(_) => self.connection = None,
+            Err(_) => self.disconnect(),
         }
         sent
+    }
+
+    /// What was sent shortly before is kept for the next connection, however long that takes.
+    fn disconnect(&mut self) {
+        if self.connection.take().is_some() {
+            self.unsure.retain(|(at, _)| at.elapsed() < UNSURE + SEND_TIMEOUT);
+        }
     }
 
     async fn try_send(&mut self, frames: &[u8]) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
@@ -106,16 +113,14 @@ impl Syslog {
         if let Some(connection) = &mut self.connection
             && connection.read(&mut [0; 64]).now_or_never().is_some_and(|read| read.unwrap_or(0) == 0)
         {
-            self.connection = None;
+            self.disconnect();
         }
         let connection = match &mut self.connection {
             Some(connection) => connection,
             None => {
                 let mut connection = connect(&self.url).await?;
-                for (at, frames) in &self.unsure {
-                    if at.elapsed() < UNSURE + SEND_TIMEOUT {
-                        connection.write_all(frames).await?;
-                    }
+                for (_, frames) in &self.unsure {
+                    connection.write_all(frames).await?;
                 }
                 self.connection.insert(connection)
             }
@@ -169,6 +174,7 @@ fn to_frame(line: &Line) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use pontoon_model as model;
+    use tokio::net::TcpListener;
 
     use super::*;
 
@@ -195,6 +201,29 @@ mod tests {
             "stream": "stderr", "message": "Grüße \"x\"",
         });
         assert_eq!(object, expected);
+    }
+
+    #[tokio::test]
+    async fn what_a_syslog_server_may_have_missed_is_sent_again_after_a_long_outage() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut sender = Sender::new(&format!("syslog://{address}")).unwrap();
+        sender.send(&[line()]).await.unwrap();
+        drop(listener);
+        let other = [Line { text: "other".into(), ..line() }];
+        while sender.send(&other).await.is_ok() {
+            tokio::task::yield_now().await;
+        }
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(3600)).await;
+        tokio::time::resume();
+
+        let listener = TcpListener::bind(address).await.unwrap();
+        sender.send(&other).await.unwrap();
+        drop(sender);
+        let mut got = Vec::new();
+        listener.accept().await.unwrap().0.read_to_end(&mut got).await.unwrap();
+        assert!(got.starts_with(&to_frame(&line())), "{}", String::from_utf8_lossy(&got));
     }
 
     #[test]
