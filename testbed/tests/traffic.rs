@@ -1,6 +1,7 @@
 //! Features of balancers besides routing: domains, maintenance, settings, certificates.
 
 use std::net::SocketAddr;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, ensure};
 use pontoon_testbed::{Cluster, Options, app, cluster::PATIENCE, http::TIMEOUT, http::get_tls, until};
@@ -53,17 +54,19 @@ fn an_app_has_a_domain_a_maintenance_and_a_certificate_at_every_balancer() -> Re
     let shown = cluster.json(&["http", "show", APP])?;
     ensure!(shown["maintenance"] == false && shown["maintenance_page"] == "<h1>back at noon</h1>", "{shown}");
 
-    let made = rcgen::generate_simple_self_signed([DOMAIN.to_owned()])?;
-    let (root, folder) = (made.cert.pem(), tempfile::tempdir()?);
+    let (signing_key, mut params) = (rcgen::KeyPair::generate()?, rcgen::CertificateParams::new([DOMAIN.to_owned()])?);
+    params.not_after = (SystemTime::now() + Duration::from_secs(2 * 24 * 3600)).into();
+    let (root, folder) = (params.self_signed(&signing_key)?.pem(), tempfile::tempdir()?);
     let (chain, key) = (folder.path().join("chain.pem"), folder.path().join("key.pem"));
     std::fs::write(&chain, &root)?;
-    std::fs::write(&key, made.signing_key.serialize_pem())?;
+    std::fs::write(&key, signing_key.serialize_pem())?;
     ensure!(get_tls(cluster.listen_tls[0], DOMAIN, &root).is_err(), "there is no certificate yet");
     let (chain, key) = (chain.to_str().expect("UTF-8"), key.to_str().expect("UTF-8"));
     let swapped = cluster.run(&["cert", "add", key, chain])?.failed(1)?;
     ensure!(swapped.contains("no CERTIFICATE in it"), "{swapped}");
     let taken = cluster.run(&["cert", "add", chain, key])?.ok()?;
     ensure!(taken.contains(DOMAIN), "{taken}");
+    cluster.until_problem(&format!("the certificate of {DOMAIN} that browsers get expires at"))?;
     until("the app over TLS at each balancer", PATIENCE, || {
         for address in &cluster.listen_tls {
             let (status, body) = get_tls(*address, DOMAIN, &root)?;

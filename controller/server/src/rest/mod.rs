@@ -40,6 +40,7 @@ mod metrics;
 #[cfg(feature = "next-level")]
 mod next_level;
 mod openapi;
+mod outside_problems;
 mod pools;
 mod ports;
 mod releases;

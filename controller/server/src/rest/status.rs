@@ -9,7 +9,7 @@ use axum::response::Response;
 use pontoon_api::volumes::Volume;
 use pontoon_api::{Controller, Status};
 use pontoon_core::State;
-use pontoon_model::{App, AppName, BackupsRow, ControllerId, HostState, MachineRole, ProcessName, Servo, Timestamp};
+use pontoon_model::{App, AppName, ControllerId, HostState, MachineRole, ProcessName, Servo};
 
 use super::caller::Caller;
 use super::controllers::{self, how_to_fix, is_voter, spare_voters};
@@ -17,7 +17,7 @@ use super::error::ApiResult;
 use super::extract::Snapshot;
 use super::large_response::json_on_worker;
 use super::upgrade::{MAX_LAG, MIN_FREE_DISK};
-use super::{Api, data_problems, volumes};
+use super::{Api, data_problems, outside_problems, volumes};
 use crate::peers::{connected_all, requests_all};
 use crate::requests::merge;
 use pontoon_consensus::MemberStatus;
@@ -90,7 +90,7 @@ fn summary(api: &Api, caller: &Caller, state: &State, reports: &MachineReports) 
             problems.extend(balancer_problems(state, &reports.balancers));
         }
         problems.extend(clock_problem(api.name.as_str(), api.feed.ahead()));
-        problems.extend(state.backups().and_then(|row| backup_problem(row, api.feed.now())));
+        problems.extend(outside_problems::all(state, api.feed.now(), api.acme_by_dns));
         let warning = api.consensus.timing().warning;
         problems
             .extend(warning.map(|warning| format!("the timing of controller {} is too short: {warning}", api.name)));
@@ -141,16 +141,6 @@ fn clock_problem(name: &str, ahead: Duration) -> Option<String> {
         "the cluster's time is {ahead} ahead of the clock of controller {name}: that clock is slow, or a leader's clock was fast at some \
          time. Tokens expire by the cluster's time; correct the clocks (`pontoon controllers` shows the differences)"
     ))
-}
-
-fn backup_problem(row: &BackupsRow, now: Timestamp) -> Option<String> {
-    let hours = row.is_late(now)?.as_secs() / 3600;
-    let what = match &row.progress.last {
-        Some(_) => format!("the last backup of the cluster is {hours} h old"),
-        None => format!("the cluster has had no backup for {hours} h"),
-    };
-    let why = row.progress.trouble.as_ref().map(|trouble| format!(": {}", trouble.error)).unwrap_or_default();
-    Some(format!("{what}{why}; `pontoon backups show` tells more"))
 }
 
 /// Counts of servos, made in one pass.
