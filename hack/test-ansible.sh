@@ -8,8 +8,9 @@
 # PONTOON_KEEP_HOSTS=1 leaves the machines for a look; `docker rm -fv $(docker ps -qf label=pontoon.test=ansible)` ends them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+# shellcheck source=hack/machines.sh
+. hack/machines.sh
 
-readonly image=pontoon-test/host:1
 readonly label=pontoon.test=ansible
 readonly network=pontoon-test-$$
 work=$(mktemp -d)
@@ -35,10 +36,6 @@ cleanup() {
 trap cleanup EXIT
 
 # ---- the machines ------------------------------------------------------------------------------------------------
-
-# Below what a container of this engine may have; everything else that systemd and a Docker inside need.
-readonly -a as_host=(--cap-add ALL --cap-drop SYS_RESOURCE --security-opt seccomp=unconfined --security-opt apparmor=unconfined
-    --tmpfs /run --tmpfs /tmp --tmpfs /run/lock --volume /sys/fs/cgroup:/sys/fs/cgroup --volume /var/lib/docker)
 
 make_host() { # NAME
     docker run --detach --quiet --name "pontoon-test-$1-$$" --hostname "$1" --label "$label" --network "$network" \
@@ -157,11 +154,7 @@ main() {
         return
     fi
     playbook=$(hack/ansible.sh)
-    local binary=${PONTOON_BIN:-${CARGO_TARGET_DIR:-target}/debug/pontoon}
-    # Without what a debugger needs it is a tenth, and so is what each machine is sent.
-    strip -o "$work/pontoon" "$binary"
-    docker image inspect pontoon/build-base:1 >/dev/null 2>&1 || "$binary" images build --runtime base
-    docker build --quiet --tag "$image" ansible/tests/hosts >"$work/last.log" 2>&1 || fail "the image of the machines"
+    prepare_machines "$work" || fail "the image of the machines"
     ssh-keygen -q -t ed25519 -N '' -f "$work/key"
     docker network create --label "$label" "$network" >/dev/null
     run

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # What takes too long for every change (`make test-slow`): controllers under faults, simulated clusters, power cuts and damage,
-# upgrades, images of less common languages, the balancer's tests with all of HTTP/1.1 carried by hyper, the Ansible role and the
-# Debian package on containers with systemd.
+# upgrades, images of less common languages, the balancer's tests with all of HTTP/1.1 carried by hyper, the Ansible role, the
+# Debian package and a rented machine on containers with systemd.
 #
 # usage: hack/test-slow.sh [SLICE]     SLICE, 0 to 9, runs a tenth, with few rounds of each; without it all are run, with many
 set -euo pipefail
@@ -14,6 +14,7 @@ readonly seeds=10
 readonly ansible_slice=7
 # And which has the upgrades, for which everything is compiled as a later version.
 readonly upgrade_slice=3
+readonly pool_slice=8
 readonly client_slice=9
 # Runtimes whose images `make test` does not make, by slice.
 readonly -a runtime_of=(php ruby go '' rust java buildpack '' '' '')
@@ -51,6 +52,10 @@ one_slice() {
     PONTOON_SIM_FROM=$((slice * seeds)) PONTOON_SIM_SEEDS=$seeds run "simulated clusters" nextest --profile slow -E 'test(every_invariant_holds)'
     PONTOON_HTTP1=hyper run "the balancer with hyper" nextest --profile hyper "${part[@]}"
     [ "$slice" != $upgrade_slice ] || run "upgrades" upgrades
+    if [ "$slice" = $pool_slice ]; then
+        run "faults of EC2" nextest --profile slow -E 'test(no_fault_of_ec2)'
+        run "a rented machine" hack/test-pool.sh
+    fi
     [ "$slice" != $client_slice ] || run "the client alone" client_alone
     [ -z "${runtime_of[slice]}" ] || run "images of ${runtime_of[slice]}" images/test.sh "${runtime_of[slice]}"
     if [ "$slice" = $ansible_slice ]; then
@@ -67,6 +72,7 @@ everything() {
     # shellcheck disable=SC2086 # one word for each
     run "images" images/test.sh ${runtime_of[*]}
     PONTOON_HTTP1=hyper run "the balancer with hyper" nextest --profile hyper
+    run "a rented machine" hack/test-pool.sh
     run "the Ansible role" hack/test-ansible.sh --all
     run "the Debian package" package
 }

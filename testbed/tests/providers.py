@@ -1,6 +1,7 @@
 """Plays the few calls of DigitalOcean and Hetzner Cloud that pools of machines use, on loopback and in memory.
 
 usage: providers.py PORT      serves until it is ended; first it limits a list, and loses the answer to a request for a server
+       providers.py PORT DIR  the same without faults; DIR has the user data of each server that exists, under its name
        providers.py --prove   does the same calls with the clients that the providers publish, and compares
 """
 
@@ -9,6 +10,7 @@ import json
 import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
 TOKEN = "a-token"
@@ -17,6 +19,7 @@ NUMBERS = itertools.count(101)
 LOCK = threading.Lock()
 # What goes wrong once.
 FAULTS: set[str] = set()
+USER_DATA = Path(sys.argv[2]) if len(sys.argv) > 2 else None
 
 
 def droplet(number: int, asked: dict) -> dict:
@@ -59,8 +62,11 @@ class Handler(BaseHTTPRequestHandler):
             if self.command == "POST":
                 return self.create(machines, body)
             if self.command == "DELETE":
-                if machines.pop(int(parts[2]), None) is None:
+                ended = machines.pop(int(parts[2]), None)
+                if ended is None:
                     return self.fail(404, "not_found", "there is no such machine")
+                if USER_DATA:
+                    (USER_DATA / ended["name"]).unlink()
                 action = {"id": 1, "command": "delete_server", "status": "success", "progress": 100, "resources": [], "error": None}
                 return self.answer(204) if self.kind == "droplets" else self.answer(200, {"action": action})
             return self.list(machines, query)
@@ -80,6 +86,8 @@ class Handler(BaseHTTPRequestHandler):
         if any(known["name"] == asked["name"] for known in machines.values()):
             return self.fail(409, "uniqueness_error", "server name is already used")
         machines[number] = server(number, asked)
+        if USER_DATA:
+            (USER_DATA / asked["name"]).write_text(asked["user_data"])
         if self.has_fault("a lost answer"):
             self.close_connection = True
             return None
@@ -144,7 +152,8 @@ def main() -> None:
     is_proof = sys.argv[1] == "--prove"
     service = ThreadingHTTPServer(("127.0.0.1", 0 if is_proof else int(sys.argv[1])), Handler)
     if not is_proof:
-        FAULTS.update({"a lost answer", "too many requests"})
+        if not USER_DATA:
+            FAULTS.update({"a lost answer", "too many requests"})
         service.serve_forever()
     threading.Thread(target=service.serve_forever, daemon=True).start()
     prove(f"http://127.0.0.1:{service.server_port}")

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use pontoon_model::{
     AppName, Architecture, Build, CpuMillis, DeploymentId, Host, HostName, HostState, MemoryBytes, PlacementRules,
-    ProcessName, Release, RuntimeKind, Servo, SiteName, Size,
+    PoolRow, ProcessName, Release, RuntimeKind, Servo, SiteName, Size,
 };
 
 use crate::State;
@@ -133,6 +133,24 @@ pub struct NoFit {
     site: Option<SiteName>,
     /// The release is being built for this architecture.
     awaits: Option<Box<Architecture>>,
+    /// It needs volumes or labels, which no new host has.
+    is_particular: bool,
+}
+
+/// Room that an app waits for, and that another host could offer.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Shortage {
+    pub app: AppName,
+    pub memory: MemoryBytes,
+    /// If given, only a host in this site helps.
+    pub site: Option<SiteName>,
+}
+
+impl Shortage {
+    /// Whether the pool's machines are where they are needed.
+    pub fn concerns(&self, pool: &PoolRow) -> bool {
+        self.site.as_ref().is_none_or(|site| *site == pool.settings.template.site)
+    }
 }
 
 /// Whether all servos of `host` would fit on the others together.
@@ -166,8 +184,11 @@ pub fn fits_elsewhere(state: &State, host: &Host) -> bool {
 }
 
 impl NoFit {
-    /// In the sentence of an app that waits for a host with more memory.
-    pub const LACKS_MEMORY: &str = "of memory (the most free is";
+    /// `None` if another host would not help, or is not needed.
+    pub(crate) fn shortage(&self, app: &AppName) -> Option<Shortage> {
+        let is_other = self.is_particular || self.awaits_build() || self.failed + self.building > 0;
+        (!is_other).then(|| Shortage { app: app.clone(), memory: self.memory, site: self.site.clone() })
+    }
 
     /// For a release that is being built for the architecture of the hosts that would fit.
     pub(crate) fn awaiting(architecture: Architecture) -> Self {
@@ -200,14 +221,8 @@ impl fmt::Display for NoFit {
         let lack = |n: u32| if n == 1 { "lacks" } else { "lack" };
         let mut reasons = Vec::new();
         if self.full > 0 {
-            reasons.push(format!(
-                "{} {} {} {} {})",
-                self.full,
-                lack(self.full),
-                self.memory,
-                Self::LACKS_MEMORY,
-                self.most_free
-            ));
+            let Self { full, memory, most_free, .. } = self;
+            reasons.push(format!("{full} {} {memory} of memory (the most free is {most_free})", lack(*full)));
         }
         if self.down > 0 {
             reasons.push(format!("{} {} down", self.down, is(self.down)));
@@ -458,7 +473,9 @@ pub(crate) fn fitting_among<'a>(
     want: &Want<'_>,
     other: impl Fn(&Host) -> Option<Refusal>,
 ) -> Result<Vec<&'a Arc<Host>>, NoFit> {
-    let mut no_fit = NoFit { memory: want.size.memory, site: want.site.cloned(), ..NoFit::default() };
+    let is_particular =
+        want.runs_on.has_volumes() || want.runs_on.rules().is_some_and(|rules| !rules.labels.is_empty());
+    let mut no_fit = NoFit { memory: want.size.memory, site: want.site.cloned(), is_particular, ..NoFit::default() };
     let mut fitting = Vec::new();
     for host in hosts {
         no_fit.hosts += 1;

@@ -6,6 +6,7 @@ mod data;
 mod edge;
 mod firewall;
 mod golden;
+mod pools;
 mod ports;
 mod properties;
 mod scenarios;

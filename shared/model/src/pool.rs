@@ -39,6 +39,36 @@ pub struct MachineTemplate {
     pub endpoint: Option<String>,
 }
 
+impl MachineTemplate {
+    /// The error is a sentence.
+    pub fn check(&self) -> Result<(), String> {
+        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
+        if self.region.is_empty() || !self.region.chars().all(is_plain) {
+            return Err(format!(
+                "{:?} is no region; write it as the provider does, such as eu-central-1 or fsn1",
+                self.region
+            ));
+        }
+        if self.kind.trim().is_empty() || self.image.trim().is_empty() {
+            return Err("a pool needs the type and the image of its machines".to_owned());
+        }
+        let known: &[&str] =
+            if self.provider == Provider::Ec2 { &["subnet", "security_group", "key"] } else { &["ssh_key"] };
+        if let Some(name) = self.options.keys().find(|name| !known.contains(&name.as_str())) {
+            return Err(format!("this provider has no option {name:?}; it has: {}", known.join(", ")));
+        }
+        match self.endpoint.as_ref().filter(|url| !url.starts_with("https://") && !url.starts_with("http://")) {
+            Some(url) => Err(format!("the endpoint {url:?} is no URL; begin it with https://")),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether one list has the machines of both templates. EC2 has an API for each region.
+    pub fn is_listed_with(&self, other: &Self) -> bool {
+        self.provider == other.provider && (self.provider != Provider::Ec2 || self.region == other.region)
+    }
+}
+
 /// What a machine is about to do. The intention is stored before the provider is called.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
@@ -103,7 +133,7 @@ pub struct PoolRow {
     /// Why the provider gives no machine at the moment.
     #[serde(with = "as_json")]
     pub trouble: Option<Trouble>,
-    /// Why the provider does not say which machines there are.
+    /// Why the provider does not list or end machines.
     #[serde(with = "as_json")]
     pub unreachable: Option<String>,
     /// Oldest first.
@@ -117,6 +147,30 @@ impl PoolRow {
     pub const MOST_EVENTS: usize = 50;
     /// After so many failures in a row, people must look: a create that fails for ever may close the account.
     pub const GIVES_UP_AFTER: u32 = 6;
+    /// A machine that has not joined after this time will not.
+    pub const JOINS_WITHIN: Duration = Duration::from_secs(15 * 60);
+    /// With the cluster's name, it must fit into the 63 characters of a label at Hetzner.
+    pub const LONGEST_NAME: usize = 22;
+
+    /// The machines that are not on their way out.
+    pub fn staying(&self) -> impl Iterator<Item = &PoolMachine> {
+        self.machines.iter().filter(|machine| machine.stage != MachineStage::Leaving)
+    }
+
+    /// The machine that has not joined yet. They come one at a time.
+    pub fn coming(&self) -> Option<&PoolMachine> {
+        self.staying().find(|machine| machine.stage != MachineStage::Joined)
+    }
+
+    pub fn has_given_up(&self) -> bool {
+        self.trouble.as_ref().is_some_and(|trouble| trouble.failures >= Self::GIVES_UP_AFTER)
+    }
+
+    /// Whether another machine is coming, or could be asked for.
+    pub fn may_grow(&self) -> bool {
+        let joined = self.staying().filter(|machine| machine.stage == MachineStage::Joined).count();
+        joined < self.settings.max as usize && !self.settings.dry_run && !self.has_given_up()
+    }
 
     /// Whether the events of the last hour have this text.
     pub fn was_told_lately(&self, text: &str, now: Timestamp) -> bool {
@@ -127,7 +181,7 @@ impl PoolRow {
     pub fn may_create(&self, now: Timestamp) -> bool {
         self.trouble.as_ref().is_none_or(|trouble| {
             let pause = Duration::from_secs(60).saturating_mul(2u32.saturating_pow(trouble.failures));
-            trouble.failures < Self::GIVES_UP_AFTER && now.since(trouble.at) >= pause
+            !self.has_given_up() && now.since(trouble.at) >= pause
         })
     }
 }
@@ -155,14 +209,14 @@ pub enum PoolChange {
     Gone {
         machine: HostName,
     },
-    /// The provider has refused a machine.
+    /// The provider has refused a machine, or the machine has not joined.
     Failed {
         error: String,
     },
-    /// The provider does not say which machines there are, or does again.
+    /// The provider does not list or end machines, or does again.
     Reached {
         error: Option<String>,
     },
-    /// Nothing: a dry run tells what would be done.
+    /// Nothing but an event, such as what a dry run would do.
     Told,
 }

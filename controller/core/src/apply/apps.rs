@@ -111,7 +111,9 @@ impl State {
     }
 
     fn check_sites(&self, command: &SetScale) -> Result<(), Rejected> {
-        let known = |site: &SiteName| self.hosts().any(|host| host.site == *site);
+        let known = |site: &SiteName| {
+            self.hosts().any(|host| host.site == *site) || self.pools().any(|pool| pool.settings.template.site == *site)
+        };
         let Some(site) = command.in_site.iter().flat_map(|sites| sites.keys()).find(|site| !known(site)) else {
             return Ok(());
         };
@@ -120,6 +122,10 @@ impl State {
 
     /// Refuses a size that is larger than every host. If hosts only lack free memory now, the planner waits for it.
     fn check_hosts(&self, command: &SetScale) -> Result<(), Rejected> {
+        // The size of a pool's machines is not known before one has joined.
+        if self.pools().any(|pool| pool.machines.is_empty() && pool.may_grow()) {
+            return Ok(());
+        }
         let memory = self.hosts().map(|host| host.capacity.memory).max();
         if let Some((wanted, most)) = command.memory.zip(memory).filter(|(wanted, most)| wanted > most) {
             return Err(Rejected::invalid(format!(

@@ -8,10 +8,10 @@ use crate::{Outcome, Rejected, Reply, State};
 impl State {
     pub(super) fn set_autoscale(&mut self, command: &SetAutoscale) -> Outcome {
         let SetAutoscale { app: name, rules } = command;
-        let app = self.app_or_reject(name)?;
+        self.app_or_reject(name)?;
+        // They may be for a process type that the next release brings.
         for (process, rules) in rules {
             rules.check().map_err(|why| Rejected::invalid(format!("{process} {why}")))?;
-            self.check_process(&app, process)?;
         }
         // Whether requests wake the app is part of its routes.
         self.touch_routes();

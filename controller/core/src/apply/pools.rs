@@ -15,11 +15,20 @@ impl State {
                 PoolRow::MOST_MACHINES
             )));
         }
+        settings.template.check().map_err(Rejected::invalid)?;
         let known = self.pools.get(name).map(|row| PoolRow::clone(row));
         if known.is_none() && self.pools.len() >= PoolRow::MOST_POOLS {
             return Err(Rejected::conflict(format!(
                 "there are {} pools already, which is the limit",
                 PoolRow::MOST_POOLS
+            )));
+        }
+        if let Some(row) = known.as_ref().filter(|row| !row.machines.is_empty())
+            && !row.settings.template.is_listed_with(&settings.template)
+        {
+            return Err(Rejected::conflict(format!(
+                "{name} has machines, which it would not find at another provider or in another region of EC2; create a second pool, \
+                 and end this one with `pontoon pool resize {name} --min 0 --max 0`"
             )));
         }
         let same = known.as_ref().filter(|row| row.settings.template == settings.template);
@@ -65,11 +74,12 @@ impl State {
                 let (stage, replaces) = (MachineStage::Wanted, replaces.clone());
                 row.machines.push(PoolMachine { name: machine, stage, since: now, id: None, version, replaces });
             }
-            PoolChange::Made { machine, id } => {
-                move_to(machine, MachineStage::Starting, Some(id))?;
+            PoolChange::Made { machine, id } => move_to(machine, MachineStage::Starting, Some(id))?,
+            // Only now is it known that the template works.
+            PoolChange::Joined { machine } => {
+                move_to(machine, MachineStage::Joined, None)?;
                 row.trouble = None;
             }
-            PoolChange::Joined { machine } => move_to(machine, MachineStage::Joined, None)?,
             PoolChange::Leave { machine } => {
                 move_to(machine, MachineStage::Leaving, None)?;
                 if let Some(host) = self.host(machine).filter(|host| host.facts.drained_since.is_none()).cloned() {

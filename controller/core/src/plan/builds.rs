@@ -136,6 +136,7 @@ fn place(draft: &mut Draft<'_>, build: &Build, busy: &BTreeSet<HostName>) -> Opt
     draft.explain_wait(&build.app, format!("build {} waits for a host: {no_fit}", build.id));
     let can_ever_fit = draft.state.hosts_that_belong().any(|host| placement::could_fit(host, &want));
     let patience = if can_ever_fit { QUEUE_PATIENCE } else { PATIENCE };
+    let patience = patience.max(draft.ask_pools(&build.app, &no_fit));
     let until = build.created_at.plus(patience);
     if draft.input.now < until {
         draft.wake(until);

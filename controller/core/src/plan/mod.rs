@@ -18,11 +18,12 @@ mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
-use pontoon_model::{AppName, BuildId, DeploymentId, Host, ProcessName, ServoId, SiteName, Size, Timestamp};
+use pontoon_model::{AppName, BuildId, DeploymentId, Host, PoolRow, ProcessName, ServoId, SiteName, Size, Timestamp};
 
 use crate::command::ApplyPlan;
-use crate::placement::{NoFit, Ranking, Want};
+use crate::placement::{NoFit, Ranking, Shortage, Want};
 use crate::{Observed, State};
 
 pub(crate) use gc::{KEPT_PER_APP, surplus_releases};
@@ -46,6 +47,8 @@ pub struct Plan {
     pub ops: Vec<Op>,
     /// Why an app is not as wanted yet, in sentences for its user.
     pub waiting: BTreeMap<AppName, Vec<String>>,
+    /// What pools may rent machines for.
+    pub shortages: BTreeSet<Shortage>,
     /// When to plan again even if nothing changes.
     pub wake_at: Option<Timestamp>,
 }
@@ -145,6 +148,19 @@ impl Draft<'_> {
     pub fn wake(&mut self, at: Timestamp) {
         let at = at.max(Timestamp(self.input.now.0 + 1));
         self.plan.wake_at = Some(self.plan.wake_at.map_or(at, |earlier| earlier.min(at)));
+    }
+
+    /// Tells pools that an app lacks room. Returns how long it is worth waiting for a machine, which is zero if none will come.
+    pub fn ask_pools(&mut self, app: &AppName, no_fit: &NoFit) -> Duration {
+        let Some(shortage) = no_fit.shortage(app) else { return Duration::ZERO };
+        let pool = self.state.pools().find(|pool| shortage.concerns(pool) && pool.may_grow()).cloned();
+        self.plan.shortages.insert(shortage);
+        let Some(pool) = pool else { return Duration::ZERO };
+        self.explain_wait(
+            app,
+            format!("pool {0} is asked for a machine; `pontoon pool log {0}` tells more", pool.name),
+        );
+        PoolRow::JOINS_WITHIN
     }
 
     /// Tells the user of an app what it is waiting for.

@@ -211,7 +211,7 @@ pub(super) fn wait_or_give_up(draft: &mut Draft<'_>, deployment: &Deployment, no
     if no_fit.awaits_build() {
         return; // Builds have limits of their own.
     }
-    let until = deployment.started_at.plus(PATIENCE);
+    let until = deployment.started_at.plus(PATIENCE.max(draft.ask_pools(&deployment.app, no_fit)));
     if draft.input.now >= until {
         let next = match no_fit.is_for_memory() {
             true => "Free memory, add a host, or scale down",
@@ -288,6 +288,14 @@ fn place_missing(
                 .count() as u32;
             for _ in have..wanted.min(most) {
                 if let Err(no_fit) = place_one(draft, app, release, (process, deployment), &scale, site.as_ref()) {
+                    // A deployment first tries to make room by itself.
+                    if draft
+                        .state
+                        .deployment(deployment)
+                        .is_none_or(|row| !row.phase.is_mixed() && row.phase != Phase::Starting)
+                    {
+                        draft.ask_pools(&app.name, &no_fit);
+                    }
                     no_room = Some(no_fit);
                     break;
                 }

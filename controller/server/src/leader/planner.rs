@@ -64,7 +64,7 @@ impl Planner {
             let now = self.feed.now();
             let input = PlanInput { now, leader_since };
             let mut plan = plan_again(&state, &self.memory.observed(), &input, &mut hosts_seen);
-            self.wait_reasons.set(&plan.waiting);
+            self.wait_reasons.set(&plan);
             if plan.ops.is_empty() {
                 plan.ops = audit.step(&state, &self.memory, input).await;
             }

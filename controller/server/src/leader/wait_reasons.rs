@@ -1,10 +1,11 @@
 //! The planner's reasons why apps wait, for people.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use arc_swap::ArcSwapOption;
-use pontoon_core::plan::{PlanInput, plan};
+use arc_swap::{ArcSwap, ArcSwapOption};
+use pontoon_core::placement::Shortage;
+use pontoon_core::plan::{Plan, PlanInput, plan};
 use pontoon_core::{BalancerStatus, HostHeartbeat, Observed, State};
 use pontoon_model::{AppName, HostState, MemoryBytes};
 
@@ -14,19 +15,29 @@ type Reasons = BTreeMap<AppName, Vec<String>>;
 #[derive(Debug, Clone, Default)]
 pub struct WaitReasons {
     planned: Arc<ArcSwapOption<Reasons>>,
+    shortages: Arc<ArcSwap<BTreeSet<Shortage>>>,
 }
 
 impl WaitReasons {
-    pub(super) fn set(&self, reasons: &Reasons) {
+    pub(super) fn set(&self, plan: &Plan) {
         // Most plans give the same reasons as the last one.
-        if self.planned.load().as_deref() != Some(reasons) {
-            self.planned.store(Some(Arc::new(reasons.clone())));
+        if self.planned.load().as_deref() != Some(&plan.waiting) {
+            self.planned.store(Some(Arc::new(plan.waiting.clone())));
+        }
+        if **self.shortages.load() != plan.shortages {
+            self.shortages.store(Arc::new(plan.shortages.clone()));
         }
     }
 
     /// Called when this controller no longer leads.
     pub(super) fn clear(&self) {
         self.planned.store(None);
+        self.shortages.store(Arc::default());
+    }
+
+    /// Only the leader knows any.
+    pub(super) fn shortages(&self) -> Arc<BTreeSet<Shortage>> {
+        self.shortages.load_full()
     }
 
     /// The reasons by app. A follower has heartbeats of only some hosts and balancers, so it plans as if every machine

@@ -4,18 +4,23 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use pontoon_core::placement::Shortage;
 use pontoon_model::{HostName, MachineStage, PoolChange, PoolMachine, PoolRow, Timestamp};
 
 use super::Listed;
 
-/// A machine that has not joined after this time will not.
-const JOINS_WITHIN: Duration = Duration::from_secs(15 * 60);
 /// Machines in no state are ended after this time: their intention may be on its way.
 const GRACE: Duration = Duration::from_secs(15 * 60);
 /// A host must have been superfluous for this long.
 const IDLE_FOR: Duration = Duration::from_secs(10 * 60);
 /// A drain that takes longer ends with the machine.
 const DRAINS_WITHIN: Duration = Duration::from_secs(30 * 60);
+/// A host that is silent for this long is given back; it may be restarting before.
+const SILENT_FOR: Duration = Duration::from_secs(20 * 60);
+/// A new leader waits this long for a machine that the former one may have asked for.
+const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(60);
+/// The planner has used an empty host by then, if it can.
+const USED_WITHIN: Duration = Duration::from_secs(30);
 /// A machine that was just made may not be in the list yet.
 const LISTED_AFTER: Duration = Duration::from_secs(5 * 60);
 
@@ -39,6 +44,10 @@ pub(crate) enum Action {
 }
 
 impl Action {
+    fn changes_machines(&self) -> bool {
+        matches!(self, Self::Note(change, _) if *change != PoolChange::Told)
+    }
+
     /// What a dry run tells instead of doing it. `None` if the action only records what has happened.
     pub(crate) fn intention(&self) -> Option<String> {
         match self {
@@ -54,61 +63,115 @@ impl Action {
 /// What is remembered between decisions.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
+    /// When this leader first looked at the pool.
+    since: Option<Timestamp>,
     idle: BTreeMap<HostName, Timestamp>,
+    empty: BTreeMap<HostName, Timestamp>,
+    silent: BTreeMap<HostName, Timestamp>,
     strays: BTreeMap<String, Timestamp>,
+    /// Shortages that an empty machine has not ended, with the version of its template.
+    hopeless: BTreeMap<Shortage, u64>,
+}
+
+/// Keeps the time since which each of `now_there` has been there without a break.
+fn track<K: Ord>(times: &mut BTreeMap<K, Timestamp>, now_there: impl Iterator<Item = K>, now: Timestamp) {
+    let since = |key: K| {
+        let since = times.get(&key).copied().unwrap_or(now);
+        (key, since)
+    };
+    *times = now_there.map(since).collect();
 }
 
 impl Memory {
-    /// `lacks_room`: an app waits because no host has enough memory.
     pub(crate) fn decide(
         &mut self,
         pool: &PoolRow,
         hosts: &BTreeMap<HostName, Seen>,
         listed: &[Listed],
-        lacks_room: bool,
+        shortages: &[&Shortage],
         now: Timestamp,
     ) -> Vec<Action> {
+        self.since.get_or_insert(now);
+        let those =
+            |is: fn(&Seen) -> bool| hosts.iter().filter(move |(_, seen)| is(seen)).map(|(name, _)| name.clone());
+        track(&mut self.idle, those(|seen| seen.fits_elsewhere), now);
+        track(&mut self.empty, those(|seen| seen.is_up && seen.servos == 0), now);
+        track(&mut self.silent, those(|seen| !seen.is_up), now);
         let mut actions = self.end_strays(pool, listed, now);
-        for machine in &pool.machines {
-            actions.extend(next(pool, machine, hosts.get(&machine.name), listed, now));
-        }
-        let stay = || pool.machines.iter().filter(|machine| machine.stage != MachineStage::Leaving);
-        let count = stay().count() as u32;
-        // One at a time: the next pass sees what this one has brought.
-        let coming = stay().find(|machine| matches!(machine.stage, MachineStage::Wanted | MachineStage::Starting));
-        if let Some(machine) = coming {
-            if count > pool.settings.max && machine.replaces.is_none() {
-                let (name, why) = (machine.name.clone(), format!("{} is not wanted any more", machine.name));
-                actions = vec![match machine.stage {
-                    // If it comes after all, it is ended as one that belongs to nothing.
-                    MachineStage::Wanted => Action::Note(PoolChange::Gone { machine: name }, why),
-                    _ => Action::Note(PoolChange::Leave { machine: name }, why),
-                }];
-            }
+        actions.extend(self.give_up_on(pool, shortages, now));
+        let shortage = shortages.iter().copied().find(|shortage| !self.hopeless.contains_key(*shortage));
+        if let Some(action) = pool.coming().and_then(|machine| cancel(pool, machine, shortage, listed)) {
+            actions.push(action);
             return actions;
         }
-        let want = |why: String, replaces: Option<HostName>| Action::Note(PoolChange::Want { replaces }, why);
-        let is_replaced = |old: &PoolMachine| stay().any(|new| new.replaces.as_ref() == Some(&old.name));
-        if let Some(old) = stay().find(|machine| is_replaced(machine)) {
-            let why = format!("another machine has taken the place of {}", old.name);
-            actions.push(Action::Note(PoolChange::Leave { machine: old.name.clone() }, why));
-        } else if !pool.may_create(now) {
-            actions.extend(self.give_back(pool, hosts, count, now));
-        } else if count < pool.settings.min {
-            actions.push(want("there are fewer machines than the minimum".to_owned(), None));
-        } else if lacks_room && count < pool.settings.max {
-            actions.push(want("an app waits for a host with enough memory".to_owned(), None));
-        } else if let Some(leaving) = self.give_back(pool, hosts, count, now) {
-            actions.push(leaving);
-        } else if let Some(old) = stay().find(|machine| machine.version != pool.settings.version) {
-            actions.push(want(format!("{} has an older template", old.name), Some(old.name.clone())));
+        let steps =
+            pool.machines.iter().flat_map(|machine| self.next(pool, machine, hosts.get(&machine.name), listed, now));
+        actions.extend(steps);
+        // One at a time: the next pass sees what this one has brought.
+        if pool.coming().is_none() && !actions.iter().any(Action::changes_machines) {
+            actions.extend(self.resize(pool, hosts, shortage, now));
         }
         actions
     }
 
+    /// Notes the shortages that last although a machine is empty. Another of its kind would be empty, too.
+    fn give_up_on(&mut self, pool: &PoolRow, shortages: &[&Shortage], now: Timestamp) -> Vec<Action> {
+        let version = pool.settings.version;
+        self.hopeless.retain(|shortage, tried| *tried == version && shortages.contains(&shortage));
+        let is_unused = |machine: &&PoolMachine| {
+            let empty_for = self.empty.get(&machine.name).map(|since| now.since(*since));
+            machine.version == version && empty_for.is_some_and(|time| time >= USED_WITHIN)
+        };
+        let Some(unused) = pool.staying().find(is_unused) else { return Vec::new() };
+        let new =
+            shortages.iter().filter(|shortage| self.hopeless.insert(Shortage::clone(shortage), version).is_none());
+        new.map(|Shortage { app, memory, .. }| {
+            let why = format!(
+                "no more machines are rented for {app}: it needs {memory} and does not fit on {}, which is empty; choose a larger type",
+                unused.name
+            );
+            Action::Note(PoolChange::Told, why)
+        })
+        .collect()
+    }
+
+    /// The machine that comes or goes next.
+    fn resize(
+        &self,
+        pool: &PoolRow,
+        hosts: &BTreeMap<HostName, Seen>,
+        shortage: Option<&Shortage>,
+        now: Timestamp,
+    ) -> Option<Action> {
+        let count = pool.staying().count() as u32;
+        let want = |why: String, replaces: Option<HostName>| Some(Action::Note(PoolChange::Want { replaces }, why));
+        let is_replaced = |old: &&PoolMachine| pool.staying().any(|new| new.replaces.as_ref() == Some(&old.name));
+        // One that has just joined has not been tried yet.
+        let may_add = count < pool.settings.max && !pool.staying().any(|machine| self.is_new_and_empty(machine, now));
+        if let Some(old) = pool.staying().find(is_replaced) {
+            let why = format!("another machine has taken the place of {}", old.name);
+            Some(Action::Note(PoolChange::Leave { machine: old.name.clone() }, why))
+        } else if !pool.may_create(now) {
+            self.give_back(pool, hosts, count, now)
+        } else if count < pool.settings.min {
+            want("there are fewer machines than the minimum".to_owned(), None)
+        } else if let Some(Shortage { app, memory, .. }) = shortage.filter(|_| may_add) {
+            want(format!("{app} waits for a host with {memory} of free memory"), None)
+        } else {
+            self.give_back(pool, hosts, count, now).or_else(|| {
+                let old = pool.staying().find(|machine| machine.version != pool.settings.version)?;
+                want(format!("{} has an older template", old.name), Some(old.name.clone()))
+            })
+        }
+    }
+
+    fn is_new_and_empty(&self, machine: &PoolMachine, now: Timestamp) -> bool {
+        self.empty.get(&machine.name).is_some_and(|since| now.since(*since) < USED_WITHIN)
+    }
+
     /// The machine with the fewest servos, if it has been superfluous for a while, or if there are too many.
     fn give_back(
-        &mut self,
+        &self,
         pool: &PoolRow,
         hosts: &BTreeMap<HostName, Seen>,
         count: u32,
@@ -117,11 +180,6 @@ impl Memory {
         let joined = pool.machines.iter().filter(|machine| machine.stage == MachineStage::Joined);
         let seen: Vec<(&HostName, Seen)> =
             joined.filter_map(|machine| Some((&machine.name, *hosts.get(&machine.name)?))).collect();
-        let is_idle = |name: &HostName| seen.iter().any(|(known, seen)| *known == name && seen.fits_elsewhere);
-        self.idle.retain(|name, _| is_idle(name));
-        for (name, _) in seen.iter().filter(|(_, seen)| seen.fits_elsewhere) {
-            self.idle.entry((*name).clone()).or_insert(now);
-        }
         let is_due = |name: &HostName| self.idle.get(name).is_some_and(|since| now.since(*since) >= IDLE_FOR);
         let has_too_many = count > pool.settings.max;
         let may_go = seen.iter().filter(|(name, _)| has_too_many || (count > pool.settings.min && is_due(name)));
@@ -134,256 +192,109 @@ impl Memory {
     }
 
     fn end_strays(&mut self, pool: &PoolRow, listed: &[Listed], now: Timestamp) -> Vec<Action> {
-        let is_known = |found: &Listed| {
-            pool.machines.iter().any(|machine| match &machine.id {
-                Some(id) => *id == found.id,
-                None => machine.name.as_str() == found.name,
-            })
-        };
+        let is_known = |found: &Listed| pool.machines.iter().any(|machine| is_same(machine, found));
         let strays: Vec<&Listed> = listed.iter().filter(|found| !is_known(found)).collect();
-        self.strays.retain(|id, _| strays.iter().any(|stray| stray.id == *id));
-        let mut actions = Vec::new();
-        for stray in strays {
-            let since = *self.strays.entry(stray.id.clone()).or_insert(now);
-            if now.since(since) >= GRACE {
-                let why = format!("{} ({}) has the pool's tag, but belongs to nothing", stray.name, stray.id);
-                actions.push(Action::End { id: stray.id.clone(), why });
+        track(&mut self.strays, strays.iter().map(|stray| stray.id.clone()), now);
+        let due = strays.into_iter().filter(|stray| now.since(self.strays[&stray.id]) >= GRACE);
+        due.map(|Listed { id, name }| Action::End {
+            id: id.clone(),
+            why: format!("{name} ({id}) has the pool's tag, but belongs to nothing"),
+        })
+        .collect()
+    }
+
+    /// The next step of one machine.
+    fn next(
+        &self,
+        pool: &PoolRow,
+        machine: &PoolMachine,
+        seen: Option<&Seen>,
+        listed: &[Listed],
+        now: Timestamp,
+    ) -> Vec<Action> {
+        let (name, age, found) = (&machine.name, now.since(machine.since), find(machine, listed));
+        let is_up = seen.is_some_and(|seen| seen.is_up);
+        let note = |change: PoolChange, why: String| vec![Action::Note(change, why)];
+        let (gone, leave) = (PoolChange::Gone { machine: name.clone() }, PoolChange::Leave { machine: name.clone() });
+        // The next machine may fare no better, so this counts like a refusal.
+        let fail = |change: PoolChange, error: String| {
+            vec![Action::Note(change, error.clone()), Action::Note(PoolChange::Failed { error }, String::new())]
+        };
+        let was_asked_before =
+            self.since.is_some_and(|since| machine.since < since && now.since(since) < ASKED_AGAIN_AFTER);
+        match (machine.stage, found) {
+            // Whether an earlier request for it has worked is known from the list only.
+            (MachineStage::Wanted, Some(found)) => {
+                note(PoolChange::Made { machine: name.clone(), id: found.id.clone() }, String::new())
             }
+            (MachineStage::Wanted, None) if pool.may_create(now) && !was_asked_before => {
+                vec![Action::Create(name.clone())]
+            }
+            (MachineStage::Starting, _) if is_up => {
+                note(PoolChange::Joined { machine: name.clone() }, format!("{name} has joined"))
+            }
+            (MachineStage::Starting, None) if age >= LISTED_AFTER => {
+                fail(gone, format!("the provider has ended {name} before it could join"))
+            }
+            (MachineStage::Starting, _) if age >= PoolRow::JOINS_WITHIN => {
+                let minutes = PoolRow::JOINS_WITHIN.as_secs() / 60;
+                fail(
+                    leave,
+                    format!(
+                        "{name} has not joined within {minutes} minutes; check its image, and that it reaches the controllers"
+                    ),
+                )
+            }
+            // A host that still runs exists, whatever the list says.
+            (MachineStage::Joined, None) if !is_up && age >= LISTED_AFTER => {
+                note(gone, format!("the provider does not have {name} any more"))
+            }
+            (MachineStage::Joined, _) if self.silent.get(name).is_some_and(|since| now.since(*since) >= SILENT_FOR) => {
+                note(leave, format!("{name} has been silent for {} minutes", SILENT_FOR.as_secs() / 60))
+            }
+            (MachineStage::Joined, Some(_)) if seen.is_none() => note(leave, format!("{name} is no host any more")),
+            (MachineStage::Leaving, _) if is_up && seen.is_some_and(|seen| seen.servos > 0) && age < DRAINS_WITHIN => {
+                vec![]
+            }
+            (MachineStage::Leaving, Some(found)) => {
+                vec![Action::End { id: found.id.clone(), why: format!("{name} is drained") }]
+            }
+            (MachineStage::Leaving, None) if !is_up => note(gone, format!("{name} was given back")),
+            (MachineStage::Leaving, None) if age >= DRAINS_WITHIN => {
+                note(gone, format!("the provider does not list {name}, although it runs; end it there yourself"))
+            }
+            _ => vec![],
         }
-        actions
     }
 }
 
-/// The next step of one machine.
-fn next(
-    pool: &PoolRow,
-    machine: &PoolMachine,
-    seen: Option<&Seen>,
-    listed: &[Listed],
-    now: Timestamp,
-) -> Option<Action> {
-    let (name, age) = (&machine.name, now.since(machine.since));
-    let found =
-        listed.iter().find(|found| machine.id.as_ref().map_or(found.name == name.as_str(), |id| *id == found.id));
-    let note = |change: PoolChange, why: String| Some(Action::Note(change, why));
-    let gone = || PoolChange::Gone { machine: name.clone() };
+fn find<'l>(machine: &PoolMachine, listed: &'l [Listed]) -> Option<&'l Listed> {
+    listed.iter().find(|found| is_same(machine, found))
+}
+
+/// By the name only until the id is known: providers allow two machines of one name.
+fn is_same(machine: &PoolMachine, found: &Listed) -> bool {
+    machine.id.as_ref().map_or(found.name == machine.name.as_str(), |id| *id == found.id)
+}
+
+/// Does without a machine that has not joined yet, if it is too many, or if it was not made and nobody needs it any more.
+fn cancel(pool: &PoolRow, machine: &PoolMachine, shortage: Option<&Shortage>, listed: &[Listed]) -> Option<Action> {
+    let (count, name) = (pool.staying().count() as u32, machine.name.clone());
+    let count = count - u32::from(machine.replaces.is_some());
+    let is_too_many = count > pool.settings.max;
+    let is_needed = shortage.is_some() || count <= pool.settings.min || machine.replaces.is_some();
+    let why = format!("{name} is not wanted any more");
     match machine.stage {
-        // Whether an earlier request for it has worked is known from the list only.
-        MachineStage::Wanted => match found {
-            Some(found) => note(PoolChange::Made { machine: name.clone(), id: found.id.clone() }, String::new()),
-            None if pool.may_create(now) => Some(Action::Create(name.clone())),
-            None => None,
-        },
-        MachineStage::Starting if seen.is_some_and(|seen| seen.is_up) => {
-            note(PoolChange::Joined { machine: name.clone() }, format!("{name} has joined"))
+        // If it comes after all, it is ended as one that belongs to nothing.
+        MachineStage::Wanted
+            if find(machine, listed).is_none() && (is_too_many || (pool.trouble.is_some() && !is_needed)) =>
+        {
+            Some(Action::Note(PoolChange::Gone { machine: name }, why))
         }
-        MachineStage::Starting if age >= JOINS_WITHIN => {
-            let why = format!("{name} has not joined within {} minutes", JOINS_WITHIN.as_secs() / 60);
-            note(PoolChange::Leave { machine: name.clone() }, why)
-        }
-        MachineStage::Starting | MachineStage::Joined if found.is_none() && age >= LISTED_AFTER => {
-            note(gone(), format!("the provider does not have {name} any more"))
-        }
-        MachineStage::Starting | MachineStage::Joined => None,
-        MachineStage::Leaving => match found {
-            None if age >= LISTED_AFTER || !seen.is_some_and(|seen| seen.is_up) => {
-                note(gone(), format!("{name} was given back"))
-            }
-            None => None,
-            Some(_) if seen.is_some_and(|seen| seen.is_up && seen.servos > 0) && age < DRAINS_WITHIN => None,
-            Some(found) => Some(Action::End { id: found.id.clone(), why: format!("{name} is empty") }),
-        },
+        MachineStage::Starting if is_too_many => Some(Action::Note(PoolChange::Leave { machine: name }, why)),
+        _ => None,
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use pontoon_model::{MachineTemplate, PoolSettings, Provider, Secret, Trouble};
-
-    use super::*;
-
-    const MINUTE: u64 = 60_000;
-
-    /// A provider that answers badly, and the cluster around it.
-    struct World {
-        pool: PoolRow,
-        memory: Memory,
-        now: Timestamp,
-        next: u64,
-        /// What the provider really has: id, name, and when it was made.
-        machines: Vec<(Listed, Timestamp)>,
-        servos: usize,
-        ended: usize,
-    }
-
-    /// How the provider answers the nth request for a machine.
-    enum Answer {
-        Made,
-        Refused,
-        /// It has made the machine, but the answer was lost.
-        Lost,
-    }
-
-    impl World {
-        fn new(min: u32, max: u32) -> Self {
-            let template = MachineTemplate {
-                provider: Provider::Hetzner,
-                site: "fsn".parse().unwrap(),
-                region: "fsn1".into(),
-                kind: "cx22".into(),
-                image: "debian-12".into(),
-                options: BTreeMap::new(),
-                endpoint: None,
-            };
-            let (secret, dry_run) = (Secret::from(""), false);
-            let settings = PoolSettings { template, min, max, account: None, secret, version: 1, dry_run };
-            let pool = PoolRow {
-                name: "p".into(),
-                settings,
-                machines: vec![],
-                trouble: None,
-                unreachable: None,
-                events: Default::default(),
-            };
-            let (memory, now) = (Memory::default(), Timestamp(0));
-            Self { pool, memory, now, next: 0, machines: vec![], servos: 0, ended: 0 }
-        }
-
-        /// A pass every minute. Machines join three minutes after they were made.
-        fn pass(&mut self, lacks_room: bool, answer: impl Fn(u64) -> Answer) {
-            self.now = Timestamp(self.now.0 + MINUTE);
-            let joined = |machine: &(Listed, Timestamp)| self.now.since(machine.1).as_secs() >= 180;
-            let seen = Seen { is_up: true, servos: self.servos, fits_elsewhere: !lacks_room };
-            let hosts = self.machines.iter().filter(|machine| joined(machine));
-            let hosts = hosts.map(|(listed, _)| (listed.name.parse().unwrap(), seen)).collect();
-            let listed: Vec<Listed> = self.machines.iter().map(|(listed, _)| listed.clone()).collect();
-            for action in self.memory.decide(&self.pool, &hosts, &listed, lacks_room, self.now) {
-                match action {
-                    Action::Note(change, _) => self.note(change),
-                    Action::End { id, .. } => {
-                        self.machines.retain(|(listed, _)| listed.id != id);
-                        self.ended += 1;
-                    }
-                    Action::Create(name) => {
-                        self.next += 1;
-                        let (id, now) = (self.next.to_string(), self.now);
-                        let listed = Listed { id: id.clone(), name: name.to_string() };
-                        match answer(self.next) {
-                            Answer::Refused => self.fail(),
-                            Answer::Lost => {
-                                self.machines.push((listed, now));
-                                self.fail();
-                            }
-                            Answer::Made => {
-                                self.machines.push((listed, now));
-                                self.note(PoolChange::Made { machine: name, id });
-                            }
-                        }
-                    }
-                }
-            }
-        }
-
-        fn fail(&mut self) {
-            let failures = self.pool.trouble.as_ref().map_or(0, |trouble| trouble.failures) + 1;
-            self.pool.trouble = Some(Trouble { failures, error: "no".into(), at: self.now });
-        }
-
-        fn note(&mut self, change: PoolChange) {
-            let (now, machines) = (self.now, &mut self.pool.machines);
-            let mut step = |name: &HostName, stage: MachineStage| {
-                let machine = machines.iter_mut().find(|machine| machine.name == *name).unwrap();
-                (machine.stage, machine.since) = (stage, now);
-                machine.id.clone()
-            };
-            match change {
-                PoolChange::Want { replaces } => {
-                    self.next += 1;
-                    let (name, version) = (format!("p-{}", self.next).parse().unwrap(), self.pool.settings.version);
-                    machines.push(PoolMachine {
-                        name,
-                        stage: MachineStage::Wanted,
-                        since: now,
-                        id: None,
-                        version,
-                        replaces,
-                    });
-                }
-                PoolChange::Made { machine, id } => {
-                    step(&machine, MachineStage::Starting);
-                    machines.iter_mut().find(|known| known.name == machine).unwrap().id = Some(id);
-                    self.pool.trouble = None;
-                }
-                PoolChange::Joined { machine } => drop(step(&machine, MachineStage::Joined)),
-                PoolChange::Leave { machine } => drop(step(&machine, MachineStage::Leaving)),
-                PoolChange::Gone { machine } => machines.retain(|known| known.name != machine),
-                PoolChange::Failed { .. } | PoolChange::Reached { .. } | PoolChange::Told => {}
-            }
-        }
-
-        fn joined(&self) -> usize {
-            self.pool.machines.iter().filter(|machine| machine.stage == MachineStage::Joined).count()
-        }
-
-        /// What the provider has and the state does not.
-        fn leaked(&self) -> usize {
-            let known: BTreeSet<&str> = self.pool.machines.iter().map(|machine| machine.name.as_str()).collect();
-            self.machines.iter().filter(|(listed, _)| !known.contains(listed.name.as_str())).count()
-        }
-    }
-
-    #[test]
-    fn a_pool_grows_for_waiting_apps_and_shrinks_when_their_servos_fit_elsewhere() {
-        let mut world = World::new(1, 4);
-        (0..10).for_each(|_| world.pass(false, |_| Answer::Made));
-        assert_eq!(world.joined(), 1);
-        (0..40).for_each(|_| world.pass(true, |_| Answer::Made));
-        assert_eq!((world.joined(), world.machines.len()), (4, 4), "{:?}", world.pool.machines);
-        (0..90).for_each(|_| world.pass(false, |_| Answer::Made));
-        assert_eq!((world.joined(), world.machines.len()), (1, 1), "{:?}", world.pool.machines);
-    }
-
-    #[test]
-    fn another_template_replaces_each_machine_after_the_new_one_has_joined() {
-        let mut world = World::new(2, 2);
-        (0..20).for_each(|_| world.pass(false, |_| Answer::Made));
-        assert_eq!(world.joined(), 2);
-        world.pool.settings.version = 2;
-        for _ in 0..60 {
-            world.pass(false, |_| Answer::Made);
-            assert!(world.joined() >= 2, "{:?}", world.pool.machines);
-        }
-        assert!(world.pool.machines.iter().all(|machine| machine.version == 2) && world.machines.len() == 2);
-    }
-
-    #[test]
-    fn a_thousand_faulty_requests_leak_no_machine() {
-        let mut world = World::new(0, 3);
-        while world.next < 1_000 {
-            let lacks_room = world.now.0 / MINUTE % 60 < 30;
-            world.pass(lacks_room, |number| match number % 7 {
-                0 | 3 => Answer::Lost,
-                1 | 5 => Answer::Refused,
-                _ => Answer::Made,
-            });
-            // A person looks after too many failures.
-            if world.pool.trouble.as_ref().is_some_and(|trouble| trouble.failures >= PoolRow::GIVES_UP_AFTER) {
-                world.pool.trouble = None;
-            }
-            assert!(world.machines.len() <= 5, "{:?}", world.machines);
-        }
-        (world.pool.settings.max, world.servos) = (0, 0);
-        (0..120).for_each(|_| world.pass(false, |_| Answer::Made));
-        assert_eq!((world.leaked(), world.machines.len(), world.pool.machines.len()), (0, 0, 0));
-        assert!(world.ended > 50);
-    }
-
-    #[test]
-    fn a_provider_that_always_refuses_is_asked_a_few_times_only() {
-        let mut world = World::new(1, 1);
-        (0..24 * 60).for_each(|_| world.pass(false, |_| Answer::Refused));
-        assert_eq!(world.next, 1 + u64::from(PoolRow::GIVES_UP_AFTER));
-    }
-}
+mod tests;

@@ -2,7 +2,7 @@
 
 use data_encoding::BASE64;
 use jiff::Timestamp;
-use pontoon_model::HostName;
+use pontoon_model::{Digest, HostName};
 use reqwest::Url;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -151,7 +151,7 @@ pub(super) async fn list(machines: &Machines<'_>) -> Result<Vec<Listed>, Provide
     }
 }
 
-/// With the machine's name as its token, a repeated request makes no second machine.
+/// With the same token, a repeated request makes no second machine. Other clusters in the account may use the same names.
 pub(super) async fn create(machines: &Machines<'_>, name: &HostName, script: &str) -> Result<String, ProviderError> {
     let template = &machines.pool.settings.template;
     let mut parameters = vec![
@@ -159,7 +159,7 @@ pub(super) async fn create(machines: &Machines<'_>, name: &HostName, script: &st
         parameter("InstanceType", &*template.kind),
         parameter("MinCount", "1"),
         parameter("MaxCount", "1"),
-        parameter("ClientToken", name.as_str()),
+        parameter("ClientToken", Digest::of(format!("{}:{name}", machines.tag()).as_bytes()).to_string()),
         parameter("UserData", BASE64.encode(script.as_bytes())),
         parameter("TagSpecification.1.ResourceType", "instance"),
         parameter("TagSpecification.1.Tag.1.Key", "Name"),

@@ -6,8 +6,9 @@ use std::net::SocketAddr;
 pub(crate) struct Setup<'s> {
     /// Where controllers accept agents.
     pub(crate) controllers: &'s [SocketAddr],
-    /// The REST API of a controller, from which the machine gets `pontoon`.
-    pub(crate) rest: &'s str,
+    /// Their REST APIs, from which the machine gets `pontoon`.
+    pub(crate) rest: &'s [SocketAddr],
+    pub(crate) plain_http: bool,
     /// The cluster's authorities, as PEM.
     pub(crate) authorities: &'s str,
     /// For one agent.
@@ -20,18 +21,10 @@ pub(crate) struct Setup<'s> {
 
 /// The script, as cloud-init runs it. None of its values has a quote.
 pub(crate) fn script(setup: &Setup<'_>) -> String {
-    let Setup { controllers, rest, authorities, join_token, api_token, name, site } = setup;
-    let controllers = controllers.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
-    let (scheme, address) = rest.split_once("://").unwrap_or(("https", rest));
-    // Its certificate names the role, not an address.
-    let (url, connect) = match scheme {
-        "https" => {
-            let host = "controller.pontoon.internal";
-            let port = address.rsplit(':').next().unwrap_or_default();
-            (format!("https://{host}:{port}"), format!("--connect-to {host}:{port}:{address}"))
-        }
-        _ => (rest.to_string(), String::new()),
-    };
+    let Setup { controllers, rest, plain_http, authorities, join_token, api_token, name, site } = setup;
+    let [controllers, rest] =
+        [controllers, rest].map(|all| all.iter().map(|address| format!("'{address}'")).collect::<Vec<_>>().join(" "));
+    let scheme = if *plain_http { "http" } else { "https" };
     format!(
         r#"#!/bin/sh
 # Makes this machine a host of a Pontoon cluster.
@@ -43,12 +36,25 @@ mkdir -p /var/lib/pontoon
 cat >/var/lib/pontoon/first-ca.pem <<'PEM'
 {authorities}
 PEM
-until curl -sSf --cacert /var/lib/pontoon/first-ca.pem {connect} -H 'Authorization: Bearer {api_token}' \
-    -o /usr/local/bin/pontoon "{url}/v1/program?machine=$(uname -m)"; do sleep 5; done
+# Any controller will do. Its certificate names the role, not an address.
+load() {{
+    for controller in {rest}; do
+        curl -sSf --connect-timeout 10 --cacert /var/lib/pontoon/first-ca.pem --connect-to "::$controller" \
+            -H 'Authorization: Bearer {api_token}' -o /usr/local/bin/pontoon \
+            "{scheme}://controller.pontoon.internal/v1/program?machine=$(uname -m)" && return
+    done
+    return 1
+}}
+join() {{
+    for controller in {controllers}; do
+        /usr/local/bin/pontoon agent join "$controller" --token {join_token} --name {name} --site {site} && return
+    done
+    return 1
+}}
+# A machine that does not get through this is given back.
+until load; do sleep 5; done
 chmod 755 /usr/local/bin/pontoon
-for controller in {controllers}; do
-    /usr/local/bin/pontoon agent join "$controller" --token {join_token} --name {name} --site {site} && break
-done
+until join; do sleep 5; done
 cat >/etc/systemd/system/pontoon-agent.service <<'UNIT'
 [Unit]
 Description=Pontoon agent

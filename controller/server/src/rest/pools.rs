@@ -10,7 +10,7 @@ use pontoon_api::Changed;
 use pontoon_api::pools::{Pool, PutPool};
 use pontoon_api::query::ProgramQuery;
 use pontoon_core::{State, command};
-use pontoon_model::{PoolRow, PoolSettings, Provider, SecretPlace};
+use pontoon_model::{HostName, PoolRow, PoolSettings, Provider, SecretPlace};
 use tokio_util::io::ReaderStream;
 
 use super::Api;
@@ -36,6 +36,12 @@ pub(super) async fn put(
     Json(body): Json<PutPool>,
 ) -> ApiResult<Applied<Changed>> {
     check_name("pool", &name)?;
+    if name.len() > PoolRow::LONGEST_NAME || HostName::new(&name).is_err() {
+        return Err(ApiError::invalid(format!(
+            "machines are named after their pool: use up to {} characters, with a letter or digit at both ends",
+            PoolRow::LONGEST_NAME
+        )));
+    }
     let PutPool { template, min, max, account, secret, dry_run } = body;
     if template.provider == Provider::Ec2 && account.is_none() {
         return Err(ApiError::invalid("a pool at EC2 needs the access key in `account`"));
