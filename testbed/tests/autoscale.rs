@@ -1,14 +1,17 @@
 //! Apps whose number of servos follows their load: by a number of their own, and to zero and back.
 
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use pontoon_testbed::cluster::PATIENCE;
-use pontoon_testbed::{Cluster, Options, app, skip::docker_or_skip, until};
+use pontoon_testbed::{Cluster, Options, app, http, skip::docker_or_skip, until};
 
 const APP: &str = "procfile-hello";
 /// A rule waits for a minute in which all servos have served.
 const SOON: Duration = Duration::from_secs(120);
+/// Who ask a sleeping app at the same time.
+const VISITORS: usize = 100;
 
 #[test]
 fn an_app_gets_servos_as_its_queue_grows_and_sleeps_until_somebody_needs_it() -> Result<()> {
@@ -32,13 +35,42 @@ fn an_app_gets_servos_as_its_queue_grows_and_sleeps_until_somebody_needs_it() ->
         Ok(())
     })?;
     let begun = Instant::now();
-    let (status, body) = cluster.get(0, &format!("{APP}.localhost"), "/")?;
-    ensure!(status == 200, "{status}: {body}");
-    eprintln!("the first request waited for {:?}", begun.elapsed());
+    let balancers = &cluster.listen;
+    let visit = |balancer: usize| http::get(balancers[balancer], &format!("{APP}.localhost"), "/");
+    thread::scope(|scope| {
+        let visits: Vec<_> = (0..VISITORS).map(|n| scope.spawn(move || visit(n % 2))).collect();
+        visits.into_iter().try_for_each(|visit| {
+            let (status, body) = visit.join().expect("a request does not panic")?;
+            ensure!(status == 200, "{status}: {body}");
+            Ok(())
+        })
+    })?;
+    eprintln!("{VISITORS} requests were answered within {:?}", begun.elapsed());
     let log = cluster.json(&["autoscale", "log", "--app", APP])?;
-    let last = log.as_array().and_then(|all| all.last()).context("a decision")?;
-    ensure!(last["from"] == 0 && last["to"] == 1, "{log}");
+    let starts = log.as_array().into_iter().flatten().filter(|decision| decision["from"] == 0 && decision["to"] == 1);
+    ensure!(starts.count() == 1, "{log}");
     until("one start", PATIENCE, || cluster.until_routed(APP, 1))
+}
+
+#[test]
+fn a_deploy_brings_a_process_with_its_rules_and_a_preview_changes_none() -> Result<()> {
+    let (cluster, folder) = (Cluster::start(Options::process())?, tempfile::tempdir()?);
+    let source = app::copy_of(APP, folder.path())?;
+    let deploy = |rules: &str, more: &[&str]| {
+        let manifest = std::fs::read_to_string(app::example(APP).join("pontoon.toml"))?;
+        std::fs::write(source.join("pontoon.toml"), manifest + rules)?;
+        cluster.run_in(Some(&source), &[&["deploy"], more].concat())
+    };
+    deploy("", &[])?.ok()?;
+    let rules = |max: u32| format!("[autoscale.worker]\nmax = {max}\ncpu = 50\n");
+    let refused = deploy(&rules(2), &[])?.failed(1)?;
+    ensure!(refused.contains("worker is no process of the app; it has: web"), "{refused}");
+    std::fs::write(source.join("Procfile"), "web: perl server.pl\nworker: sleep 600\n")?;
+    deploy(&rules(2), &[])?.ok()?;
+    deploy(&rules(9), &["--preview"])?.ok()?;
+    let shown = cluster.json(&["autoscale", "show", "--app", APP])?;
+    ensure!(shown["rules"]["worker"]["max"] == 2, "{shown}");
+    Ok(())
 }
 
 #[test]

@@ -41,6 +41,7 @@ pub struct Memory {
     settled: Option<Timestamp>,
     /// What the rules wanted lately, oldest first.
     wanted: VecDeque<(Timestamp, u32, f64)>,
+    lacks_metric: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,7 +71,7 @@ fn by_load(rules: &AutoscaleRules, load: &Load, now: u32, grows: bool) -> Option
         }
     }
     let needs = |value: f64, target: f64| match (value / target - 1.0).abs() <= TOLERANCE {
-        true => now,
+        true => now.max(1),
         false => (count * value / target).ceil() as u32,
     };
     let mut wanted: Vec<(u32, String)> = seen
@@ -89,7 +90,16 @@ fn by_load(rules: &AutoscaleRules, load: &Load, now: u32, grows: bool) -> Option
             wanted.push((now.saturating_sub(1), format!("95 % of the answers begin within {value:.0} ms")));
         }
     }
-    wanted.into_iter().max_by_key(|(count, _)| *count)
+    let is_unknown = (rules.cpu.is_some() && load.cpu.is_none())
+        || (rules.memory.is_some() && load.memory.is_none())
+        || missing_metric(rules, load).is_some();
+    let (most, why) = wanted.into_iter().max_by_key(|(count, _)| *count)?;
+    // What is not known may be what the servos are there for.
+    Some((if is_unknown { most.max(now) } else { most }, why))
+}
+
+fn missing_metric<'r>(rules: &'r AutoscaleRules, load: &Load) -> Option<&'r String> {
+    rules.metrics.keys().find(|name| !load.metrics.iter().any(|(known, _)| known == *name))
 }
 
 impl Memory {
@@ -121,17 +131,21 @@ impl Memory {
                 .map_or_else(|| format!("the {bound} is {to}"), |floor| floor.why.clone());
             return Some(self.change(to, why));
         }
+        // A command that fails has its own sentence.
+        let missing = missing_metric(rules, load).filter(|name| !rules.commands.contains_key(*name));
+        let was_missing = std::mem::replace(&mut self.lacks_metric, missing.is_some());
+        if let Some(name) = missing.filter(|_| !was_missing && !self.wanted.is_empty()) {
+            let why = format!("{name} is no longer reported, so no servo is removed until it is");
+            return Some(Change { to: servos, why });
+        }
         let (by_load, why) = by_load(rules, load, servos, grows)?;
         let wanted = by_load.clamp(least, rules.max);
         self.wanted.push_back((now, wanted, amount));
-        if !is_settled || wanted == servos {
-            return None;
-        }
-        if wanted > servos {
+        if wanted > servos && is_settled {
             // A number that jumps must not start hundreds of servos at once.
             return Some(self.change(wanted.min((servos * 2).max(servos + 4)), why));
         }
-        // A new leader first looks for some minutes.
+        // Also if some are not ready: there may never be room for them. A new leader first looks for some minutes.
         let is_known = self.wanted.front().is_some_and(|(at, ..)| now.since(*at) + SETTLE >= BEFORE_LESS);
         let most_lately = self.wanted.iter().map(|(_, wanted, _)| *wanted).max().unwrap_or(servos);
         (is_known && most_lately < servos).then(|| self.change(most_lately, why))
@@ -200,6 +214,31 @@ mod tests {
         let changes = run(&rules, 2, 130, |second, _| if second == 60 { queue(200_000) } else { queue(200) });
         assert_eq!(counts(&changes), [(60, 6)]);
         assert_eq!(run(&rules, 6, 3600, |_, _| Load::default()), []);
+    }
+
+    #[test]
+    fn a_metric_that_stops_coming_is_told_once_and_keeps_other_targets_from_removing_servos() {
+        let rules = rules(r#"{"max": 10, "requests": 10, "metrics": {"queue": 100}}"#);
+        let load = |second: u64, _| Load {
+            metrics: Vec::from_iter((second < 100).then(|| ("queue".into(), 600))),
+            ..in_flight(1.0)
+        };
+        let why = "queue is no longer reported, so no servo is removed until it is";
+        assert_eq!(run(&rules, 6, 3600, load), [(100, 6, why.to_owned())]);
+    }
+
+    #[test]
+    fn a_queue_at_its_target_starts_the_first_worker() {
+        let rules = rules(r#"{"min": 0, "max": 3, "metrics": {"queue": 1}}"#);
+        let changes = run(&rules, 0, 600, |_, _| Load { metrics: vec![("queue".into(), 1)], ..Load::default() });
+        assert_eq!(counts(&changes), [(60, 1)]);
+    }
+
+    #[test]
+    fn servos_that_never_found_room_are_no_longer_wanted_when_the_load_is_over() {
+        let (rules, mut memory) = (rules(r#"{"max": 10, "requests": 10}"#), Memory::default());
+        let mut decide = |second: u64| memory.decide(&rules, (8, 5), &in_flight(15.0), &[], Timestamp(second * 1000));
+        assert_eq!((0..600).step_by(10).find_map(&mut decide).map(|change| change.to), Some(2));
     }
 
     #[test]

@@ -135,7 +135,9 @@ fn decide(
     };
     let in_flight = known.in_flight.iter().sum::<f64>() / known.in_flight.len() as f64;
     let mut changes = Vec::new();
-    for (process, rules) in &row.rules {
+    let runs =
+        |process: &ProcessName| state.live_release(&app.name).is_some_and(|live| live.processes.contains_key(process));
+    for (process, rules) in row.rules.iter().filter(|(process, _)| runs(process)) {
         let ready: Vec<&Arc<Servo>> = ready(state, app, process).collect();
         let mut load = Load { metrics: metrics(row, rules, now), ..used(&ready, reports) };
         let mut past = None;
@@ -146,7 +148,7 @@ fn decide(
         }
         let memory = known.memories.entry(process.clone()).or_default();
         let counts = (app.scale_of(process).count.total(), ready.len() as u32);
-        let floors = floors(rules, past, now);
+        let mut floors = floors(rules, past, now);
         let scale = |to: u32, why: String| ScaleByRules { app: app.name.clone(), process: process.clone(), to, why };
         if let Some(after) = rules.sleep_after_s.filter(|_| *process == ProcessName::web() && floors.is_empty()) {
             let is_needed = counts.0 == 0 || requests.is_some_and(|row| row.in_flight + row.windows[0].requests > 0);
@@ -154,13 +156,17 @@ fn decide(
             if is_needed {
                 known.needed_at = Some(now);
             } else if now.since(needed_at).as_secs() >= after.into() {
-                changes.push(scale(0, format!("there was no request for {} minutes", after / 60)));
+                changes.push(scale(0, format!("there was no request for {} min", after / 60)));
                 continue;
             }
             // Only a request wakes it.
             if counts.0 == 0 {
                 continue;
             }
+        }
+        if *process == ProcessName::web() {
+            // Without a servo there is no load to tell that one is needed.
+            floors.push(Floor { count: 1, why: "web needs a servo, unless it sleeps".to_owned() });
         }
         if let Some(change) = memory.decide(rules, counts, &load, &floors, now) {
             changes.push(scale(change.to, change.why));

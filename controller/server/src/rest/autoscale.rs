@@ -6,7 +6,7 @@ use axum::extract::State as Context;
 use pontoon_api::Changed;
 use pontoon_api::autoscale::{Autoscale, Forecast, ForecastHour};
 use pontoon_core::command;
-use pontoon_model::{AppName, AutoscaleRules, ForecastMode, ProcessName};
+use pontoon_model::{AppName, AutoscaleRules, ForecastMode, Process, ProcessName};
 
 use super::Api;
 use super::apps::find;
@@ -67,12 +67,20 @@ pub(super) async fn set(
     Path(app): Path<AppName>,
     Json(rules): Json<BTreeMap<ProcessName, AutoscaleRules>>,
 ) -> ApiResult<Applied<Changed>> {
-    check(&rules).map_err(ApiError::invalid)?;
+    let processes = api.feed.look(|state| state.live_release(&app).map(|release| release.processes.clone()));
+    check(&rules, &processes.unwrap_or_default()).map_err(ApiError::invalid)?;
     api.change(key, command::SetAutoscale { app, rules }).await
 }
 
-/// The error is a sentence.
-pub(super) fn check(rules: &BTreeMap<ProcessName, AutoscaleRules>) -> Result<(), String> {
+/// `processes` is empty if they are not known yet. The error is a sentence.
+pub(super) fn check(
+    rules: &BTreeMap<ProcessName, AutoscaleRules>,
+    processes: &BTreeMap<ProcessName, Process>,
+) -> Result<(), String> {
+    if let Some(unknown) = rules.keys().find(|name| !processes.is_empty() && !processes.contains_key(name)) {
+        let known: Vec<_> = processes.keys().map(ProcessName::as_str).collect();
+        return Err(format!("{unknown} is no process of the app; it has: {}", known.join(", ")));
+    }
     let checked = |(process, rules): (&ProcessName, &AutoscaleRules)| {
         rules.check().and_then(|()| times::check(rules)).map_err(|why| format!("{process} {why}"))
     };

@@ -59,7 +59,10 @@ pub(super) async fn start(
     // Replicated again after the upload, because a controller may have deleted the source since.
     api.replicator.replicate(source).await?;
     set_initial_scale(&api, &app, &files).await?;
-    set_autoscale(&api, &app, &files).await?;
+    // The rules are those of the live release, which a preview or canary must not change.
+    if body.beside.is_none() && body.preview.is_none() {
+        set_autoscale(&api, &app, &files, &detected).await?;
+    }
     let beside = body.beside.map(|SetSideRelease { share, servos: count }| command::RunSideRelease { share, count });
     let (reply, index) = match &body.preview {
         None => api.propose(key, build_command(app.clone(), source, detected, beside)).await?,
@@ -145,14 +148,15 @@ async fn set_initial_scale(api: &Api, app: &AppName, files: &Inspection) -> ApiR
 }
 
 /// Applies `[autoscale]` of pontoon.toml. Rules of a source without that section stay as they are.
-async fn set_autoscale(api: &Api, app: &AppName, files: &Inspection) -> ApiResult<()> {
+async fn set_autoscale(api: &Api, app: &AppName, files: &Inspection, detected: &Detected) -> ApiResult<()> {
     let Some(text) = files.text("pontoon.toml") else { return Ok(()) };
     let rules = Manifest::parse(text).map_err(ApiError::invalid)?.autoscale;
     let known = api.feed.look(|state| state.autoscale_of(app).map(|row| row.rules.clone()));
     if rules.is_empty() || known.as_ref() == Some(&rules) {
         return Ok(());
     }
-    super::autoscale::check(&rules).map_err(|why| ApiError::invalid(format!("[autoscale] {why}")))?;
+    super::autoscale::check(&rules, &detected.processes)
+        .map_err(|why| ApiError::invalid(format!("[autoscale] {why}")))?;
     api.change(Key::none(), command::SetAutoscale { app: app.clone(), rules }).await.map(drop)
 }
 
