@@ -1,10 +1,11 @@
-//! Replays five months of real requests through the rules for the number of servos, in simulated time.
+//! Replays five months of real requests through the rules for the number of servos and the planner, in simulated time.
 //!
 //! `PONTOON_REQUESTS` names a CSV file whose first column is the number of requests in each hour, and whose last is the hour's beginning in
 //! Unix seconds. The figure is the part of the load that found no servo, while the mean capacity is 1.5 times the mean load. Beside it is
 //! the same without the forecast.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use pontoon_controller::autoscale::decide::{Floor, Load, Memory};
@@ -12,6 +13,7 @@ use pontoon_controller::autoscale::forecast::{Past, hour_of};
 use pontoon_model::{AutoscaleRules, Timestamp};
 
 use crate::figure;
+use crate::settled::Simulation;
 
 const STEP_MS: u64 = 10_000;
 const HOUR_MS: u64 = 3_600_000;
@@ -21,7 +23,7 @@ const CAPACITY: f64 = 1.5;
 /// What one servo can serve at once. The mean load then needs ten servos.
 const OF_ONE: f64 = 100.0;
 /// How long a servo takes to start.
-const START_MS: u64 = 30_000;
+const START: Duration = Duration::from_secs(30);
 
 struct Outcome {
     /// The part of the load that found no servo.
@@ -36,7 +38,7 @@ pub fn run() -> Result<()> {
         std::env::var("PONTOON_REQUESTS").context("set PONTOON_REQUESTS to a CSV file with requests per hour")?;
     let hours = read(&path)?;
     ensure!(hours.len() > 1_000, "{path} has only {} hours", hours.len());
-    let [with, without] = [true, false].map(|forecast| at_equal_cost(&hours, forecast));
+    let (with, without) = (at_equal_cost(&hours, true)?, at_equal_cost(&hours, false)?);
     figure::print_beside(
         "autoscale-unserved",
         with.unserved * 100.0,
@@ -64,38 +66,34 @@ fn read(path: &str) -> Result<BTreeMap<u64, f64>> {
 }
 
 /// Finds the target at which the mean capacity is that of the comparison.
-fn at_equal_cost(hours: &BTreeMap<u64, f64>, forecast: bool) -> Outcome {
+fn at_equal_cost(hours: &BTreeMap<u64, f64>, forecast: bool) -> Result<Outcome> {
     let (mut low, mut high) = (20.0, 150.0);
     loop {
         let target: f64 = (low + high) / 2.0;
-        let outcome = replay(hours, target, forecast);
+        let outcome = replay(hours, target, forecast)?;
         if (outcome.capacity - CAPACITY).abs() < 0.005 || high - low < 1.0 {
-            return outcome;
+            return Ok(outcome);
         }
         // A lower target needs more servos.
         if outcome.capacity > CAPACITY { low = target } else { high = target }
     }
 }
 
-fn replay(hours: &BTreeMap<u64, f64>, target: f64, forecast: bool) -> Outcome {
+fn replay(hours: &BTreeMap<u64, f64>, target: f64, forecast: bool) -> Result<Outcome> {
     let rules = AutoscaleRules { min: 1, max: 1_000, requests: Some(target as u32), ..AutoscaleRules::default() };
     let (mut memory, mut past) = (Memory::default(), Past::default());
-    let (mut servos, mut starting): (u32, Option<(u64, u32)>) = (10, None);
-    let (mut load, mut unserved, mut capacity, mut steps, mut changes) = (0.0, 0.0, 0.0, 0_u64, 0);
+    let mut cluster = Simulation::new(10)?;
+    let (mut load, mut unserved, mut capacity, mut changes) = (0.0, 0.0, 0.0, 0);
     let mut floors: Vec<Floor> = Vec::new();
     for (hour, in_flight) in hours {
         for step in 0..HOUR_MS / STEP_MS {
             let now = hour * HOUR_MS + step * STEP_MS;
-            if let Some((at, count)) = starting.filter(|(at, _)| *at <= now) {
-                debug_assert!(at <= now);
-                (servos, starting) = (count, None);
-            }
-            let wanted = starting.map_or(servos, |(_, count)| count);
+            cluster.advance(Timestamp(now), START)?;
+            let (wanted, servos) = cluster.servos();
             let served = f64::from(servos) * OF_ONE;
             load += in_flight;
             unserved += (in_flight - served).max(0.0);
             capacity += served;
-            steps += 1;
             let seen = Load { in_flight: Some(*in_flight), ..Load::default() };
             // The forecast changes with the hour, and ten minutes before the next one.
             if forecast && (step == 0 || step == (HOUR_MS - AHEAD_MS) / STEP_MS) {
@@ -103,14 +101,13 @@ fn replay(hours: &BTreeMap<u64, f64>, target: f64, forecast: bool) -> Outcome {
             }
             if let Some(change) = memory.decide(&rules, (wanted, servos), &seen, &floors, Timestamp(now)) {
                 changes += 1;
-                // Servos go at once, and come after their start.
-                if change.to < servos { servos = change.to } else { starting = Some((now + START_MS, change.to)) }
+                cluster.scale(change.to)?;
+                cluster.advance(Timestamp(now), START)?;
             }
         }
         past.0.insert(*hour, in_flight / target);
     }
-    let steps = steps as f64;
-    Outcome { unserved: unserved / load, capacity: (capacity / steps) / (load / steps), changes }
+    Ok(Outcome { unserved: unserved / load, capacity: capacity / load, changes })
 }
 
 fn floor(past: &Past, now: u64) -> Option<Floor> {

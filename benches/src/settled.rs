@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use pontoon_core::command::{
     ApplyPlan, Command, CreateApp, RegisterHost, ReportBuild, ReportServos, SetScale, StartBuild,
 };
-use pontoon_core::{Entry, HostHeartbeat, KeyedCommand, Observed, Op, Reply, State};
+use pontoon_core::{Entry, HostHeartbeat, KeyedCommand, Observed, Op, PlanInput, Reply, State, plan};
 use pontoon_model::{
-    AppName, BlobRef, BuildId, BuildOutcome, Capacity, CpuMillis, DeploymentId, Digest, Exit, HealthCheck, HostName,
-    IdempotencyKey, Incarnation, Language, MemoryBytes, Process, ProcessName, RuntimeKind, ServoReport, ServoStatus,
-    Size, Timestamp,
+    AppName, BlobRef, BuildId, BuildOutcome, Capacity, CpuMillis, DeploymentId, Desired, Digest, Exit, HealthCheck,
+    HostName, IdempotencyKey, Incarnation, Language, MemoryBytes, Process, ProcessName, RuntimeKind, Servo,
+    ServoReport, ServoStatus, Size, Timestamp,
 };
 
 /// Maximum number of ops or reports in one command.
@@ -36,13 +37,13 @@ impl Extent {
 /// A state that is being built.
 struct StateBuilder {
     state: State,
-    extent: Extent,
-    key: u128,
+    /// Zero unless time is simulated.
+    now: Timestamp,
 }
 
 /// A state of this size: every app is live and its servos are ready, spread evenly over all hosts.
 pub(crate) fn state(extent: Extent) -> Result<State> {
-    let mut builder = StateBuilder { state: State::default(), extent, key: 0 };
+    let mut builder = StateBuilder::on(State::default());
     for n in 0..extent.hosts {
         builder.apply(RegisterHost {
             name: host(n),
@@ -53,7 +54,7 @@ pub(crate) fn state(extent: Extent) -> Result<State> {
         })?;
     }
     for n in 0..extent.apps {
-        builder.app(n)?;
+        builder.app(n, extent)?;
     }
     ensure!(builder.state.servos().count() == extent.servos(), "not all servos were placed");
     Ok(builder.state)
@@ -63,11 +64,7 @@ pub(crate) fn state(extent: Extent) -> Result<State> {
 pub(crate) fn with_one_servo_silent(state: &State) -> Result<State> {
     let servo = state.servos().next().map(|servo| (servo.id, servo.host.clone()));
     let (id, host) = servo.ok_or_else(|| anyhow::anyhow!("no servo"))?;
-    let mut builder = StateBuilder {
-        state: state.clone(),
-        extent: Extent { apps: 0, hosts: 0, servos_per_app: 0 },
-        key: u128::MAX - 1,
-    };
+    let mut builder = StateBuilder::on(state.clone());
     let exit = Exit { code: 1, reason: "ended".into(), last_lines: Vec::new() };
     let status = ServoStatus::exited(exit);
     let report = ServoReport { servo: id, status, address: None, restarts: 1, limits_enforced: true };
@@ -77,23 +74,60 @@ pub(crate) fn with_one_servo_silent(state: &State) -> Result<State> {
 
 /// The same state after each of its apps was scaled to `servos`, before the planner has placed any.
 pub(crate) fn scaled(state: &State, apps: usize, servos: usize) -> Result<State> {
-    let mut builder = StateBuilder {
-        state: state.clone(),
-        extent: Extent { apps: 0, hosts: 0, servos_per_app: 0 },
-        key: u128::MAX / 2,
-    };
+    let mut builder = StateBuilder::on(state.clone());
     for n in 0..apps {
-        let (app, anywhere) = (app_name(n), Some(u32::try_from(servos)?));
-        builder.apply(SetScale {
-            app,
-            process: ProcessName::web(),
-            anywhere,
-            in_site: None,
-            memory: None,
-            cpu: None,
-        })?;
+        builder.scale(app_name(n), u32::try_from(servos)?)?;
     }
     Ok(builder.state)
+}
+
+/// One app on ten hosts, in simulated time. The planner places and stops its servos; their agents do as they are told.
+pub(crate) struct Simulation {
+    builder: StateBuilder,
+    is_settled: bool,
+}
+
+impl Simulation {
+    pub(crate) fn new(servos: usize) -> Result<Self> {
+        let extent = Extent { apps: 1, hosts: 10, servos_per_app: servos };
+        Ok(Self { builder: StateBuilder::on(state(extent)?), is_settled: true })
+    }
+
+    /// How many servos are wanted, and how many take requests.
+    pub(crate) fn servos(&self) -> (u32, u32) {
+        let state = &self.builder.state;
+        let wanted = state.apps().map(|app| app.scale_of(&ProcessName::web()).count.total()).sum();
+        (wanted, state.servos().filter(|servo| servo.takes_requests()).count() as u32)
+    }
+
+    pub(crate) fn scale(&mut self, servos: u32) -> Result<()> {
+        self.is_settled = false;
+        self.builder.scale(app_name(0), servos)
+    }
+
+    /// Lets the time pass until `now`. A servo is ready when `start` has passed since it was placed.
+    pub(crate) fn advance(&mut self, now: Timestamp, start: Duration) -> Result<()> {
+        self.builder.now = now;
+        while !self.is_settled {
+            let state = self.builder.state.clone();
+            let plan = plan(&state, &observed(&state, now), &PlanInput { now, leader_since: Timestamp(0) });
+            for command in plan.into_commands() {
+                self.builder.apply(command)?;
+            }
+            for servo in state.servos() {
+                if servo.desired == Desired::Stop {
+                    self.builder.report(servo, ServoStatus::Gone)?;
+                } else if !servo.status.is_up() && now.since(servo.created_at) >= start {
+                    self.builder.report(servo, ServoStatus::Ready)?;
+                }
+            }
+            if self.builder.state.index() == state.index() {
+                self.is_settled = state.servos().all(|servo| servo.takes_requests());
+                break;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// What a leader has observed if all hosts of a state are alive.
@@ -113,18 +147,26 @@ pub(crate) fn app_name(n: usize) -> AppName {
 }
 
 impl StateBuilder {
+    fn on(state: State) -> Self {
+        Self { state, now: Timestamp(0) }
+    }
+
+    fn scale(&mut self, app: AppName, servos: u32) -> Result<()> {
+        let (process, anywhere) = (ProcessName::web(), Some(servos));
+        self.apply(SetScale { app, process, anywhere, in_site: None, memory: None, cpu: None }).map(drop)
+    }
+
     fn apply(&mut self, command: impl Into<Command>) -> Result<Reply> {
-        self.key += 1;
         let index = self.state.index() + 1;
-        let commands = vec![KeyedCommand { key: IdempotencyKey(self.key), command: command.into() }];
-        let outcome = self.state.apply(index, &Entry { time: Timestamp(index), commands }).remove(0);
+        let commands = vec![KeyedCommand { key: IdempotencyKey(index.into()), command: command.into() }];
+        let outcome = self.state.apply(index, &Entry { time: self.now.max(Timestamp(index)), commands }).remove(0);
         outcome.map_err(|rejected| anyhow::anyhow!("{rejected:?}"))
     }
 
     /// Creates an app and deploys it until its last servo is ready.
-    fn app(&mut self, n: usize) -> Result<()> {
+    fn app(&mut self, n: usize, extent: Extent) -> Result<()> {
         let (app, process) = (app_name(n), ProcessName::web());
-        let count = self.extent.servos_per_app;
+        let count = extent.servos_per_app;
         self.apply(CreateApp { name: app.clone() })?;
         let (anywhere, memory) = (Some(u32::try_from(count)?), Some(MemoryBytes::mib(64)));
         let scale = SetScale { app: app.clone(), process: process.clone(), anywhere, in_site: None, memory, cpu: None };
@@ -135,7 +177,7 @@ impl StateBuilder {
             app: app.clone(),
             process: process.clone(),
             deployment,
-            host: host((n + at * self.extent.hosts / count) % self.extent.hosts),
+            host: host((n + at * extent.hosts / count) % extent.hosts),
             size,
         };
         let ops: Vec<_> = (0..count).map(place).collect();
@@ -175,20 +217,15 @@ impl StateBuilder {
     }
 
     fn report_ready(&mut self, app: &AppName) -> Result<()> {
-        let servos: Vec<_> = self.state.servos_of(app).map(|servo| (servo.host.clone(), servo.id)).collect();
-        for (host, servo) in servos {
-            // Each of the 10,000 hosts has its own address, so ports may repeat.
-            let n = servo.0;
-            let address = SocketAddr::from(([10, (n >> 16) as u8, (n >> 8) as u8, n as u8], 20_000));
-            let report = ServoReport {
-                servo,
-                status: ServoStatus::Ready,
-                address: Some(address),
-                restarts: 0,
-                limits_enforced: true,
-            };
-            self.apply(ReportServos { host, incarnation: Incarnation(1), reports: vec![report] })?;
-        }
-        Ok(())
+        let servos: Vec<_> = self.state.servos_of(app).cloned().collect();
+        servos.iter().try_for_each(|servo| self.report(servo, ServoStatus::Ready))
+    }
+
+    fn report(&mut self, servo: &Servo, status: ServoStatus) -> Result<()> {
+        // Each of the 10,000 hosts has its own address, so ports may repeat.
+        let n = servo.id.0;
+        let address = Some(SocketAddr::from(([10, (n >> 16) as u8, (n >> 8) as u8, n as u8], 20_000)));
+        let reports = vec![ServoReport { servo: servo.id, status, address, restarts: 0, limits_enforced: true }];
+        self.apply(ReportServos { host: servo.host.clone(), incarnation: Incarnation(1), reports }).map(drop)
     }
 }
