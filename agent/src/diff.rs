@@ -108,11 +108,11 @@ pub fn diff(want: &Assignment, have: &[Container], now: Timestamp) -> Vec<Action
     actions
 }
 
-/// Whether `other` is a servo like `spec` that is on its way out. It may write to the volumes until it has ended, and the lock files of
+/// Whether `other` is a servo of the same app that is on its way out. It may write to the volumes until it has ended, and the lock files of
 /// databases do not work across containers.
 fn is_predecessor(other: &Container, assigned: Option<&&ServoSpec>, spec: &ServoSpec) -> bool {
     match assigned {
-        Some(old) => old.app == spec.app && old.process == spec.process && !old.desired.is_run(),
+        Some(old) => old.app == spec.app && !old.one_off && !old.desired.is_run(),
         None => other.origin.as_ref().is_some_and(|origin| origin.app == spec.app),
     }
 }

@@ -114,7 +114,8 @@ fn a_servo_with_volumes_starts_only_after_its_predecessor_has_ended() {
     let mut new = spec(2);
     ServoSpec::add_volumes(&mut new.env, &[("/data".into(), "shop/data.1".into())].into());
     let starts = |old: Option<Desired>, have: &[Container]| {
-        let old = old.map(|desired| ServoSpec { desired, ..spec(1) });
+        // A deploy may rename the process type.
+        let old = old.map(|desired| ServoSpec { desired, process: "former".parse().unwrap(), ..spec(1) });
         diff(&assignment(old.into_iter().chain([new.clone()]).collect()), have, NOW).contains(&Action::Start(new.id))
     };
     for old in [Some(drain()), Some(Desired::Stop), None] {

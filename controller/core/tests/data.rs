@@ -122,6 +122,33 @@ fn a_drain_moves_volumes_within_the_site_once_their_servos_have_stopped() {
 }
 
 #[test]
+fn a_renamed_process_is_not_placed_beside_the_old_one_that_still_runs() {
+    let mut world = world();
+    world.build_renamed(&name("db"), "server").unwrap();
+    world.converge();
+    let (process, anywhere) = (name("server"), Some(1));
+    world.apply(SetScale { app: name("db"), process, anywhere, in_site: None, memory: None, cpu: None }).unwrap();
+    world.converge();
+    world.build_renamed(&name("db"), "web").unwrap();
+    world.settle();
+    let running = |world: &World| -> Vec<String> {
+        let servos = assignment(&world.state, &name("a")).servos.into_iter();
+        servos.filter(|spec| spec.desired.is_run()).map(|spec| spec.process.to_string()).collect()
+    };
+    assert_eq!(running(&world), ["web"]);
+
+    let new = world.state.servos_of(&name("db")).find(|servo| servo.desired.is_run()).unwrap().id;
+    world.report(new, ServoStatus::exited(Exit { code: 1, reason: "ended".into(), last_lines: vec![] }));
+    world.converge();
+    assert_eq!(running(&world), ["server"], "the live release comes back");
+}
+
+#[test]
+fn an_ordinary_app_cannot_be_deployed_onto_a_service() {
+    refused(world().build_with_volume(&name("db")), RejectedKind::Conflict, "db is a postgres service");
+}
+
+#[test]
 fn after_a_failed_move_the_app_runs_again_on_its_drained_host() {
     let mut world = world();
     let before = volume(&world);

@@ -22,6 +22,14 @@ impl State {
         if let Some(version) = &command.settings.version {
             self.check_version_name(&app, version, None)?;
         }
+        let kind = self.live_release(&app.name).and_then(|live| Some(&live.settings.service.as_ref()?.kind));
+        if let Some(kind) = kind.filter(|kind| command.settings.service.as_ref().is_none_or(|new| new.kind != **kind)) {
+            return Err(Rejected::conflict(format!(
+                "{} is a {kind} service and this source is not, so it would replace the service and get its files; choose another app \
+                 with --app",
+                app.name
+            )));
+        }
         let volumes = &command.settings.volumes;
         volumes.iter().try_for_each(|(name, volume)| volume.check(name)).map_err(Rejected::invalid)?;
         let id = BuildId(self.next_id());

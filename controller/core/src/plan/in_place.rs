@@ -42,6 +42,24 @@ pub(super) fn step(draft: &mut Draft<'_>, app: &App, deployment: &Deployment) {
     }
 }
 
+/// Drains the live servos of process types that the new release lacks, if both use volumes. No successor takes their place, and yet
+/// the new servos must not write beside them. Returns whether there were any.
+pub(super) fn drain_dropped_processes(draft: &mut Draft<'_>, app: &App, deployment: &Deployment) -> bool {
+    let with_volumes =
+        |number| draft.state.release(&app.name, number).filter(|release| !release.settings.volumes.is_empty());
+    let live = app.live.filter(|live| with_volumes(live.release).is_some());
+    let (Some(live), Some(release)) = (live, with_volumes(deployment.release)) else { return false };
+    let old = servos_of_deployment(&draft.state, app, live.deployment);
+    let dropped: Vec<Servo> = old.filter(|servo| !release.processes.contains_key(&servo.process)).collect();
+    if !dropped.is_empty() && !deployment.phase.is_mixed() {
+        draft.decide(Op::MixDeployment { deployment: deployment.id, version: deployment.version });
+    }
+    for servo in &dropped {
+        draft.decide(Op::DrainServo { servo: servo.id, version: servo.version });
+    }
+    !dropped.is_empty()
+}
+
 /// Drains the old servo once the new one can start, and returns whether the replacement is not complete yet.
 fn is_under_way(draft: &mut Draft<'_>, old: ServoId, new: ServoId) -> bool {
     let Some(new) = draft.state.servo(new).cloned() else { return false };

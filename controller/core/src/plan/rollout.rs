@@ -66,6 +66,9 @@ fn advance(draft: &mut Draft<'_>, app: &App) {
 }
 
 pub(super) fn start(draft: &mut Draft<'_>, app: &App, deployment: &Deployment) {
+    if in_place::drain_dropped_processes(draft, app, deployment) {
+        return;
+    }
     if let Some(no_fit) = begin(draft, app, deployment) {
         make_room(draft, app, deployment, &no_fit);
     }

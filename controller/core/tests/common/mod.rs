@@ -324,12 +324,28 @@ impl World {
     }
 
     fn start_with(&mut self, app: &AppName, health: HealthCheck, settings: ReleaseSettings) -> Outcome {
-        let web = (ProcessName::web(), Process { command: "serve".into() });
+        self.start_as(app, ProcessName::web(), health, settings)
+    }
+
+    /// Builds the live release again, with another name for its process type.
+    pub fn build_renamed(&mut self, app: &AppName, process: &str) -> Outcome {
+        let settings = self.state.live_release(app).unwrap().settings.clone();
+        let reply = self.start_as(app, process.parse().unwrap(), HealthCheck::default(), settings)?;
+        self.built(reply)
+    }
+
+    fn start_as(
+        &mut self,
+        app: &AppName,
+        process: ProcessName,
+        health: HealthCheck,
+        settings: ReleaseSettings,
+    ) -> Outcome {
         self.apply(BuildSource {
             app: app.clone(),
             source: BlobRef { digest: Digest([7; 32]), size: MemoryBytes(1000) },
             language: Language::Python,
-            processes: [web].into(),
+            processes: [(process, Process { command: "serve".into() })].into(),
             health,
             settings: settings.into(),
             beside: None,
