@@ -196,15 +196,45 @@ fn a_standby_takes_over_from_a_running_primary_and_from_a_lost_one() -> Result<(
 }
 
 #[test]
+fn a_standby_that_no_longer_follows_is_not_promoted() -> Result<()> {
+    if !skip::root_or_skip("a standby after a restore") {
+        return Ok(());
+    }
+    let cluster = Cluster::start(Options::docker())?;
+    for args in [&["create", "postgres", "db"][..], &["backup", "db"], &["standby", "db", "second"]] {
+        cluster.run(&[&["service"], args].concat())?.ok()?;
+    }
+    let restored = cluster.run(&["service", "restore", "db", "--yes"])?;
+    ensure!(restored.code == 0 && restored.stderr.contains("second cannot follow"), "{restored:?}");
+    let refused = cluster.run(&["service", "promote", "second", "--yes"])?.failed(1)?;
+    ensure!(refused.contains("second would lose writes"), "{refused}");
+    cluster.run(&["service", "connect", "db", "--", "-c", "CREATE TABLE still_writable ()"])?.ok().map(drop)
+}
+
+#[test]
+fn a_service_of_ones_own_runs_without_a_scale() -> Result<()> {
+    if !skip::root_or_skip("a service from a folder") {
+        return Ok(());
+    }
+    let (cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
+    let manifest =
+        "[service]\nkind = 'own'\nvariable = 'OWN_URL'\nurl = 'http://{host}'\n[volumes]\ndata = { path = '/data' }\n";
+    let source = app::write(folder.path(), "own", &[("Procfile", "server: sleep 600\n"), ("pontoon.toml", manifest)])?;
+    let created = cluster.json(&["service", "create", &source.to_string_lossy(), "own"])?;
+    ensure!(created["state"] == "ready", "{created}");
+    Ok(())
+}
+
+#[test]
 fn mariadb_and_valkey_come_back_from_their_final_backups() -> Result<()> {
     if !skip::root_or_skip("MariaDB and Valkey") {
         return Ok(());
     }
     let (cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
-    let kinds: [(&str, &[&str], &[&str]); 2] = [
-        ("mariadb", &["-e", "CREATE TABLE t (a text); INSERT INTO t VALUES ('kept 🛟')"], &["-e", "SELECT a FROM t"]),
-        ("valkey", &["set", "a", "kept 🛟"], &["get", "a"]),
-    ];
+    let tables = "CREATE TABLE t (a text); INSERT INTO t VALUES ('kept 🛟'); CREATE USER reader; GRANT SELECT ON t TO reader; \
+                  CREATE DEFINER = reader VIEW v AS SELECT a FROM t";
+    let kinds: [(&str, &[&str], &[&str]); 2] =
+        [("mariadb", &["-e", tables], &["-e", "SELECT a FROM v"]), ("valkey", &["set", "a", "kept 🛟"], &["get", "a"])];
     for (kind, write, read) in kinds {
         let connect = |args: &[&str]| cluster.run(&[&["service", "connect", kind, "--"], args].concat());
         create(&cluster, folder.path(), &[kind, kind])?;

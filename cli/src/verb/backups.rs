@@ -7,7 +7,7 @@ use anyhow::bail;
 use clap::{Args, Subcommand};
 use pontoon_api::backups::{Backups, SetBackups};
 use pontoon_api::volumes::AppData;
-use pontoon_model::{MemoryBytes, Place, StoredBackup};
+use pontoon_model::{AppName, MemoryBytes, Place, StoredBackup};
 use tokio::time::{Instant, sleep};
 
 use crate::Usage;
@@ -113,6 +113,13 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
                     exactly(every)
                 ));
             }
+            if let Some((app, url)) =
+                snapshot_in_target(session, |url| url != settings.url.trim_end_matches('/')).await?
+            {
+                output::note(&format!(
+                    "warning: snapshots of {app} are in {url}, and can only be restored while that is the target"
+                ));
+            }
             output::print(format, &set, |set| set.passphrase.clone())?;
         }
         Verb::Show => output::print(format, &client.backups().await?, |row| row.as_ref().map_or_else(none, summary))?,
@@ -124,9 +131,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             })?;
         }
         Verb::Off { force } => {
-            let is_there =
-                |data: &AppData| data.snapshots.iter().any(|one| matches!(one.location.place, Place::Storage(_)));
-            if !force && let Some(AppData { app, .. }) = client.all_data().await?.into_iter().find(is_there) {
+            if !force && let Some((app, _)) = snapshot_in_target(session, |_| true).await? {
                 anyhow::bail!(
                     "the target has snapshots of {app}, and the cluster would forget their passphrase; add --force to go ahead"
                 );
@@ -136,6 +141,19 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// An app with a snapshot in a backup target whose URL `is_wanted`, and that URL.
+async fn snapshot_in_target(
+    session: &Session,
+    is_wanted: impl Fn(&str) -> bool,
+) -> anyhow::Result<Option<(AppName, String)>> {
+    Ok(session.client.all_data().await?.into_iter().find_map(|AppData { app, snapshots, .. }| {
+        snapshots.into_iter().find_map(|snapshot| match snapshot.location.place {
+            Place::Storage(url) if is_wanted(url.trim_end_matches('/')) => Some((app.clone(), url)),
+            _ => None,
+        })
+    }))
 }
 
 /// Asks for a backup, and waits until it is stored or has failed.

@@ -36,13 +36,20 @@ case $1 in
     dump)
         names=$(sql -e "SHOW DATABASES WHERE \`Database\` NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')")
         mapfile -t databases <<<"$names"
-        exec mariadb-dump "${client[@]}" --single-transaction --routines --events --hex-blob --databases -- "${databases[@]}"
+        mariadb-dump "${client[@]}" --single-transaction --routines --events --hex-blob --databases -- "${databases[@]}"
+        # Views, triggers and routines fail without the users who defined them. These come last, as a grant needs its table. Every new
+        # server has the accounts that are left out, and `app` gets its current password at the next start.
+        mariadb-dump "${client[@]}" --system=users --insert-ignore | grep -vE "[\`'](root|mariadb\.sys)[\`']@[\`']localhost[\`']"
         ;;
     restore)
         serve --max-allowed-packet=1G &
         await sql -e 'SELECT 1'
-        sql <"$PONTOON_DUMP"
+        status=0
+        said=$(sql <"$PONTOON_DUMP" 2>&1) || status=$?
         kill $!
         wait $!
+        # After the server's own lines: only the last ones are reported.
+        tail -n 3 <<<"$said" >&2
+        exit $status
         ;;
 esac

@@ -34,7 +34,12 @@ pub struct Release {
 impl Release {
     /// The process type that links lead to by default: `web`, or else the first one.
     pub fn main_process(&self) -> Option<&ProcessName> {
-        let running = self.processes.keys().filter(|process| **process != ProcessName::release());
+        Self::main_of(&self.processes)
+    }
+
+    /// As [`Self::main_process`], before there is a release.
+    pub fn main_of(processes: &BTreeMap<ProcessName, Process>) -> Option<&ProcessName> {
+        let running = processes.keys().filter(|process| **process != ProcessName::release());
         running.min_by_key(|process| **process != ProcessName::web())
     }
 

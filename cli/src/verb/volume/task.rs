@@ -68,7 +68,14 @@ pub(crate) async fn restore(session: &Session, app: &AppName, args: RestoreArgs)
          (`pontoon volume show --app {app}`)",
         host(&data)
     );
-    Ok(output::print(session.format, &data, |_| done)?)
+    output::print(session.format, &data, |_| done)?;
+    let service = session.client.services().await?.into_iter().find(|service| service.name == *app);
+    if let Some(standby) = service.and_then(|service| service.standby) {
+        output::note(&format!(
+            "warning: {standby} cannot follow the restored data; run `pontoon service destroy {standby}` and `pontoon service standby {app}`"
+        ));
+    }
+    Ok(())
 }
 
 pub(crate) fn host(data: &AppData) -> String {

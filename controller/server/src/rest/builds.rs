@@ -58,7 +58,7 @@ pub(super) async fn start(
     }
     // Replicated again after the upload, because a controller may have deleted the source since.
     api.replicator.replicate(source).await?;
-    set_initial_scale(&api, &app, &files).await?;
+    set_initial_scale(&api, &app, &files, &detected).await?;
     // The rules are those of the live release, which a preview or canary must not change.
     if body.beside.is_none() && body.preview.is_none() {
         set_autoscale(&api, &app, &files, &detected).await?;
@@ -131,12 +131,21 @@ fn checked(plan: CanaryPlan) -> ApiResult<CanaryPlan> {
 }
 
 /// Applies `[scale]` of pontoon.toml to an app without a release, except where somebody has set the scale already.
-async fn set_initial_scale(api: &Api, app: &AppName, files: &Inspection) -> ApiResult<()> {
+async fn set_initial_scale(api: &Api, app: &AppName, files: &Inspection, detected: &Detected) -> ApiResult<()> {
     let state = api.feed.snapshot();
     let scale = &find(&state, app)?.scale;
     let Some(text) = files.text("pontoon.toml").filter(|_| state.releases(app).next().is_none()) else { return Ok(()) };
-    let wanted =
+    let mut wanted =
         Manifest::parse(text).and_then(|manifest| initial_scale(&manifest.scale)).map_err(ApiError::invalid)?;
+    // Otherwise only `web` has a servo by default.
+    if let Some(main) = model::Release::main_of(&detected.processes).filter(|_| detected.settings.service.is_some()) {
+        match wanted.iter_mut().find(|scale| scale.process.as_ref() == Some(main)) {
+            Some(scale) => scale.count = scale.count.or(Some(1)),
+            None => {
+                wanted.push(pontoon_api::SetScale { process: Some(main.clone()), count: Some(1), ..Default::default() })
+            }
+        }
+    }
     let wanted = wanted.into_iter().map(|scale| set_scale(app, scale));
     let commands: Vec<Command> = wanted.filter(|set| !scale.contains_key(&set.process)).map(Command::from).collect();
     if !commands.is_empty() {

@@ -161,16 +161,31 @@ impl Attempt<'_> {
         let standby =
             state.standby_of(self.app).and_then(|name| server(state, name).zip(state.service(name)?.promote.as_ref()));
         let (servo, command) = standby.ok_or_else(|| io::Error::other("the standby is not running"))?;
+        let is_up = |servo: &&Arc<Servo>| servo.status.is_up() && state.host_is(&servo.host, HostState::Up);
+        let check = state.live_release(&servo.app).and_then(|release| release.settings.health_command.as_ref());
+        // Its state in the cluster lags by more than a minute.
+        if let Some(check) = check.filter(|_| server(state, self.app).filter(is_up).is_some())
+            && let Err(why) = self.run_in(servo, check).await?
+        {
+            let (app, standby) = (self.app, &servo.app);
+            return Err(io::Error::other(format!(
+                "{standby} would lose writes, because its health check {why}. Destroy it and add another standby, or stop {app} with \
+                 `pontoon scale` to promote it as it is"
+            )));
+        }
         self.halt().await?;
+        let promoted = self.run_in(servo, command).await?;
+        promoted.map(|()| TaskStep::Promoted).map_err(|why| io::Error::other(format!("the promote command {why}")))
+    }
+
+    /// The inner error says how the command has failed.
+    async fn run_in(&self, servo: &Servo, command: &str) -> io::Result<Result<(), String>> {
         let lost = |why| io::Error::new(io::ErrorKind::ConnectionAborted, why);
         let printed = self.copier.terminals.run(servo, command, PROMOTE_TIMEOUT).await.map_err(lost)?;
-        match printed.code {
-            0 => Ok(TaskStep::Promoted),
-            code => Err(io::Error::other(format!(
-                "the promote command exited with code {code}: {}",
-                String::from_utf8_lossy(&printed.errors).trim()
-            ))),
-        }
+        Ok(match printed.code {
+            0 => Ok(()),
+            code => Err(format!("exited with code {code}: {}", String::from_utf8_lossy(&printed.errors).trim())),
+        })
     }
 
     fn folder(&self, name: &str) -> String {
