@@ -25,6 +25,8 @@ pub(crate) fn parse(text: &str) -> Result<BTreeMap<String, String>, DotenvErrors
 
 /// In the order of their lines. A dollar sign that is escaped or in single quotes becomes `dollar`, for callers that expand the others.
 pub(crate) fn variables(text: &str, dollar: &str) -> Result<Vec<Variable>, DotenvErrors> {
+    // Lines that end in CR alone would all be one, and after a comment be lost without a word.
+    let text = if text.contains('\n') { text.to_owned() } else { text.replace('\r', "\n") };
     let (mut rest, mut line, mut all) = (text.trim_start_matches('\u{feff}'), 1, Vec::new());
     let mut errors = Vec::new();
     while !rest.is_empty() {

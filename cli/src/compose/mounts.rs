@@ -1,8 +1,9 @@
 //! `volumes` of a service. A servo cannot mount files of its host or of the machine that deploys it, so these are copied or refused.
 
-use std::collections::BTreeMap;
+use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
+use pontoon_model::VolumeSettings;
 
 use super::{Node, Service, Shared, slug};
 
@@ -12,8 +13,8 @@ const TIME_ZONE: [&str; 2] = ["/etc/localtime", "/etc/timezone"];
 pub(crate) struct Volume {
     /// In the container.
     pub(crate) path: String,
-    /// Its name or folder in the compose file; `None` if it is anonymous.
-    source: Option<String>,
+    /// Its name in the compose file, or `./` and its folder in the project; `None` if it is anonymous.
+    source: Option<PathBuf>,
 }
 
 struct Mount {
@@ -71,7 +72,7 @@ impl Service {
                 return Ok(Some(format!("{target} is ignored, so that each release has its own packages")));
             }
             Some(source) if mount.is_bind => source,
-            _ => return self.add_volume(mount).map(|()| None),
+            name => return self.add_volume(name.as_deref().map(PathBuf::from), target).map(|()| None),
         };
         if TIME_ZONE.contains(&source.as_str()) {
             return Ok(Some(format!("{source} is ignored; set the variable TZ instead")));
@@ -80,8 +81,7 @@ impl Service {
             !source.ends_with("/docker.sock"),
             "apps cannot control the Docker engine of their host; remove this mount or service"
         );
-        let local = shared.folder.join(source);
-        let local = local.canonicalize().unwrap_or(local);
+        let local = resolved(&shared.folder.join(source));
         if Some(&local) == self.image.context.as_ref() {
             return Ok(Some(format!(
                 "{source} is not mounted, because the image is built from it; what the app writes to {target} is not kept"
@@ -97,7 +97,16 @@ impl Service {
             return Ok((!mount.read_only)
                 .then(|| format!("{source} is copied into the image; changes that the app makes to it are not kept")));
         }
-        self.add_volume(mount)?;
+        // Docker would make a folder of it, too, which is never what was meant.
+        let is_missing_file = !local.exists()
+            && local.extension().is_some_and(|end| end != "d" && Path::new(target).extension() == Some(end));
+        ensure!(!is_missing_file, "{source} does not exist; create it as a file or a folder, or remove the mount");
+        ensure!(
+            !VolumeSettings::RESERVED.contains(&target.trim_end_matches('/')),
+            "{target} cannot be a volume; add :ro to copy {source} there with each deploy"
+        );
+        // The same in every checkout of the project.
+        self.add_volume(Some(Path::new(".").join(local.strip_prefix(&shared.folder)?)), target)?;
         if !local.exists() || local.read_dir().with_context(|| format!("cannot read {source}"))?.next().is_none() {
             return Ok(Some(format!("{source} becomes a volume on the app's host")));
         }
@@ -107,28 +116,43 @@ impl Service {
         )))
     }
 
-    fn add_volume(&mut self, Mount { source, target, .. }: &Mount) -> anyhow::Result<()> {
-        let name = source.as_deref().map(slug).filter(|name| !name.is_empty()).unwrap_or_else(|| slug(target));
+    fn add_volume(&mut self, source: Option<PathBuf>, target: &str) -> anyhow::Result<()> {
+        let name = source.as_ref().map(|source| slug(&source.to_string_lossy()));
+        let name = name.filter(|name| !name.is_empty()).unwrap_or_else(|| slug(target));
         // The end of a long path says the most.
         let name = name[name.len().saturating_sub(40)..].to_owned();
-        let source = source.as_ref().map(|source| source.trim_end_matches('/').to_owned());
         let known = self.volumes.insert(name.clone(), Volume { path: target.trim_end_matches('/').to_owned(), source });
         ensure!(known.is_none(), "two mounts would be the volume {name}; mount it once, or rename one");
         Ok(())
     }
 }
 
+/// Without links and `..`, also if its last parts do not exist.
+fn resolved(path: &Path) -> PathBuf {
+    path.components().fold(PathBuf::new(), |mut done, part| {
+        match part {
+            Component::ParentDir => drop(done.pop()),
+            part => done.push(part),
+        }
+        if done.has_root() { done.canonicalize().unwrap_or(done) } else { done }
+    })
+}
+
 pub(super) fn check_unshared(services: &[Service]) -> anyhow::Result<()> {
-    let mut users = BTreeMap::new();
+    let mut all: Vec<(&PathBuf, &String)> = Vec::new();
     for service in services {
-        for source in service.volumes.values().filter_map(|volume| volume.source.as_ref()) {
-            if let Some(other) = users.insert(source, &service.name) {
-                bail!(
-                    "{other} and {} share the volume {source}, but a volume belongs to one app; give each its own, or deploy both as \
-                     [processes] of one app",
-                    service.name
-                );
-            }
+        all.extend(service.volumes.values().filter_map(|volume| Some((volume.source.as_ref()?, &service.name))));
+    }
+    // The folders in a folder come right after it.
+    all.sort();
+    for (at, (source, service)) in all.iter().enumerate() {
+        let mut inside = all[at + 1..].iter().take_while(|(other, _)| other.starts_with(source));
+        if let Some((_, other)) = inside.find(|(_, other)| other != service) {
+            bail!(
+                "{service} and {other} share the volume {}, but a volume belongs to one app; give each its own, or deploy both as \
+                 [processes] of one app",
+                source.display()
+            );
         }
     }
     Ok(())

@@ -20,8 +20,10 @@ impl Node {
     pub(super) fn parse(text: &str, variables: &Variables) -> anyhow::Result<Self> {
         // `no` and `022` stay text. Errors do not quote lines, which may contain passwords.
         let options = serde_saphyr::options! { strict_booleans: true, leading_zero_numbers_as_strings: true, with_snippet: false };
-        let mut value = serde_saphyr::from_str_with_options(text, options)
-            .map_err(|error| anyhow!("it is not valid YAML: {error}"))?;
+        let mut value = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
+            let advice = if error.to_string().contains("out of range") { "; put the number in quotes" } else { "" };
+            anyhow!("it is not valid YAML: {error}{advice}")
+        })?;
         expand(&mut value, "", variables)?;
         Ok(Self { path: String::new(), value })
     }

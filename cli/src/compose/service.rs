@@ -60,7 +60,7 @@ impl Service {
         };
         let mut image = Image::of(&mut node, shared, notes)?;
         let public = ports::public(node.take("ports"), &app, notes)?;
-        let mut env = environment(&mut node, shared, &mut image)?;
+        let mut env = environment(&mut node, shared, &mut image, notes)?;
         // Pontoon sets PORT itself, to the port of this label.
         if let Some(port) = public.as_ref().map(|(_, port)| port.to_string()).or(env.remove("PORT")) {
             image.set("LABEL pontoon.port=", &port)?;
@@ -81,7 +81,7 @@ impl Service {
         };
         service.add_mounts(node.take("volumes"), shared, notes)?;
         let command = service.override_program(&mut node)?;
-        service.manifest = toml::to_string(&service.settings(&mut node, command, shared)?)?;
+        service.manifest = toml::to_string(&service.settings(&mut node, command, shared, notes)?)?;
         Manifest::parse(&service.manifest).map_err(|why| anyhow!("{}: the generated {why}", node.path))?;
         IMPLIED.iter().for_each(|key| drop(node.take(key)));
         notes.extend(node.ignored());
@@ -115,7 +115,13 @@ impl Service {
     }
 
     /// The content of its `pontoon.toml`.
-    fn settings(&mut self, node: &mut Node, command: Option<Vec<String>>, shared: &Shared) -> anyhow::Result<Value> {
+    fn settings(
+        &mut self,
+        node: &mut Node,
+        command: Option<Vec<String>>,
+        shared: &Shared,
+        notes: &mut Vec<String>,
+    ) -> anyhow::Result<Value> {
         let volumes: BTreeMap<_, _> =
             self.volumes.iter().map(|(name, volume)| (name, json!({ "path": volume.path }))).collect();
         let mut settings = json!({
@@ -124,9 +130,11 @@ impl Service {
             "health": { "type": "tcp", "timeout": "5m" },
             "volumes": volumes,
         });
-        if let Some(command) = health_command(node.take("healthcheck"))? {
+        let mut check = node.take("healthcheck");
+        if let Some(command) = health_command(&mut check)? {
             settings["health"]["command"] = command.into();
         }
+        notes.extend(check.ignored());
         if shared.one_shots.contains(&self.name) {
             let command = command
                 .with_context(|| format!("others wait for {} to complete, so it needs a `command`", node.path))?;
@@ -144,7 +152,12 @@ impl Service {
     }
 }
 
-fn environment(node: &mut Node, shared: &Shared, image: &mut Image) -> anyhow::Result<BTreeMap<String, String>> {
+fn environment(
+    node: &mut Node,
+    shared: &Shared,
+    image: &mut Image,
+    notes: &mut Vec<String>,
+) -> anyhow::Result<BTreeMap<String, String>> {
     let own = node.take("environment").values(&shared.variables)?;
     let mut env = env_file::merged(node.take("env_file"), own, shared)?;
     for name in env.keys() {
@@ -156,6 +169,10 @@ fn environment(node: &mut Node, shared: &Shared, image: &mut Image) -> anyhow::R
         env.extract_if(.., |name, _| name.contains(['.', '-', ':']) || name.starts_with(|c: char| c.is_ascii_digit()))
     {
         image.set(&format!("ENV {name}="), &value)?;
+        notes.push(format!(
+            "{}: because of its name, {name} becomes part of the image, which is not encrypted",
+            node.path
+        ));
     }
     Ok(env)
 }
@@ -175,22 +192,12 @@ fn scale(node: &mut Node, notes: &mut Vec<String>) -> anyhow::Result<SetScale> {
     let mut limits = resources.take("limits");
     let scale = SetScale {
         count: deploy.take("replicas").parsed()?.or(node.take("scale").parsed()?),
-        memory: memory(&limits.take("memory"))?.or(memory(&node.take("mem_limit"))?),
+        memory: limits.take("memory").parsed()?.or(node.take("mem_limit").parsed()?),
         cpu: limits.take("cpus").parsed()?.or(node.take("cpus").parsed()?),
         ..SetScale::default()
     };
     notes.extend([deploy, resources, limits].iter().filter_map(Node::ignored));
     Ok(scale)
-}
-
-/// Docker also takes fractions, as in `1.5G`.
-fn memory(node: &Node) -> anyhow::Result<Option<MemoryBytes>> {
-    let Some(text) = node.text()? else { return Ok(None) };
-    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    match (number.trim().parse::<f64>(), format!("1{unit}").parse()) {
-        (Ok(number), Ok(MemoryBytes(unit))) => Ok(Some(MemoryBytes((number * unit as f64) as u64))),
-        _ => bail!("{}: {text:?} is not an amount of memory; write it as in 512M", node.path),
-    }
 }
 
 /// The other names at which Docker would let other services find it.
@@ -202,7 +209,7 @@ fn aliases(node: &mut Node) -> anyhow::Result<Vec<String>> {
     Ok(names)
 }
 
-fn health_command(mut check: Node) -> anyhow::Result<Option<String>> {
+fn health_command(check: &mut Node) -> anyhow::Result<Option<String>> {
     let (test, is_disabled) = (check.take("test"), check.take("disable").parsed()?.unwrap_or(false));
     let in_shell = |line: &str| Some(format!("/bin/sh -c {}", quoted(line)));
     let is_line = test.value.is_string();

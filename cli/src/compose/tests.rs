@@ -128,6 +128,27 @@ fn a_folder_that_can_be_written_is_always_a_volume() {
 }
 
 #[test]
+fn a_volume_has_the_same_name_in_every_checkout() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("compose.yaml");
+    fs::write(&file, "services: { a: { image: a, volumes: ['${PWD}/store:/store'] } }").unwrap();
+    let project = load(&file, "shop".parse().ok(), [("PWD".into(), folder.path().display().to_string())].into());
+    assert_eq!(project.unwrap().services[0].volumes.keys().collect::<Vec<_>>(), ["store"]);
+}
+
+#[test]
+fn lines_of_an_env_file_may_end_in_cr() {
+    let project = with_files("services: { a: { image: a, env_file: e } }", &[("e", "# a comment\rA=1\rB=2\r")]);
+    assert_eq!(project.unwrap().services[0].env.values().collect::<Vec<_>>(), ["1", "2"]);
+}
+
+#[test]
+fn ignored_keys_of_a_health_check_are_named() {
+    let notes = with_keys("healthcheck: { test: 'true', start_period: 20m }").unwrap().notes;
+    assert_eq!(notes, ["ignored in services.a.healthcheck: start_period"]);
+}
+
+#[test]
 fn services_start_in_order_and_other_keys_are_named() {
     let yaml = "configs: {}\nservices:\n  a: { image: a, ports: [80], privileged: true, restart: always }\n  b: { image: b, depends_on: [shop] }\n  shop: { image: c, container_name: My_DB }";
     let project = with_files(yaml, &[]).unwrap();
@@ -149,6 +170,11 @@ fn what_cannot_work_is_refused_with_its_reason() {
         ("volumes: ['~/data:/data']", outside),
         (r"volumes: ['C:\data:/data']", outside),
         ("volumes: ['d:/d'] }\n  b: { image: b, volumes: ['d:/d']", "a and b share the volume d"),
+        ("volumes: ['./no/../../other:/host']", outside),
+        ("volumes: ['./d:/d'] }\n  b: { image: b, volumes: ['./e/../d/sub:/d']", "a and b share the volume ./d"),
+        ("volumes: ['./nginx.conf:/etc/nginx.conf']", "./nginx.conf does not exist"),
+        ("volumes: ['./app:/app']", "add :ro"),
+        ("environment: { A: 12345678901234567890123 }", "put the number in quotes"),
         ("depends_on: [a]", "part of a cycle"),
         ("ports: [http]", "services.a.ports: \"http\" is not a port"),
         ("user: \"a\\nRUN x\"", "must not contain a line break"),

@@ -116,6 +116,12 @@ async fn deploy_one(client: &Client, project: &Project, service: &Service, sourc
     if !others.is_empty() {
         output::note(&format!("note: {name} keeps variables that are not in the file: {}", others.join(", ")));
     }
+    for volume in client.data(name).await?.volumes.iter().filter(|volume| !service.volumes.contains_key(&volume.name)) {
+        output::note(&format!(
+            "note: the file does not mount the volume {} of {name}; its files stay, unused",
+            volume.name
+        ));
+    }
     // The cluster only scales process types that the live release has.
     let is_new_process = app.live.is_some() && !app.scale.contains_key(&service.process);
     if !is_new_process {

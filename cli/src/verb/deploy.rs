@@ -162,15 +162,15 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
         return Err(Usage("name the app to which the archive belongs: add --app NAME".into()).into());
     }
     let manifest = if is_archive { Manifest::default() } else { manifest_of(&args.path)? };
-    if args.dry_run {
-        return dry_run::run(session, &args, &manifest).await;
-    }
     if let Some(file) = crate::compose::find_in(&args.path).filter(|_| !args.path.join(crate::manifest::FILE).exists())
     {
         output::note(&format!(
             "this deploys the folder as one app; for its services, run `pontoon deploy {}`",
             file.display()
         ));
+    }
+    if args.dry_run {
+        return dry_run::run(session, &args, &manifest).await;
     }
     let chosen = which_app::choose(client, &args, &manifest).await?;
     let app = chosen.name.clone();

@@ -62,21 +62,25 @@ impl FromStr for MemoryBytes {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is not an amount of memory; write for example 256M or 1G");
+        let wrong = || format!("{text:?} is not an amount of memory or disk space; write for example 256M or 1G");
         let body = text.trim().trim_end_matches(['b', 'B']).trim_end_matches('i');
-        let (digits, unit) = match body.find(|c: char| !c.is_ascii_digit()) {
-            Some(at) => body.split_at(at),
-            None => (body, ""),
-        };
-        let factor = match unit.to_ascii_uppercase().as_str() {
+        let (number, unit) = body.split_at(body.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(body.len()));
+        let factor = match unit.trim_start().to_ascii_uppercase().as_str() {
             "" => 1,
             "K" => KIB,
             "M" => MIB,
             "G" => GIB,
+            "T" => 1024 * GIB,
             _ => return Err(wrong()),
         };
-        let number: u64 = digits.parse().map_err(|_| wrong())?;
-        number.checked_mul(factor).map(Self).ok_or_else(wrong)
+        let (whole, fraction) = number.split_once('.').filter(|_| factor > 1).unwrap_or((number, "0"));
+        let (whole, fraction): (u64, f64) =
+            whole.parse().ok().zip(format!("0.{fraction}").parse().ok()).ok_or_else(wrong)?;
+        whole
+            .checked_mul(factor)
+            .and_then(|bytes| bytes.checked_add((fraction * factor as f64) as u64))
+            .map(Self)
+            .ok_or_else(wrong)
     }
 }
 
@@ -120,7 +124,8 @@ mod tests {
         for (text, bytes) in [("256M", 256 * MIB), ("256MiB", 256 * MIB), ("1g", GIB), ("512k", 512 * KIB), ("7", 7)] {
             assert_eq!(text.parse(), Ok(MemoryBytes(bytes)), "{text}");
         }
-        for bad in ["", "M", "1.5G", "-1", "1T", "99999999999G"] {
+        assert_eq!(["1.5G", "1T"].map(str::parse), [1536, 1024 * 1024].map(|mib| Ok(MemoryBytes::mib(mib))));
+        for bad in ["", "M", "1.5", "1.5.1G", "-1", "1P", "99999999999G"] {
             assert!(bad.parse::<MemoryBytes>().is_err(), "{bad}");
         }
     }

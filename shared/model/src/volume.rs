@@ -26,7 +26,8 @@ impl VolumeSettings {
     pub const MOST: usize = 20;
 
     /// Folders that belong to the system or to Pontoon; a volume there would hide what programs need.
-    const RESERVED: [&str; 10] = ["/app", "/bin", "/dev", "/etc", "/lib", "/pontoon", "/proc", "/sbin", "/sys", "/usr"];
+    pub const RESERVED: [&str; 10] =
+        ["/app", "/bin", "/dev", "/etc", "/lib", "/pontoon", "/proc", "/sbin", "/sys", "/usr"];
 
     pub fn size(&self) -> Option<MemoryBytes> {
         self.size.as_ref()?.parse().ok()
@@ -46,7 +47,9 @@ impl VolumeSettings {
             && path[1..].split('/').all(|part| !matches!(part, "" | "." | ".."))
             && path.chars().all(|c| !c.is_control());
         if !is_plain {
-            return Err(format!("{name} has the path {path:?}; it is a full path such as \"/data\""));
+            return Err(format!(
+                "{name} has the path {path:?}; write a full path without a slash at its end, such as \"/data\""
+            ));
         }
         if Self::RESERVED.contains(&path) {
             return Err(format!(
