@@ -47,7 +47,7 @@ fn an_app_gets_servos_as_its_queue_grows_and_sleeps_until_somebody_needs_it() ->
     })?;
     eprintln!("{VISITORS} requests were answered within {:?}", begun.elapsed());
     let log = cluster.json(&["autoscale", "log", "--app", APP])?;
-    let starts = log.as_array().into_iter().flatten().filter(|decision| decision["from"] == 0 && decision["to"] == 1);
+    let starts = log.as_array().into_iter().flatten().filter(|decision| decision["text"] == "somebody needs it");
     ensure!(starts.count() == 1, "{log}");
     until("one start", PATIENCE, || cluster.until_routed(APP, 1))
 }

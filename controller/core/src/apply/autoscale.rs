@@ -65,8 +65,10 @@ impl State {
         };
         let decision = ScaleDecision { at: self.header.time, process: process.clone(), from, to, text };
         let mut row = self.autoscale_row(name);
-        let is_known =
-            |last: &ScaleDecision| last.process == *process && (last.from, last.to) == (from, to) && from == to;
+        // Several requests may each wake the app.
+        let is_known = |last: &ScaleDecision| {
+            from == to && last.process == *process && last.to == to && (last.from == from || last.text == decision.text)
+        };
         if !row.decisions.back().is_some_and(is_known) {
             row.decisions.push_back(decision);
             let excess = row.decisions.len().saturating_sub(AutoscaleRow::MOST_DECISIONS);

@@ -44,10 +44,23 @@ pub(super) struct Autoscaler {
 struct Known {
     in_flight: VecDeque<f64>,
     memories: BTreeMap<ProcessName, Memory>,
-    /// When it had requests last, or was woken.
-    needed_at: Option<Timestamp>,
+    idleness: Idleness,
     /// The past, and the hour in which it was read.
     past: Option<(u64, Past)>,
+}
+
+/// When an app had requests last, or was woken.
+#[derive(Default)]
+struct Idleness(Option<Timestamp>);
+
+impl Idleness {
+    /// After a yes the time starts over, as the app may be woken before the next call.
+    fn is_time_to_sleep(&mut self, is_needed: bool, after: Duration, now: Timestamp) -> bool {
+        if is_needed || self.0.is_none() {
+            self.0 = Some(now);
+        }
+        self.0.take_if(|needed_at| now.since(*needed_at) >= after).is_some()
+    }
 }
 
 /// What balancers and agents have reported lately.
@@ -151,11 +164,9 @@ fn decide(
         let mut floors = floors(rules, past, now);
         let scale = |to: u32, why: String| ScaleByRules { app: app.name.clone(), process: process.clone(), to, why };
         if let Some(after) = rules.sleep_after_s.filter(|_| *process == ProcessName::web() && floors.is_empty()) {
-            let is_needed = counts.0 == 0 || requests.is_some_and(|row| row.in_flight + row.windows[0].requests > 0);
-            let needed_at = *known.needed_at.get_or_insert(now);
-            if is_needed {
-                known.needed_at = Some(now);
-            } else if now.since(needed_at).as_secs() >= after.into() {
+            // Those of the last minute: a request may fall between two reports of the last ten seconds.
+            let is_needed = counts.0 == 0 || requests.is_some_and(|row| row.in_flight + row.windows[1].requests > 0);
+            if known.idleness.is_time_to_sleep(is_needed, Duration::from_secs(after.into()), now) {
                 changes.push(scale(0, format!("there was no request for {} min", after / 60)));
                 continue;
             }
@@ -216,4 +227,17 @@ fn floors(rules: &AutoscaleRules, past: Option<&Past>, now: Timestamp) -> Vec<Fl
         Some(Floor { count, why: format!("{count} were needed at this time of the last weeks") }).filter(|_| count > 0)
     });
     by_time.into_iter().chain(expected).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_app_that_is_woken_at_once_stays_awake_for_the_whole_time() {
+        let mut idleness = Idleness::default();
+        let sleeps =
+            |second: &u64| idleness.is_time_to_sleep(*second == 20, Duration::from_secs(60), Timestamp(second * 1000));
+        assert_eq!((0..200).step_by(10).filter(sleeps).collect::<Vec<_>>(), [80, 150]);
+    }
 }
