@@ -18,6 +18,9 @@ use crate::runtime::{Runtime, RuntimeError};
 
 /// Maximum of lines in one chunk (the limit of `LogChunk`).
 const LINES_PER_CHUNK: usize = 200;
+/// How long a line waits for others. Docker hands them over one by one, and HTTP/2 closes a connection on which a slow reader leaves a
+/// few hundred small frames unread.
+const GATHER: Duration = Duration::from_millis(50);
 /// Chunks that are not sent yet. When the queue is full, reading the log waits, but the servo does not.
 const QUEUE: usize = 4;
 /// Interval between two tries to read new lines.
@@ -65,7 +68,7 @@ impl LogReader {
         let mut any = false;
         loop {
             let lines = self.runtime.logs(servo, tail, since, request.follow);
-            let mut chunks = std::pin::pin!(lines.ready_chunks(LINES_PER_CHUNK));
+            let mut chunks = std::pin::pin!(tokio_stream::StreamExt::chunks_timeout(lines, LINES_PER_CHUNK, GATHER));
             let mut failed = None;
             while let Some(chunk) = chunks.next().await {
                 let mut lines = Vec::with_capacity(chunk.len());

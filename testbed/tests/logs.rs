@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Read};
 use std::net::{SocketAddr, TcpListener};
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -189,9 +189,12 @@ fn a_reader_that_falls_behind_blocks_nothing_and_is_told_of_each_gap() -> Result
     ];
     cluster.run(&["deploy", &app::write(folder.path(), "flood", &files)?.to_string_lossy()])?.ok()?;
     let mut reader = cluster.command(&["logs", "-f", "--app", "flood"])?.stdout(Stdio::piped()).spawn()?;
-    let mut lines = BufReader::new(reader.stdout.take().context("its output")?).lines();
-    let mut read = || {
-        ensure!(lines.next().context("a first line")??.ends_with("line 0"));
+    let output = BufReader::new(reader.stdout.take().context("its output")?);
+    // A thread, so that the wait for a line has a limit. It reads only as fast as lines are taken.
+    let (sender, lines) = mpsc::sync_channel(1_000);
+    thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
+    let read = || {
+        ensure!(lines.recv_timeout(PATIENCE).context("a first line")?.ends_with("line 0"));
         // Nothing is read meanwhile, as with `pontoon logs -f | less`.
         ensure!(cluster.get(0, "flood.localhost", "/flood")?.0 == 200);
         cluster.run(&["exec", "--app", "flood", "sleep 5"])?.ok()?;
@@ -200,7 +203,7 @@ fn a_reader_that_falls_behind_blocks_nothing_and_is_told_of_each_gap() -> Result
 
         let (mut last, mut is_announced, mut gaps) = (0, false, 0);
         while last < 600_000 {
-            let line = lines.next().with_context(|| format!("a line after {last}"))??;
+            let line = lines.recv_timeout(PATIENCE).with_context(|| format!("a line after {last}"))?;
             if line.contains("[pontoon] output is missing here") {
                 (is_announced, gaps) = (true, gaps + 1);
                 continue;

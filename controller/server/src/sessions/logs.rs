@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
@@ -59,6 +59,7 @@ struct OpenStream {
 #[derive(Debug)]
 pub struct LogStream {
     chunks: mpsc::Receiver<LogChunk>,
+    has_ended: bool,
     _guard: Option<StreamGuard>,
 }
 
@@ -66,7 +67,14 @@ impl Stream for LogStream {
     type Item = LogChunk;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<LogChunk>> {
-        self.chunks.poll_recv(context)
+        if self.has_ended {
+            return Poll::Ready(None);
+        }
+        // Its sender is dropped without a word when the connection of the push ends, or when this reader was too slow.
+        let broken = || ended(0, "the stream from its host broke, or was not read for too long");
+        let chunk = ready!(self.chunks.poll_recv(context)).unwrap_or_else(broken);
+        self.has_ended = chunk.end.is_some();
+        Poll::Ready(Some(chunk))
     }
 }
 
@@ -135,7 +143,7 @@ impl Logs {
         let is_kept = matches!(request.source, LogSource::Kept { .. });
         if is_kept && !self.directory.capabilities(&request.host)?.kept_logs {
             // An older agent keeps none.
-            return Some(LogStream { chunks, _guard: None });
+            return Some(LogStream { chunks, has_ended: true, _guard: None });
         }
         let opened = OpenStream { host: request.host.clone(), sender: Some(sender) };
         self.streams.lock().insert(stream, opened);
@@ -157,7 +165,7 @@ impl Logs {
                     .try_send(ended(stream, format!("the host sent nothing within {} s", PUSH_TIMEOUT.as_secs())));
             }
         });
-        Some(LogStream { chunks, _guard: Some(guard) })
+        Some(LogStream { chunks, has_ended: false, _guard: Some(guard) })
     }
 
     /// Forwards what the agent of `host` pushes, until the log ends or its reader is gone.
@@ -234,5 +242,22 @@ fn forwarded(mut inbound: Streaming<LogChunk>) -> LogStream {
             }
         }
     });
-    LogStream { chunks, _guard: None }
+    LogStream { chunks, has_ended: false, _guard: None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_log_whose_sender_is_dropped_ends_with_a_reason() {
+        for (sent, is_broken) in [(None, true), (Some(String::new()), false)] {
+            let (sender, chunks) = mpsc::channel(1);
+            sender.try_send(LogChunk { stream: 1, lines: Vec::new(), end: sent }).unwrap();
+            drop(sender);
+            let log = LogStream { chunks, has_ended: false, _guard: None };
+            let ends: Vec<String> = log.filter_map(async |chunk| chunk.end).collect().await;
+            assert_eq!(ends.iter().map(|why| why.contains("broke")).collect::<Vec<_>>(), [is_broken]);
+        }
+    }
 }
