@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::extract::{Form, Path};
 use axum::response::Redirect;
-use http::Method;
+use http::{HeaderMap, Method};
 use maud::{Markup, html};
 use pontoon_api::autoscale::Autoscale;
 use pontoon_api::history::{AppPoint, History};
@@ -18,11 +18,11 @@ use serde::de::IgnoredAny;
 use super::overview::app_state;
 use super::{Once, apps, logs, then};
 use crate::api::{Answer, Api, Failure};
-use crate::charts;
 use crate::layout::{self, State, state};
 use crate::text::{message, millis, time};
+use crate::{charts, session};
 
-pub(crate) async fn show(api: Api, Path(name): Path<AppName>) -> Answer<Markup> {
+pub(crate) async fn show(api: Api, Path(name): Path<AppName>, headers: HeaderMap) -> Answer<Markup> {
     let base = format!("/v1/apps/{name}");
     let [servos, requests, history, log] =
         ["servos", "requests", "history?points=120", "logs?tail=15"].map(|path| format!("{base}/{path}"));
@@ -35,8 +35,12 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>) -> Answer<Markup> 
         api.log(&log, 15, |_| true),
     );
     let (app, servos) = (app?, servos?);
-    let (usage, autoscale) =
-        (usage.unwrap_or_default(), api.get(&format!("{base}/autoscale")).await.unwrap_or_default());
+    let usage = usage.unwrap_or_default();
+    // The answer takes weeks of history to compute, and no update shows it.
+    let autoscale = match session::is_update(&headers) {
+        true => Autoscale::default(),
+        false => api.get(&format!("{base}/autoscale")).await.unwrap_or_default(),
+    };
     Ok(layout::app_page(
         &name,
         "",
