@@ -200,7 +200,7 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
         report(packed, args.verbose, &progress);
     }
     if before.is_none() {
-        before = create_app(client, &app, &manifest, &progress).await?;
+        before = create_app(client, &app, &progress).await?;
     }
 
     let source = match send(client, &app, &origin, &progress).await {
@@ -351,22 +351,11 @@ async fn undo(
 }
 
 /// Creates the app. Returns the one that somebody else has created meanwhile, if there is one.
-async fn create_app(
-    client: &Client,
-    app: &AppName,
-    manifest: &Manifest,
-    progress: &Progress,
-) -> anyhow::Result<Option<App>> {
+async fn create_app(client: &Client, app: &AppName, progress: &Progress) -> anyhow::Result<Option<App>> {
     match client.create_app(app).await {
         Ok(_) => progress.line(&format!("created the app {app}")),
         Err(error) if error.code() == Some(ErrorCode::Conflict) => return Ok(Some(client.app(app).await?)),
         Err(error) => return Err(error.into()),
-    }
-    for scale in &manifest.scale {
-        if let Err(error) = client.set_scale(app, scale).await {
-            let error = anyhow::Error::from(error).context("cannot apply [scale] of pontoon.toml");
-            return Err(undo(client, app, true, error, progress).await);
-        }
     }
     Ok(None)
 }

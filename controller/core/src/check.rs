@@ -74,6 +74,15 @@ fn apps(state: &State, found: &mut Vec<String>) {
             found.push(format!("{app}: the build, release or deployment of a side release is not there: {beside:?}"));
         }
     }
+    for row in state.undo.values() {
+        let is_current = |app: &Arc<App>| {
+            app.deployment == Some(row.deployment) || app.live.is_some_and(|live| live.deployment == row.deployment)
+        };
+        if !state.app(&row.app).is_some_and(is_current) {
+            found
+                .push(format!("{}: deployment {} is over, but still has settings to restore", row.app, row.deployment));
+        }
+    }
     for app in state.jobs.keys().filter(|app| state.app(app).is_none()) {
         found.push(format!("runs of jobs of {app}: no such app"));
     }

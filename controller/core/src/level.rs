@@ -26,6 +26,16 @@ pub const FACTS: u32 = 4;
 /// From this level on there are webhooks.
 pub const WEBHOOKS: u32 = 4;
 
+/// From this level on a failed deployment restores exactly the settings that were changed for it, and builds carry `[scale]` and
+/// `[autoscale]`.
+pub const UNDO: u32 = 5;
+
+/// From this level on the state knows whether a failover must keep every write.
+pub(crate) const LOSSLESS_FAILOVER: u32 = 5;
+
+/// From this level on the state knows about clones of hosts.
+pub const CLONES: u32 = 5;
+
 /// Kind, version, and the lowest level at which they may be written. Everything not listed may always be written.
 const NEEDS: &[(u16, u16, u32)] = &[
     // ChangeLabels, and the App that has labels.
@@ -159,11 +169,15 @@ const NEEDS: &[(u16, u16, u32)] = &[
     (197, 1, 4),
     (196, 1, 4),
     (67, 1, 4),
+    // What a failed deployment restores.
+    (76, 1, UNDO),
+    // NoteClone.
+    (230, 1, CLONES),
     // Only in test builds: NextLevelProbe, and the App that has a note.
     #[cfg(feature = "next-level")]
-    (290, 1, 5),
+    (290, 1, 6),
     #[cfg(feature = "next-level")]
-    (1, 3, 5),
+    (1, 3, 6),
 ];
 
 /// The lowest level at which `version` of `kind` may be written.
@@ -182,8 +196,8 @@ mod tests {
     use pontoon_model::{
         AccessRow, AcmeRow, ApiToken, App, AutoscaleRow, BackupsRow, Build, Certificate, Challenge, ChosenTiming,
         CopiesRow, DomainRow, EdgeKeys, EdgeStamp, Host, JobsRow, LinksRow, LogDrainsRow, Machine, OpenPortsRow,
-        OrderRow, PeerRow, PoolRow, PortRow, Release, SealingKey, SideReleasesRow, SourcesRow, TrafficRow, VolumesRow,
-        WebhooksRow,
+        OrderRow, PeerRow, PoolRow, PortRow, Release, SealingKey, SideReleasesRow, SourcesRow, TrafficRow, UndoRow,
+        VolumesRow, WebhooksRow,
     };
 
     use super::*;
@@ -207,6 +221,7 @@ mod tests {
                 (VolumesRow::KIND, VolumesRow::VERSION),
                 (CopiesRow::KIND, CopiesRow::VERSION),
                 (LinksRow::KIND, LinksRow::VERSION),
+                (UndoRow::KIND, UndoRow::VERSION),
                 (BackupsRow::KIND, BackupsRow::VERSION),
                 (LogDrainsRow::KIND, LogDrainsRow::VERSION),
                 (Release::KIND, Release::VERSION),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pontoon_core::command::*;
-use pontoon_core::{Outcome, RejectedKind, Reply, internal, volumes};
+use pontoon_core::{Outcome, RejectedKind, Reply, internal, level, volumes};
 use pontoon_model::*;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -17,7 +17,7 @@ fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
 /// Hosts `a` and `b` in one site and `c` in another, with the service `db` on `a`.
 fn world() -> World {
     let mut world = World::new();
-    (2..=4).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
+    (2..=level::NEWEST).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
     for (host, site) in [("a", "east"), ("b", "east"), ("c", "west")] {
         world.host(host, site, MemoryBytes::mib(4096));
         let incarnation = world.state.host(&name(host)).unwrap().incarnation;

@@ -770,6 +770,14 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "VolumesRow", &VolumesRow { app: name("web"), host: name("a"), volumes });
     row(&mut text, "CopiesRow", &CopiesRow { app: name("web"), copies: copies(at) });
     row(&mut text, "LinksRow", &LinksRow { app: name("web"), links: [("db".into(), link())].into() });
+    let undo = Undo {
+        env: [("NEW".into(), None), ("OLD".into(), Some("old".into()))].into(),
+        links: [("db".into(), Some(link()))].into(),
+        counts: [(ProcessName::web(), Some(Count::anywhere(2)))].into(),
+        sizes: [(ProcessName::web(), Some(size))].into(),
+        autoscale: [(ProcessName::web(), Some(autoscale_rules()))].into(),
+    };
+    row(&mut text, "UndoRow", &UndoRow { deployment: DeploymentId(6), app: name("web"), undo });
     row(&mut text, "LogDrainsRow", &LogDrainsRow { drains: [("logs".into(), log_drain())].into() });
     row(&mut text, "BackupsRow", &BackupsRow { target: backup_target(), progress });
     row(&mut text, "WebhooksRow", &WebhooksRow { hooks, notices: vec![notice], told });

@@ -12,3 +12,4 @@ mod properties;
 mod scenarios;
 mod sealing;
 mod trust;
+mod undo;

@@ -58,12 +58,9 @@ impl App {
         self.been_live.range(..self.live?.release).next_back().copied()
     }
 
-    /// Wanted number and size of the servos of a process type. By default one `web` and none of the others, as in Heroku.
+    /// Wanted number and size of the servos of a process type.
     pub fn scale_of(&self, process: &ProcessName) -> Scale {
-        self.scale.get(process).cloned().unwrap_or_else(|| {
-            let count = Count::anywhere(u32::from(*process == ProcessName::web()));
-            Scale { count, size: Size::default() }
-        })
+        self.scale.get(process).cloned().unwrap_or_else(|| Scale::default_of(process))
     }
 }
 
@@ -80,6 +77,13 @@ pub struct Live {
 pub struct Scale {
     pub count: Count,
     pub size: Size,
+}
+
+impl Scale {
+    /// One `web` and none of the others, as in Heroku.
+    pub fn default_of(process: &ProcessName) -> Self {
+        Self { count: Count::anywhere(u32::from(*process == ProcessName::web())), size: Size::default() }
+    }
 }
 
 /// The wanted number of servos.

@@ -49,6 +49,7 @@ pub mod token;
 pub mod traffic;
 pub mod trust;
 pub mod trust_versions;
+mod undo;
 pub mod units;
 mod volume;
 mod webhook;
@@ -69,7 +70,7 @@ pub use deployment::{Deployment, Phase};
 pub use digest::{BlobRef, Digest};
 pub use domain::{Domain, DomainRow, InvalidDomain};
 pub use edge::{EdgeEntry, EdgeKey, EdgeKeys, EdgeStamp, EdgeTable};
-pub use host::{Capacity, Host, HostFacts, HostState, MEMORY_CGROUP_OFF, Pressure, RuntimeKind};
+pub use host::{Capacity, Host, HostClone, HostFacts, HostState, MEMORY_CGROUP_OFF, Pressure, RuntimeKind};
 pub use ids::{
     BuildId, ControllerId, DeploymentId, IdempotencyKey, Incarnation, ReleaseNumber, RouteVersion, ServoId, TokenId,
 };
@@ -97,12 +98,13 @@ pub use timing::ChosenTiming;
 pub use token::{ApiToken, Scope};
 pub use traffic::{Traffic, TrafficRow};
 pub use trust::{AuthorityRow, Founding, JoinToken, Machine, MachineRole, RevokedKey, Secret};
+pub use undo::{Previous, Undo, UndoRow};
 pub use units::{CpuMillis, MemoryBytes};
 pub use volume::{Volume, VolumeSettings, VolumesRow};
 pub use webhook::{Notice, Webhook, WebhooksRow};
 
 /// The newest feature level that this version of Pontoon can read and write (docs/decisions/0006).
-pub const NEWEST_LEVEL: u32 = if cfg!(feature = "next-level") { 5 } else { 4 };
+pub const NEWEST_LEVEL: u32 = if cfg!(feature = "next-level") { 6 } else { 5 };
 
 /// The version of Pontoon that is reported to machines and users. Builds for the upgrade test get a suffix.
 pub const VERSION: &str =

@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Architecture, BlobRef, Digest, Job, Language, MemoryBytes, ProcessName, Runtime, Secret, ServiceSettings,
-    SnapshotSchedule, VolumeSettings,
+    Architecture, AutoscaleRules, BlobRef, Digest, Job, Language, MemoryBytes, ProcessName, Runtime, Scale, Secret,
+    ServiceSettings, SnapshotSchedule, VolumeSettings,
 };
 
 /// Settings of a release. They are stored as JSON text ([`as_json`]), so that a setting can be added without a new layout of the
@@ -101,6 +101,12 @@ pub struct ReleaseSettings {
     /// Only of builds that have ended: their output.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub build_log: Option<BlobRef>,
+    /// `[scale]`, only of builds: applied with their release, as long as the app has never been live. From feature level 5 on.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub initial_scale: BTreeMap<ProcessName, Scale>,
+    /// `[autoscale]`: becomes the app's rules when a deploy of this release goes live. From feature level 5 on.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub autoscale: BTreeMap<ProcessName, AutoscaleRules>,
     /// Settings of newer versions of Pontoon. They are kept, because controllers of different versions must store the same.
     #[serde(flatten)]
     pub newer: BTreeMap<String, serde_json::Value>,

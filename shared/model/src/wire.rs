@@ -254,6 +254,7 @@ wire! {
     73, 1 => crate::VolumesRow;
     74, 1 => crate::CopiesRow;
     75, 1 => crate::LinksRow;
+    76, 1 => crate::UndoRow;
     304, 1 => crate::InternalTable;
 }
 

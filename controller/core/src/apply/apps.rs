@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use pontoon_model::{App, AppName, MemoryBytes, Phase, ProcessName, ReleaseReason, Scale, Secret, SiteName, Size};
+use pontoon_model::{
+    App, AppName, MemoryBytes, Phase, ProcessName, ReleaseNumber, ReleaseReason, Scale, Secret, SiteName, Size, Undo,
+};
 
-use crate::command::{ChangeEnv, ChangeSettings, CreateApp, DestroyApp, SetScale};
+use crate::command::{ChangeEnv, ChangeSettings, CreateApp, DestroyApp, SetScale, StageEnv};
+use crate::level::UNDO;
 use crate::{Outcome, Rejected, Reply, Settings, State};
 
 /// Limit per process type: a higher number is a typing error. Controllers rely on this limit when they send a route to balancers,
@@ -18,6 +21,20 @@ pub const MAX_CPU: u32 = 1_024_000;
 pub const MAX_ENV_VALUE: usize = 32 * 1024;
 /// All variables of one app together, in bytes.
 pub const MAX_ENV_TOTAL: usize = 128 * 1024;
+
+impl SetScale {
+    /// `scale` with the fields that this command has.
+    pub fn applied_to(&self, mut scale: Scale) -> Scale {
+        if let Some(count) = self.anywhere {
+            scale.count.anywhere = count;
+        }
+        if let Some(in_site) = &self.in_site {
+            scale.count.in_site = in_site.iter().filter(|(_, n)| **n > 0).map(|(s, n)| (s.clone(), *n)).collect();
+        }
+        scale.size = Size { memory: self.memory.unwrap_or(scale.size.memory), cpu: self.cpu.unwrap_or(scale.size.cpu) };
+        scale
+    }
+}
 
 impl State {
     pub(super) fn create_app(&mut self, command: &CreateApp) -> Outcome {
@@ -60,15 +77,7 @@ impl State {
         self.check_sites(command)?;
         self.check_hosts(command)?;
         let old = app.scale_of(&command.process);
-        let mut scale = old.clone();
-        if let Some(count) = command.anywhere {
-            scale.count.anywhere = count;
-        }
-        if let Some(in_site) = &command.in_site {
-            scale.count.in_site = in_site.iter().filter(|(_, n)| **n > 0).map(|(s, n)| (s.clone(), *n)).collect();
-        }
-        scale.size =
-            Size { memory: command.memory.unwrap_or(old.size.memory), cpu: command.cpu.unwrap_or(old.size.cpu) };
+        let scale = command.applied_to(old.clone());
         check_scale(&scale)?;
         let is_stateful = self
             .live_release(&app.name)
@@ -94,6 +103,36 @@ impl State {
             }
             _ => Ok(Reply::Done),
         }
+    }
+
+    /// Refuses a `[scale]` that `pontoon scale` would refuse.
+    pub(super) fn check_initial_scale(&self, app: &App, wanted: &BTreeMap<ProcessName, Scale>) -> Result<(), Rejected> {
+        let (mut trial, default) = (self.clone(), Size::default());
+        for (process, Scale { count, size }) in
+            wanted.iter().filter(|(process, _)| self.takes_initial_scale(app, process))
+        {
+            let command = SetScale {
+                app: app.name.clone(),
+                process: process.clone(),
+                anywhere: Some(count.anywhere),
+                in_site: Some(count.in_site.clone()),
+                memory: Some(size.memory).filter(|memory| *memory != default.memory),
+                cpu: Some(size.cpu).filter(|cpu| *cpu != default.cpu),
+            };
+            let within =
+                |why: Rejected| Rejected { message: format!("[scale] of pontoon.toml: {}", why.message), ..why };
+            trial.set_scale(&command).map_err(within)?;
+        }
+        Ok(())
+    }
+
+    /// `[scale]` counts until the app has been live, except where somebody has set the scale. That of an earlier deploy which is still
+    /// in progress does not count as such.
+    pub(super) fn takes_initial_scale(&self, app: &App, process: &ProcessName) -> bool {
+        let undo = app.deployment.and_then(|id| self.undo.get(&id)).map(|row| &row.undo);
+        let is_from_deploy =
+            undo.is_some_and(|undo| undo.counts.contains_key(process) && undo.sizes.contains_key(process));
+        app.live.is_none() && (is_from_deploy || !app.scale.contains_key(process))
     }
 
     pub(super) fn check_process(&self, app: &App, process: &ProcessName) -> Result<(), Rejected> {
@@ -141,13 +180,34 @@ impl State {
 
     pub(super) fn change_env(&mut self, command: &ChangeEnv) -> Outcome {
         let ChangeEnv { app, set, unset } = command;
-        let live = match self.set_env(app, set, unset)? {
-            false => None,
-            true => self.app(app).and_then(|app| app.live),
+        let is_changed = self.set_env(app, set, unset)?;
+        self.deploy_env(app, set.keys().chain(unset).cloned().collect(), is_changed)
+    }
+
+    /// Gives the servos the app's values of `keys`. These may have been staged, or be on their way in another deployment.
+    pub(super) fn deploy_env(&mut self, name: &AppName, keys: Vec<String>, is_changed: bool) -> Outcome {
+        let app = self.app_or_reject(name)?;
+        let Some(live) = app.live else { return Ok(Reply::Done) };
+        let has_values = |release: ReleaseNumber| {
+            self.release(name, release).is_some_and(|row| keys.iter().all(|key| row.env.get(key) == app.env.get(key)))
         };
-        let Some(live) = live else { return Ok(Reply::Done) };
-        let keys = set.keys().chain(unset).cloned().collect();
-        self.release_again(app, live.release, ReleaseReason::Env { keys }, true)
+        match app.deployment.and_then(|id| self.deployment(id)) {
+            _ if is_changed => {}
+            _ if self.header.feature_level < UNDO => return Ok(Reply::Done),
+            Some(next) if !has_values(next.release) => {}
+            _ if has_values(live.release) => return Ok(Reply::Done),
+            Some(next) => return Ok(Reply::Release { number: next.release, deployment: next.id }),
+            None => {}
+        }
+        self.release_again(name, live.release, ReleaseReason::Env { keys }, true)
+    }
+
+    /// The values stay, even if a deployment that has set the same ones fails.
+    pub(super) fn stage_env(&mut self, StageEnv { app, set, unset }: &StageEnv) -> Outcome {
+        self.set_env(app, set, unset)?;
+        let env = set.keys().chain(unset).map(|key| (key.clone(), None)).collect();
+        self.make_final(app, &Undo { env, ..Undo::default() });
+        Ok(Reply::Done)
     }
 
     /// Changes the environment of later releases. Returns false if it has these values already.

@@ -1,6 +1,10 @@
 //! Apps whose number of servos follows their load. The leader decides; the rules, reported numbers and decisions are here.
 
-use pontoon_model::{AppName, AutoscaleRow, Reported, ScaleDecision};
+use std::collections::BTreeMap;
+
+use pontoon_model::{
+    AppName, AutoscaleRow, AutoscaleRules, Deployment, ProcessName, ReleaseReason, Reported, ScaleDecision,
+};
 
 use crate::command::{ReportMetric, ScaleByRules, SetAutoscale, SetScale};
 use crate::{Outcome, Rejected, Reply, State};
@@ -9,20 +13,30 @@ impl State {
     pub(super) fn set_autoscale(&mut self, command: &SetAutoscale) -> Outcome {
         let SetAutoscale { app: name, rules } = command;
         self.app_or_reject(name)?;
-        // They may be for a process type that the next release brings.
-        for (process, rules) in rules {
-            rules.check().map_err(|why| Rejected::invalid(format!("{process} {why}")))?;
+        check_rules(rules)?;
+        self.put_autoscale_rules(name, rules.clone());
+        Ok(Reply::Done)
+    }
+
+    /// Applies `[autoscale]` of a release that goes live. Releases that only repeat its files leave the rules as they are.
+    pub(super) fn apply_release_autoscale(&mut self, deployment: &Deployment) {
+        let name = &deployment.app;
+        let release = self.release(name, deployment.release);
+        let deployed = release.filter(|release| matches!(release.reason, ReleaseReason::Deploy { .. }));
+        if let Some(rules) = deployed.map(|row| row.settings.autoscale.clone()).filter(|rules| !rules.is_empty()) {
+            let before = self.app_settings(name);
+            self.put_autoscale_rules(name, rules);
+            self.undo_with(deployment.id, name, before);
         }
+    }
+
+    pub(super) fn put_autoscale_rules(&mut self, name: &AppName, rules: BTreeMap<ProcessName, AutoscaleRules>) {
         // Whether requests wake the app is part of its routes.
         self.touch_routes();
-        if rules.is_empty() {
-            self.autoscale.remove(name);
-            return Ok(Reply::Done);
-        }
-        let mut row = self.autoscale_row(name);
-        row.rules = rules.clone();
-        self.autoscale.insert(name.clone(), row.into());
-        Ok(Reply::Done)
+        match rules.is_empty() {
+            true => self.autoscale.remove(name),
+            false => self.autoscale.insert(name.clone(), AutoscaleRow { rules, ..self.autoscale_row(name) }.into()),
+        };
     }
 
     pub(super) fn report_metric(&mut self, command: &ReportMetric) -> Outcome {
@@ -81,4 +95,11 @@ impl State {
     fn autoscale_row(&self, app: &AppName) -> AutoscaleRow {
         self.autoscale.get(app).map(|row| AutoscaleRow::clone(row)).unwrap_or_else(|| AutoscaleRow::new(app.clone()))
     }
+}
+
+/// Does not check the process types: the next release may bring them.
+pub(super) fn check_rules(rules: &BTreeMap<ProcessName, AutoscaleRules>) -> Result<(), Rejected> {
+    rules
+        .iter()
+        .try_for_each(|(process, rules)| rules.check().map_err(|why| Rejected::invalid(format!("{process} {why}"))))
 }

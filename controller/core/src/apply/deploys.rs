@@ -1,13 +1,18 @@
 //! Builds, releases and deployments.
 
+use std::collections::BTreeMap;
+
 use pontoon_model::{
     App, AppName, BlobRef, Build, BuildId, BuildOutcome, BuildState, Deployment, DeploymentId, Digest,
-    OtherArchitecture, Phase, ProcessName, Release, ReleaseNumber, ReleaseReason, ReleaseSettings, SideReleaseOrigin,
+    OtherArchitecture, Phase, Previous, ProcessName, Release, ReleaseNumber, ReleaseReason, ReleaseSettings, Secret,
+    SideReleaseOrigin,
 };
 
+use super::autoscale::check_rules;
 use super::side_release::has_own_variables;
+use super::undo::{difference, patch};
 use crate::command::{BuildSource, CancelBuild, CancelDeployment, EndBuild, Restart};
-use crate::level::CAREFUL_DEPLOYS;
+use crate::level::{CAREFUL_DEPLOYS, UNDO};
 use crate::{Op, Outcome, Rejected, Reply, State};
 
 impl State {
@@ -32,6 +37,8 @@ impl State {
         }
         let volumes = &command.settings.volumes;
         volumes.iter().try_for_each(|(name, volume)| volume.check(name)).map_err(Rejected::invalid)?;
+        check_rules(&command.settings.autoscale)?;
+        self.check_initial_scale(&app, &command.settings.initial_scale)?;
         let id = BuildId(self.next_id());
         self.put_build(Build {
             id,
@@ -103,7 +110,10 @@ impl State {
             self.add_bundle(&build.app, wanted, bundle, &command.facts.parts);
             return Ok(Reply::Done);
         }
-        let app = self.app_or_reject(&build.app)?;
+        let mut app = self.app_or_reject(&build.app)?;
+        let mut scale = build.settings.initial_scale.clone();
+        scale.retain(|process, _| self.takes_initial_scale(&app, process));
+        app.scale.extend(scale);
         let architecture = self.hosts.get(&command.host).and_then(|host| host.facts.architecture.clone());
         let (mut env, mut preview) = (app.env.clone(), build.settings.preview.clone());
         if let Some(plan) = &mut preview {
@@ -123,16 +133,16 @@ impl State {
                 architecture: architecture.filter(|_| !command.facts.portable),
                 parts: parts_of(bundle, &command.facts.parts).into_iter().collect(),
                 preview,
+                initial_scale: BTreeMap::new(),
                 ..build.settings.clone()
             },
         };
         let runs_beside =
             self.edge.beside_of(&app.name).iter().any(|beside| beside.what == SideReleaseOrigin::Build(build.id));
-        Ok(if runs_beside {
-            self.start_built_side_release(build.id, app, release)
-        } else {
-            self.make_release(app, release)
-        })
+        Ok(self.with_undo(&build.app, |state| match runs_beside {
+            true => state.start_built_side_release(build.id, app, release),
+            false => state.make_release(app, release),
+        }))
     }
 
     /// Adds a bundle for another architecture to all releases that were made from the same build.
@@ -181,25 +191,40 @@ impl State {
         let of = self.release(name, of).cloned().ok_or_else(|| {
             Rejected::not_found(format!("{name} has no release {of}; `pontoon releases` shows what it has"))
         })?;
+        let mut env = app.env.clone();
         if !keep_env && !has_own_variables(&of) {
-            app.env = self.with_attachments(&app, of.env.clone());
+            env = self.with_attachments(&app, of.env.clone());
+            let staged = self.staged_env(&app);
+            app.env = env.clone();
+            patch(&mut app.env, staged);
         }
-        let mut release = Release { created_at: self.header.time, env: app.env.clone(), reason, ..Release::clone(&of) };
+        let mut release = Release { created_at: self.header.time, env, reason, ..Release::clone(&of) };
         release.settings.preview = None;
         Ok(self.make_release(app, release))
     }
 
-    /// Deploys release `before` again after a newer one broke. Its release command does not run again.
-    pub(super) fn bring_back(&mut self, name: &AppName, before: ReleaseNumber) {
-        // Unlike a rollback, this also undoes the variable of a newly attached service, which may be what broke the app.
-        if let (Some(app), Some(release)) = (self.app(name), self.release(name, before))
-            && self.links.contains_key(name)
-            && !has_own_variables(release)
-        {
-            self.put_app(App { env: release.env.clone(), ..App::clone(app) });
+    /// The changes of variables that wait for the next release.
+    fn staged_env(&self, app: &App) -> Previous<String, Secret> {
+        let newest = app.deployment.and_then(|id| self.deployment(id)).map(|row| row.release);
+        match newest.or(app.live.map(|live| live.release)).and_then(|number| self.release(&app.name, number)) {
+            Some(release) if self.header.feature_level >= UNDO => difference(&app.env, &release.env),
+            _ => Previous::new(),
         }
-        if let Ok(Reply::Release { deployment, .. }) =
-            self.release_again(name, before, ReleaseReason::Rollback { to: before }, false)
+    }
+
+    /// Deploys release `before` again, exactly as it ran, after a newer one broke. Its release command does not run again.
+    pub(super) fn bring_back(&mut self, name: &AppName, before: ReleaseNumber) {
+        let Some((app, old)) = self.app(name).cloned().zip(self.release(name, before).cloned()) else { return };
+        let (mut app, reason) = (App::clone(&app), ReleaseReason::Rollback { to: before });
+        let mut release = Release { created_at: self.header.time, reason, ..Release::clone(&old) };
+        release.settings.preview = None;
+        if has_own_variables(&old) {
+            release.env = app.env.clone();
+        } else if self.header.feature_level < UNDO {
+            // Nothing has restored the app's variables.
+            app.env = old.env.clone();
+        }
+        if let Reply::Release { deployment, .. } = self.make_release(app, release)
             && let Some(row) = self.deployments.get(&deployment).cloned()
         {
             self.put_deployment(Deployment { phase: Phase::Starting, ..Deployment::clone(&row) });
@@ -257,6 +282,7 @@ impl State {
         let phase = match before.phase.switched() {
             Some(_) => Phase::Done { at },
             None => {
+                self.inherit_undo(before.id, by);
                 Phase::Failed { at, reason: format!("a newer deployment ({by}) took its place"), last_lines: vec![] }
             }
         };

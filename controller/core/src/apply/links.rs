@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pontoon_model::{App, AppName, Link, Phase, ReleaseReason, Secret};
+use pontoon_model::{App, AppName, Link, Phase, Secret};
 
 use crate::command::ChangeLinks;
 use crate::{Outcome, Rejected, Reply, State};
@@ -42,15 +42,12 @@ impl State {
         let has_new_values = self.set_env(name, env, &dropped)?;
         let has_new_names = links.keys().any(|name| !before.contains_key(name));
         self.edit_links(name, |all| *all = links);
-        match app.live.filter(|_| !stage) {
-            Some(live) if has_new_values => {
-                let keys = env.keys().cloned().chain(dropped).collect();
-                self.release_again(name, live.release, ReleaseReason::Env { keys }, true)
-            }
-            Some(live) if has_new_names => {
+        let Some(live) = app.live.filter(|_| !stage) else { return Ok(Reply::Done) };
+        match self.deploy_env(name, env.keys().cloned().chain(dropped).collect(), has_new_values)? {
+            Reply::Done if has_new_names => {
                 Ok(Reply::Deployment(self.begin_deployment(name, live.release, Phase::Starting)))
             }
-            _ => Ok(Reply::Done),
+            reply => Ok(reply),
         }
     }
 
@@ -86,6 +83,7 @@ impl State {
 
     /// Makes the links to `from` lead to another app, or removes them.
     pub(super) fn redirect_links(&mut self, from: &AppName, to: Option<&AppName>) {
+        self.redirect_undone_links(from, to);
         let found: Vec<_> =
             self.links_to(from).map(|(app, name, link)| (app.clone(), name.clone(), link.clone())).collect();
         for (app, name, link) in found {

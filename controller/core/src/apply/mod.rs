@@ -23,6 +23,7 @@ mod sealing;
 mod side_release;
 pub(crate) mod tokens;
 pub(crate) mod trust;
+mod undo;
 mod version_names;
 mod volume_tasks;
 mod volumes;
@@ -31,8 +32,8 @@ mod webhooks;
 use pontoon_model::{App, AppName, BuildFacts};
 
 use crate::command::{
-    AskBackup, BuildSource, EndBuild, ReportBuild, Rollback, RollbackFiles, RunInRelease, RunSideRelease, StageEnv,
-    StartBuild, StartSideBuild,
+    AskBackup, BuildSource, EndBuild, ReportBuild, Rollback, RollbackFiles, RunInRelease, RunSideRelease, StartBuild,
+    StartSideBuild,
 };
 use crate::state::KeyStatus;
 use crate::{Command, Entry, KeyedCommand, Outcome, Rejected, Reply, State, level};
@@ -73,6 +74,13 @@ impl State {
     }
 
     fn apply_command(&mut self, command: &Command) -> Outcome {
+        match changes_settings_of(command) {
+            Some(app) => self.with_undo(app, |state| state.dispatch(command)),
+            None => self.dispatch(command),
+        }
+    }
+
+    fn dispatch(&mut self, command: &Command) -> Outcome {
         match command {
             Command::CreateApp(command) => self.create_app(command),
             Command::DestroyApp(command) => self.destroy_app(command),
@@ -101,7 +109,7 @@ impl State {
             Command::PruneVolumes(command) => self.prune_volumes(command),
             Command::ForgetLeftover(command) => self.forget_leftover(command),
             Command::ChangeLinks(command) => self.change_links(command),
-            Command::StageEnv(StageEnv { app, set, unset }) => self.set_env(app, set, unset).map(|_| Reply::Done),
+            Command::StageEnv(command) => self.stage_env(command),
             Command::BuildSource(command) => self.build_source(command),
             Command::StartBuild(command) => {
                 let StartBuild { app, source, language, processes, health } = command.clone();
@@ -213,6 +221,21 @@ impl State {
             "app {name} does not exist; `pontoon app list` shows the apps, `pontoon app create {name}` makes it"
         ))
     }
+}
+
+/// The app whose variables, links, scale or autoscaling rules a command may change.
+fn changes_settings_of(command: &Command) -> Option<&AppName> {
+    Some(match command {
+        Command::ChangeEnv(command) => &command.app,
+        Command::StageEnv(command) => &command.app,
+        Command::ChangeLinks(command) => &command.app,
+        Command::SetScale(command) => &command.app,
+        Command::ScaleByRules(command) => &command.app,
+        Command::SetAutoscale(command) => &command.app,
+        Command::Rollback(command) => &command.app,
+        Command::AdvanceVolumeTask(command) => &command.app,
+        _ => return None,
+    })
 }
 
 /// Whether a retry must be recognised. Reports and plans may be applied twice without harm, changes by clients may not.

@@ -7,7 +7,7 @@ use pontoon_model::{
 };
 
 use crate::State;
-use crate::level::{CAREFUL_DEPLOYS, FACTS};
+use crate::level::{CAREFUL_DEPLOYS, FACTS, UNDO};
 use crate::placement::{self, RunsOn, Want};
 use crate::plan::{Op, rollout, storage};
 
@@ -95,21 +95,17 @@ impl State {
             Op::BringBack { deployment, version, reason, last_lines } => {
                 let Some((row, before)) = self.watched(*deployment, *version) else { return false };
                 self.tell_of_deployment(&row, Some(&format!("{reason}; {before} is live again")));
+                let has_undo = self.header.feature_level >= UNDO;
+                let reason = if has_undo { self.undo_settings(&row, reason) } else { reason.clone() };
                 let (name, at) = (row.app.clone(), self.header.time);
-                let phase = Phase::Failed { at, reason: reason.clone(), last_lines: last_lines.clone() };
+                let phase = Phase::Failed { at, reason, last_lines: last_lines.clone() };
                 self.end_deployment(row, phase);
                 self.bring_back(&name, before);
                 true
             }
             Op::FailDeployment { deployment, version, reason, last_lines } => {
                 self.change_deployment(*deployment, *version, |state, row| {
-                    let mut reason = reason.clone();
-                    if state.undo_env(&row) {
-                        reason.push_str("; the environment is as it was before");
-                    }
-                    if state.undo_size(&row) {
-                        reason.push_str("; the size is as it was before");
-                    }
+                    let reason = state.undo_settings(&row, reason);
                     let last_lines = last_lines.clone();
                     state.tell_of_deployment(&row, Some(&reason));
                     let phase = Phase::Failed { at: state.header.time, reason, last_lines };
@@ -308,11 +304,14 @@ impl State {
             if let Some(before) = app.live.map(|live| live.release).filter(|_| other && self.is_watched(&row)) {
                 phase = Phase::Watched { at_version, at, before, acknowledged: false };
             }
-            app.live = Some(Live { release: row.release, deployment: row.id });
+            if let Some(replaced) = app.live.replace(Live { release: row.release, deployment: row.id }) {
+                self.undo.remove(&replaced.deployment);
+            }
             app.been_live.insert(row.release);
             let name = app.name.clone();
             self.put_app(app);
             if other {
+                self.apply_release_autoscale(&row);
                 self.tell_of_deployment(&row, None);
             }
             // A canary had its share of the requests relative to the old live release, so it ends too.
@@ -332,40 +331,6 @@ impl State {
             && release.is_some_and(|release| {
                 !matches!(release.reason, ReleaseReason::Rollback { .. }) && !release.settings.watch().is_zero()
             })
-    }
-
-    /// Reverts a change of the environment whose deployment failed, so that the next deploy does not fail for the same reason.
-    fn undo_env(&mut self, failed: &Deployment) -> bool {
-        let Some(app) = self.apps.get(&failed.app).cloned() else { return false };
-        let Some(release) = self.release(&failed.app, failed.release) else { return false };
-        let made_for_env = matches!(release.reason, ReleaseReason::Env { .. } | ReleaseReason::Rollback { .. });
-        let live = app.live.and_then(|live| self.release(&app.name, live.release));
-        match live {
-            // Only if the environment is still that of the failed release: a later change stays.
-            Some(live) if made_for_env && app.env == release.env && app.env != live.env => {
-                let env = live.env.clone();
-                self.put_app(App { env, ..App::clone(&app) });
-                true
-            }
-            _ => false,
-        }
-    }
-
-    /// Reverts a change of the size whose deployment failed, so that later servos do not get it.
-    fn undo_size(&mut self, failed: &Deployment) -> bool {
-        let Some(app) = self.apps.get(&failed.app).cloned() else { return false };
-        let Some(live) = app.live.filter(|live| live.release == failed.release) else { return false };
-        let mut undone = App::clone(&app);
-        for servo in self.servos_of(&app.name).filter(|servo| servo.deployment == live.deployment) {
-            if let Some(scale) = undone.scale.get_mut(&servo.process).filter(|_| servo.one_off.is_none()) {
-                scale.size = servo.size;
-            }
-        }
-        let changed = undone != *app;
-        if changed {
-            self.put_app(undone);
-        }
-        changed
     }
 
     pub(super) fn end_deployment(&mut self, row: Deployment, phase: Phase) {

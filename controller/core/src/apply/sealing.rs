@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use pontoon_model::{
     AcmeAccount, AcmeRow, App, AuthorityRow, Build, Certificate, EdgeKeys, Release, SealingKey, Secret, SecretPlace,
+    UndoRow,
 };
 
 use crate::command::{AdoptSealingKey, Reseal, Resealed, RetireSealingKey};
@@ -63,6 +64,13 @@ impl State {
                     let mut app = App::clone(app);
                     app.env.insert(variable.clone(), to.clone());
                     self.put_app(app);
+                }
+                let is_previous = |row: &&Arc<UndoRow>| {
+                    row.app == *name && row.undo.env.get(variable).is_some_and(|value| value.as_ref() == Some(from))
+                };
+                for mut row in self.undo.values().filter(is_previous).cloned().collect::<Vec<_>>() {
+                    Arc::make_mut(&mut row).undo.env.insert(variable.clone(), Some(to.clone()));
+                    self.undo.insert(row.deployment, row);
                 }
                 // Releases hold copies of the value.
                 let with_value: Vec<_> =

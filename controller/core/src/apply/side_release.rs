@@ -174,7 +174,8 @@ impl State {
         self.end_side_releases(name, reason, |beside| beside.deployment() == Some(deployment));
         // `end_side_releases` leaves the app's own deployment alone, which this is if it was being promoted.
         if let Some(row) = self.deployments.get(&deployment).filter(|row| !row.phase.is_over()).cloned() {
-            let phase = Phase::Failed { at: self.header.time, reason: reason.to_owned(), last_lines: Vec::new() };
+            let reason = if self.undo.contains_key(&row.id) { self.undo_settings(&row, reason) } else { reason.into() };
+            let phase = Phase::Failed { at: self.header.time, reason, last_lines: Vec::new() };
             self.end_deployment(Deployment::clone(&row), phase);
         }
     }

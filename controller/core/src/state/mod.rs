@@ -21,7 +21,8 @@ use imbl::{OrdMap, OrdSet};
 use pontoon_model::{
     ApiToken, App, AppName, AutoscaleRow, BackupsRow, Balancer, BalancerName, Build, BuildId, ChosenTiming, Controller,
     ControllerId, CopiesRow, Deployment, DeploymentId, Digest, Host, HostName, JobsRow, LinksRow, LogDrainsRow,
-    PoolRow, Release, ReleaseNumber, RouteVersion, Servo, ServoId, Timestamp, TokenId, VolumesRow, WebhooksRow,
+    PoolRow, Release, ReleaseNumber, RouteVersion, Servo, ServoId, Timestamp, TokenId, UndoRow, VolumesRow,
+    WebhooksRow,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -64,6 +65,7 @@ pub struct State {
     pub(crate) volumes: OrdMap<AppName, Arc<VolumesRow>>,
     pub(crate) copies: OrdMap<AppName, Arc<CopiesRow>>,
     pub(crate) links: OrdMap<AppName, Arc<LinksRow>>,
+    pub(crate) undo: OrdMap<DeploymentId, Arc<UndoRow>>,
     /// `None` without log drains.
     pub(crate) log_drains: Option<Arc<LogDrainsRow>>,
     /// `None` if the cluster makes no backups.

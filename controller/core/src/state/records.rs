@@ -7,7 +7,7 @@ use pontoon_model::{
     AccessRow, AcmeRow, ApiToken, App, AuthorityRow, AutoscaleRow, BackupsRow, Balancer, Build, Certificate, Challenge,
     ChosenTiming, Controller, CopiesRow, Deployment, DomainRow, EdgeKeys, EdgeStamp, Founding, Host, JobsRow,
     JoinToken, LinksRow, LogDrainsRow, Machine, OpenPortsRow, OrderRow, PeerRow, PoolRow, PortRow, Release, RevokedKey,
-    RouteVersion, SealingKey, Servo, SideReleasesRow, SourcesRow, TrafficRow, VolumesRow, WebhooksRow,
+    RouteVersion, SealingKey, Servo, SideReleasesRow, SourcesRow, TrafficRow, UndoRow, VolumesRow, WebhooksRow,
 };
 
 use super::answers::AnsweredRow;
@@ -73,6 +73,7 @@ impl State {
             .chain(rows(self.links.values().cloned(), level))
             .chain(rows(self.copies.values().cloned(), level))
             .chain(rows(self.autoscale.values().cloned(), level))
+            .chain(rows(self.undo.values().cloned(), level))
             .chain(self.edge_stamp().iter().map(wire::encode).collect::<Vec<_>>())
             .chain(self.answers.rows().map(|row| wire::encode(&row)))
     }
@@ -238,6 +239,10 @@ impl State {
             LinksRow::KIND => {
                 let row = LinksRow::open(&envelope)?;
                 self.links.insert(row.app.clone(), row.into());
+            }
+            UndoRow::KIND => {
+                let row = UndoRow::open(&envelope)?;
+                self.undo.insert(row.deployment, row.into());
             }
             LogDrainsRow::KIND => self.log_drains = Some(LogDrainsRow::open(&envelope)?.into()),
             PortRow::KIND => {

@@ -17,6 +17,10 @@ impl State {
         let environments = apps.chain(releases).chain(previews).flat_map(|(app, env)| {
             env.iter().map(|(name, value)| (SecretPlace::Env { app: app.clone(), name: name.clone() }, value))
         });
+        let previous = self.undo.values().flat_map(|row| {
+            let place = |name: &String| SecretPlace::Env { app: row.app.clone(), name: name.clone() };
+            row.undo.env.iter().filter_map(move |(name, value)| Some((place(name), value.as_ref()?)))
+        });
         let certificates = self.edge.certificates.values();
         let certificates = certificates.map(|row| (SecretPlace::Certificate(row.fingerprint), &row.key));
         let keys = self.edge.keys.iter().flat_map(|row| &row.keys).map(|key| (SecretPlace::EdgeKeys, key));
@@ -38,6 +42,7 @@ impl State {
         let pools = self.pools.values();
         let pools = pools.map(|row| (SecretPlace::Pool { name: row.name.clone() }, &row.settings.secret));
         environments
+            .chain(previous)
             .chain(pools)
             .chain(drains)
             .chain(backups)

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use imbl::OrdSet;
 use pontoon_model::{
     Access, AccessRow, ApiToken, App, AppName, Balancer, BalancerName, Build, BuildId, BuildState, Certificate,
-    Controller, ControllerId, Deployment, DeploymentId, Digest, Domain, DomainRow, Host, HostName, OrderRow, PortRow,
-    ProcessName, Release, ReleaseNumber, RouteVersion, Servo, ServoId, SideReleasesRow, TokenId, Traffic, TrafficRow,
+    Controller, ControllerId, Deployment, DeploymentId, Digest, Domain, DomainRow, Host, HostName, OrderRow, Phase,
+    PortRow, ProcessName, Release, ReleaseNumber, RouteVersion, Servo, ServoId, SideReleasesRow, TokenId, Traffic,
+    TrafficRow,
 };
 
 use super::{Acme, Edge, Row, RowKey, Settings, State, Trust};
@@ -122,6 +123,9 @@ impl State {
         if self.deployments.get(&deployment.id).is_some_and(|old| mixed(old)) != mixed(&deployment) {
             self.touch_routes();
         }
+        if matches!(deployment.phase, Phase::Done { .. } | Phase::Failed { .. }) {
+            self.undo.remove(&deployment.id);
+        }
         let (id, deployment) = (deployment.id, Arc::new(deployment));
         self.touched.put(RowKey::Deployment(id), Row::Deployment(deployment.clone()));
         self.deployments.insert(id, deployment.clone());
@@ -129,6 +133,7 @@ impl State {
     }
 
     pub(crate) fn remove_deployment(&mut self, id: DeploymentId) {
+        self.undo.remove(&id);
         if let Some(row) = self.deployments.remove(&id) {
             self.touched.remove(RowKey::Deployment(id), Some(row.app.clone()));
             self.index_deployment(&row.app, id, None);

@@ -58,11 +58,7 @@ pub(super) async fn start(
     }
     // Replicated again after the upload, because a controller may have deleted the source since.
     api.replicator.replicate(source).await?;
-    set_initial_scale(&api, &app, &files, &detected).await?;
-    // The rules are those of the live release, which a preview or canary must not change.
-    if body.beside.is_none() && body.preview.is_none() {
-        set_autoscale(&api, &app, &files, &detected).await?;
-    }
+    add_scaling(&api, &app, &files, &mut detected, body.beside.is_some()).await?;
     let beside = body.beside.map(|SetSideRelease { share, servos: count }| command::RunSideRelease { share, count });
     let (reply, index) = match &body.preview {
         None => api.propose(key, build_command(app.clone(), source, detected, beside)).await?,
@@ -130,13 +126,41 @@ fn checked(plan: CanaryPlan) -> ApiResult<CanaryPlan> {
     Ok(plan)
 }
 
-/// Applies `[scale]` of pontoon.toml to an app without a release, except where somebody has set the scale already.
-async fn set_initial_scale(api: &Api, app: &AppName, files: &Inspection, detected: &Detected) -> ApiResult<()> {
-    let state = api.feed.snapshot();
-    let scale = &find(&state, app)?.scale;
-    let Some(text) = files.text("pontoon.toml").filter(|_| state.releases(app).next().is_none()) else { return Ok(()) };
-    let mut wanted =
-        Manifest::parse(text).and_then(|manifest| initial_scale(&manifest.scale)).map_err(ApiError::invalid)?;
+/// Adds `[scale]` and `[autoscale]` of pontoon.toml to the build, so that they take effect with its release.
+async fn add_scaling(
+    api: &Api,
+    app: &AppName,
+    files: &Inspection,
+    detected: &mut Detected,
+    is_side: bool,
+) -> ApiResult<()> {
+    let Some(text) = files.text("pontoon.toml") else { return Ok(()) };
+    let (manifest, state) = (Manifest::parse(text).map_err(ApiError::invalid)?, api.feed.snapshot());
+    let row = find(&state, app)?;
+    let rules = manifest.autoscale.clone();
+    if state.autoscale_of(app).is_none_or(|known| known.rules != rules) {
+        super::autoscale::check(&rules, &detected.processes)
+            .map_err(|why| ApiError::invalid(format!("[autoscale] {why}")))?;
+    }
+    let mut scale = if row.live.is_none() { wanted_scale(app, &manifest, detected)? } else { Vec::new() };
+    if state.feature_level() >= level::UNDO {
+        detected.settings.initial_scale = scale.into_iter().map(with_defaults).collect();
+        detected.settings.autoscale = rules;
+        return Ok(());
+    }
+    // During an upgrade, older controllers would ignore these settings of a build.
+    scale.retain(|set| !row.scale.contains_key(&set.process));
+    for set in scale {
+        api.change(Key::none(), set).await.map_err(|error| error.within("[scale] of pontoon.toml"))?;
+    }
+    if !is_side && !rules.is_empty() {
+        api.change(Key::none(), command::SetAutoscale { app: app.clone(), rules }).await?;
+    }
+    Ok(())
+}
+
+fn wanted_scale(app: &AppName, manifest: &Manifest, detected: &Detected) -> ApiResult<Vec<command::SetScale>> {
+    let mut wanted = initial_scale(&manifest.scale).map_err(ApiError::invalid)?;
     // Otherwise only `web` has a servo by default.
     if let Some(main) = model::Release::main_of(&detected.processes).filter(|_| detected.settings.service.is_some()) {
         match wanted.iter_mut().find(|scale| scale.process.as_ref() == Some(main)) {
@@ -146,27 +170,12 @@ async fn set_initial_scale(api: &Api, app: &AppName, files: &Inspection, detecte
             }
         }
     }
-    let wanted = wanted.into_iter().map(|scale| set_scale(app, scale));
-    let commands: Vec<Command> = wanted.filter(|set| !scale.contains_key(&set.process)).map(Command::from).collect();
-    if !commands.is_empty() {
-        for outcome in api.propose_all(Key::none(), commands).await?.0 {
-            outcome.map_err(|rejected| ApiError::from(rejected).within("[scale] of pontoon.toml"))?;
-        }
-    }
-    Ok(())
+    Ok(wanted.into_iter().map(|scale| set_scale(app, scale)).collect())
 }
 
-/// Applies `[autoscale]` of pontoon.toml. Rules of a source without that section stay as they are.
-async fn set_autoscale(api: &Api, app: &AppName, files: &Inspection, detected: &Detected) -> ApiResult<()> {
-    let Some(text) = files.text("pontoon.toml") else { return Ok(()) };
-    let rules = Manifest::parse(text).map_err(ApiError::invalid)?.autoscale;
-    let known = api.feed.look(|state| state.autoscale_of(app).map(|row| row.rules.clone()));
-    if rules.is_empty() || known.as_ref() == Some(&rules) {
-        return Ok(());
-    }
-    super::autoscale::check(&rules, &detected.processes)
-        .map_err(|why| ApiError::invalid(format!("[autoscale] {why}")))?;
-    api.change(Key::none(), command::SetAutoscale { app: app.clone(), rules }).await.map(drop)
+fn with_defaults(set: command::SetScale) -> (model::ProcessName, model::Scale) {
+    let scale = set.applied_to(model::Scale::default_of(&set.process));
+    (set.process, scale)
 }
 
 /// What the app's last release was built with.
