@@ -178,7 +178,28 @@ fn a_standby_takes_over_from_a_running_primary_and_from_a_lost_one() -> Result<(
     let writes = Writes::start(&cluster);
     writes.survive(&cluster, &["service", "standby", "db", "second"])?;
     ensure!(host_of(&cluster, "db")? != host_of(&cluster, "second")?);
-    writes.survive(&cluster, &["service", "promote", "second", "--yes"])?;
+    // The standby receives nothing while the primary commits more than the sockets between them can hold.
+    let sql = |service: &str, query: &str| cluster.run(&["service", "connect", service, "--", "-Atc", query])?.ok();
+    let receiver = sql("second", "SELECT pid FROM pg_stat_wal_receiver")?;
+    let signal = |name: &str| sql("second", &format!("\\! kill -{name} {}", receiver.trim()));
+    signal("STOP")?;
+    sql("db", "CREATE TABLE import AS SELECT n, repeat('x', 200) FROM generate_series(1, 200000) n")?;
+    let checkpoint = || sql("db", "SELECT checkpoint_lsn FROM pg_control_checkpoint()");
+    let before = checkpoint()?;
+    thread::scope(|scope| {
+        let promoting = scope.spawn(|| writes.survive(&cluster, &["service", "promote", "second", "--yes"]));
+        let waiting = until("the promotion to begin", PATIENCE, || {
+            ensure!(checkpoint()? != before, "the primary has made no checkpoint");
+            Ok(())
+        })
+        .and_then(|()| writes.missing(&cluster))
+        .and_then(|_| cluster.json(&["volume", "show", "--app", "db"]));
+        signal("CONT")?;
+        let task = &waiting?["task"];
+        ensure!(task["halted"] == false, "the primary serves while the standby is behind: {task}");
+        promoting.join().expect("no panic")
+    })?;
+    ensure!(sql("second", "SELECT count(*) FROM import")?.trim() == "200000");
 
     writes.survive(&cluster, &["service", "standby", "second", "third"])?;
     let (replicated, last) = (Instant::now(), writes.acknowledged.lock().unwrap().last().context("a write")?.0);
@@ -196,18 +217,32 @@ fn a_standby_takes_over_from_a_running_primary_and_from_a_lost_one() -> Result<(
 }
 
 #[test]
-fn a_standby_that_no_longer_follows_is_not_promoted() -> Result<()> {
+fn a_standby_that_misses_the_end_of_the_wal_or_no_longer_follows_is_not_promoted() -> Result<()> {
     if !skip::root_or_skip("a standby after a restore") {
         return Ok(());
     }
-    let cluster = Cluster::start(Options::docker())?;
-    for args in [&["create", "postgres", "db"][..], &["backup", "db"], &["standby", "db", "second"]] {
+    let (cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
+    // At SIGQUIT, PostgreSQL exits without waiting for its standby.
+    let manifest = include_str!("../../images/services/postgres/pontoon.toml").replace("SIGINT", "SIGQUIT");
+    let files = [
+        ("pontoon.toml", manifest.as_str()),
+        ("service.sh", include_str!("../../images/services/postgres/service.sh")),
+        ("common.sh", include_str!("../../images/services/common.sh")),
+    ];
+    let source = app::write(folder.path(), "abrupt", &files)?.to_string_lossy().into_owned();
+    for args in [&["create", &source, "db"][..], &["backup", "db"], &["standby", "db", "second"]] {
         cluster.run(&[&["service"], args].concat())?.ok()?;
     }
+    let refused = cluster.run(&["service", "promote", "second", "--yes"])?.failed(1)?;
+    ensure!(refused.contains("the last ones did not reach it"), "{refused}");
+    until("the primary to serve again", PATIENCE, || {
+        cluster.run(&["service", "connect", "db", "--", "-c", "CREATE TABLE written ()"])?.ok()
+    })?;
+
     let restored = cluster.run(&["service", "restore", "db", "--yes"])?;
     ensure!(restored.code == 0 && restored.stderr.contains("second cannot follow"), "{restored:?}");
     let refused = cluster.run(&["service", "promote", "second", "--yes"])?.failed(1)?;
-    ensure!(refused.contains("second would lose writes"), "{refused}");
+    ensure!(refused.contains("second would lose writes, because it does not follow"), "{refused}");
     cluster.run(&["service", "connect", "db", "--", "-c", "CREATE TABLE still_writable ()"])?.ok().map(drop)
 }
 

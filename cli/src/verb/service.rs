@@ -5,7 +5,7 @@ mod create;
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use pontoon_api::services::{ChangeLinks, Service};
-use pontoon_model::{AppName, VolumeAction};
+use pontoon_model::{AppName, ServiceSettings, VolumeAction};
 
 use super::confirm::YesArg;
 use super::exec::{self, ExecArgs};
@@ -176,10 +176,15 @@ async fn detach(session: &Session, name: &AppName, app: &AppName, wait: &WaitArg
 async fn promote(session: &Session, name: &AppName, yes: &YesArg) -> anyhow::Result<()> {
     let standby = find(session, name).await?;
     let primary = standby.standby_of.with_context(|| format!("{name} is not a standby; see `pontoon service list`"))?;
-    let is_current = standby.state == "ready" && find(session, &primary).await?.state == "ready";
-    let loss = if is_current { String::new() } else { format!(", without the writes that {name} has not received") };
-    yes.confirm(name, &format!("stops {primary} and sends its apps to {name}{loss}"))?;
-    task::run(session, &primary, VolumeAction::Failover).await?;
+    let running = find(session, &primary).await?;
+    let lossless = matches!(running.state.as_str(), "ready" | "unhealthy") && running.kind == ServiceSettings::POSTGRES;
+    let loss = |lossless| match lossless {
+        true => String::new(),
+        false => format!(", without the writes that {name} has not received"),
+    };
+    yes.confirm(name, &format!("stops {primary} and sends its apps to {name}{}", loss(lossless)))?;
+    let ended = task::run(session, &primary, VolumeAction::Failover { lossless }).await?.ended;
+    let loss = loss(ended.last().is_some_and(|task| task.action == VolumeAction::Failover { lossless: true }));
     let done = format!(
         "{name} is now the primary{loss}. {primary} stays stopped with its old data; `pontoon service destroy {primary}` removes it"
     );

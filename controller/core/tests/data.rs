@@ -33,7 +33,12 @@ fn service(world: &mut World, app: &str, host: &str) {
     world.apply(PlaceVolumes { app: name(app), host: name(host) }).unwrap();
     let settings = ReleaseSettings {
         volumes: [("data".into(), VolumeSettings { path: "/data".into(), ..Default::default() })].into(),
-        service: Some(ServiceSettings { kind: "postgres".into(), restore: Some("load".into()), ..Default::default() }),
+        service: Some(ServiceSettings {
+            kind: "postgres".into(),
+            connect: Some("psql".into()),
+            restore: Some("load".into()),
+            ..Default::default()
+        }),
         snapshots: Some(SnapshotSchedule { keep: 2, ..Default::default() }),
         in_place: Some(true),
         ..Default::default()
@@ -251,7 +256,7 @@ fn a_failover_keeps_the_name_and_leaves_the_old_primary_stopped() {
             .collect::<Vec<_>>()
     };
     assert_eq!(reached(&world), ["a"]);
-    start(&mut world, VolumeAction::Failover).unwrap();
+    start(&mut world, VolumeAction::Failover { lossless: false }).unwrap();
     refused(step(&mut world, TaskStep::Promoted), RejectedKind::Conflict, "still use");
     step(&mut world, TaskStep::Halt).unwrap();
     world.converge();
@@ -259,6 +264,41 @@ fn a_failover_keeps_the_name_and_leaves_the_old_primary_stopped() {
     world.converge();
     assert_eq!(reached(&world), ["c"]);
     assert!(hosts_of(&world, "db").is_empty() && world.state.primary_of(&name("standby")).is_none());
+}
+
+#[test]
+fn a_failover_from_a_running_primary_is_lossless_and_one_that_must_be_is_refused_otherwise() {
+    let mut world = world();
+    service(&mut world, "standby", "c");
+    link(&mut world, "standby", Link { standby: true, ..Link::to(name("db")) });
+    let started = |world: &mut World| {
+        start(world, VolumeAction::Failover { lossless: false }).unwrap();
+        step(world, TaskStep::Fail("cancelled".into())).unwrap();
+        copies(world).ended.pop().unwrap().action
+    };
+    assert_eq!(started(&mut world), VolumeAction::Failover { lossless: true });
+    world.silent.push(name("a"));
+    world.tick(Duration::from_secs(10));
+    world.converge();
+    refused(start(&mut world, VolumeAction::Failover { lossless: true }), RejectedKind::Conflict, "db is not running");
+    assert_eq!(started(&mut world), VolumeAction::Failover { lossless: false });
+}
+
+#[test]
+fn volumes_that_move_to_their_newest_snapshot_get_another_at_once() {
+    let mut world = world();
+    snapshot(&mut world, None).unwrap();
+    assert_eq!(due(&world, 1), None);
+    start(&mut world, VolumeAction::Move { to: Some(name("c")) }).unwrap();
+    step(&mut world, TaskStep::Halt).unwrap();
+    world.converge();
+    step(&mut world, copied()).unwrap();
+    world.converge();
+    assert_eq!(due(&world, 1), Some(VolumeAction::Snapshot));
+    for host in ["a", "b"] {
+        world.apply(DrainHost { host: name(host), drain: true }).unwrap();
+    }
+    assert_eq!(due(&world, 1), None, "no other host could take it");
 }
 
 proptest! {

@@ -31,12 +31,19 @@ pub struct ServiceSettings {
 }
 
 impl ServiceSettings {
+    /// The kind whose `connect` command is psql.
+    pub const POSTGRES: &str = "postgres";
     /// The variable of a service with its password.
     pub const PASSWORD: &str = "SERVICE_PASSWORD";
     /// The variable of a standby with the host name of its primary.
     pub const PRIMARY: &str = "PONTOON_PRIMARY";
     /// The variable of the restore command with the path of the dump.
     pub const DUMP: &str = "PONTOON_DUMP";
+
+    /// Whether Pontoon can find out if a standby has all writes of its primary.
+    pub fn has_wal(&self) -> bool {
+        self.kind == Self::POSTGRES && self.connect.is_some()
+    }
 
     /// The URL for an app that has the service under the internal name `link`.
     pub fn url_for(&self, link: &str, password: &str) -> String {

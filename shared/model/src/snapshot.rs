@@ -119,7 +119,12 @@ pub enum VolumeAction {
         to: Option<HostName>,
     },
     /// Stops a service, and makes its standby the primary.
-    Failover,
+    Failover {
+        /// The standby is only promoted once it has every write; otherwise the task fails, and the primary goes on. The cluster sets
+        /// this whenever the primary is a running PostgreSQL server. If a client sets it, other failovers are refused.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        lossless: bool,
+    },
 }
 
 impl fmt::Display for VolumeAction {
@@ -130,7 +135,7 @@ impl fmt::Display for VolumeAction {
             Self::Move { to: Some(host) } => write!(f, "moving to {host}"),
             Self::Move { to: None } => f.write_str("moving to another host"),
             Self::Restore { snapshot, .. } => write!(f, "restoring snapshot {snapshot}"),
-            Self::Failover => f.write_str("failing over to the standby"),
+            Self::Failover { .. } => f.write_str("failing over to the standby"),
         }
     }
 }

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pontoon_model::{
-    AppName, Count, Desired, EndedTask, HostName, HostState, Location, ProcessName, Scale, Servo, Volume, VolumeAction,
-    VolumeSnapshot, VolumeTask, VolumesRow,
+    AppName, Count, Desired, EndedTask, HostName, HostState, Location, ProcessName, Scale, ServiceSettings, Servo,
+    Volume, VolumeAction, VolumeSnapshot, VolumeTask, VolumesRow,
 };
 
 use super::deploys::nothing_live;
 use crate::command::{AdvanceVolumeTask, DestroyApp, StartVolumeTask, TaskStep};
+use crate::level::LOSSLESS_FAILOVER;
 use crate::placement::{self, RunsOn, Want};
 use crate::{Outcome, Rejected, Reply, State, volumes};
 
@@ -65,7 +66,7 @@ impl State {
                 let to = stays.map_or_else(|| volumes::new_host(self, app, to.as_ref()), Ok)?;
                 return Ok(VolumeAction::Restore { snapshot: *snapshot, to: Some(to) });
             }
-            VolumeAction::Failover => {
+            VolumeAction::Failover { lossless } => {
                 let standby = self.standby_or_reject(app)?;
                 self.check_no_task(&standby)?;
                 self.readable_volumes(&standby)?;
@@ -74,9 +75,25 @@ impl State {
                         "{standby} has not finished its first copy; see `pontoon logs --app {standby}`"
                     ))
                 })?;
+                return Ok(VolumeAction::Failover { lossless: self.is_lossless(app, *lossless)? });
             }
         }
         Ok(action.clone())
+    }
+
+    /// Whether a failover must keep every write. It is decided once, because a later attempt finds the primary stopped.
+    fn is_lossless(&self, primary: &AppName, required: bool) -> Result<bool, Rejected> {
+        let refusal = match self.running_server_of(primary) {
+            _ if self.header.feature_level < LOSSLESS_FAILOVER => return Ok(false),
+            None => format!("{primary} is not running, so its standby may lack the last writes"),
+            Some(_) if self.service(primary).is_some_and(ServiceSettings::has_wal) => return Ok(true),
+            Some(_) => format!("{primary} is not PostgreSQL, so Pontoon cannot check that its standby has all writes"),
+        };
+        if required {
+            Err(Rejected::conflict(format!("{refusal}; promote it again to accept that")))
+        } else {
+            Ok(false)
+        }
     }
 
     fn standby_or_reject(&self, app: &AppName) -> Result<AppName, Rejected> {

@@ -72,6 +72,17 @@ impl State {
         builds.max_by_key(|build| build.id)?.settings.service.as_ref()
     }
 
+    /// The servo that runs a service.
+    pub fn server_of<'a>(&'a self, service: &'a AppName) -> Option<&'a Arc<Servo>> {
+        let process = self.live_release(service)?.main_process()?;
+        self.servos_of(service).find(|servo| servo.process == *process && servo.desired.is_run())
+    }
+
+    /// Like [`State::server_of`], if it has started and its host is not lost.
+    pub fn running_server_of<'a>(&'a self, service: &'a AppName) -> Option<&'a Arc<Servo>> {
+        self.server_of(service).filter(|servo| servo.status.is_up() && !self.host_is(&servo.host, HostState::Lost))
+    }
+
     /// The service that `app` is the standby of.
     pub fn primary_of(&self, app: &AppName) -> Option<&AppName> {
         self.links_of(app).find(|(_, link)| link.standby).map(|(_, link)| &link.app)

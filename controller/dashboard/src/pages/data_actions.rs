@@ -66,7 +66,7 @@ pub(crate) async fn ask(
         Action::Detach => (format!("Detach {item}"), "The app loses its connections to it, and the variable."),
         Action::Failover => (
             "Promote the standby".into(),
-            "This service stops, and its apps use the standby. If either is unhealthy, writes that the standby has not received are missing.",
+            "This service stops, and its apps use the standby. A running PostgreSQL primary hands over every write first; otherwise writes that the standby has not received are lost.",
         ),
         Action::Destroy => {
             (format!("Destroy {app}"), "A final backup is made first. Its files and snapshots are kept.")
@@ -91,7 +91,7 @@ pub(crate) async fn act(
         Action::Snapshot => task(VolumeAction::Snapshot),
         Action::Restore => task(VolumeAction::Restore { snapshot: item.parse().map_err(Failure::of)?, to: None }),
         Action::Move => task(VolumeAction::Move { to: Some(item.parse().map_err(Failure::of)?) }),
-        Action::Failover => task(VolumeAction::Failover),
+        Action::Failover => task(VolumeAction::Failover { lossless: false }),
         Action::Destroy => task(VolumeAction::Destroy),
         Action::Cancel => (Method::DELETE, "data/task".into(), serde_json::Value::Null),
         Action::Remove => (Method::DELETE, format!("volumes/{}", encoded(item)), serde_json::Value::Null),

@@ -86,7 +86,7 @@ pub(super) async fn start(
     Path(app): Path<AppName>,
     Json(action): Json<VolumeAction>,
 ) -> ApiResult<Applied<Changed>> {
-    if matches!(action, VolumeAction::Destroy | VolumeAction::Failover) {
+    if matches!(action, VolumeAction::Destroy | VolumeAction::Failover { .. }) {
         caller.check(Needs::Admin, "")?;
     }
     api.change(key, command::StartVolumeTask { app, action }).await
@@ -99,7 +99,7 @@ pub(super) async fn cancel(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Applied<Changed>> {
     let task = state.volume_task(&app).ok_or_else(|| ApiError::conflict(format!("{app} has no task to cancel")))?;
-    if task.action == VolumeAction::Failover && task.halted {
+    if matches!(task.action, VolumeAction::Failover { .. }) && task.halted {
         return Err(ApiError::conflict("the standby may already be promoted; wait for the failover to end"));
     }
     let step = TaskStep::Fail("it was cancelled".into());

@@ -2,15 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_core::command::{AdvanceVolumeTask, TaskStep};
 use pontoon_core::{Reply, State, volumes};
 use pontoon_kit::clock;
 use pontoon_model::{
-    AppName, HostName, HostState, Location, Place, Servo, ServoStatus, Timestamp, VolumeAction, VolumeSnapshot,
-    VolumesRow,
+    AppName, HostName, HostState, Location, Place, ServoStatus, Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
 };
 use pontoon_proto::Transfer;
 use tokio::time::timeout;
@@ -23,8 +21,6 @@ use crate::usage::volume_size;
 const STOP_TIMEOUT: Duration = Duration::from_secs(3 * 60);
 /// Loading a dump rebuilds all indexes.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
-/// A standby first replays all that it has received.
-const PROMOTE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 pub(super) struct Attempt<'a> {
     pub(super) copier: &'a Copier,
@@ -44,7 +40,7 @@ impl Attempt<'_> {
             VolumeAction::Move { .. } | VolumeAction::Restore { .. } => {
                 return Err(io::Error::other("no host was chosen"));
             }
-            VolumeAction::Failover => self.fail_over(&state).await?,
+            VolumeAction::Failover { lossless } => self.fail_over(&state, *lossless).await?,
         };
         self.step(last).await.map(drop)
     }
@@ -56,7 +52,7 @@ impl Attempt<'_> {
     /// A dump if the app is a running service that can make one; otherwise its files.
     async fn snapshot(&self, state: &State, row: &VolumesRow) -> io::Result<TaskStep> {
         let service = state.service(self.app).filter(|_| state.primary_of(self.app).is_none());
-        let server = server(state, self.app).filter(|servo| servo.status.is_up());
+        let server = state.server_of(self.app).filter(|servo| servo.status.is_up());
         let dump = service
             .zip(server)
             .and_then(|(service, servo)| Some((service.kind.clone(), servo.id, service.dump.clone()?)));
@@ -156,38 +152,6 @@ impl Attempt<'_> {
         Ok(names)
     }
 
-    /// A primary that stops in order sends all its writes to the standby first.
-    async fn fail_over(&self, state: &State) -> io::Result<TaskStep> {
-        let standby =
-            state.standby_of(self.app).and_then(|name| server(state, name).zip(state.service(name)?.promote.as_ref()));
-        let (servo, command) = standby.ok_or_else(|| io::Error::other("the standby is not running"))?;
-        let is_up = |servo: &&Arc<Servo>| servo.status.is_up() && state.host_is(&servo.host, HostState::Up);
-        let check = state.live_release(&servo.app).and_then(|release| release.settings.health_command.as_ref());
-        // Its state in the cluster lags by more than a minute.
-        if let Some(check) = check.filter(|_| server(state, self.app).filter(is_up).is_some())
-            && let Err(why) = self.run_in(servo, check).await?
-        {
-            let (app, standby) = (self.app, &servo.app);
-            return Err(io::Error::other(format!(
-                "{standby} would lose writes, because its health check {why}. Destroy it and add another standby, or stop {app} with \
-                 `pontoon scale` to promote it as it is"
-            )));
-        }
-        self.halt().await?;
-        let promoted = self.run_in(servo, command).await?;
-        promoted.map(|()| TaskStep::Promoted).map_err(|why| io::Error::other(format!("the promote command {why}")))
-    }
-
-    /// The inner error says how the command has failed.
-    async fn run_in(&self, servo: &Servo, command: &str) -> io::Result<Result<(), String>> {
-        let lost = |why| io::Error::new(io::ErrorKind::ConnectionAborted, why);
-        let printed = self.copier.terminals.run(servo, command, PROMOTE_TIMEOUT).await.map_err(lost)?;
-        Ok(match printed.code {
-            0 => Ok(()),
-            code => Err(format!("exited with code {code}: {}", String::from_utf8_lossy(&printed.errors).trim())),
-        })
-    }
-
     fn folder(&self, name: &str) -> String {
         VolumesRow::folder_of(self.app, name, self.number)
     }
@@ -198,7 +162,7 @@ impl Attempt<'_> {
         Ok(names.iter().map(|name| (name.clone(), self.folder(name))).collect())
     }
 
-    async fn halt(&self) -> io::Result<()> {
+    pub(super) async fn halt(&self) -> io::Result<()> {
         self.step(TaskStep::Halt).await?;
         self.until("stopping the servos", STOP_TIMEOUT, |state| {
             state.volume_users(self.app).next().is_none().then_some(())
@@ -221,10 +185,4 @@ impl Attempt<'_> {
             .await
             .map_err(|_| io::Error::other(format!("{what} took more than {} minutes", limit.as_secs() / 60)))
     }
-}
-
-/// The servo that runs a service.
-fn server<'a>(state: &'a State, service: &'a AppName) -> Option<&'a Arc<Servo>> {
-    let process = state.live_release(service)?.main_process()?;
-    state.servos_of(service).find(|servo| servo.process == *process && servo.desired.is_run())
 }

@@ -2,6 +2,7 @@
 //! not reach each other, and never get the credentials of the target.
 
 mod attempt;
+mod failover;
 mod streams;
 
 use std::io;
