@@ -126,9 +126,15 @@ fn volumes_are_watched_moved_and_restored() -> Result<()> {
     })?;
     cluster.run(&["exec", "--app", "diary", "md5sum --check /data/sum"])?.ok()?;
 
+    until("a snapshot on the other host", PATIENCE, || {
+        let now = show(&cluster)?;
+        ensure!(now["snapshots"][1]["location"]["place"]["host"] == before["volumes"][0]["host"], "{now}");
+        Ok(())
+    })?;
+
     let asked = volume(&cluster, &["restore"])?.failed(2)?;
     ensure!(asked.contains("without what was written since") && asked.contains("--yes"), "{asked}");
-    volume(&cluster, &["restore", "--yes"])?.ok()?;
+    volume(&cluster, &["restore", "1", "--yes"])?.ok()?;
     has(&cluster, "/first\n")?;
 
     // A damaged snapshot changes nothing.
@@ -138,7 +144,7 @@ fn volumes_are_watched_moved_and_restored() -> Result<()> {
     };
     let snapshot = on_hosts(before["snapshots"][0]["location"]["path"].as_str().context("a path")?);
     fs::File::options().write(true).open(snapshot[0].join("content"))?.set_len(1_000_000)?;
-    let refused = volume(&cluster, &["restore", "--yes"])?.failed(1)?;
+    let refused = volume(&cluster, &["restore", "1", "--yes"])?.failed(1)?;
     ensure!(refused.contains("it is damaged") && refused.contains("unchanged"), "{refused}");
 
     volume(&cluster, &["prune", "--snapshots", "--yes"])?.ok()?;

@@ -37,6 +37,12 @@ fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> 
     let (app, copies) = (&row.app, state.copies_of(&row.app));
     let every = Duration::from_secs(schedule(state, app).every_secs.into());
     let next_snapshot = match copies.and_then(|copies| copies.snapshots.last()) {
+        // The volumes have moved to it, or its place is gone.
+        Some(last)
+            if !is_apart(state, row, &last.location.place) && is_apart(state, row, &snapshot_place(state, row)) =>
+        {
+            last.at
+        }
         Some(last) => last.at.plus(every),
         None => row.volumes.values().map(|volume| volume.created_at).min()?.plus(every.min(FIRST_SNAPSHOT)),
     };
@@ -48,6 +54,14 @@ fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> 
     wanted.into_iter().filter(|(is_wanted, _)| *is_wanted).map(|(_, action)| action).find(|action| {
         copies.is_none_or(|copies| copies.may_retry(action, now)) && state.checked_action(app, action).is_ok()
     })
+}
+
+/// Whether the cluster could restore a snapshot in `place` after the host of the volumes is lost.
+pub fn is_apart(state: &State, row: &VolumesRow, place: &Place) -> bool {
+    match place {
+        Place::Host(name) => *name != row.host && state.host(name).is_some_and(|host| !host.is_shut_out()),
+        Place::Storage(url) => state.backups().is_some_and(|backups| backups.target.url == *url),
+    }
 }
 
 /// Where the next snapshot goes: to the backup target, or else as far from the volumes as possible.
