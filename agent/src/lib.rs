@@ -24,6 +24,7 @@ mod exec;
 mod firewall;
 mod garbage;
 mod hashing;
+mod instance;
 mod internal;
 mod kept_logs;
 mod lines;

@@ -24,6 +24,7 @@ use crate::controllers::Controllers;
 use crate::disk::Disks;
 use crate::firewall::Firewall;
 use crate::garbage::Garbage;
+use crate::instance::Instance;
 use crate::internal::Internal;
 use crate::journal::{Journal, JournalError};
 use crate::kept_logs::KeptLogs;
@@ -138,9 +139,9 @@ pub async fn run_with(
     run_on(config, own, folders, lock, runtime, shutdown).await.map(drop)
 }
 
-/// Runs an agent that has locked its data folder. If the host's address changes, returns the new one: the agent must be
-/// started again with it. The lock must come before the new incarnation: controllers regard the
-/// agent with the highest incarnation as the current one, so a second agent would take over the host just by starting.
+/// Runs an agent that has locked its data folder. Returns an address if the agent must start again with it: the host's has changed,
+/// or it was refused as a clone. The lock must come before the new incarnation: controllers regard the agent with the highest
+/// incarnation on an [`Instance`] as the current one, so a second agent would take over the host just by starting.
 async fn run_on(
     config: Config,
     own: OwnAddress,
@@ -202,7 +203,10 @@ async fn run_on(
     let (sources, known_sources) = watch::channel(firewall.remembered());
     let (firewall_report, firewall_reports) = watch::channel(None);
     parts.spawn(firewall.maintain(known_sources, firewall_report, parts_end.clone()));
+    let instance = Instance::new(&folders.data, config.listen_ip);
     let session = Session {
+        host: config.name.clone(),
+        instance: instance.clone(),
         credentials: credentials.clone(),
         renewal,
         controllers: Arc::clone(&controllers),
@@ -255,6 +259,7 @@ async fn run_on(
     tokio::select! {
         () = reconciler.run(assignments, ended_builds, largest_writers, shutdown.clone()) => {}
         () = revoked.until_revoked() => is_revoked = true,
+        () = instance.refused.cancelled() => {}
         to = moved => moved_to = Some(to),
         ended = parts.join_next() => {
             let why = ended.and_then(Result::err).map_or_else(|| "a task has returned".to_owned(), |error| error.to_string());
@@ -266,6 +271,12 @@ async fn run_on(
     if let Some(to) = moved_to {
         tracing::warn!(from = %config.listen_ip, %to, "this host's address has changed; its servos start again at the new one");
         return Ok(moved_to);
+    }
+    if instance.refused.is_cancelled() {
+        reconciler.forget_assignment();
+        reconciler.stop_all(EXIT_GRACE).await;
+        instance.mark_as_clone(&config.name).map_err(|source| AgentError::DataFolder { path: folders.data, source })?;
+        return Ok(Some(config.listen_ip));
     }
     if is_revoked {
         return Err(stop_revoked_host(reconciler, &config, &shutdown).await);

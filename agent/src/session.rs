@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use pontoon_enrol::{RenewalRequests, apply_trust};
 use pontoon_kit::{Backoff, Credentials};
 use pontoon_model::epoch::{epoch_of, is_former};
-use pontoon_model::{Architecture, Assignment, BuildId, RuntimeKind, ServoId, ServoReport};
+use pontoon_model::{Architecture, Assignment, BuildId, HostClone, HostName, RuntimeKind, ServoId, ServoReport};
 use pontoon_proto::{
     AgentDirective, AgentHello, AgentMessage, BuildReport, Heartbeat, HostUsage, KnownControllers, known,
 };
@@ -18,13 +18,14 @@ use tokio::task::AbortHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataValue;
-use tonic::{Request, Streaming};
+use tonic::{Code, Request, Streaming};
 
 use crate::board::BoardFeed;
 use crate::build_log;
 use crate::capacity;
 use crate::controllers::{Client, Controllers};
 use crate::firewall::{FirewallReport, Sources};
+use crate::instance::Instance;
 use crate::logs::LogReader;
 use crate::terminals::Terminals;
 use crate::tunnels::Tunnels;
@@ -45,13 +46,27 @@ const QUEUE: usize = 16;
 /// Maximum of reports in one message: far below the limit of a message's size, even with the longest last lines.
 const REPORTS_PER_MESSAGE: usize = 500;
 
-/// The reason for ending a session that is opened again immediately: the capacity is only part of the hello.
-const CAPACITY_CHANGED: &str = "the capacity of this host has changed";
+/// Why a session has ended.
+enum End {
+    /// It is opened again immediately: the capacity is only part of the hello.
+    CapacityChanged,
+    /// Another machine runs as this host.
+    RefusedAsClone,
+    Failed(String),
+}
+
+impl<T: Into<String>> From<T> for End {
+    fn from(why: T) -> Self {
+        Self::Failed(why.into())
+    }
+}
 
 /// Makes the hello, newly for every session.
 pub(crate) type Introduce = Arc<dyn Fn() -> futures_util::future::BoxFuture<'static, AgentHello> + Send + Sync>;
 
 pub(crate) struct Session {
+    pub(crate) host: HostName,
+    pub(crate) instance: Instance,
     pub(crate) controllers: Arc<Controllers>,
     pub(crate) board: BoardFeed,
     pub(crate) assignments: mpsc::Sender<Assignment>,
@@ -78,16 +93,28 @@ impl Session {
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MOST);
         let mut has_warned = false;
         let terminals = Terminals::new(Arc::clone(&self.logs.runtime));
+        if self.instance.is_clone() {
+            tracing::error!("{}", self.instance.advice(&self.host));
+        }
         while !shutdown.is_cancelled() {
+            let is_clone = self.instance.is_clone();
             let address = self.controllers.list.current();
             let started = Instant::now();
             let ended = tokio::select! {
-                ended = self.run_one(address, &terminals) => ended,
+                ended = self.run_one(address, is_clone, &terminals) => ended,
                 () = shutdown.cancelled() => return,
             };
-            if ended == CAPACITY_CHANGED {
-                continue;
-            }
+            let ended = match ended {
+                End::CapacityChanged => continue,
+                End::RefusedAsClone => {
+                    if !is_clone {
+                        self.instance.refused.cancel();
+                    }
+                    shutdown.run_until_cancelled(tokio::time::sleep(HostClone::RETRY)).await;
+                    continue;
+                }
+                End::Failed(why) => why,
+            };
             if started.elapsed() >= GOOD_SESSION {
                 backoff.reset();
                 has_warned = false;
@@ -106,10 +133,10 @@ impl Session {
     }
 
     /// Runs one session and returns why it ended.
-    async fn run_one(&self, address: SocketAddr, terminals: &Terminals) -> String {
+    async fn run_one(&self, address: SocketAddr, is_clone: bool, terminals: &Terminals) -> End {
         let mut client = match self.controllers.client(address) {
             Ok(client) => client,
-            Err(why) => return why,
+            Err(why) => return why.into(),
         };
         let (sender, receiver) = mpsc::channel(QUEUE);
         let mut low_disk = self.low_disk.clone();
@@ -140,13 +167,19 @@ impl Session {
         if let Some(Ok(address)) = self.controllers.blobs_at.map(|address| address.to_string().parse()) {
             opening.metadata_mut().insert(known::BLOBS_AT, address);
         }
+        if let Some(Ok(id)) = self.instance.id.map(|id| id.to_string().parse()) {
+            opening.metadata_mut().insert(known::INSTANCE, id);
+        }
+        if is_clone {
+            opening.metadata_mut().insert(known::CLONE, MetadataValue::from_static("true"));
+        }
         let version = MetadataValue::from_static(pontoon_model::VERSION);
         opening.metadata_mut().insert(known::VERSION, version);
         let opening = client.session(opening);
         let directives = match tokio::time::timeout(OPEN_TIMEOUT, opening).await {
             Ok(Ok(response)) => response,
-            Ok(Err(status)) => return status.message().to_owned(),
-            Err(_) => return format!("no answer within {} s", OPEN_TIMEOUT.as_secs()),
+            Ok(Err(status)) => return status.message().into(),
+            Err(_) => return format!("no answer within {} s", OPEN_TIMEOUT.as_secs()).into(),
         };
         tracing::info!(controller = %address, "session opened");
         let mut open = Open {
@@ -163,8 +196,8 @@ impl Session {
         };
         tokio::select! {
             ended = open.run(directives.into_inner()) => ended,
-            Ok(()) = low_disk.changed() => CAPACITY_CHANGED.into(),
-            Ok(()) = silent.changed() => CAPACITY_CHANGED.into(),
+            Ok(()) = low_disk.changed() => End::CapacityChanged,
+            Ok(()) = silent.changed() => End::CapacityChanged,
         }
     }
 }
@@ -201,7 +234,7 @@ impl Drop for Open<'_> {
 }
 
 impl Open<'_> {
-    async fn run(&mut self, mut directives: Streaming<AgentDirective>) -> String {
+    async fn run(&mut self, mut directives: Streaming<AgentDirective>) -> End {
         let mut board = self.session.board.clone();
         board.mark_changed();
         let mut firewall = self.session.firewall.clone();
@@ -233,11 +266,12 @@ impl Open<'_> {
                 }
                 directive = directives.message() => match directive {
                     Ok(Some(directive)) => match self.handle(directive).await {
-                        Some(end) => return end,
+                        Some(why) => return why.into(),
                         None => true,
                     },
                     Ok(None) => return "the controller ended the session".into(),
-                    Err(status) => return status.message().to_owned(),
+                    Err(status) if status.code() == Code::AlreadyExists => return End::RefusedAsClone,
+                    Err(status) => return status.message().into(),
                 },
             };
             if !sent {

@@ -7,6 +7,7 @@ mod backups;
 mod bad_input;
 mod balancer_reload;
 mod canary;
+mod clones;
 mod compose;
 mod dashboard;
 mod deploying;

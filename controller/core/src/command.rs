@@ -760,6 +760,14 @@ pub struct RunSideRelease {
     pub count: Option<u32>,
 }
 
+/// Records that a second machine has tried to register as this host while the host was running.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteClone {
+    pub host: HostName,
+    /// Where it connected from.
+    pub address: Option<IpAddr>,
+}
+
 /// Stands in for a command of a later Pontoon version; exists only in test builds.
 #[cfg(feature = "next-level")]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -921,6 +929,7 @@ commands! {
     226, 1 => PruneVolumes,
     227, 1 => ForgetLeftover,
     228, 1 => ChangeLinks,
+    230, 1 => NoteClone,
     #[cfg(feature = "next-level")]
     290, 1 => NextLevelProbe,
 }

@@ -369,6 +369,7 @@ fn commands() -> Vec<Command> {
             stage: true,
         }
         .into(),
+        NoteClone { host: name("a"), address: Some([10, 0, 0, 1].into()) }.into(),
         #[cfg(feature = "next-level")]
         NextLevelProbe { app, note: "n".into() }.into(),
     ]

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::labels::Labels;
 use crate::settings::as_json;
-use crate::{Architecture, HostName, Incarnation, MemoryBytes, SiteName, Timestamp};
+use crate::{Architecture, Digest, HostName, Incarnation, MemoryBytes, SiteName, Timestamp};
 
 /// Advice for machines whose kernel has the memory cgroup disabled, as in Raspberry Pi OS.
 pub const MEMORY_CGROUP_OFF: &str = "this machine's kernel has its memory cgroup off; on a Raspberry Pi, add \
@@ -58,9 +59,34 @@ pub struct HostFacts {
     /// Its agent runs as root and uses Docker, which it needs to copy volumes and to carry internal connections.
     #[serde(skip_serializing_if = "is_false")]
     pub privileged: bool,
+    /// Identifies the machine, its boot and the data folder that the agent runs on. Only one agent can have it at a time. Declared
+    /// after the facts of level 4, so that controllers which keep it in `newer` store the same bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub instance: Option<Digest>,
+    /// The last clone of this host that was refused. From feature level 5 on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refused_clone: Option<HostClone>,
     /// Facts of newer versions of Pontoon. They are kept, because controllers of different versions must store the same.
     #[serde(flatten)]
     pub newer: BTreeMap<String, serde_json::Value>,
+}
+
+/// A second machine with the name and key of a host, such as one that was started from a copy of its disk.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostClone {
+    /// Where it connected from.
+    pub address: Option<IpAddr>,
+    pub seen_at: Timestamp,
+}
+
+impl HostClone {
+    /// How often a refused clone connects again, so that it stays reported.
+    pub const RETRY: Duration = Duration::from_secs(20);
+
+    /// Whether it is still running, as far as is known.
+    pub fn is_running(&self, now: Timestamp) -> bool {
+        now.since(self.seen_at) < 3 * Self::RETRY
+    }
 }
 
 fn is_empty(labels: &Labels) -> bool {

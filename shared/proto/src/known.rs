@@ -83,6 +83,12 @@ pub const DOCKER_SILENT: &str = "pontoon-docker-silent";
 /// Request header of an agent's session: the address at which it serves blobs to the other hosts of its site.
 pub const BLOBS_AT: &str = "pontoon-blobs-at";
 
+/// Request header of an agent's session: [`pontoon_model::HostFacts::instance`].
+pub const INSTANCE: &str = "pontoon-instance";
+
+/// Request header of an agent's session: it was refused as a clone of its host before, and only connects to be reported.
+pub const CLONE: &str = "pontoon-clone";
+
 /// Request header of `Agents.GetBlob`: asks for hosts of the same site that have the blob, and not for its content. The answer has
 /// their addresses ([`BLOBS_AT`]) in the same header, separated by commas. Controllers that do not support this send the blob.
 pub const NEIGHBOURS: &str = "pontoon-neighbours";

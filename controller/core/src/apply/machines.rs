@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use pontoon_model::labels::{self, MAX_LABELS};
 use pontoon_model::{
-    Balancer, ChosenTiming, Controller, Desired, Host, HostFacts, HostName, HostState, MachineRole, PeerRow, Servo,
-    ServoReport, ServoStatus, SiteName,
+    Balancer, ChosenTiming, Controller, Desired, Host, HostClone, HostFacts, HostName, HostState, MachineRole, PeerRow,
+    Servo, ServoReport, ServoStatus, SiteName,
 };
 
 use crate::command::{
-    DescribeHost, DrainHost, LabelHost, RegisterBalancer, RegisterController, RegisterHost, RegisterPeer,
+    DescribeHost, DrainHost, LabelHost, NoteClone, RegisterBalancer, RegisterController, RegisterHost, RegisterPeer,
     RemoveController, ReportServos, SetTiming,
 };
 use crate::{Outcome, Rejected, Reply, State};
@@ -45,12 +45,19 @@ impl State {
     pub(super) fn describe_host(&mut self, command: &DescribeHost) -> Outcome {
         let host = self.hosts.get(&command.host).filter(|host| host.incarnation == command.incarnation).cloned();
         if let Some(host) = host {
-            let HostFacts { drained_since, labels, .. } = host.facts.clone();
-            let facts = HostFacts { drained_since, labels, ..command.facts.clone() };
+            let HostFacts { drained_since, labels, refused_clone, .. } = host.facts.clone();
+            let facts = HostFacts { drained_since, labels, refused_clone, ..command.facts.clone() };
             if host.facts != facts {
                 self.put_host(Host { facts, ..Host::clone(&host) });
             }
         }
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn note_clone(&mut self, NoteClone { host, address }: &NoteClone) -> Outcome {
+        let host = self.host_or_reject(host)?;
+        let refused_clone = Some(HostClone { address: *address, seen_at: self.header.time });
+        self.put_host(Host { facts: HostFacts { refused_clone, ..host.facts.clone() }, ..Host::clone(&host) });
         Ok(Reply::Done)
     }
 

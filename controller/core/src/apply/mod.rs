@@ -165,6 +165,7 @@ impl State {
             Command::SetSources(command) => self.set_sources(command),
             Command::SetOpenPorts(command) => self.set_open_ports(command),
             Command::DescribeHost(command) => self.describe_host(command),
+            Command::NoteClone(command) => self.note_clone(command),
             Command::LabelHost(command) => self.label_host(command),
             Command::DrainHost(command) => self.drain_host(command),
             Command::EndBuild(command) => self.end_build(command),

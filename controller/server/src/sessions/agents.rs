@@ -1,6 +1,7 @@
 //! The gRPC service for agents: a session registers the host, receives heartbeats and reports, and sends the host's
 //! assignment.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,9 @@ use futures_util::Stream;
 use pontoon_core::{KeyedCommand, State, command, internal, level, view};
 use pontoon_kit::{CancellationToken, Peer, Role, rpc};
 use pontoon_model::{BuildFacts, HostFacts, HostName, Incarnation, MachineRole, RuntimeKind};
-use pontoon_proto::known::{ARCHITECTURE, BLOBS_AT, DOCKER_SILENT, NO_MEMORY_LIMITS, OF_AGENTS, READS};
+use pontoon_proto::known::{
+    ARCHITECTURE, BLOBS_AT, CLONE, DOCKER_SILENT, INSTANCE, NO_MEMORY_LIMITS, OF_AGENTS, READS,
+};
 use pontoon_proto::services::agents_server::Agents;
 use pontoon_proto::{
     AgentDirective, AgentHello, AgentMessage, AppList, BalancerSources, BlobPart, BlobRequest, BlobStored, LogChunk,
@@ -21,6 +24,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::agent_blobs::BlobAccess;
+use super::clones::Newcomer;
 use super::connected::version_of;
 use super::directory::Outbox;
 use super::known::{self, Capabilities};
@@ -72,6 +76,10 @@ struct MachineFacts {
     /// Its kernel cannot limit the memory of servos.
     unlimited: bool,
     facts: HostFacts,
+    version: Option<String>,
+    address: Option<IpAddr>,
+    /// It was refused as a clone before.
+    is_clone: bool,
 }
 
 fn header_of<T: std::str::FromStr, B>(request: &Request<B>, name: &str) -> Option<T> {
@@ -99,14 +107,16 @@ impl Agents for AgentsService {
                 blobs_at: header_of(&request, BLOBS_AT),
                 docker_silent: request.metadata().contains_key(DOCKER_SILENT),
                 privileged: capabilities.privileged,
+                instance: header_of(&request, INSTANCE),
                 ..HostFacts::default()
             },
+            version: version_of(&request),
+            address: rpc::anybody(&request).and_then(|caller| caller.address()).map(|ip| ip.to_canonical()),
+            is_clone: request.metadata().contains_key(CLONE),
         };
-        let guard = self.connected.register(MachineRole::Agent, &peer.id, version_of(&request));
         let (outbox, receiver) = mpsc::channel(OUTBOX_CAPACITY);
         let service = self.clone();
         tokio::spawn(async move {
-            let _guard = guard;
             let ended = tokio::select! {
                 ended = service.serve(&peer, (capabilities, trust_updates, machine), request.into_inner(), &outbox) => ended,
                 () = service.shutdown.cancelled() => Err(Status::unavailable("this controller is stopping")),
@@ -162,15 +172,20 @@ impl Agents for AgentsService {
         rpc::caller(&request, Role::Agent)?;
         let mut apps = request.into_inner().apps;
         // An app that this controller does not know yet exists.
-        let index = self.reads.index().await.map_err(|error| Status::unavailable(error.to_string()))?;
-        let newest = timeout(SESSION_TIMEOUT, self.feed.at(index)).await;
-        let state = newest.map_err(|_| Status::unavailable("this controller is behind the others"))?;
+        let state = self.newest_state().await?;
         apps.retain(|app| state.app(app).is_none());
         Ok(Response::new(AppList { apps }))
     }
 }
 
 impl AgentsService {
+    /// The state with everything that has been committed.
+    pub(super) async fn newest_state(&self) -> Result<Arc<State>, Status> {
+        let index = self.reads.index().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let newest = timeout(SESSION_TIMEOUT, self.feed.at(index)).await;
+        newest.map_err(|_| Status::unavailable("this controller is behind the others"))
+    }
+
     fn blob_access<'a>(&'a self, peer: &'a Peer) -> BlobAccess<'a> {
         BlobAccess { host: &peer.id, feed: &self.feed, reads: &self.reads }
     }
@@ -183,6 +198,19 @@ impl AgentsService {
         outbox: &Outbox,
     ) -> Result<(), Status> {
         let hello = read_hello(peer, &mut inbound).await?;
+        let newcomer = Newcomer {
+            host: &hello.host,
+            incarnation: hello.incarnation,
+            instance: machine.facts.instance,
+            address: machine.address,
+            is_known_clone: machine.is_clone,
+        };
+        // First, because a session replaces the one that the host has.
+        tokio::select! {
+            admitted = self.admit(&newcomer) => admitted?,
+            () = outbox.closed() => return Ok(()),
+        }
+        let _connected = self.connected.register(MachineRole::Agent, &peer.id, machine.version.clone());
         let guard = self.directory.register(hello.host.clone(), outbox.clone(), capabilities);
         // Read once: the feature level can rise while the registration is being committed.
         let with_facts = self.has_facts();

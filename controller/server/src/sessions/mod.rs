@@ -5,6 +5,7 @@ mod agent_blobs;
 mod agents;
 mod balancers;
 mod callbacks;
+mod clones;
 mod command;
 mod connected;
 mod directory;
