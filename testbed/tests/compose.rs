@@ -77,5 +77,14 @@ fn the_apps_of_a_compose_file_find_each_other_and_keep_their_data() -> Result<()
     let second = deploy("compose.yaml")?;
     ensure!(second.stderr.contains("file_store is unchanged"), "{}", second.stderr);
     second.ok()?;
-    cluster.until_serves("home-site.localhost", "ahoy green afloat secret written")
+    cluster.until_serves("home-site.localhost", "ahoy green afloat secret written")?;
+
+    // A failed deploy leaves no variable behind for the next release.
+    let variables = || cluster.json(&["env", "list", "--show", "--app", "home-site"]);
+    let before = variables()?;
+    fs::write(folder.join(".env"), "GREETING=broken")?;
+    fs::write(folder.join("site/Dockerfile"), format!("{DOCKERFILE}RUN false\n"))?;
+    deploy("compose.yaml")?.failed(1)?;
+    ensure!(variables()? == before && before.to_string().contains("ahoy"), "{before}");
+    Ok(())
 }

@@ -1,12 +1,12 @@
 //! `pontoon deploy compose.yaml`: deploys each service that has changed as an app.
 
 use anyhow::{Context, ensure};
-use pontoon_api::services::ChangeLinks;
-use pontoon_api::{App, ChangeEnv, ChangeLabels, SetScale};
+use pontoon_api::{App, ChangeLabels, SetScale};
 use pontoon_model::{AppName, Digest};
 use serde_json::json;
 
 use super::deploy::{self, DeployArgs};
+use super::staged::Staged;
 use super::wait;
 use crate::Usage;
 use crate::client::Client;
@@ -140,13 +140,14 @@ async fn deploy_one(client: &Client, project: &Project, service: &Service, sourc
     }
     output::note(&format!("deploying {} as {name}", service.name));
     label(client, name, DEPLOYED, "unfinished").await?;
-    if !new_links.is_empty() {
-        client.change_links(name, &ChangeLinks { set: new_links, stage: true, ..ChangeLinks::default() }).await?;
-    }
-    if !new_env.is_empty() {
-        client.change_env(name, &ChangeEnv { set: new_env, unset: Vec::new(), stage: true }).await?;
-    }
-    let live = deploy::until_live(client, name, deploy::start_build(client, name, source).await?).await?;
+    let mut staged = Staged::new(client, name);
+    let deploying = async {
+        staged.links(new_links, &links).await?;
+        staged.variables(new_env, &env).await?;
+        deploy::until_live(client, name, deploy::start_build(client, name, source).await?).await
+    };
+    let deployed = deploying.await;
+    let live = staged.undo_if_failed(deployed).await?;
     if is_new_process {
         scale(client, service, true).await?;
     }

@@ -16,6 +16,7 @@ use pontoon_model::{AppName, DeploymentId, ProcessName, check_version_name};
 use super::canary::CanaryShare;
 use super::follow::{FollowError, Follower};
 use super::scale::total;
+use super::staged::Staged;
 use super::{canary, dry_run, releases, secrets, wait, which_app};
 use crate::args::{AppArg, Format};
 use crate::client::Client;
@@ -210,7 +211,8 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
     progress.line(&describe(&source, &origin, args.image.as_deref()));
     drop(origin);
     which_app::remember(&chosen, |line| progress.line(line))?;
-    secrets::stage(client, &app, secrets, &progress).await?;
+    let mut staged = Staged::new(client, &app);
+    secrets::stage(client, &app, &mut staged, secrets, &progress).await?;
 
     *on_interrupt.borrow_mut() =
         format!("the deployment continues in the cluster; `pontoon ps --app {app}` shows its progress");
@@ -221,9 +223,12 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
         canary: args.canary.as_ref().and_then(CanaryShare::plan),
         preview: args.preview_settings(),
     };
-    let build = client.start_build(&app, &wanted).await?;
-    let deployment = follow_build(client, &app, build, &progress).await?;
-    let deployment = wait::deployment(client, &app, deployment, &progress).await?;
+    let rolling_out = async {
+        let build = client.start_build(&app, &wanted).await?;
+        let deployment = follow_build(client, &app, build, &progress).await?;
+        wait::deployment(client, &app, deployment, &progress).await
+    };
+    let deployment = staged.undo_if_failed(rolling_out.await).await?;
     if deployment.wanted > 0 {
         progress.step(&format!("{0} of {0} {1} ready", deployment.wanted, wait::servos(deployment.wanted)));
     }
@@ -233,7 +238,7 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
         return Ok(app);
     }
     let deployment = match args.watch {
-        true => wait::watched(client, &app, deployment, &progress).await?,
+        true => staged.undo_if_failed(wait::watched(client, &app, deployment, &progress).await).await?,
         false => deployment,
     };
     wait::live(session, &app, &deployment, progress).await?;

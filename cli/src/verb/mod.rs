@@ -68,6 +68,7 @@ pub mod run;
 pub mod scale;
 mod secrets;
 pub mod service;
+mod staged;
 #[cfg(feature = "server")]
 mod start;
 pub mod status;

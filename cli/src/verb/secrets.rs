@@ -6,12 +6,12 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use pontoon_api::ChangeEnv;
 use pontoon_model::AppName;
 use tokio::io::AsyncReadExt;
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use super::staged::Staged;
 use crate::client::Client;
 use crate::progress::Progress;
 
@@ -68,6 +68,7 @@ async fn output_of(line: &str, folder: &Path) -> anyhow::Result<String> {
 pub(super) async fn stage(
     client: &Client,
     app: &AppName,
+    staged: &mut Staged<'_>,
     mut values: BTreeMap<String, String>,
     progress: &Progress,
 ) -> anyhow::Result<()> {
@@ -78,7 +79,7 @@ pub(super) async fn stage(
     values.retain(|name, value| now.get(name) != Some(value));
     if !values.is_empty() {
         progress.line(&format!("set {}", values.keys().map(String::as_str).collect::<Vec<_>>().join(", ")));
-        client.change_env(app, &ChangeEnv { set: values, unset: Vec::new(), stage: true }).await?;
+        staged.variables(values, &now).await?;
     }
     Ok(())
 }
