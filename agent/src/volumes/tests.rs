@@ -38,7 +38,8 @@ fn later() -> Instant {
 fn a_copy_has_the_same_names_links_modes_and_times() {
     let volume = tempfile::tempdir().unwrap();
     let script = r#"mkdir -m 700 private empty; echo 1 >private/a; ln private/a b; ln -s /etc outside; ln -s ../gone dangling
-        echo 2 >"$(printf 'odd \377\n name')"; echo 3 >"$(printf '%0200d' 0)"; touch -d 2001-02-03 .removed; chmod 400 b"#;
+        echo 2 >"$(printf 'odd \377\n name')"; echo 3 >"$(printf '%0200d' 0)"; touch -d 2001-02-03 .removed; chmod 400 b
+        mkdir -m 3775 shared; echo 4 >shared/tool; chmod 6755 shared/tool"#;
     sh(volume.path(), script);
     assert_eq!(restored(&first_pass(volume.path()).1).unwrap(), listing(volume.path()));
 }

@@ -98,16 +98,28 @@ impl Attributes {
         Ok(Self {
             uid: header.uid()?.try_into().map_err(io::Error::other)?,
             gid: header.gid()?.try_into().map_err(io::Error::other)?,
-            // Without setuid and setgid, which the agent's systemd unit forbids.
-            mode: (header.entry_type() != EntryType::Symlink).then_some(header.mode()? & 0o1777),
+            mode: (header.entry_type() != EntryType::Symlink).then_some(header.mode()? & 0o7777),
             modified: Timespec { tv_sec: header.mtime()?.cast_signed(), tv_nsec: 0 },
         })
     }
 
     fn apply(&self, path: &Path) -> io::Result<()> {
         lchown(path, Some(self.uid), Some(self.gid))?;
-        self.mode.map_or(Ok(()), |mode| fs::set_permissions(path, Permissions::from_mode(mode)))?;
+        // After the owner, whose change clears setuid and setgid.
+        self.mode.map_or(Ok(()), |mode| set_mode(path, mode))?;
         let times = Timestamps { last_access: self.modified, last_modification: self.modified };
         Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
+    }
+}
+
+/// The systemd unit of earlier versions forbids setuid and setgid, and an upgrade of only the binary keeps that unit.
+fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
+    const SET_ID: u32 = 0o6000;
+    match fs::set_permissions(path, Permissions::from_mode(mode)) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied && mode & SET_ID != 0 => {
+            tracing::warn!(path = %path.display(), "cannot restore setuid or setgid; remove RestrictSUIDSGID from the agent's systemd unit");
+            fs::set_permissions(path, Permissions::from_mode(mode & !SET_ID))
+        }
+        result => result,
     }
 }
