@@ -47,6 +47,9 @@ work=$(mktemp -d "${TMPDIR:-/var/tmp}/pontoon-images.XXXXXX")
 readonly work
 trap 'as_root rm -rf --one-file-system "$work" 2>/dev/null || rm -rf "$work"' EXIT
 
+# The agent's systemd unit hides the home folder, in which `docker build` wants to write.
+[ -w ~ ] || [ -e ~/.docker/config.json ] || export DOCKER_CONFIG=${DOCKER_CONFIG:-$work/docker}
+
 say() { printf '%s\n' "$*"; }
 die() { printf 'images: %s\n' "$*" >&2; exit 1; }
 
@@ -173,8 +176,11 @@ need_debootstrap() { # SUITE
     command -v debootstrap >/dev/null && return
     command -v apt-get >/dev/null ||
         die "debian:$1-slim could not be pulled and debootstrap is missing: install debootstrap, then run this again"
+    # The agent's systemd unit makes /usr read-only.
+    as_root test -w /usr ||
+        die "debian:$1-slim could not be pulled and debootstrap is missing: run 'sudo apt install debootstrap', then try again"
     say "installing debootstrap"
-    quietly as_root sh -c 'apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends debootstrap'
+    quietly 'installing debootstrap' as_root sh -c 'apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends debootstrap'
 }
 
 # The end of a log, and in one sentence what many lines of it may say.
@@ -185,14 +191,27 @@ show_end() { # LOG
     fi
 }
 
+# The last lines of a log as one line, for an error that is shown without the log.
+last_lines() { # LOG
+    { grep -v -e '^I: ' -e '^ ---> ' -e '^Removing intermediate' -e '^[[:space:]]*$' "$1" || true; } | tail -n 3 | cut -c1-200 | paste -s -d ' '
+}
+
 # Shows a command's output only if it fails.
-quietly() {
-    local log
+quietly() { # WHAT COMMAND...
+    local log what=$1
+    shift
     log=$(mktemp "$work/log.XXXXXX")
     if ! "$@" >"$log" 2>&1 </dev/null; then
         show_end "$log"
-        die "failed: $*"
+        die "$what failed: $(last_lines "$log")"
     fi
+}
+
+# debootstrap writes the cause of a failure only to its own log.
+bootstrap() { # SUITE ROOT
+    as_root debootstrap --variant=minbase "$1" "$2" "$mirror" && return
+    as_root tail -n 2 "$2/debootstrap/debootstrap.log" 2>/dev/null
+    return 1
 }
 
 debootstrap_import() { # SUITE RECIPE
@@ -202,14 +221,15 @@ debootstrap_import() { # SUITE RECIPE
     need_room "$work" "free some, or set TMPDIR to a folder with more room"
     local root=$work/root-$suite
     say "making $image with debootstrap from $mirror (about a minute)"
-    quietly as_root debootstrap --variant=minbase "$suite" "$root" "$mirror"
+    quietly debootstrap bootstrap "$suite" "$root"
     printf 'deb %s %s main\n' \
         "$mirror" "$suite" "$mirror" "$suite-updates" "${mirror%/debian}/debian-security" "$suite-security" |
         as_root tee "$root/etc/apt/sources.list" >/dev/null
-    quietly as_root chroot "$root" sh -c 'apt-get update && DEBIAN_FRONTEND=noninteractive apt-get -y upgrade && apt-get clean'
+    quietly 'upgrading the base image' as_root chroot "$root" sh -c 'apt-get update && DEBIAN_FRONTEND=noninteractive apt-get -y upgrade && apt-get clean'
     trim "$root"
     as_root tar -C "$root" --numeric-owner --one-file-system -c . |
-        "$docker" import --change "LABEL $label=$2" --change 'CMD ["bash"]' - "$image" >/dev/null
+        "$docker" import --change "LABEL $label=$2" --change 'CMD ["bash"]' - "$image" >/dev/null 2>"$work/import-$suite" ||
+        die "could not import $image: $(last_lines "$work/import-$suite")"
     as_root rm -rf --one-file-system "$root"
 }
 
@@ -255,7 +275,7 @@ quietly_build() { # IMAGE DOCKER_BUILD_ARGS...
     done
     if ! "$docker" build --tag "$image" ${proxies[@]+"${proxies[@]}"} "$@" >"$log" 2>&1; then
         show_end "$log"
-        die "could not make $image; the last lines of its build are above"
+        die "could not make $image: $(last_lines "$log")"
     fi
 }
 

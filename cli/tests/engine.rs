@@ -104,6 +104,36 @@ fn images_build_explains_why_docker_cannot_be_used() {
     assert_images_build_says(folder.path(), &folder.path().join("none"), "install Docker 20.10 or later");
 }
 
+#[test]
+fn the_last_line_of_images_build_has_the_cause_because_agents_report_only_that() {
+    let folder = tempfile::tempdir().unwrap();
+    let log = "mkdir -p $3/debootstrap; echo 'tar: su: Cannot change mode' >$3/debootstrap/debootstrap.log";
+    for (name, script) in [
+        ("docker", "case $1 in version) echo 26.1.5 1.45;; info) echo /nowhere;; *) exit 1;; esac"),
+        ("debootstrap", &format!("{log}; echo 'E: tar failed'; exit 1")),
+        ("sudo", r#"shift; exec "$@""#),
+    ] {
+        fs::write(folder.path().join(name), format!("#!/bin/sh\n{script}\n")).unwrap();
+        fs::set_permissions(folder.path().join(name), fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    let mut command = Command::new(env!("CARGO_BIN_EXE_pontoon"));
+    command.args(["images", "build", "--runtime", "procfile"]).env_remove("DOCKER");
+    command.env("PATH", format!("{}:/usr/bin:/bin", folder.path().display()));
+    let output = command.env("PONTOON_DEBIAN_MIRROR", "file:///nowhere").output().unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let last = stderr.lines().last().unwrap_or_default();
+    assert!(last.ends_with("debootstrap failed: E: tar failed tar: su: Cannot change mode"), "{stderr}");
+}
+
+/// The packages use this template, too.
+#[test]
+fn the_agents_unit_allows_what_debootstrap_needs() {
+    let unit = include_str!("../../ansible/roles/pontoon/templates/pontoon-agent.service.j2");
+    for setting in ["RestrictSUIDSGID=", "ProtectClock=", "PrivateDevices=", "ProtectSystem=strict"] {
+        assert!(!unit.lines().any(|line| line.starts_with(setting)), "{setting}");
+    }
+}
+
 fn assert_images_build_says(folder: &Path, docker: &Path, advice: &str) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_pontoon"));
     let output = command.args(["images", "build"]).env("HOME", folder).env("DOCKER", docker).output().unwrap();

@@ -1,8 +1,8 @@
 //! `pontoon images`: builds the base images for builds and servos, from recipes embedded in the binary.
 
-use std::io;
+use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::{Args, Subcommand};
@@ -42,7 +42,7 @@ fn parse_runtime(text: &str) -> Result<String, String> {
     Err(format!("there are {}", names.join(", ")))
 }
 
-/// Unpacks the recipes and runs their build script, which inherits stdout and stderr.
+/// Unpacks the recipes and runs their build script.
 pub fn run(verb: &Verb) -> anyhow::Result<()> {
     let Verb::Build(args) = verb;
     let folder = tempfile::Builder::new()
@@ -58,11 +58,27 @@ pub fn run(verb: &Verb) -> anyhow::Result<()> {
     if args.force {
         script.arg("--force");
     }
-    let status = script.status().context("cannot run bash: is it installed?")?;
+    let mut running = script.stderr(Stdio::piped()).spawn().context("cannot run bash: is it installed?")?;
+    let reason = running.stderr.take().and_then(|errors| relay(BufReader::new(errors), io::stderr()));
+    let status = running.wait().context("cannot wait for the build script")?;
     if !status.success() {
-        bail!("the images could not be built ({status}): the reason is above");
+        // An agent reports only this line.
+        bail!("the images could not be built: {}", reason.unwrap_or_else(|| status.to_string()));
     }
     Ok(())
+}
+
+/// Copies the script's error output. Returns its first error, which causes the later ones, or else its last line.
+fn relay(errors: impl BufRead, mut to: impl Write) -> Option<String> {
+    let (mut first_error, mut last_line) = (None, None);
+    for line in errors.split(b'\n').map_while(Result::ok) {
+        let line = String::from_utf8_lossy(&line).into_owned();
+        // The script goes on if nobody reads this.
+        let _ = writeln!(to, "{line}");
+        first_error = first_error.or_else(|| line.strip_prefix("images: ").map(str::to_owned));
+        last_line = Some(line);
+    }
+    first_error.or(last_line)
 }
 
 fn cannot_unpack(error: io::Error, folder: &Path) -> anyhow::Error {
@@ -85,6 +101,14 @@ mod tests {
     fn a_full_disk_is_reported_with_what_to_do() {
         let error = cannot_unpack(io::ErrorKind::StorageFull.into(), Path::new("/tmp"));
         assert!(error.to_string().contains("TMPDIR") && error.chain().count() == 1, "{error:#}");
+    }
+
+    #[test]
+    fn the_reason_is_the_first_error_of_the_script() {
+        let reason = |errors: &str| relay(errors.as_bytes(), io::sink());
+        let errors = "I: Extracting\nimages: debootstrap failed: tar: Cannot change mode\nimages: not all images could be made\n";
+        assert_eq!(reason(errors).unwrap(), "debootstrap failed: tar: Cannot change mode");
+        assert_eq!(reason("one\nmktemp: failed\n").unwrap(), "mktemp: failed");
     }
 
     #[test]
