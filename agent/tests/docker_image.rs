@@ -27,9 +27,9 @@ const DOCKERFILE: &str = r#"# syntax=docker/dockerfile:1
 FROM --platform=$BUILDPLATFORM pontoon/base:bookworm
 ARG BUILD_NAME
 ARG TARGETOS
-RUN --mount=type=cache,target=/root/.cache \
+RUN true \
     # for everybody
-    printf "$BUILD_NAME $TARGETOS" > /built
+    && printf "$BUILD_NAME $TARGETOS" > /built
 WORKDIR /srv
 COPY --link server.pl .
 USER 1234
@@ -107,6 +107,45 @@ async fn a_dockerfile_is_built_and_its_image_runs_as_with_docker_run() {
     assert_eq!(docker(&["images", "--quiet", &name]), "");
     scene.controller.assign(vec![one_off(3, uploaded, "-e 'exit 7'")], vec![]);
     assert_eq!(exited(&scene, 3).await.code, 7);
+}
+
+const WITH_MOUNTS: &str = r#"
+ARG BASE=pontoon/base:bookworm
+FROM $BASE AS tools
+RUN echo tool >/tool
+FROM $BASE
+ARG RUN
+RUN --mount=type=bind,source=token,target=/mnt/token --mount=type=cache,target=/cache --mount=from=tools,source=/tool,target=/tool \
+    test -s /tool && ls /cache >/cached && cp /mnt/token /cache/ && wc -c </mnt/token >/length && echo "step $RUN"
+CMD cat /length /cached; ls /tool /mnt/token /cache/token 2>/dev/null
+"#;
+
+#[tokio::test]
+async fn mounts_exist_during_their_instruction_and_in_no_layer_of_the_image() {
+    const TOKEN: &str = "not-for-the-image";
+    let Some(scene) = Scene::new("22450-22459").await else { return };
+    let source = scene.controller.put(bundle::source(&[("Dockerfile", WITH_MOUNTS), ("token", TOKEN)]));
+    // Both apps mount a cache at the same path.
+    for (id, app) in [(1, "shop"), (2, "blog")] {
+        let mut spec = BuildSpec { app: app.parse().unwrap(), ..image_build(id, source, "dockerfile") };
+        let run = format!("{}-{id}", scene.host.config.cluster);
+        spec.env.insert("RUN".into(), run.clone());
+        let bundle = built(&scene, spec).await;
+        scene.controller.want_log(id, LogSource::Build(BuildId(id)), false, None);
+        let (log, _) = scene.controller.until_log_end(id).await;
+        assert!(log.contains(&format!("step {run}")), "{log:?}");
+        scene.controller.assign(vec![one_off(id, bundle, "")], vec![]);
+        assert_eq!(exited(&scene, id).await.last_lines, [TOKEN.len().to_string()]);
+        let image = format!("pontoon/bundle:{}", bundle.digest.short());
+        let script = format!("set -o pipefail; docker save {image} | {{ ! grep -ac {TOKEN}; }}");
+        assert!(Command::new("bash").args(["-c", &script]).status().unwrap().success(), "a layer has the token");
+    }
+
+    let failing = "FROM pontoon/base:bookworm\nRUN --mount=type=tmpfs,target=/t printf why; exit 3\n";
+    let source = scene.controller.put(bundle::source(&[("Dockerfile", failing)]));
+    scene.controller.assign(vec![], vec![image_build(3, source, "dockerfile")]);
+    let BuildOutcome::Failed { reason, last_lines } = scene.controller.until_build(3).await else { panic!("built") };
+    assert!(reason.contains("code: 3") && last_lines.contains(&"why".to_owned()), "{reason} {last_lines:?}");
 }
 
 #[tokio::test]

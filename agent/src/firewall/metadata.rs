@@ -42,3 +42,22 @@ impl Metadata {
         check_output(PROGRAM, with_timeout(command.output()).await)
     }
 }
+
+/// Blocks the metadata service on a network that is not ours, until it is dropped. Each adds a rule of its own, so they may overlap.
+pub(crate) struct TemporaryBlock {
+    bridge: String,
+}
+
+impl TemporaryBlock {
+    pub(crate) async fn on(bridge: String) -> Result<Self, String> {
+        Metadata::default().change("-I", &bridge).await?;
+        Ok(Self { bridge })
+    }
+}
+
+impl Drop for TemporaryBlock {
+    fn drop(&mut self) {
+        let bridge = std::mem::take(&mut self.bridge);
+        tokio::spawn(async move { Metadata::default().unblock(&bridge).await });
+    }
+}

@@ -24,6 +24,7 @@ use crate::config::Config;
 use crate::runtime::Runtime;
 use chain::Chain;
 use metadata::Metadata;
+pub(crate) use metadata::TemporaryBlock;
 
 /// Interval of checks whether the rules still exist: reloading another firewall may delete them.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -49,7 +50,7 @@ impl Firewall {
             chain: (!config.listen_ip.is_loopback()).then(|| Chain::new(config)),
             always: config.allow_from.clone(),
             file: config.data_dir.join("balancers"),
-            metadata: (!config.allow_metadata && !config.listen_ip.is_loopback()).then(Metadata::default),
+            metadata: blocks_metadata(config).then(Metadata::default),
             runtime: None,
         }
     }
@@ -147,6 +148,10 @@ impl Firewall {
             tracing::warn!(why, "cannot remove the agent's firewall rules; they are gone after a reboot");
         }
     }
+}
+
+pub(crate) fn blocks_metadata(config: &Config) -> bool {
+    !config.allow_metadata && !config.listen_ip.is_loopback()
 }
 
 fn publish(report: &watch::Sender<FirewallReport>, why: Option<String>) {

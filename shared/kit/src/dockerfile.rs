@@ -1,14 +1,18 @@
-//! Rewrites Dockerfiles for Docker's classic builder, which can limit the memory of a build. Most are written for BuildKit today,
-//! which cannot. What only saves time there is left out, and mounted files are copied; the rest is refused by line.
+//! Reads Dockerfiles, and writes them in the syntax that Docker 20.10 understands. What only saves time in newer versions is left
+//! out; what cannot be built exactly is refused by line.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// A Dockerfile in the syntax of the classic builder. Its text form keeps the line numbers, as Docker's errors name them.
+/// A Dockerfile with one line for each instruction. Its text form keeps the line numbers, as Docker's errors name them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Dockerfile {
     /// The names in its `ARG` instructions.
     pub arguments: BTreeSet<String>,
+    /// Whether it has a `RUN --mount`, which only BuildKit can build.
+    pub has_mounts: bool,
+    /// The stages and images that `COPY --from` and mounts name.
+    sources: BTreeSet<String>,
     /// Each with the number of its first line.
     instructions: Vec<(usize, String)>,
 }
@@ -26,6 +30,20 @@ impl Dockerfile {
         Err("line 1: there is no FROM instruction, which names the image to begin with".into())
     }
 
+    /// A Dockerfile that only names the images that this one uses, so that building it pulls those that are missing.
+    pub fn base_images(&self) -> String {
+        let instructions = self.instructions.iter().map(|(_, instruction)| instruction.as_str());
+        let is_from = |instruction: &&str| instruction.starts_with("FROM ");
+        let global_arguments = instructions.clone().take_while(|instruction| !is_from(instruction));
+        let stages = instructions.filter(is_from);
+        // A stage may also be named by its number.
+        let sources = self.sources.iter().filter(|source| source.parse::<u32>().is_err());
+        let mut text: String = global_arguments.chain(stages).flat_map(|instruction| [instruction, "\n"]).collect();
+        text.extend(sources.map(|source| format!("FROM {}\n", source.trim_matches(['"', '\'']))));
+        // Docker fails a build whose last stage is empty.
+        text + "FROM scratch\nLABEL pontoon.pulled=true\n"
+    }
+
     fn add(&mut self, line: usize, instruction: &str, text: &str) -> Result<(), String> {
         let (name, mut rest) = split(instruction);
         let name = name.to_ascii_uppercase();
@@ -35,20 +53,24 @@ impl Dockerfile {
             rest = after;
             let (option, value) = flag.split_once('=').unwrap_or((flag, ""));
             match (&*name, option) {
-                ("RUN", "--mount") => self.instructions.extend(copied(value)?.map(|copy| (line, copy))),
-                // It changes how layers are cached, not what is in them.
-                ("ADD" | "COPY", "--link") => {}
-                // Both are the platform of this machine.
-                ("FROM", "--platform") if value.contains("BUILDPLATFORM") || value.contains("TARGETPLATFORM") => {}
-                ("FROM", "--platform") | ("COPY", "--from") | ("ADD" | "COPY", "--chown") => {
-                    flags.push_str(flag);
-                    flags.push(' ');
+                ("RUN", "--mount") => {
+                    self.sources.extend(mount_source(value)?.map(str::to_owned));
+                    self.has_mounts = true;
                 }
+                ("COPY", "--from") => drop(self.sources.insert(value.to_owned())),
+                // It changes how layers are cached, not what is in them.
+                ("ADD" | "COPY", "--link") => continue,
+                // Both are the platform of this machine.
+                ("FROM", "--platform") if value.contains("BUILDPLATFORM") || value.contains("TARGETPLATFORM") => {
+                    continue;
+                }
+                ("FROM", "--platform") | ("ADD" | "COPY", "--chown") => {}
                 _ => return Err(refused(&name, option)),
             }
+            flags.extend([flag, " "]);
         }
         if matches!(&*name, "ADD" | "COPY" | "RUN") && has_heredoc(rest, text.lines().skip(line)) {
-            return Err(only_in_buildkit(&format!("`{name} <<`"), "write these lines to a file of the source"));
+            return Err(unsupported(&format!("`{name} <<`"), "write these lines to a file of the source"));
         }
         if name == "ARG" {
             let names = rest.split_whitespace().filter_map(|word| word.split('=').next());
@@ -103,25 +125,20 @@ fn split(text: &str) -> (&str, &str) {
     (word, rest.trim_start())
 }
 
-/// The instruction that takes the place of a mount, if there must be one.
-fn copied(mount: &str) -> Result<Option<String>, String> {
+/// Checks a mount, and returns the stage or image that it takes files from.
+fn mount_source(mount: &str) -> Result<Option<&str>, String> {
     let option = |names: &[&str]| {
         let mut options = mount.split(',').filter_map(|option| option.split_once('='));
         options.find(|(name, _)| names.contains(name)).map(|(_, value)| value)
     };
     match option(&["type"]).unwrap_or("bind") {
-        "cache" | "tmpfs" => Ok(None),
-        "bind" => {
-            let target = option(&["target", "dst", "destination"]).ok_or("`RUN --mount` has no target")?;
-            let source = option(&["source", "src"]);
-            Ok(Some(match option(&["from"]) {
-                Some(from) => format!("COPY --from={from} {} {target}", source.unwrap_or("/")),
-                None => format!("COPY {} {target}", source.unwrap_or(".")),
-            }))
+        "bind" | "cache" | "tmpfs" => {
+            option(&["target", "dst", "destination"]).ok_or("`RUN --mount` has no target")?;
+            Ok(option(&["from"]))
         }
-        kind => Err(only_in_buildkit(
+        kind => Err(unsupported(
             &format!("`RUN --mount=type={kind}`"),
-            "declare an ARG instead, which gets the app's variable of that name",
+            "mount a file of the source with type=bind, or declare an ARG, whose value can be read in the image",
         )),
     }
 }
@@ -132,13 +149,13 @@ fn refused(instruction: &str, option: &str) -> String {
         "--network" | "--security" => {
             format!("{what} is not allowed: builds have their own network and no privileges; leave it out")
         }
-        "--chmod" => only_in_buildkit(&what, "use a RUN instruction with chmod"),
-        _ => only_in_buildkit(&what, "do without it"),
+        "--chmod" => unsupported(&what, "use a RUN instruction with chmod"),
+        _ => unsupported(&what, "do without it"),
     }
 }
 
-fn only_in_buildkit(what: &str, instead: &str) -> String {
-    format!("{what} needs BuildKit, which is not used because it cannot limit the memory of a build; {instead}")
+fn unsupported(what: &str, instead: &str) -> String {
+    format!("{what} is not supported; {instead}")
 }
 
 /// Whether a word like `<<EOF` begins a text that one of the lines `below` ends.
@@ -161,11 +178,7 @@ mod tests {
             ("# syntax=docker/dockerfile:1\n\nFROM a\n", "\n\nFROM a\n"),
             (
                 "FROM --platform=$BUILDPLATFORM go AS build\nRUN --mount=type=cache,target=/root/.cache \\\n --mount=type=bind,target=. \\\n go build\n",
-                "FROM go AS build\nCOPY . .\nRUN go build\n",
-            ),
-            (
-                "FROM a\nRUN --mount=from=uv,source=/uv,target=/bin/uv --mount=type=bind,src=uv.lock,dst=uv.lock uv sync",
-                "FROM a\nCOPY --from=uv /uv /bin/uv\nCOPY uv.lock uv.lock\nRUN uv sync\n",
+                "FROM go AS build\nRUN --mount=type=cache,target=/root/.cache --mount=type=bind,target=. go build\n",
             ),
             ("FROM a\nCOPY --link --chown=1:1 --from=b /x /y", "FROM a\nCOPY --chown=1:1 --from=b /x /y\n"),
             (
@@ -185,9 +198,20 @@ mod tests {
     }
 
     #[test]
+    fn the_base_images_include_those_of_mounts_and_copies() {
+        let text = "ARG V=1\nFROM a:$V AS one\nARG W\nRUN --mount=from=uv,source=/uv,target=/bin/uv uv sync\n\
+                    FROM b\nCOPY --from=0 /x /x\nCOPY --from=one /y /y\n";
+        let parsed = Dockerfile::parse(text).unwrap();
+        assert!(parsed.has_mounts && !Dockerfile::parse("FROM a\nRUN echo --mount=x").unwrap().has_mounts);
+        assert_eq!(parsed.to_string(), text);
+        let images = parsed.base_images();
+        assert!(images.starts_with("ARG V=1\nFROM a:$V AS one\nFROM b\nFROM one\nFROM uv\nFROM scratch\n"), "{images}");
+    }
+
+    #[test]
     fn what_has_no_other_words_is_refused_with_its_line() {
         for (text, line, part) in [
-            ("FROM a\n\nRUN <<EOF\napt-get update\nEOF\n", 3, "`RUN <<` needs BuildKit"),
+            ("FROM a\n\nRUN <<EOF\napt-get update\nEOF\n", 3, "`RUN <<` is not supported"),
             ("FROM a\nCOPY <<-'END' /etc/x\n\tx\n\tEND\n", 2, "`COPY <<`"),
             ("FROM a\nRUN --mount=type=secret,id=token x", 2, "ARG"),
             ("FROM a\nCOPY --chmod=755 x y", 2, "RUN instruction with chmod"),

@@ -1,4 +1,5 @@
-//! Builds images from Dockerfiles with Docker's classic builder, which limits memory and CPU like a container's.
+//! Builds images from Dockerfiles with Docker's classic builder, which limits memory and CPU like a container's. Those with
+//! `RUN --mount` go to [`buildkit`](super::buildkit).
 
 use std::collections::{BTreeSet, HashMap};
 use std::error::Error;
@@ -56,13 +57,32 @@ impl DockerRuntime {
     async fn build_dockerfile(&self, path: &str, job: &BuildJob) -> Result<String, RuntimeError> {
         self.renew_network().await?;
         let (source, folder, name) = (job.source.clone(), self.settings.temporary.clone(), path.to_owned());
-        let (context, declared) = tokio::task::spawn_blocking(move || context(&source, &folder, &name))
+        let (context, dockerfile) = tokio::task::spawn_blocking(move || context(&source, &folder, &name))
             .await
             .map_err(|error| failed(error.to_string()))?
             .map_err(|error| failed(format!("cannot read the source: {}", with_causes(&*error))))?;
+        if !dockerfile.has_mounts {
+            return self.build_classic(path, context, &dockerfile.arguments, job).await;
+        }
+        // Through this API, BuildKit gets no registry logins and does not say what it pulls.
+        say(job, "-----> Getting the base images").await;
+        let base_images = tempfile::tempfile_in(&self.settings.temporary)
+            .and_then(|file| append(file, path, &dockerfile.base_images()))
+            .map_err(|error| failed(format!("cannot write a temporary file: {error}")))?;
+        self.build_classic(path, base_images, &dockerfile.arguments, job).await?;
+        self.build_with_buildkit(path, context, arguments(&dockerfile.arguments, &job.spec), job).await
+    }
+
+    async fn build_classic(
+        &self,
+        path: &str,
+        context: File,
+        declared: &BTreeSet<String>,
+        job: &BuildJob,
+    ) -> Result<String, RuntimeError> {
         let context = ReaderStream::with_capacity(tokio::fs::File::from_std(context), 256 * 1024);
         let engine = self.engine.clone().with_timeout(job.spec.timeout);
-        let options = self.build_options(path, &declared, &job.spec);
+        let options = self.build_options(path, declared, &job.spec);
         let logins = logins(&job.spec).map_err(failed)?;
         let mut answers = engine.build_image(options, Some(logins), Some(body_try_stream(context)));
         let (mut output, mut image) = (Output::default(), None);
@@ -125,7 +145,7 @@ impl DockerRuntime {
     }
 }
 
-async fn say(job: &BuildJob, text: &str) {
+pub(super) async fn say(job: &BuildJob, text: &str) {
     let at = Some(Timestamp(clock::unix_millis()));
     // Only fails if nothing reads the log.
     let _ = job.output.send(LogLine { at, stderr: false, text: lines::clip(text) }).await;
@@ -170,31 +190,29 @@ fn arguments(declared: &BTreeSet<String>, spec: &BuildSpec) -> HashMap<String, S
     known
 }
 
-/// Writes the source as an uncompressed tar with the Dockerfile in the syntax of the classic builder. Returns it with the names of
-/// the Dockerfile's arguments.
-fn context(
-    source: &Path,
-    folder: &Path,
-    dockerfile: &str,
-) -> Result<(File, BTreeSet<String>), Box<dyn Error + Send + Sync>> {
+/// Writes the source as an uncompressed tar with the Dockerfile in the syntax of Docker 20.10.
+fn context(source: &Path, folder: &Path, dockerfile: &str) -> Result<(File, Dockerfile), Box<dyn Error + Send + Sync>> {
     let mut file = tempfile::tempfile_in(folder)?;
     let reader = GzDecoder::new(BufReader::new(File::open(source)?));
     archive::rewrite_context(reader, BufWriter::new(&mut file))?;
     file.rewind()?;
     let parsed = Dockerfile::parse(&find(&file, dockerfile)?)?;
-    let text = parsed.to_string();
-
     // A later file replaces an earlier one. Overwrite the two empty blocks at the end of the archive.
     file.seek(io::SeekFrom::End(-1024))?;
+    Ok((append(file, dockerfile, &parsed.to_string())?, parsed))
+}
+
+/// Writes the last file of an archive, and rewinds the archive.
+fn append(mut file: File, name: &str, text: &str) -> io::Result<File> {
     let mut header = Header::new_gnu();
     header.set_mode(0o644);
     header.set_mtime(clock::unix_millis() / 1000);
     header.set_size(text.len() as u64);
     let mut builder = Builder::new(&mut file);
-    builder.append_data(&mut header, dockerfile, text.as_bytes())?;
+    builder.append_data(&mut header, name, text.as_bytes())?;
     builder.into_inner()?;
     file.rewind()?;
-    Ok((file, parsed.arguments))
+    Ok(file)
 }
 
 fn find(archive: &File, name: &str) -> io::Result<String> {

@@ -32,6 +32,7 @@ pub(super) fn settings() -> DockerSettings {
         init: "/init".into(),
         ca_bundle: None,
         image_builder: None,
+        blocks_metadata: false,
     }
 }
 

@@ -1,6 +1,7 @@
 //! The Docker runtime: servos run in containers. Only this module uses bollard.
 
 mod build;
+mod buildkit;
 pub(crate) mod caches;
 mod dockerfile;
 mod events;
@@ -74,6 +75,8 @@ pub struct DockerSettings {
     pub ca_bundle: Option<PathBuf>,
     /// The `pontoon` program, which builds missing images.
     pub image_builder: Option<PathBuf>,
+    /// Whether builds must not reach the metadata service of the cloud.
+    pub blocks_metadata: bool,
 }
 
 pub struct DockerRuntime {
