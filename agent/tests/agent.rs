@@ -258,6 +258,22 @@ async fn a_one_off_runs_only_once_even_if_its_container_is_removed() {
 }
 
 #[tokio::test]
+async fn a_servo_without_a_health_check_is_ready_only_after_its_minimum_uptime() {
+    let scene = Scene::new("21390-21399").await;
+    let worker = |id, millis: &str| {
+        let env = [(ServoSpec::MIN_UPTIME.to_owned(), millis.to_owned())].into();
+        ServoSpec { listens: false, env, ..scene.servo(id) }
+    };
+    scene.controller.assign(vec![worker(1, "600000"), worker(2, "200")], vec![]);
+    scene.controller.until_servo(2, "ready").await;
+    until("both are started", || if scene.engine.calls().len() == 2 { Ok(()) } else { Err("not yet".into()) }).await;
+    scene.engine.crash(ServoId(1), 127);
+    scene.controller.until_servo(1, "exited").await;
+    let was_ready = |report: &ServoReport| report.servo == ServoId(1) && report.status.is_up();
+    assert!(!scene.controller.heard(|heard| heard.reports.iter().any(was_ready)));
+}
+
+#[tokio::test]
 async fn the_exit_of_a_one_off_is_reported_again_after_its_container_is_removed() {
     let mut scene = Scene::new("21170-21179").await;
     scene.host.stop().await;

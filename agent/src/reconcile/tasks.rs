@@ -178,6 +178,14 @@ impl Tasks {
         });
     }
 
+    /// Reports a servo as ready after `uptime`. The note is ignored if the servo has exited by then.
+    pub(super) fn ready_after(&self, servo: ServoId, attempt: u64, uptime: Duration) {
+        self.spawn(async move {
+            tokio::time::sleep(uptime).await;
+            Note::Health { servo, attempt, status: ServoStatus::Ready }
+        });
+    }
+
     /// Keeps checking a ready servo until `token` is cancelled, and sends a note when its health changes.
     pub(super) fn keep_checking(
         &self,

@@ -86,6 +86,8 @@ impl Reconciler {
         let check = self.check(servo, std::slice::from_ref(found));
         let timeout = self.spec(servo).map(|spec| spec.health.timeout).unwrap_or_default();
         let listens = self.spec(servo).map_or(found.published.is_some(), |spec| spec.listens);
+        // A servo that this run of the agent did not start (it has no slot) has been running for a while.
+        let min_uptime = self.spec(servo).and_then(ServoSpec::min_uptime).filter(|_| slot.is_some());
         let Some(track) = self.tracks.get_mut(&servo) else { return };
         match check {
             Some(check) => {
@@ -97,7 +99,10 @@ impl Reconciler {
                 let exit = Exit { code: -1, reason, last_lines: Vec::new() };
                 self.not_ready(servo, exit);
             }
-            None => track.report.status = ServoStatus::Ready,
+            None => match min_uptime {
+                Some(uptime) => self.tasks.ready_after(servo, track.attempt, uptime),
+                None => track.report.status = ServoStatus::Ready,
+            },
         }
     }
 

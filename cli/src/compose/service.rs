@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, anyhow, bail, ensure};
 use pontoon_api::SetScale;
 use pontoon_api::manifest::Manifest;
-use pontoon_model::{AppName, MemoryBytes, ProcessName};
+use pontoon_model::{AppName, MemoryBytes, ProcessName, Runtime};
 use serde_json::{Value, json};
 
 use super::image::Image;
@@ -14,7 +14,7 @@ use super::{Node, Shared, env_file, ports, read, slug};
 use crate::pack::{self, PackError, Packed};
 use crate::verb::run::quoted;
 
-const DOCKERFILE: &str = "pontoon.Dockerfile";
+const DOCKERFILE: &str = Runtime::COMPOSE_DOCKERFILE;
 /// Keys that ask for what servos do anyway.
 const IMPLIED: [&str; 3] = ["restart", "expose", "init"];
 

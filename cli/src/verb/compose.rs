@@ -148,6 +148,7 @@ async fn deploy_one(client: &Client, project: &Project, service: &Service, sourc
     };
     let deployed = deploying.await;
     let live = staged.undo_if_failed(deployed).await?;
+    live.warnings.iter().for_each(|warning| output::note(&format!("warning: {}: {warning}", service.name)));
     if is_new_process {
         scale(client, service, true).await?;
     }

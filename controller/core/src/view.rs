@@ -11,11 +11,14 @@ use pontoon_model::{
     side_release,
 };
 
-use crate::level::CAREFUL_DEPLOYS;
+use crate::level::{self, CAREFUL_DEPLOYS};
 use crate::{State, internal};
 
 /// Time between SIGTERM and SIGKILL, as in Heroku and Kubernetes.
 pub const STOP_GRACE: Duration = Duration::from_secs(30);
+/// How long a servo without a health check must run before it is ready. A missing program, a failed import or a bad setting makes
+/// it exit sooner.
+const MIN_UPTIME: Duration = Duration::from_secs(3);
 /// A build that takes longer hangs: the slowest real ones compile native modules on a Raspberry Pi.
 pub const BUILD_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
@@ -109,6 +112,10 @@ fn servo_spec<E>(
     let is_main = servo.one_off.is_none() && release.main_process() == Some(&servo.process);
     if let Some(command) = release.settings.health_command.as_ref().filter(|_| is_main) {
         env.insert(ServoSpec::HEALTH_COMMAND.to_owned(), command.clone());
+    }
+    let is_unchecked = servo.one_off.is_none() && !release.has_health_check(&servo.process);
+    if is_unchecked && state.feature_level() >= level::MIN_UPTIME {
+        env.insert(ServoSpec::MIN_UPTIME.to_owned(), MIN_UPTIME.as_millis().to_string());
     }
     if let Some(tasks) = release.settings.max_tasks {
         env.insert(ServoSpec::MAX_TASKS.to_owned(), tasks.to_string());

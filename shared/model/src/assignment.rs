@@ -40,8 +40,8 @@ pub struct ServoSpec {
     pub size: Size,
     /// Only used if `listens`.
     pub health: HealthCheck,
-    /// Whether it listens on PORT. If so, it gets a published port and a health check; other servos are ready once they are
-    /// started.
+    /// Whether it listens on PORT. If so, it gets a published port and a health check; other servos are ready once they have
+    /// run for [`Self::min_uptime`].
     pub listens: bool,
     /// Runs once and is not restarted.
     pub one_off: bool,
@@ -81,6 +81,14 @@ impl ServoSpec {
 
     /// The variable with `[health] command`. It is for the agent and not passed on.
     pub const HEALTH_COMMAND: &str = "PONTOON_HEALTH_COMMAND";
+
+    /// The variable with [`Self::min_uptime`], in milliseconds. It is for the agent and not passed on.
+    pub const MIN_UPTIME: &str = "PONTOON_MIN_UPTIME";
+
+    /// How long a servo without a health check must run before it is ready.
+    pub fn min_uptime(&self) -> Option<Duration> {
+        self.env.get(Self::MIN_UPTIME)?.parse().ok().map(Duration::from_millis)
+    }
 
     pub fn add_volumes(env: &mut BTreeMap<String, String>, folders: &BTreeMap<String, String>) {
         if !folders.is_empty() {

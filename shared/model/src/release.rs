@@ -8,7 +8,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::as_json;
-use crate::{AppName, Architecture, BlobRef, BuildId, ProcessName, ReleaseNumber, ReleaseSettings, Secret, Timestamp};
+use crate::{
+    AppName, Architecture, BlobRef, BuildId, ProcessName, ReleaseNumber, ReleaseSettings, Runtime, Secret, Timestamp,
+};
 
 /// A numbered version of an app: a bundle with the configuration it runs with.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +43,16 @@ impl Release {
     pub fn main_of(processes: &BTreeMap<ProcessName, Process>) -> Option<&ProcessName> {
         let running = processes.keys().filter(|process| **process != ProcessName::release());
         running.min_by_key(|process| **process != ProcessName::web())
+    }
+
+    pub fn is_compose_service(&self) -> bool {
+        self.settings.build_env.get(Runtime::DOCKERFILE).is_some_and(|path| path == Runtime::COMPOSE_DOCKERFILE)
+    }
+
+    /// Whether a port or a health command shows when a servo of this process type is ready.
+    pub fn has_health_check(&self, process: &ProcessName) -> bool {
+        let has_command = self.settings.health_command.is_some() && self.main_process() == Some(process);
+        has_command || process.is_tcp() || *process == ProcessName::web()
     }
 
     /// The bundle for hosts of this architecture; `None` if the release was built for others only. If either architecture is unknown,

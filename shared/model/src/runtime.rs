@@ -18,6 +18,8 @@ impl Runtime {
     pub const VARIABLE: &str = "PONTOON_RUNTIME";
     /// The environment variable with the path of the Dockerfile, in the specs of builds.
     pub const DOCKERFILE: &str = "PONTOON_DOCKERFILE";
+    /// The path of the Dockerfile that is generated for a service of a compose file.
+    pub const COMPOSE_DOCKERFILE: &str = "pontoon.Dockerfile";
 
     pub fn new(name: &str, packages: &[String]) -> Self {
         Self([&[name.to_owned()], packages].concat().join(","))

@@ -364,6 +364,7 @@ fn environment(spec: &ServoSpec, program: &Program) -> Vec<String> {
     env.remove(ServoSpec::EXISTING_VOLUMES);
     env.remove(ServoSpec::NAMES);
     env.remove(ServoSpec::HEALTH_COMMAND);
+    env.remove(ServoSpec::MIN_UPTIME);
     let inside = program.port.to_string();
     env.insert("PORT", &inside);
     if !program.own_image {

@@ -66,12 +66,13 @@ fn is_under_way(draft: &mut Draft<'_>, old: ServoId, new: ServoId) -> bool {
     if draft.state.host_is(&new.host, HostState::Lost) || new.could_not_start() {
         return false;
     }
+    let has_started = rollout::has_started(&draft.state, &new);
     // Agents of the first release do not wait, and start the new one at once.
-    let can_start = new.status == ServoStatus::Prepared || new.status.is_up();
+    let can_start = new.status == ServoStatus::Prepared || has_started;
     if let Some(old) = draft.state.servo(old).filter(|old| can_start && old.desired.is_run()).cloned() {
         draft.decide(Op::DrainServo { servo: old.id, version: old.version });
     }
-    !new.status.is_up()
+    !has_started
 }
 
 /// Begins to replace a live servo. Returns false if there is none left, or none whose host would have the memory.

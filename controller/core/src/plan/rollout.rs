@@ -12,8 +12,8 @@ use pontoon_model::{
 };
 
 use super::{Draft, Op, architectures, drain, hooks, in_place, watch};
-use crate::State;
 use crate::placement::{NoFit, RunsOn, Want};
+use crate::{State, level};
 
 /// How long a deployment waits for room before it fails: long enough for stopping servos to end.
 pub const PATIENCE: Duration = Duration::from_secs(40);
@@ -187,7 +187,7 @@ fn make_room(draft: &mut Draft<'_>, app: &App, deployment: &Deployment, no_fit: 
     if room_is_coming {
         draft.wake(room_comes_until);
     }
-    let new_are_settled = ready_new == new.len();
+    let new_are_settled = new.iter().all(|servo| has_started(&draft.state, servo));
     let leaving_helps = no_fit.is_for_memory() && ready_new + ready_old >= 2;
     if new_are_settled && !room_is_coming && !old.is_empty() && leaving_helps {
         if matches!(deployment.phase, Phase::Starting) {
@@ -396,7 +396,22 @@ fn first_failure(state: &State, deployment: &Deployment) -> Option<Servo> {
     let app = state.app(&deployment.app)?;
     servos_of_deployment(state, app, deployment.id)
         .filter(|servo| !state.host_is(&servo.host, HostState::Lost) && !servo.could_not_start())
-        .find(|servo| matches!(servo.status, ServoStatus::Exited(_)))
+        .find(|servo| matches!(servo.status, ServoStatus::Exited(_)) && !has_completed(state, servo))
+}
+
+/// Whether a servo is a one-shot service of a compose file that has exited with code 0, which is a success in Docker Compose.
+pub fn has_completed(state: &State, servo: &Servo) -> bool {
+    let may_complete =
+        |release: &Arc<Release>| release.is_compose_service() && !release.has_health_check(&servo.process);
+    // Not its status, as its agent starts it again.
+    servo.last_exit.as_ref().is_some_and(|exit| exit.code == 0)
+        && state.feature_level() >= level::MIN_UPTIME
+        && state.release(&servo.app, servo.release).is_some_and(may_complete)
+}
+
+/// Whether a deployment need not wait for this servo any more.
+pub(super) fn has_started(state: &State, servo: &Servo) -> bool {
+    servo.status.is_up() || has_completed(state, servo)
 }
 
 pub(crate) fn is_ready(state: &State, deployment: &Deployment) -> bool {
@@ -405,7 +420,7 @@ pub(crate) fn is_ready(state: &State, deployment: &Deployment) -> bool {
         return false;
     };
     release.processes.keys().all(|process| {
-        let ready = on_kept_hosts(state, app, process, deployment.id).filter(|servo| servo.status.is_up());
+        let ready = on_kept_hosts(state, app, process, deployment.id).filter(|servo| has_started(state, servo));
         ready.count() >= state.scale_of(app, deployment.id, process).count.total() as usize
     })
 }

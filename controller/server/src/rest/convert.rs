@@ -90,6 +90,10 @@ pub(super) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
         .filter(|servo| servo.deployment == row.id && servo.one_off.is_none())
         .filter(|servo| servo.desired.is_run() && servo.status.is_up())
         .collect();
+    let mut servos = state.servos_of(&row.app).filter(|servo| servo.deployment == row.id && servo.one_off.is_none());
+    let completed = servos.find(|servo| rollout::has_completed(state, servo)).map(|servo| {
+        format!("servo {} exited with code 0; it is started again at growing intervals of up to a minute", servo.id)
+    });
     api::Deployment {
         id: row.id,
         app: row.app.clone(),
@@ -105,7 +109,7 @@ pub(super) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
             _ => None,
         },
         watched: row.phase.before().is_some() && app.live.is_some_and(|live| live.deployment == row.id),
-        warnings: up.iter().find_map(|servo| rollout::unhealthy(state, servo)).into_iter().collect(),
+        warnings: up.iter().find_map(|servo| rollout::unhealthy(state, servo)).into_iter().chain(completed).collect(),
         started_at: row.started_at.0,
         ended_at: match row.phase {
             Phase::Done { at } | Phase::Failed { at, .. } | Phase::Watched { at, .. } => Some(at.0),
