@@ -8,9 +8,9 @@ use pontoon_testbed::{Cluster, Options, app, skip};
 const COMPOSE: &str = r#"
 services:
   site:
-    build: { context: site, args: { COLOUR: green } }
+    build: { context: site, args: { PAINT: green } }
     ports: ["8000:3000"]
-    environment: { GREETING: "${GREETING}" }
+    environment: { GREETING: "${GREETING}", PAINT: only-for-the-servo }
     secrets: [token]
     volumes: ["./motto:/etc/motto:ro"]
     depends_on:
@@ -28,11 +28,15 @@ services:
     healthcheck:
       test: python3 -c "import socket; socket.create_connection(('127.0.0.1', 9000))"
     labels: [unused]
+  once:
+    image: pontoon/run-python-3.13:1
+    command: "true"
 secrets:
   token: { file: token }
 "#;
 
-const DOCKERFILE: &str = "FROM pontoon/run-python-3.13:1\nARG COLOUR=red\nENV COLOUR=$COLOUR\nCOPY app.py /\nCMD [\"python3\", \"/app.py\"]\n";
+const DOCKERFILE: &str =
+    "FROM pontoon/run-python-3.13:1\nARG PAINT=red\nENV COLOUR=$PAINT\nCOPY app.py /\nCMD [\"python3\", \"/app.py\"]\n";
 
 const SITE: &str = r#"
 import http.server, os, urllib.request
@@ -67,6 +71,7 @@ fn the_apps_of_a_compose_file_find_each_other_and_keep_their_data() -> Result<()
 
     let first = deploy("compose.yaml")?;
     ensure!(first.stderr.contains("ignored in services.file_store: labels"), "{}", first.stderr);
+    ensure!(first.stderr.contains("warning: once: servo"), "{}", first.stderr);
     first.ok()?;
     cluster.until_serves("home-site.localhost", "hello green afloat secret seeded")?;
     ensure!(cluster.get(0, "home-file-store.localhost", "/note")?.0 == 503, "a service without ports is private");
@@ -86,5 +91,10 @@ fn the_apps_of_a_compose_file_find_each_other_and_keep_their_data() -> Result<()
     fs::write(folder.join("site/Dockerfile"), format!("{DOCKERFILE}RUN false\n"))?;
     deploy("compose.yaml")?.failed(1)?;
     ensure!(variables()? == before && before.to_string().contains("ahoy"), "{before}");
+
+    let broken = "services: { worker: { image: pontoon/run-python-3.13:1, command: no-such-program } }";
+    fs::write(folder.join("broken.yaml"), broken)?;
+    let failed = deploy("broken.yaml")?.failed(1)?;
+    ensure!(failed.contains("code 127") && failed.contains("no-such-program"), "{failed}");
     Ok(())
 }

@@ -11,6 +11,8 @@ use super::{Node, Shared, read};
 #[derive(Default)]
 pub(crate) struct Image {
     pub(crate) dockerfile: String,
+    /// Whether the Dockerfile has an `ARG`.
+    pub(super) has_arguments: bool,
     /// The folder that it is built from.
     pub(crate) context: Option<PathBuf>,
     /// Further files and folders of this machine, by their names in the source.
@@ -41,6 +43,7 @@ impl Image {
         notes.extend(build.ignored());
         Ok(Self {
             dockerfile: with_arguments(&parsed.to_string(), &arguments)?,
+            has_arguments: !parsed.arguments.is_empty(),
             context: Some(context),
             ..Self::default()
         })

@@ -130,6 +130,10 @@ impl Service {
             "health": { "type": "tcp", "timeout": "5m" },
             "volumes": volumes,
         });
+        // Otherwise an ARG would get the variable of its name from `environment`.
+        if self.image.has_arguments {
+            settings["build"]["variables"] = false.into();
+        }
         let mut check = node.take("healthcheck");
         if let Some(command) = health_command(&mut check)? {
             settings["health"]["command"] = command.into();

@@ -97,6 +97,7 @@ fn a_build_has_its_stage_and_arguments() {
         project.services[0].image.dockerfile,
         "FROM x AS one\nARG V=1 V=\"2\"\nENTRYPOINT [\"run\",\"a b\"]\nCMD []\n"
     );
+    assert!(project.services[0].manifest.contains("variables = false"), "only `args` reach the build");
 }
 
 #[test]

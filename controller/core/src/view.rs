@@ -182,6 +182,9 @@ fn build_spec<E>(
 ) -> Result<BuildSpec, E> {
     let mut sealed = state.app(&build.app).map(|app| app.env.clone()).unwrap_or_default();
     sealed.extend(build.settings.preview.iter().flat_map(|plan| plan.env.clone()));
+    if build.settings.build_env.contains_key(BuildSpec::NO_VARIABLES) {
+        sealed.retain(|name, _| name == BuildSpec::REGISTRY_LOGINS);
+    }
     let mut env = opened(&build.app, &sealed, open)?;
     // What is kept out of the environment of servos must not end up in an image either.
     env.retain(|name, _| !build.settings.files.values().any(|secret| secret == name));

@@ -13,3 +13,4 @@ mod scenarios;
 mod sealing;
 mod trust;
 mod undo;
+mod workers;

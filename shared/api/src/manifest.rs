@@ -145,6 +145,8 @@ pub struct BuildSection {
     pub dockerfile: Option<String>,
     /// The process type that runs the image's own command, if that is not `web`.
     pub process: Option<ProcessName>,
+    /// `false` keeps the app's variables out of the build.
+    pub variables: Option<bool>,
 }
 
 /// `[static]`

@@ -157,4 +157,7 @@ pub struct BuildSpec {
 impl BuildSpec {
     /// The environment variable with logins for registries, in the form of Docker's `config.json`. GitLab knows it by this name, too.
     pub const REGISTRY_LOGINS: &str = "DOCKER_AUTH_CONFIG";
+
+    /// The build variable that stands for `[build] variables = false`: the build does not get the app's variables.
+    pub const NO_VARIABLES: &str = "PONTOON_NO_VARIABLES";
 }

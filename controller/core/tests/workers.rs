@@ -1,0 +1,106 @@
+//! Process types without a port: when their servos count as started, and what their builds get.
+
+use pontoon_core::Reply;
+use pontoon_core::command::*;
+use pontoon_model::*;
+
+use crate::common::{World, assignment};
+
+fn world() -> World {
+    let mut world = World::with_apps();
+    world.host("a", "east", MemoryBytes::mib(4096));
+    world
+}
+
+fn shop() -> AppName {
+    "shop".parse().unwrap()
+}
+
+fn build_env(name: &str, value: &str) -> ReleaseSettings {
+    ReleaseSettings { build_env: [(name.to_owned(), value.to_owned())].into(), ..ReleaseSettings::default() }
+}
+
+/// Starts the build of a source with only this process type, and places it.
+fn start_build(world: &mut World, process: &ProcessName, settings: ReleaseSettings) -> BuildId {
+    let build = BuildSource {
+        app: shop(),
+        source: BlobRef { digest: Digest([7; 32]), size: MemoryBytes(1000) },
+        language: Language::Procfile,
+        processes: [(process.clone(), Process { command: "work".into() })].into(),
+        health: HealthCheck::default(),
+        settings: settings.into(),
+        beside: None,
+    };
+    let Ok(Reply::Build(id)) = world.apply(build) else { panic!("no build") };
+    world.settle();
+    id
+}
+
+/// Deploys until the first servo is placed.
+fn deploy(world: &mut World, process: &str, settings: ReleaseSettings) -> ServoSpec {
+    let (host, process): (HostName, ProcessName) = ("a".parse().unwrap(), process.parse().unwrap());
+    let scale =
+        SetScale { app: shop(), process: process.clone(), anywhere: Some(1), in_site: None, memory: None, cpu: None };
+    world.apply(scale).unwrap();
+    let build = start_build(world, &process, settings);
+    let outcome = BuildOutcome::Succeeded { bundle: BlobRef { digest: Digest([8; 32]), size: MemoryBytes(1000) } };
+    world.apply(EndBuild { host: host.clone(), build, outcome, facts: BuildFacts::default() }).unwrap();
+    world.settle();
+    assignment(&world.state, &host).servos.pop().unwrap()
+}
+
+fn exit(world: &mut World, servo: ServoId, code: i32) {
+    world.report(servo, ServoStatus::exited(Exit { code, reason: "exited".into(), last_lines: Vec::new() }));
+    world.settle();
+}
+
+#[test]
+fn only_servos_without_a_health_check_have_a_minimum_uptime() {
+    let checked = ReleaseSettings { health_command: Some("true".into()), ..ReleaseSettings::default() };
+    let has_one = |process, settings| deploy(&mut world(), process, settings).min_uptime().is_some();
+    assert!(has_one("worker", ReleaseSettings::default()));
+    assert!(!has_one("worker", checked) && !has_one("web", ReleaseSettings::default()));
+}
+
+#[test]
+fn an_early_exit_fails_the_deployment_except_code_0_of_a_compose_service_without_a_port() {
+    let compose = || build_env(Runtime::DOCKERFILE, Runtime::COMPOSE_DOCKERFILE);
+    for (process, settings, code, goes_live) in [
+        ("server", compose(), 0, true),
+        ("server", compose(), 127, false),
+        ("web", compose(), 0, false),
+        ("worker", ReleaseSettings::default(), 0, false),
+    ] {
+        let mut world = world();
+        let servo = deploy(&mut world, process, settings);
+        exit(&mut world, servo.id, code);
+        let has_failed = matches!(world.state.deployment(servo.deployment).unwrap().phase, Phase::Failed { .. });
+        assert_eq!(
+            (world.state.live_release(&shop()).is_some(), has_failed),
+            (goes_live, !goes_live),
+            "{process} {code}"
+        );
+    }
+}
+
+#[test]
+fn a_one_shot_service_is_also_replaced_in_place() {
+    let mut world = world();
+    let settings =
+        ReleaseSettings { in_place: Some(true), ..build_env(Runtime::DOCKERFILE, Runtime::COMPOSE_DOCKERFILE) };
+    for number in [1, 2] {
+        let servo = deploy(&mut world, "server", settings.clone());
+        exit(&mut world, servo.id, 0);
+        assert_eq!(world.state.live_release(&shop()).unwrap().number, ReleaseNumber(number));
+    }
+}
+
+#[test]
+fn a_build_without_variables_gets_only_the_registry_logins() {
+    let mut world = world();
+    let set = ["TOKEN", BuildSpec::REGISTRY_LOGINS].map(|name| (name.to_owned(), Secret::from("x"))).into();
+    world.apply(ChangeEnv { app: shop(), set, unset: Vec::new() }).unwrap();
+    start_build(&mut world, &ProcessName::web(), build_env(BuildSpec::NO_VARIABLES, "true"));
+    let env = assignment(&world.state, &"a".parse().unwrap()).builds.remove(0).env;
+    assert!(env.contains_key(BuildSpec::REGISTRY_LOGINS) && !env.contains_key("TOKEN"), "{env:?}");
+}
