@@ -72,6 +72,25 @@ fn a_release_that_cannot_start_leaves_the_one_before_serving() -> Result<()> {
     std::fs::write(source.join("pontoon.toml"), text.replace("echo moved", "exit 3; echo moved"))?;
     let refused = cluster.run(&["deploy", path(&source)])?;
     ensure!(refused.code == 1 && refused.stderr.contains("release command exited with code 3"), "{refused:?}");
+    web_is_removed_only_on_purpose(&cluster, folder.path())
+}
+
+fn web_is_removed_only_on_purpose(cluster: &Cluster, folder: &std::path::Path) -> Result<()> {
+    let on = |args: &[&str]| cluster.run(&[args, &["--app", "procfile-hello"]].concat());
+    let source = app::copy_of("procfile-hello", folder)?;
+    cluster.run(&["deploy", path(&source)])?.ok()?;
+    std::fs::write(source.join("Procfile"), "worker: sleep 1000")?;
+    std::fs::remove_file(source.join("pontoon.toml"))?;
+    let refused = on(&["deploy", path(&source)])?.failed(1)?;
+    ensure!(refused.contains("has no web process") && refused.contains("scale web=0"), "{refused}");
+
+    std::fs::write(source.join("pontoon.toml"), "[scale]\nweb = 0")?;
+    on(&["deploy", path(&source)])?.ok()?;
+    on(&["rollback", "v1"])?.ok()?;
+    let refused = on(&["rollback", "v2"])?.failed(1)?;
+    ensure!(refused.contains("v2 has no web process"), "{refused}");
+    on(&["scale", "web=0"])?.ok()?;
+    on(&["rollback", "v2"])?.ok()?;
     Ok(())
 }
 

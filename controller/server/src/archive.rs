@@ -9,14 +9,13 @@ use flate2::Compression;
 use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use pontoon_api::source::MAX_IMAGE_UNPACKED;
-use pontoon_model::Runtime;
 use tar::{EntryType, Header};
 use tempfile::NamedTempFile;
 use zip::read::{Config, ZipFile};
 use zip::unstable::read::ZipIterable;
 use zip::{System, ZipReadOptions};
 
-use crate::source::{self, Detected, Inspection, SourceError};
+use crate::source::{self, Detected, History, Inspection, SourceError};
 
 /// The folder with Finder's own data about the files in a zip.
 const FINDER: &str = "__MACOSX/";
@@ -34,19 +33,19 @@ pub struct Prepared {
     pub top_folder: Option<String>,
 }
 
-/// Converts, inspects and detects the source in `upload`. `last` is the runtime of the app's last release.
-pub fn prepare(upload: &Path, last: Option<&Runtime>) -> Result<Prepared, SourceError> {
+/// Converts, inspects and detects the source in `upload`.
+pub fn prepare(upload: &Path, history: &History) -> Result<Prepared, SourceError> {
     let converted = convert(upload)?;
     let archive = converted.as_ref().map_or(upload, |file| file.path());
     let inspection = source::inspect_file(archive)?;
-    let detected = source::detect(&inspection, last);
+    let detected = source::detect(&inspection, history);
     // Archives of GitHub have such a folder. But `public/index.html` alone is a site.
     let Some(folder) = inspection.only_folder().filter(|_| detected.is_err()) else {
         return Ok(Prepared { detected: detected?, inspection, converted, top_folder: None });
     };
     let unwrapped = write_beside(upload, "tar.gz", |output| leave_out_folder(archive, output))?;
     let top_folder = Some(folder.to_owned());
-    let (inspection, detected) = source::examine(unwrapped.path(), last)?;
+    let (inspection, detected) = source::examine(unwrapped.path(), history)?;
     Ok(Prepared { inspection, detected, converted: Some(unwrapped), top_folder })
 }
 

@@ -55,7 +55,7 @@ mod tests {
     fn every_recipe_is_a_service_without_a_public_process() {
         for kind in Kind::ALL {
             let source = Recipe::of(kind).pack().unwrap();
-            let detected = detect(&inspect(&source[..]).unwrap(), None).unwrap();
+            let detected = detect(&inspect(&source[..]).unwrap(), &Default::default()).unwrap();
             let service = detected.settings.service.unwrap();
             assert_eq!((&*service.kind, &*service.variable), (kind.name, kind.variable));
             assert_eq!(detected.processes.keys().map(|name| name.as_str()).collect::<Vec<_>>(), ["server"]);

@@ -47,7 +47,7 @@ const MAX_TASKS: RangeInclusive<u32> = 16..=32_768;
 pub struct Manifest {
     /// The app's name; `--app` overrides it.
     pub name: Option<AppName>,
-    /// Commands by process type. They replace those of the Procfile and the detected ones.
+    /// Commands by process type. They add to those of the Procfile and the detected `web`, and replace those of the same name.
     pub processes: BTreeMap<ProcessName, String>,
     pub health: Health,
     pub deploy: DeploySection,
@@ -226,6 +226,14 @@ impl Manifest {
     /// The process types in `[scale]`.
     pub fn scaled(&self) -> impl Iterator<Item = &str> {
         self.scale.keys().map(String::as_str).filter(|key| !matches!(*key, "memory" | "cpu"))
+    }
+
+    /// Whether `[scale]` asks for no `web` servos, which is how a source says that it has no `web` on purpose.
+    pub fn turns_web_off(&self) -> bool {
+        initial_scale(&self.scale).unwrap_or_default().iter().any(|scale| {
+            let in_sites = scale.sites.iter().flatten().any(|(_, count)| *count > 0);
+            scale.process == Some(ProcessName::web()) && scale.count == Some(0) && !in_sites
+        })
     }
 
     pub fn health_check(&self) -> HealthCheck {

@@ -44,7 +44,7 @@ fn names(upload: &[u8]) -> Result<Vec<String>, SourceError> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("upload");
     fs::write(&path, upload).unwrap();
-    let prepared = prepare(&path, None)?;
+    let prepared = prepare(&path, &Default::default())?;
     let archive = prepared.converted.as_ref().map_or(&*path, |file| file.path());
     let mut names: Vec<String> = prepared.top_folder.iter().map(|folder| format!("without {folder}")).collect();
     for entry in tar::Archive::new(MultiGzDecoder::new(open(archive).unwrap())).entries().unwrap() {

@@ -8,9 +8,7 @@ use pontoon_api::query::AppQuery;
 use pontoon_api::side_release::SetSideRelease;
 use pontoon_api::{Build, Changed, Deployment, PreviewSettings, StartBuild};
 use pontoon_core::{Command, Reply, State, check_env_value, command, level};
-use pontoon_model::{
-    self as model, AppName, BlobRef, BuildId, CanaryPlan, DeploymentId, PreviewPlan, ReleaseSettings, Runtime,
-};
+use pontoon_model::{self as model, AppName, BlobRef, BuildId, CanaryPlan, DeploymentId, PreviewPlan, ReleaseSettings};
 
 use super::Api;
 use super::apps::{find, set_scale};
@@ -20,8 +18,9 @@ use super::convert;
 use super::env::place;
 use super::error::{ApiError, ApiResult};
 use super::extract::{Json, Key, Path, Query, Snapshot, state_at};
+use super::releases::removes_web;
 use super::servos::parse_id;
-use super::source::examine;
+use super::source::{examine, history};
 use crate::blobs::BlobError;
 use crate::source::{Detected, Inspection, fitting};
 
@@ -42,11 +41,13 @@ pub(super) async fn start(
     api.fetcher.ensure(&body.source).await?;
     let size = api.store.size(&body.source).await.ok_or(BlobError::Missing { digest: body.source })?;
     let source = BlobRef { digest: body.source, size };
-    let (files, mut detected) =
-        examine(api.store.path(&source.digest), last_runtime(&api.feed.snapshot(), &app)).await?;
+    let (files, mut detected) = examine(api.store.path(&source.digest), history(&api.feed.snapshot(), &app)).await?;
     detected.settings.version = body.version;
     detected.settings.canary = body.canary.map(checked).transpose()?;
     check_variables(&api.feed.snapshot(), &app, &files)?;
+    if body.beside.is_none() {
+        check_web(&api.feed.snapshot(), &app, &files, &detected)?;
+    }
     let image_for = detected.settings.architecture.take();
     if api.feed.look(|state| state.feature_level() >= level::FACTS) {
         detected.settings.build_memory = Some(detected.build_memory());
@@ -110,6 +111,23 @@ fn check_variables(state: &State, app: &AppName, files: &Inspection) -> ApiResul
              FILE --app {app}`, and deploy again"
         ))),
     }
+}
+
+/// Refuses a source that would remove the running `web`, unless it says so.
+fn check_web(state: &State, app: &AppName, files: &Inspection, detected: &Detected) -> ApiResult<()> {
+    let manifest = files.text("pontoon.toml").map(Manifest::parse).transpose().map_err(ApiError::invalid)?;
+    let is_intended = manifest.is_some_and(|manifest| manifest.turns_web_off());
+    let Some(way_out) = removes_web(state, app, &detected.processes).filter(|_| !is_intended) else { return Ok(()) };
+    let names: Vec<_> = detected.processes.keys().map(model::ProcessName::as_str).collect();
+    let (add, or_write) = match files.has_file(model::Runtime::COMPOSE_DOCKERFILE) {
+        true => ("Publish its HTTP port under `ports`", ""),
+        false => ("Add a line `web: COMMAND` to the Procfile", ", or write web = 0 under [scale] in pontoon.toml"),
+    };
+    Err(ApiError::conflict(format!(
+        "this source has no web process (only {}), so {app} would stop serving requests. {add}. To remove web on purpose, {way_out} \
+         first{or_write}",
+        names.join(", ")
+    )))
 }
 
 fn checked(plan: CanaryPlan) -> ApiResult<CanaryPlan> {
@@ -176,11 +194,6 @@ fn wanted_scale(app: &AppName, manifest: &Manifest, detected: &Detected) -> ApiR
 fn with_defaults(set: command::SetScale) -> (model::ProcessName, model::Scale) {
     let scale = set.applied_to(model::Scale::default_of(&set.process));
     (set.process, scale)
-}
-
-/// What the app's last release was built with.
-pub(super) fn last_runtime(state: &State, app: &AppName) -> Option<Runtime> {
-    state.releases(app).next_back().map(|release| release.settings.builder_of(release.language))
 }
 
 /// Uses the newest command only if there are settings, so that builds also work while a cluster is being upgraded.

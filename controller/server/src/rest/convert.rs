@@ -15,10 +15,14 @@ type WaitReasons = BTreeMap<AppName, Vec<String>>;
 
 pub(super) fn app(state: &State, app: &App, waiting: &WaitReasons) -> api::App {
     let host = view::default_host(state, app);
-    let newest =
-        app.live.and_then(|live| state.release(&app.name, live.release)).or_else(|| state.releases(&app.name).last());
-    let processes: BTreeSet<&ProcessName> =
-        app.scale.keys().chain(newest.into_iter().flat_map(|release| release.processes.keys())).collect();
+    let processes: BTreeSet<&ProcessName> = match state.live_release(&app.name) {
+        // The scale of a process type that it has dropped is kept for a rollback, but nothing runs by it.
+        Some(live) => live.processes.keys().collect(),
+        None => {
+            let newest = state.releases(&app.name).last();
+            app.scale.keys().chain(newest.into_iter().flat_map(|release| release.processes.keys())).collect()
+        }
+    };
     let scale = processes.into_iter().map(|process| {
         let Scale { count, size } = app.scale_of(process);
         let scale = api::AppScale { count: count.anywhere, sites: count.in_site, memory: size.memory, cpu: size.cpu };

@@ -1,10 +1,12 @@
 //! Releases: list, roll back, restart.
 
+use std::collections::BTreeMap;
+
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::{Release, Rollback};
-use pontoon_core::{Command, command};
-use pontoon_model::{AppName, ReleaseNumber};
+use pontoon_core::{Command, State, command};
+use pontoon_model::{AppName, Process, ProcessName, ReleaseNumber};
 
 use super::Api;
 use super::apps::find;
@@ -24,6 +26,16 @@ pub(super) async fn rollback(
     body: Option<Json<Rollback>>,
 ) -> ApiResult<impl IntoResponse> {
     let Rollback { to, keep_env } = body.map(|Json(body)| body).unwrap_or_default();
+    let state = api.feed.snapshot();
+    let target = to.or_else(|| state.app(&app)?.rolls_back_to()).and_then(|number| state.release(&app, number));
+    if let Some(target) = target
+        && let Some(way_out) = removes_web(&state, &app, &target.processes)
+    {
+        return Err(ApiError::conflict(format!(
+            "{} has no web process, so {app} would stop serving requests; if that is intended, {way_out} first",
+            target.number
+        )));
+    }
     let command: Command = match keep_env {
         true => command::RollbackFiles { app: app.clone(), to }.into(),
         false => command::Rollback { app: app.clone(), to }.into(),
@@ -40,6 +52,20 @@ pub(super) async fn rollback(
             None => error,
         }
     })
+}
+
+/// If a release with these processes would remove the `web` that the app runs: how the user can stop that explicitly.
+pub(super) fn removes_web(state: &State, app: &AppName, processes: &BTreeMap<ProcessName, Process>) -> Option<String> {
+    let web = ProcessName::web();
+    if processes.contains_key(&web) || !state.live_release(app)?.processes.contains_key(&web) {
+        return None;
+    }
+    let scale = format!("`pontoon scale web=0 --app {app}`");
+    // An app that autoscaling has scaled to zero still serves requests.
+    if state.autoscale_of(app).is_some_and(|row| row.rules.contains_key(&web)) {
+        return Some(format!("run `pontoon autoscale off --app {app}` and {scale}"));
+    }
+    (state.app(app)?.scale_of(&web).count.total() > 0).then(|| format!("run {scale}"))
 }
 
 pub(super) async fn restart(

@@ -11,18 +11,18 @@ use http::header::CONTENT_LENGTH;
 use pontoon_api::query::UploadQuery;
 use pontoon_api::source::{MAX_IMAGE_PACKED, MAX_PACKED};
 use pontoon_api::{DownloadSource, ErrorCode, Source};
-use pontoon_model::{AppName, Runtime};
+use pontoon_core::State;
+use pontoon_model::{AppName, ProcessName};
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 
 use super::Api;
 use super::apps::find;
-use super::builds::last_runtime;
 use super::error::{ApiError, ApiResult};
 use super::extract::{Json, Path, Query};
 use crate::archive::{self, Prepared};
 use crate::blobs::{BlobError, Incoming};
-use crate::source::{self, Detected, Inspection, SourceError};
+use crate::source::{self, Detected, History, Inspection, SourceError};
 
 /// A client that sends nothing for this long is gone.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -91,9 +91,9 @@ fn permit(api: &Api) -> ApiResult<SemaphorePermit<'_>> {
 /// Inspects a received source, and stores it unless this is a dry run.
 async fn accept(api: &Api, app: &AppName, dry_run: bool, mut incoming: Incoming) -> ApiResult<Source> {
     let path = incoming.flushed().await?.to_owned();
-    let last = last_runtime(&api.feed.snapshot(), app);
+    let history = history(&api.feed.snapshot(), app);
     let Prepared { inspection, detected, converted, top_folder } =
-        on_worker(move || archive::prepare(&path, last.as_ref())).await?;
+        on_worker(move || archive::prepare(&path, &history)).await?;
     if let Some(converted) = converted {
         incoming = api.store.copy(converted.path(), MAX_IMAGE_PACKED).await?;
     }
@@ -124,9 +124,16 @@ fn aborted(why: &str) -> ApiError {
     ApiError::new(ErrorCode::Invalid, format!("the upload was aborted: {why}"))
 }
 
+pub(super) fn history(state: &State, app: &AppName) -> History {
+    History {
+        runtime: state.releases(app).next_back().map(|release| release.settings.builder_of(release.language)),
+        live_has_web: state.live_release(app).map(|release| release.processes.contains_key(&ProcessName::web())),
+    }
+}
+
 /// Inspects a stored source.
-pub(super) async fn examine(path: PathBuf, last: Option<Runtime>) -> ApiResult<(Inspection, Detected)> {
-    on_worker(move || source::examine(&path, last.as_ref())).await
+pub(super) async fn examine(path: PathBuf, history: History) -> ApiResult<(Inspection, Detected)> {
+    on_worker(move || source::examine(&path, &history)).await
 }
 
 /// Inspects on a blocking thread, because it takes much CPU time.

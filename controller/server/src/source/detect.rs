@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use pontoon_api::manifest::{Manifest, check_packages};
 use pontoon_api::runtimes::{self, Chosen, Known};
-use pontoon_model::{HealthCheck, Language, MemoryBytes, Process, ProcessName, ReleaseSettings, Runtime};
+use pontoon_model::{BuildSpec, HealthCheck, Language, MemoryBytes, Process, ProcessName, ReleaseSettings, Runtime};
 
 use super::inspect::Inspection;
 use super::languages;
-use super::{SourceError, own_image, procfile, versions};
+use super::{SourceError, own_image, procfile, versions, web};
 use crate::schedule::Schedule;
 
 /// What was detected in a source.
@@ -27,9 +27,18 @@ pub struct Detected {
     pub because: String,
 }
 
-/// Detects runtime and commands. pontoon.toml takes precedence over the Procfile, and that over other files. `last` is the
-/// runtime of the app's last release.
-pub fn detect(files: &Inspection, last: Option<&Runtime>) -> Result<Detected, SourceError> {
+/// What detection needs to know about the app's earlier releases.
+#[derive(Debug, Clone, Default)]
+pub struct History {
+    /// What the last release was built with.
+    pub runtime: Option<Runtime>,
+    /// `None` if no release is live.
+    pub live_has_web: Option<bool>,
+}
+
+/// Detects runtime and commands. pontoon.toml takes precedence over the Procfile, and that over other files.
+pub fn detect(files: &Inspection, history: &History) -> Result<Detected, SourceError> {
+    let last = history.runtime.as_ref();
     let manifest =
         files.text("pontoon.toml").map(Manifest::parse).transpose().map_err(SourceError::Bad)?.unwrap_or_default();
     let procfile = files.procfile().map(procfile::parse).transpose()?.unwrap_or_default();
@@ -59,11 +68,16 @@ pub fn detect(files: &Inspection, last: Option<&Runtime>) -> Result<Detected, So
         let web = (rules.web)(files, &manifest)?;
         commands.entry(manifest.build.process.clone().unwrap_or_else(ProcessName::web)).or_insert(web.command);
         (commands_from, is_site, build) = (web.because, web.is_site, web.build);
+    } else if let Some(web) = web::to_add(rules, files, &manifest, &commands, history) {
+        commands.insert(ProcessName::web(), web.command);
+        (commands_from, is_site, build) = (format!("{}, {from}", web.because), web.is_site, web.build);
     }
+    build.extend((manifest.build.variables == Some(false)).then(|| (BuildSpec::NO_VARIABLES, "true".to_owned())));
     if let Some(command) = &manifest.deploy.release {
         commands.insert(ProcessName::release(), command.clone());
     }
-    if let Some(name) = manifest.scaled().find(|name| !commands.keys().any(|process| process.as_str() == *name)) {
+    let mut scaled = manifest.scaled().filter(|name| *name != "web" || !manifest.turns_web_off());
+    if let Some(name) = scaled.find(|name| !commands.keys().any(|process| process.as_str() == *name)) {
         return Err(SourceError::Bad(format!(
             "pontoon.toml: [scale] names the process type {name}, which has no command"
         )));
@@ -75,12 +89,7 @@ pub fn detect(files: &Inspection, last: Option<&Runtime>) -> Result<Detected, So
     }
 
     let build_script = (rules.language == "procfile").then_some("bin/build");
-    if let Some(script) = files.windows_script(commands.values().map(String::as_str).chain(build_script)) {
-        return Err(SourceError::Bad(format!(
-            "{script} has Windows line ends (CRLF), with which Linux cannot run it. Convert it, for example with \
-             `sed -i 's/\\r$//' {script}`, and write `{script} text eol=lf` to .gitattributes, so that git keeps it so"
-        )));
-    }
+    check_line_ends(files, commands.values().map(String::as_str).chain(build_script))?;
 
     let runtime = if is_site { Language::Static.into() } else { builder.clone() };
     let language = runtime.language();
@@ -102,6 +111,14 @@ pub fn detect(files: &Inspection, last: Option<&Runtime>) -> Result<Detected, So
         settings,
         because: because.join(", "),
     })
+}
+
+fn check_line_ends<'a>(files: &'a Inspection, commands: impl Iterator<Item = &'a str>) -> Result<(), SourceError> {
+    let Some(script) = files.windows_script(commands) else { return Ok(()) };
+    Err(SourceError::Bad(format!(
+        "{script} has Windows line ends (CRLF), with which Linux cannot run it. Convert it, for example with \
+         `sed -i 's/\\r$//' {script}`, and write `{script} text eol=lf` to .gitattributes, so that git keeps it so"
+    )))
 }
 
 /// Extra Debian packages: those of pontoon.toml, of an Aptfile as Heroku has it, and those that follow from the app's own packages.

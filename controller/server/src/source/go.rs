@@ -167,8 +167,8 @@ mod tests {
             ("beside assets", &[("go.mod", "module x"), ("main.go", MAIN), ("package.json", "{}")], "x"),
         ];
         for (name, files, program) in cases {
-            let detected =
-                detect(&Inspection::from_files(files), None).unwrap_or_else(|error| panic!("{name}: {error}"));
+            let detected = detect(&Inspection::from_files(files), &Default::default())
+                .unwrap_or_else(|error| panic!("{name}: {error}"));
             let command = detected.processes.values().next().unwrap().command.clone();
             assert_eq!((detected.label().as_str(), command), ("go-1.24", format!("bin/{program}")), "{name}");
         }
@@ -182,7 +182,7 @@ mod tests {
             (&[("go.mod", "module x\ngo 2.1"), ("x.go", MAIN)], &["go.mod asks for go 2.1", "go-1.24"]),
         ];
         for (files, words) in cases {
-            let message = detect(&Inspection::from_files(files), None).unwrap_err().to_string();
+            let message = detect(&Inspection::from_files(files), &Default::default()).unwrap_err().to_string();
             for word in words {
                 assert!(message.contains(word), "{word:?} not in {message}");
             }

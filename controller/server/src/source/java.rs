@@ -115,7 +115,7 @@ mod tests {
         ];
         for (files, runtime, from) in cases {
             let wrapper = [("gradlew", ""), ("gradle/wrapper/gradle-wrapper.jar", "")];
-            let detected = detect(&Inspection::from_files(&[files, &wrapper].concat()), None).unwrap();
+            let detected = detect(&Inspection::from_files(&[files, &wrapper].concat()), &Default::default()).unwrap();
             let command = detected.processes.values().next().unwrap().command.as_str();
             assert_eq!((detected.label().as_str(), command), (runtime, "bin/web"), "{files:?}");
             assert!(detected.because.contains(from), "{files:?}: {}", detected.because);
@@ -131,7 +131,7 @@ mod tests {
             (&[("build.gradle", ""), ("gradlew", "")], "gradle/wrapper/gradle-wrapper.jar of the Gradle"),
         ];
         for (files, words) in cases {
-            let message = detect(&Inspection::from_files(files), None).unwrap_err().to_string();
+            let message = detect(&Inspection::from_files(files), &Default::default()).unwrap_err().to_string();
             assert!(message.contains(words), "{message}");
         }
     }
@@ -139,6 +139,6 @@ mod tests {
     #[test]
     fn a_jar_beside_a_manifest_is_only_a_file() {
         let files = [("requirements.txt", "gunicorn"), ("app.py", "app = 1"), ("tool.jar", "")];
-        assert_eq!(detect(&Inspection::from_files(&files), None).unwrap().label(), "python-3.13");
+        assert_eq!(detect(&Inspection::from_files(&files), &Default::default()).unwrap().label(), "python-3.13");
     }
 }

@@ -17,8 +17,9 @@ mod ruby;
 mod rust;
 mod site;
 mod versions;
+mod web;
 
-pub use detect::{Detected, detect};
+pub use detect::{Detected, History, detect};
 pub(crate) use inspect::excess;
 pub use inspect::{Inspection, inspect};
 pub(crate) use own_image::fitting;
@@ -29,7 +30,6 @@ use std::io::BufReader;
 use std::path::Path;
 
 use pontoon_api::ErrorCode;
-use pontoon_model::Runtime;
 
 /// Why an uploaded source is refused; the message is for the user.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -56,9 +56,9 @@ pub fn inspect_file(path: &Path) -> Result<Inspection, SourceError> {
     inspect(BufReader::new(File::open(path).map_err(unreadable)?))
 }
 
-/// Inspects the archive at `path` and detects how its app is built and starts. `last` is the runtime of its last release.
-pub fn examine(path: &Path, last: Option<&Runtime>) -> Result<(Inspection, Detected), SourceError> {
+/// Inspects the archive at `path` and detects how its app is built and starts.
+pub fn examine(path: &Path, history: &History) -> Result<(Inspection, Detected), SourceError> {
     let inspection = inspect_file(path)?;
-    let detected = detect(&inspection, last)?;
+    let detected = detect(&inspection, history)?;
     Ok((inspection, detected))
 }

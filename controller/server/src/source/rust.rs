@@ -206,8 +206,8 @@ mod tests {
             ),
         ];
         for (name, files, wanted) in cases {
-            let detected =
-                detect(&Inspection::from_files(files), None).unwrap_or_else(|error| panic!("{name}: {error}"));
+            let detected = detect(&Inspection::from_files(files), &Default::default())
+                .unwrap_or_else(|error| panic!("{name}: {error}"));
             let command = detected.processes.values().next().unwrap().command.as_str();
             assert_eq!((detected.label().as_str(), command), ("rust-1.96", wanted), "{name}");
         }
@@ -231,7 +231,7 @@ mod tests {
             ),
         ];
         for (files, words) in cases {
-            let message = detect(&Inspection::from_files(files), None).unwrap_err().to_string();
+            let message = detect(&Inspection::from_files(files), &Default::default()).unwrap_err().to_string();
             for word in words {
                 assert!(message.contains(word), "{word:?} not in {message}");
             }
@@ -242,14 +242,17 @@ mod tests {
     fn libraries_that_crates_link_with_are_installed() {
         let lock = "[[package]]\nname = \"pq-sys\"\nversion = \"0.7.0\"\n";
         let files = [("Cargo.toml", "[package]\nname = 'x'"), ("src/main.rs", ""), ("Cargo.lock", lock)];
-        assert_eq!(detect(&Inspection::from_files(&files), None).unwrap().label(), "rust-1.96,libpq-dev");
+        assert_eq!(
+            detect(&Inspection::from_files(&files), &Default::default()).unwrap().label(),
+            "rust-1.96,libpq-dev"
+        );
     }
 
     #[test]
     fn an_older_or_the_stable_toolchain_will_do() {
         for toolchain in ["1.75.0", "stable", "[toolchain]\nchannel = 'stable'\n", "[toolchain]\nprofile = 'minimal'"] {
             let files = [("Cargo.toml", "[package]\nname = 'x'"), ("src/main.rs", ""), ("rust-toolchain", toolchain)];
-            assert!(detect(&Inspection::from_files(&files), None).is_ok(), "{toolchain}");
+            assert!(detect(&Inspection::from_files(&files), &Default::default()).is_ok(), "{toolchain}");
         }
     }
 }

@@ -4,7 +4,8 @@ use super::super::inspect::Files;
 use super::*;
 
 fn check(name: &str, files: Files, language: Language, commands: &[(&str, &str)], because: &str) {
-    let detected = detect(&Inspection::from_files(files), None).unwrap_or_else(|error| panic!("{name}: {error}"));
+    let detected =
+        detect(&Inspection::from_files(files), &Default::default()).unwrap_or_else(|error| panic!("{name}: {error}"));
     let found: Vec<(&str, &str)> =
         detected.processes.iter().map(|(name, process)| (name.as_str(), process.command.as_str())).collect();
     assert_eq!((detected.language, &found[..], detected.because.as_str()), (language, commands, because), "{name}");
@@ -179,7 +180,7 @@ fn ruby() {
 fn jekyll_makes_a_static_site() {
     let files =
         Inspection::from_files(&[("Gemfile", "gem 'github-pages', group: :jekyll_plugins"), ("_config.yml", "")]);
-    let detected = detect(&files, None).unwrap();
+    let detected = detect(&files, &History::default()).unwrap();
     assert_eq!((detected.language, detected.label().as_str()), (Language::Static, "ruby-3.3"));
     assert_eq!(detected.processes[&ProcessName::web()].command, "/pontoon/serve-static _site");
     assert_eq!(detected.settings.build_env["PONTOON_SITE"], "_site");
@@ -258,7 +259,7 @@ fn images() {
     for (name, files, commands, because) in cases {
         check(name, files, Language::Procfile, commands, because);
     }
-    let named = detect(&Inspection::from_files(cases[2].1), None).unwrap().settings;
+    let named = detect(&Inspection::from_files(cases[2].1), &Default::default()).unwrap().settings;
     assert_eq!(named.runtime, Some(Runtime::new("dockerfile", &[])));
     assert_eq!(named.build_env, [("PONTOON_DOCKERFILE".into(), "ops/web.Dockerfile".into())].into());
     // As Docker names the configuration, before version 25 and since.
@@ -267,7 +268,7 @@ fn images() {
         let manifest = format!(r#"[{{"Config":"{config}","Layers":[]}}]"#);
         let text = r#"{"architecture":"arm64","config":{},"rootfs":{"type":"layers"}}"#;
         let files = [("manifest.json", manifest.as_str()), (config.as_str(), text)];
-        let found = detect(&Inspection::from_files(&files), None).unwrap().settings.architecture;
+        let found = detect(&Inspection::from_files(&files), &Default::default()).unwrap().settings.architecture;
         assert_eq!(found, Some("arm64".parse().unwrap()), "{config}");
     }
     check(
@@ -390,7 +391,7 @@ fn the_error_names_what_was_looked_for() {
         ("broken manifest", &[("pontoon.toml", "colour = 1"), ("index.html", "")], &["pontoon.toml", "line 1"]),
     ];
     for (name, files, words) in cases {
-        let message = detect(&Inspection::from_files(files), None).expect_err(name).to_string();
+        let message = detect(&Inspection::from_files(files), &Default::default()).expect_err(name).to_string();
         for word in *words {
             assert!(message.contains(word), "{name}: {word:?} not in {message}");
         }
@@ -400,7 +401,7 @@ fn the_error_names_what_was_looked_for() {
 #[test]
 fn buildpacks_come_before_what_they_build() {
     let files: Files = &[(".buildpacks", "heroku/ruby"), ("requirements.txt", ""), ("Dockerfile", "FROM x")];
-    let detected = detect(&Inspection::from_files(files), None).unwrap();
+    let detected = detect(&Inspection::from_files(files), &Default::default()).unwrap();
     assert_eq!(
         (detected.label().as_str(), detected.because.as_str()),
         ("buildpack-22", ".buildpacks, the buildpack's own command")
@@ -411,8 +412,8 @@ fn buildpacks_come_before_what_they_build() {
 #[test]
 fn the_runtime_is_that_of_the_source_or_of_the_last_release() {
     let runtime = |files: Files, last: Option<&str>| {
-        let last = last.map(|name| Runtime::new(name, &[]));
-        let detected = detect(&Inspection::from_files(files), last.as_ref()).unwrap();
+        let history = History { runtime: last.map(|name| Runtime::new(name, &[])), ..History::default() };
+        let detected = detect(&Inspection::from_files(files), &history).unwrap();
         (detected.label(), detected.settings.runtime.map(|runtime| runtime.to_string()))
     };
     let app: Files = &[("requirements.txt", ""), ("app.py", "app = 1"), ("package.json", "{}")];
@@ -440,11 +441,42 @@ fn the_runtime_is_that_of_the_source_or_of_the_last_release() {
 fn an_app_stays_in_its_language_as_long_as_its_files_allow_it() {
     let label = |file: &'static str, last: &str| {
         let files = [("Procfile", "web: ./server"), (file, "{}")];
-        detect(&Inspection::from_files(&files), Some(&Runtime::new(last, &[]))).unwrap().label()
+        let history = History { runtime: Some(Runtime::new(last, &[])), ..History::default() };
+        detect(&Inspection::from_files(&files), &history).unwrap().label()
     };
     // Its program may be in the source already.
     assert_eq!(label("go.mod", "procfile"), "procfile");
     assert_eq!(label("package.json", "procfile"), "node-24");
     assert_eq!(label("package.json", "node"), "node-18");
     assert_eq!(label("requirements.txt", "node"), "python-3.13");
+}
+
+#[test]
+fn declared_processes_add_to_the_detected_web_unless_the_app_is_a_worker() {
+    let (main, off) = (("main.py", ""), ("pontoon.toml", "[scale]\nweb = 0"));
+    let (release, worker) = (("Procfile", "release: migrate"), ("Procfile", "worker: python jobs.py"));
+    let bot = [("package.json", r#"{"scripts": {"start": "node bot.js"}}"#), ("bot.js", "")];
+    let cases: &[(Files, Option<bool>, &str)] = &[
+        (&[main, release], None, "release web"),
+        (&[main, release], Some(true), "release web"),
+        // An earlier version has removed its web.
+        (&[main, release], Some(false), "release web"),
+        (&[main, worker], None, "web worker"),
+        (&[main, ("pontoon.toml", "[processes]\nworker = 'x'")], Some(true), "web worker"),
+        (&[main, worker], Some(false), "worker"),
+        (&[main, worker, ("pontoon.toml", "[scale]\nweb = 2")], Some(false), "web worker"),
+        (&[main, worker, off], Some(true), "worker"),
+        (&[("requirements.txt", ""), worker], Some(true), "worker"),
+        (&[main, ("Procfile", "worker: python3 -u ./main.py")], None, "worker"),
+        (&[main, ("Procfile", "worker: python main.py --jobs")], Some(true), "web worker"),
+        (&[bot[0], bot[1], ("Procfile", "worker: node bot.js")], None, "worker"),
+        (&[bot[0], bot[1], ("Procfile", "worker: npm run start")], None, "worker"),
+        (&[("pom.xml", "<project/>"), ("Procfile", "worker: java -jar target/a.jar")], None, "worker"),
+    ];
+    for (files, live_has_web, expected) in cases {
+        let history = History { live_has_web: *live_has_web, ..History::default() };
+        let detected = detect(&Inspection::from_files(files), &history).unwrap();
+        let names: Vec<_> = detected.processes.keys().map(ProcessName::as_str).collect();
+        assert_eq!(names.join(" "), *expected, "{files:?} {live_has_web:?}");
+    }
 }

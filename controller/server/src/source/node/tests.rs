@@ -7,7 +7,8 @@ use super::*;
 /// What a project becomes: its command and what that was derived from. The command of files to serve follows `files:`.
 fn detected(package: &str, others: Files) -> (String, String) {
     let files = [&[("package.json", package)], others].concat();
-    let found = detect(&Inspection::from_files(&files), None).unwrap_or_else(|error| panic!("{package}: {error}"));
+    let found = detect(&Inspection::from_files(&files), &Default::default())
+        .unwrap_or_else(|error| panic!("{package}: {error}"));
     let command = &found.processes.values().next().unwrap().command;
     assert_eq!(found.label(), "node-24", "{package}");
     let kind = if found.settings.builder.is_some() { "files: " } else { "" };
@@ -16,7 +17,7 @@ fn detected(package: &str, others: Files) -> (String, String) {
 
 fn refused(package: &str, others: Files) -> String {
     let files = [&[("package.json", package)], others].concat();
-    detect(&Inspection::from_files(&files), None).expect_err(package).to_string()
+    detect(&Inspection::from_files(&files), &Default::default()).expect_err(package).to_string()
 }
 
 #[test]
@@ -47,7 +48,7 @@ fn a_server_starts_without_the_package_manager() {
     for (package, others, command) in cases {
         assert_eq!(detected(package, others).0, *command, "{package}");
     }
-    let lone = detect(&Inspection::from_files(&[("server.js", "")]), None).unwrap();
+    let lone = detect(&Inspection::from_files(&[("server.js", "")]), &Default::default()).unwrap();
     assert_eq!((lone.because.as_str(), lone.label()), ("server.js", "node-24".into()));
 }
 
@@ -123,7 +124,7 @@ fn files_are_built_by_a_script_or_served_as_they_are() {
 fn the_build_learns_what_to_run_and_what_to_keep() {
     let build_env = |package: &'static str, pontoon: &'static str| {
         let files = [("package.json", package), ("pontoon.toml", pontoon)];
-        let found = detect(&Inspection::from_files(&files), None).unwrap();
+        let found = detect(&Inspection::from_files(&files), &Default::default()).unwrap();
         found
             .settings
             .build_env
