@@ -67,6 +67,9 @@ fn a_release_that_cannot_start_leaves_the_one_before_serving() -> Result<()> {
     ensure!(broken.code == 1 && broken.stderr.contains("No module named 'teapot'"), "{broken:?}");
     let (status, body) = cluster.get(0, "guestbook.localhost", "/")?;
     ensure!(status == 200 && body.contains("v1"), "{status} {body:.400}");
+    let releases = cluster.json(&["releases", "--app", "guestbook"])?;
+    ensure!(releases[0]["state"] == "failed" && releases[0]["failure"].is_string(), "{releases}");
+    ensure!(releases[1]["state"] == "live" && releases[1]["failure"].is_null(), "{releases}");
 
     let text = std::fs::read_to_string(source.join("pontoon.toml"))?;
     std::fs::write(source.join("pontoon.toml"), text.replace("echo moved", "exit 3; echo moved"))?;

@@ -55,19 +55,24 @@ pub async fn run(session: &Session, app: &AppArg) -> anyhow::Result<()> {
 
 fn list(releases: &[Release]) -> String {
     let row = |release: &Release| {
-        let live = if release.live { "live" } else { "" };
+        // Older controllers only say which one is live.
+        let state = if release.live { "live" } else { &release.state };
         [
             release.number.to_string(),
             release.version.clone().unwrap_or_default(),
-            live.to_owned(),
+            state.to_owned(),
             age(release.created_at),
             runtime(&release.runtime, release.language),
             release.bundle.short(),
             size(release.bundle_size),
-            release.reason.clone(),
+            match &release.failure {
+                Some(failure) => format!("{}; {failure}", release.reason),
+                None => release.reason.clone(),
+            },
         ]
     };
-    table(["RELEASE", "VERSION", "LIVE", "AGE", "RUNTIME", "BUNDLE", "SIZE", "REASON"], releases.iter().map(row))
+    let columns = ["RELEASE", "VERSION", "STATE", "AGE", "RUNTIME", "BUNDLE", "SIZE", "REASON"];
+    table(columns, releases.iter().map(row))
 }
 
 /// What an app was built with. Controllers of the first release only say the language.
@@ -84,12 +89,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_live_one_is_marked() {
+    fn each_release_has_its_outcome() {
         let release = |number, live: bool| Release {
             number: ReleaseNumber(number),
             version: live.then(|| "1.1.0".to_owned()),
             created_at: clock::unix_millis() - 600_000,
             live,
+            state: if live { "live" } else { "failed" }.into(),
+            deployment: None,
+            failure: (!live).then(|| "it was cancelled".into()),
             reason: "build b1".into(),
             language: Language::Python,
             runtime: "python-3.13".into(),
@@ -97,9 +105,9 @@ mod tests {
             bundle_size: 3_400_000,
         };
         expect![[r#"
-            RELEASE   VERSION   LIVE   AGE   RUNTIME       BUNDLE         SIZE     REASON
-            v2        1.1.0     live   10m   python-3.13   2d711642b726   3.4 MB   build b1
-            v1        -         -      10m   python-3.13   2d711642b726   3.4 MB   build b1"#]]
+            RELEASE   VERSION   STATE    AGE   RUNTIME       BUNDLE         SIZE     REASON
+            v2        1.1.0     live     10m   python-3.13   2d711642b726   3.4 MB   build b1
+            v1        -         failed   10m   python-3.13   2d711642b726   3.4 MB   build b1; it was cancelled"#]]
         .assert_eq(&list(&[release(2, true), release(1, false)]));
     }
 }

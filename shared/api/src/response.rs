@@ -191,6 +191,17 @@ pub struct Release {
     /// Unix milliseconds.
     pub created_at: u64,
     pub live: bool,
+    /// `live`, `deploying`, `beside` (a preview or canary), `replaced` (it was live), `failed` or `never-live`. Empty if the
+    /// controller does not say.
+    #[serde(default)]
+    pub state: String,
+    /// The deployment that is in progress or has failed; it has the last lines of output.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deployment: Option<DeploymentId>,
+    /// Why it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// Why it was made.
     pub reason: String,
     /// `python`, `node`, `static` or `procfile`, which all others count as.
     pub language: Language,

@@ -12,7 +12,7 @@ use serde::de::IgnoredAny;
 use super::{Once, then};
 use crate::api::{Answer, Api};
 use crate::layout::{self, State, state};
-use crate::text::time;
+use crate::text::{message, time};
 
 pub(crate) async fn show(api: Api, Path(name): Path<AppName>) -> Answer<Markup> {
     let [releases, beside] = ["releases", "beside"].map(|path| format!("/v1/apps/{name}/{path}"));
@@ -60,7 +60,7 @@ fn table(name: &AppName, releases: &[Release]) -> Markup {
         div.scroll tabindex="0" role="region" aria-label="Releases" {
             table {
                 caption { "Releases" }
-                thead { tr { th scope="col" { "Release" } th scope="col" { "Made" } th scope="col" { "Why" } th scope="col" { "Runtime" } th scope="col" { "Action" } } }
+                thead { tr { th scope="col" { "Release" } th scope="col" { "Made" } th scope="col" { "Why" } th scope="col" { "Runtime" } th scope="col" { "State" } th scope="col" { "Action" } } }
                 tbody {
                     @for release in releases {
                         tr {
@@ -68,8 +68,9 @@ fn table(name: &AppName, releases: &[Release]) -> Markup {
                             td { (time(release.created_at)) }
                             td { (release.reason) }
                             td { (release.runtime) }
+                            td { (outcome(name, release)) }
                             td {
-                                @if release.live { (state(State::Good, "live")) } @else {
+                                @if release.state == "replaced" {
                                     (layout::button(&format!("/apps/{name}/releases/{}/rollback", release.number.0), &format!("Go back to {}", release.number)))
                                 }
                             }
@@ -78,6 +79,21 @@ fn table(name: &AppName, releases: &[Release]) -> Markup {
                 }
             }
         }
+    }
+}
+
+fn outcome(name: &AppName, release: &Release) -> Markup {
+    html! {
+        @match release.state.as_str() {
+            "replaced" => "replaced",
+            "never-live" => "never live",
+            "beside" => "preview or canary",
+            word => (state(State::of(word), word)),
+        }
+        @if let Some(id) = release.deployment {
+            " " a #{ "deployment-" (id.0) } href={ "/apps/" (name) "/deployments/" (id.0) } { "Details" span.hidden { " of " (release.number) } }
+        }
+        @if let Some(failure) = &release.failure { br; small { (message(failure)) } }
     }
 }
 

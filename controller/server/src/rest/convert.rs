@@ -127,12 +127,39 @@ pub(super) fn bundle_size(release: &Release) -> MemoryBytes {
     release.blobs_for(None).map(|blob| blob.size).sum()
 }
 
-pub(super) fn release(app: &App, release: &Release) -> api::Release {
+/// The state of a release, and the deployment that is in progress or has failed.
+fn outcome<'a>(state: &'a State, app: &App, release: &Release) -> (&'static str, Option<&'a Deployment>) {
+    let (number, was_live) = (release.number, app.been_live.contains(&release.number));
+    match state.deployment_of(&app.name, number).map(|row| &**row) {
+        _ if app.live.is_some_and(|live| live.release == number) => ("live", None),
+        Some(row) if !row.phase.is_over() => ("deploying", Some(row)),
+        _ if state.edge().beside_of(&app.name).iter().any(|beside| beside.release() == Some(number)) => {
+            ("beside", None)
+        }
+        // A later deployment of a release that was live is a restart, whose failure is not that of the release.
+        Some(row)
+            if matches!(row.phase, Phase::Failed { .. }) && (!was_live || row.started_at == release.created_at) =>
+        {
+            ("failed", Some(row))
+        }
+        _ if was_live => ("replaced", None),
+        _ => ("never-live", None),
+    }
+}
+
+pub(super) fn release(state: &State, app: &App, release: &Release) -> api::Release {
+    let (word, deployment) = outcome(state, app, release);
     api::Release {
         number: release.number,
         version: release.settings.version.clone(),
         created_at: release.created_at.0,
         live: app.live.is_some_and(|live| live.release == release.number),
+        state: word.to_owned(),
+        deployment: deployment.map(|row| row.id),
+        failure: match deployment.map(|row| &row.phase) {
+            Some(Phase::Failed { reason, .. }) => Some(reason.clone()),
+            _ => None,
+        },
         reason: release.reason.to_string(),
         language: release.language,
         runtime: runtimes::label(&release.settings.builder_of(release.language)),

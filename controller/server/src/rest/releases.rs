@@ -16,7 +16,7 @@ use super::extract::{Json, Key, Path, Snapshot};
 
 pub(super) async fn list(Path(name): Path<AppName>, Snapshot(state): Snapshot) -> ApiResult<Json<Vec<Release>>> {
     let app = find(&state, &name)?;
-    Ok(Json(state.releases(&name).rev().map(|release| convert::release(app, release)).collect()))
+    Ok(Json(state.releases(&name).rev().map(|release| convert::release(&state, app, release)).collect()))
 }
 
 pub(super) async fn rollback(
