@@ -73,6 +73,7 @@ def visit(visitor: Visitor, link: str, folder: str, name: str) -> None:
     type_markup(visitor, base, name)
     promote_and_go_back(visitor, base, folder, name)
     change_what_another_has_changed(visitor, base, name)
+    break_the_app(visitor, base, name)
     paths = [f"/apps/{name}{tab}" for tab in ["", "/logs", "/logs?text=listening", "/releases", "/variables", "/domains", "/data"]]
     for path in ["/", "/data", "/hosts", "/activity", "/tokens", "/reference", "/apps/new", "/apps/nothing", *paths]:
         page.goto(base + path)
@@ -107,6 +108,9 @@ def type_markup(visitor: Visitor, base: str, name: str) -> None:
     visitor.fill("Name", "GREETING")
     visitor.fill("Value", MARKUP)
     visitor.press("button", "Set")
+    visitor.until("✓ done")
+    visitor.check()
+    visitor.press("link", "Variables")
     assert MARKUP in page.locator("td pre").all_text_contents(), visitor.text()
     visitor.press("link", "Logs")
     visitor.until(f"greeting: {MARKUP}")
@@ -142,8 +146,12 @@ def promote_and_go_back(visitor: Visitor, base: str, folder: str, name: str) -> 
     visitor.press("link", "Make it live or stop it")
     visitor.check()
     visitor.press("button", "Make v3 live")
+    visitor.until("✓ done")
+    visitor.press("link", "Releases")
     visitor.until("Go back to v2")
     visitor.press("button", "Go back to v1")
+    visitor.until("✓ done")
+    visitor.press("link", "Releases")
     visitor.until("rollback to v1")
     # Only servos that are gone have printed it.
     page.goto(f"{base}/apps/{name}")
@@ -167,9 +175,26 @@ def change_what_another_has_changed(visitor: Visitor, base: str, name: str) -> N
                 person.fill(label, value)
             person.press("button", button)
         assert refusal in visitor.text(), visitor.text()
-    other.page.reload()
+    other.until("✓ done")
+    other.press("link", "Variables")
     assert "red" in other.page.locator("td pre").all_text_contents(), other.text()
     other.page.close()
+
+
+def break_the_app(visitor: Visitor, base: str, name: str) -> None:
+    """The app prints its variable BROKEN and exits."""
+    visitor.page.goto(f"{base}/apps/{name}/variables")
+    visitor.fill("Name", "BROKEN")
+    visitor.fill("Value", MARKUP)
+    visitor.press("button", "Set")
+    visitor.until("! failed")
+    assert "exited with code 3" in visitor.text() and f"broken: {MARKUP}" in visitor.text(), visitor.text()
+    visitor.check()
+    visitor.page.goto(f"{base}/apps/{name}")
+    assert f"broken: {MARKUP}" in visitor.text(), visitor.text()
+    visitor.press("link", "Releases")
+    assert "! failed" in visitor.text() and "Go back to v6" not in visitor.text(), visitor.text()
+    assert "v6" in visitor.text() and "Go back to v4" in visitor.text(), visitor.text()
 
 
 def watch_updates(visitor: Visitor, base: str, name: str) -> None:
@@ -242,6 +267,8 @@ def use_service(visitor: Visitor, link: str, name: str) -> None:
     visitor.check()
     visitor.fill("Variable", "CACHE_URL")
     visitor.press("button", "Attach")
+    visitor.until("✓ done")
+    page.goto(page.url.split("/apps/")[0] + "/apps/cache/data")
     visitor.until(f"Attached to {name} as CACHE_URL")
     visitor.press("button", "Take a snapshot")
     visitor.until("test restore passed")

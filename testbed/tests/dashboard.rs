@@ -32,7 +32,8 @@ fn people_deploy_promote_and_go_back_with_a_keyboard_and_without_javascript() ->
     let cluster = Cluster::start(Options::process())?;
     let folder = tempfile::tempdir()?;
     let source = app::copy_of("procfile-hello", folder.path())?;
-    std::fs::write(source.join("Procfile"), "web: echo \"greeting: $GREETING\"; exec perl server.pl\n")?;
+    let web = r#"web: [ -z "$BROKEN" ] || { echo "broken: $BROKEN"; exit 3; }; echo "greeting: $GREETING"; exec perl server.pl"#;
+    std::fs::write(source.join("Procfile"), web)?;
     let axe = python.with_file_name("../axe.min.js");
     for (name, script) in [("with-script", "on"), ("without-script", "off")] {
         let test = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/dashboard.py");

@@ -77,7 +77,8 @@ pub(crate) fn app_page(app: &AppName, tab: &str, content: Markup) -> Markup {
         ("/domains", "Domains"),
         ("/data", "Data"),
     ];
-    let name = tabs.iter().find(|(path, _)| *path == tab).map_or("Build", |(_, name)| name);
+    let mut pages = tabs.into_iter().chain([("/build", "Build"), ("/deployment", "Deployment")]);
+    let name = pages.find(|(path, _)| *path == tab).map_or("", |(_, name)| name);
     page(
         &format!("{app}: {name}"),
         "/apps",
@@ -149,7 +150,7 @@ impl State {
     /// Of a servo, build, deployment or host, by its word in the API.
     pub(crate) fn of(word: &str) -> Self {
         match word {
-            "ready" | "succeeded" | "done" | "up" | "serving" | "uploaded" | "ordered" => Self::Good,
+            "ready" | "live" | "built" | "succeeded" | "done" | "up" | "serving" | "uploaded" | "ordered" => Self::Good,
             "failed" | "exited" | "lost" | "unhealthy" | "suspect" | "low-disk" | "docker-silent" | "revoked" => {
                 Self::Bad
             }

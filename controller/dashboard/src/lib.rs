@@ -65,6 +65,7 @@ impl Default for Dashboard {
             .route("/apps/{app}/servos/{servo}/session", get(pages::terminal::connect))
             .route("/apps/{app}/logs", get(pages::logs::show))
             .route("/apps/{app}/builds/{build}", get(pages::builds::show))
+            .route("/apps/{app}/deployments/{deployment}", get(pages::deployments::show))
             .route("/apps/{app}/releases", get(pages::releases::show))
             .route("/apps/{app}/releases/{release}/rollback", post(pages::releases::roll_back))
             .route("/apps/{app}/releases/{release}/promote", post(pages::releases::promote))

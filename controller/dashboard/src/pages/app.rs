@@ -13,10 +13,9 @@ use pontoon_api::usage::Usage;
 use pontoon_api::{App, AppScale, Servo, SetScale};
 use pontoon_model::{AppName, CpuMillis, MemoryBytes, ProcessName};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use super::overview::app_state;
-use super::{Once, apps, logs, then};
+use super::{Once, apps, deployments, logs, then_watch};
 use crate::api::{Answer, Api, Failure};
 use crate::layout::{self, State, state};
 use crate::text::{message, millis, time};
@@ -26,13 +25,14 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>, headers: HeaderMap
     let base = format!("/v1/apps/{name}");
     let [servos, requests, history, log] =
         ["servos", "requests", "history?points=120", "logs?tail=15"].map(|path| format!("{base}/{path}"));
-    let (app, servos, usage, requests, history, lines) = tokio::join!(
+    let (app, servos, usage, requests, history, lines, latest) = tokio::join!(
         api.get::<App>(&base),
         api.get::<Vec<Servo>>(&servos),
         api.get::<Usage>("/v1/usage"),
         api.get::<AppRequests>(&requests),
         api.get::<History<AppPoint>>(&history),
         api.log(&log, 15, |_| true),
+        deployments::latest(&api, &name),
     );
     let (app, servos) = (app?, servos?);
     let usage = usage.unwrap_or_default();
@@ -45,7 +45,7 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>, headers: HeaderMap
         &name,
         "",
         html! {
-            (layout::live("app", 5, html! { (summary(&app, &servos)) (traffic(requests.ok())) (servos_table(&servos, &usage)) }))
+            (layout::live("app", 5, html! { (summary(&app, &servos)) (latest) (traffic(requests.ok())) (servos_table(&servos, &usage)) (crash(&servos)) }))
             @if let Ok(history) = history { (figures(&history)) }
             section aria-labelledby="log" {
                 div.title { h2 #log { "Latest output" } a href={ "/apps/" (name) "/logs" } { "All logs" } }
@@ -122,6 +122,18 @@ fn servos_table(servos: &[Servo], usage: &Usage) -> Markup {
                     }
                 }
             }
+        }
+    }
+}
+
+/// Why a servo does not come up. Scaling starts servos without a deployment that could report this.
+fn crash(servos: &[Servo]) -> Markup {
+    let mut down =
+        servos.iter().filter(|servo| servo.one_off.is_none() && ["exited", "starting"].contains(&&*servo.state));
+    html! {
+        @if let Some((servo, exit)) = down.find_map(|servo| Some((servo, servo.exit.as_ref()?))) {
+            p.problem { "Servo " (servo.id) " (" (servo.process) ") is not running: " (message(&exit.reason)) }
+            (deployments::last_lines(&exit.last_lines))
         }
     }
 }
@@ -204,10 +216,10 @@ pub(crate) async fn scale(api: Api, Path(name): Path<AppName>, Form(form): Form<
     let body =
         SetScale { process: Some(process), count: Some(count), sites: None, memory: Some(memory), cpu: Some(cpu) };
     let path = format!("/v1/apps/{name}/scale");
-    then(api.change::<IgnoredAny>(Method::PUT, &path, form.key.as_deref(), &body).await, &format!("/apps/{name}"))
+    then_watch(api.change(Method::PUT, &path, form.key.as_deref(), &body).await, &name, &format!("/apps/{name}"))
 }
 
 pub(crate) async fn restart(api: Api, Path(name): Path<AppName>, Form(Once { key }): Form<Once>) -> Answer<Redirect> {
     let path = format!("/v1/apps/{name}/restart");
-    then(api.change::<IgnoredAny>(Method::POST, &path, key.as_deref(), &()).await, &format!("/apps/{name}"))
+    then_watch(api.change(Method::POST, &path, key.as_deref(), &()).await, &name, &format!("/apps/{name}"))
 }

@@ -10,7 +10,7 @@ use pontoon_model::{AppName, Link, MemoryBytes};
 
 use super::data::{link, page_of};
 use super::data_actions::offer;
-use super::services;
+use super::{deployments, services};
 use crate::api::{Answer, Api};
 use crate::layout::{self, State, state};
 use crate::text::time;
@@ -22,8 +22,9 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>) -> Answer<Markup> 
     let mut hosts: Vec<Host> = api.get("/v1/hosts").await.unwrap_or_default();
     hosts.retain(|host| host.state == "up" && data.volumes.first().is_some_and(|volume| volume.host != host.name));
     let service = services::section(&api, &name).await?;
+    let latest = deployments::latest(&api, &name).await;
     let content = html! {
-        div role="status" { (layout::live("task", 3, task(&data))) }
+        div role="status" { (layout::live("task", 3, html! { (task(&data)) (latest) })) }
         (service)
         @if !links.is_empty() {
             section aria-labelledby="links" { h2 #links { "Links" } (links_table(&name, &links)) }

@@ -6,9 +6,10 @@ use pontoon_api::side_release::SideRelease;
 use pontoon_api::{Build, Deployment};
 use pontoon_model::AppName;
 
-use super::logs;
+use super::{deployments, logs};
 use crate::api::{Answer, Api, encoded};
 use crate::layout::{self, State, state};
+use crate::text::message;
 
 /// `pontoon builds log` prints all lines.
 const SHOWN: usize = 5_000;
@@ -23,26 +24,21 @@ pub(crate) async fn show(api: Api, Path((name, build)): Path<(AppName, String)>)
     };
     let beside: Vec<SideRelease> = api.get(&format!("/v1/apps/{name}/beside")).await?;
     let preview = beside.iter().find(|one| one.release == build.release && one.state == "serving");
-    let is_over = build.state == "failed"
-        || preview.is_some()
-        || deployment.as_ref().is_some_and(|row| ["done", "failed"].contains(&row.state.as_str()));
+    let is_over = build.state == "failed" || preview.is_some();
     let content = html! {
         dl.facts {
-            div { dt { "Build" } dd { (state(State::of(&build.state), &build.state)) } }
-            @if let (Some(deployment), None) = (&deployment, preview) {
-                div { dt { "Deployment of " (deployment.release) } dd { (state(State::of(&deployment.state), &deployment.state)) " " (deployment.ready) " of " (deployment.wanted) " ready" } }
-            }
+            div { dt { "Build" } dd { (state_of(&build)) } }
+            @if let (Some(deployment), None) = (&deployment, preview) { (deployments::progress(deployment)) }
         }
-        @for why in [build.reason.as_deref(), deployment.as_ref().and_then(|row| row.reason.as_deref())].into_iter().flatten() {
-            p.problem { (why) }
-        }
-        @for warning in deployment.iter().flat_map(|row| &row.warnings) { p.problem { (warning) } }
+        @if let Some(why) = &build.reason { p.problem { (message(why)) } }
+        @if let Some(deployment) = &deployment { (deployments::details(deployment)) }
         @if let Some(preview) = preview {
             p { "The preview is ready. " @for url in &preview.urls { a href=(url) { (url) } " " } }
             p { a href={ "/apps/" (name) "/releases" } { "Make it live or stop it" } }
         } @else if deployment.as_ref().is_some_and(|row| row.state == "done") {
             p { a href={ "/apps/" (name) } { "Go to " (name) } }
         }
+        h3 { "Output of the build" }
         (logs::lines_or_why(&log))
     };
     Ok(layout::app_page(
@@ -50,7 +46,13 @@ pub(crate) async fn show(api: Api, Path((name, build)): Path<(AppName, String)>)
         "/build",
         html! {
             h2 { "Build " (build.id) }
-            @if is_over { div #build { (content) } } @else { (layout::live("build", 1, content)) }
+            @if is_over { div #build { (content) } } @else { (deployments::updated("build", deployment.as_ref(), content)) }
         },
     ))
+}
+
+/// Not "succeeded", which reads as if its release had gone live.
+pub(super) fn state_of(build: &Build) -> Markup {
+    let word = if build.state == "succeeded" { "built" } else { &build.state };
+    state(State::of(word), word)
 }

@@ -8,10 +8,9 @@ use pontoon_api::services::ChangeLinks;
 use pontoon_api::volumes::Prune;
 use pontoon_model::{AppName, VolumeAction};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use super::data::page_of;
-use super::then;
+use super::then_watch;
 use crate::api::{Answer, Api, Failure, encoded};
 use crate::layout;
 
@@ -100,8 +99,6 @@ pub(crate) async fn act(
             (Method::PATCH, "links".into(), serde_json::json!(ChangeLinks { unset: vec![item], ..Default::default() }))
         }
     };
-    then(
-        api.change::<IgnoredAny>(method, &format!("/v1/apps/{app}/{path}"), key.as_deref(), &body).await,
-        &page_of(&app),
-    )
+    let changed = api.change(method, &format!("/v1/apps/{app}/{path}"), key.as_deref(), &body).await;
+    then_watch(changed, &app, &page_of(&app))
 }

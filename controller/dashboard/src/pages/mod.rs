@@ -7,6 +7,7 @@ pub(crate) mod apps;
 pub(crate) mod builds;
 pub(crate) mod data;
 pub(crate) mod data_actions;
+pub(crate) mod deployments;
 pub(crate) mod domains;
 pub(crate) mod hosts;
 pub(crate) mod logs;
@@ -20,6 +21,8 @@ pub(crate) mod variables;
 
 use axum::response::{IntoResponse, Redirect, Response};
 use http::StatusCode;
+use pontoon_api::Changed;
+use pontoon_model::AppName;
 use serde::Deserialize;
 
 use crate::api::Answer;
@@ -35,6 +38,14 @@ pub(crate) struct Once {
 /// After a change, the browser gets the page anew, so that loading it again repeats nothing.
 pub(crate) fn then<T>(changed: Answer<T>, path: &str) -> Answer<Redirect> {
     changed.map(|_| Redirect::to(path))
+}
+
+/// Like [`then`], but if the change has started a deployment of `app`, the browser gets the page that shows its outcome.
+pub(crate) fn then_watch(changed: Answer<Changed>, app: &AppName, path: &str) -> Answer<Redirect> {
+    Ok(match changed?.deployment {
+        Some(id) => Redirect::to(&format!("/apps/{app}/deployments/{}", id.0)),
+        None => Redirect::to(path),
+    })
 }
 
 pub(crate) async fn missing() -> Response {

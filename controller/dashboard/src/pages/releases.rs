@@ -9,7 +9,7 @@ use pontoon_api::{Build, Release, Rollback};
 use pontoon_model::{AppName, ReleaseNumber};
 use serde::de::IgnoredAny;
 
-use super::{Once, then};
+use super::{Once, builds, then, then_watch};
 use crate::api::{Answer, Api};
 use crate::layout::{self, State, state};
 use crate::text::{message, time};
@@ -108,7 +108,7 @@ fn builds_table(name: &AppName, builds: &[Build]) -> Markup {
                         tr {
                             th scope="row" { a #{ "build-" (build.id.0) } href={ "/apps/" (name) "/builds/" (build.id.0) } { (build.id) } }
                             td { (time(build.created_at)) }
-                            td { (state(State::of(&build.state), &build.state)) @if let Some(reason) = &build.reason { br; small { (reason) } } }
+                            td { (builds::state_of(build)) @if let Some(reason) = &build.reason { br; small { (reason) } } }
                             td { (build.release.map_or("–".to_owned(), |release| release.to_string())) }
                         }
                     }
@@ -123,7 +123,7 @@ type Chosen = Path<(AppName, ReleaseNumber)>;
 pub(crate) async fn roll_back(api: Api, Path((name, to)): Chosen, Form(Once { key }): Form<Once>) -> Answer<Redirect> {
     let body = Rollback { to: Some(to), keep_env: false };
     let path = format!("/v1/apps/{name}/rollback");
-    then(api.change::<IgnoredAny>(Method::POST, &path, key.as_deref(), &body).await, &format!("/apps/{name}/releases"))
+    then_watch(api.change(Method::POST, &path, key.as_deref(), &body).await, &name, &format!("/apps/{name}/releases"))
 }
 
 pub(crate) async fn promote(
@@ -132,8 +132,8 @@ pub(crate) async fn promote(
     Form(Once { key }): Form<Once>,
 ) -> Answer<Redirect> {
     let path = format!("/v1/apps/{name}/beside/{}/promote", release.0);
-    let changed = api.change::<IgnoredAny>(Method::POST, &path, key.as_deref(), &Promote::default()).await;
-    then(changed, &format!("/apps/{name}/releases"))
+    let changed = api.change(Method::POST, &path, key.as_deref(), &Promote::default()).await;
+    then_watch(changed, &name, &format!("/apps/{name}/releases"))
 }
 
 pub(crate) async fn stop(api: Api, Path((name, release)): Chosen, Form(Once { key }): Form<Once>) -> Answer<Redirect> {

@@ -12,7 +12,7 @@ use serde::de::IgnoredAny;
 
 use super::data::{link, page_of, time_or_never};
 use super::data_actions::offer;
-use super::then;
+use super::{then, then_watch};
 use crate::api::{Answer, Api, Failure};
 use crate::layout::{self, State, state};
 
@@ -95,5 +95,5 @@ pub(crate) struct Attach {
 pub(crate) async fn attach(api: Api, Path(service): Path<AppName>, Form(form): Form<Attach>) -> Answer<Redirect> {
     let body = ChangeLinks { replace: form.replace, ..ChangeLinks::attach(&service, form.variable.trim().to_owned()) };
     let path = format!("/v1/apps/{}/links", form.app);
-    then(api.change::<IgnoredAny>(Method::PATCH, &path, form.key.as_deref(), &body).await, &page_of(&service))
+    then_watch(api.change(Method::PATCH, &path, form.key.as_deref(), &body).await, &form.app, &page_of(&service))
 }

@@ -9,9 +9,8 @@ use maud::{Markup, html};
 use pontoon_api::ChangeEnv;
 use pontoon_model::{AppName, Digest};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
-use super::then;
+use super::then_watch;
 use crate::api::{Answer, Api, Failure};
 use crate::layout;
 
@@ -94,8 +93,9 @@ pub(crate) async fn change(api: Api, Path(app): Path<AppName>, Form(form): Form<
     if let Some((name, _)) = overwritten.find(|variable| !form.seen.contains(&fingerprint(*variable))) {
         return Err(Failure::outdated(format!("Somebody has set {name}")));
     }
-    then(
-        api.change::<IgnoredAny>(Method::PATCH, &path, form.key.as_deref(), &change).await,
+    then_watch(
+        api.change(Method::PATCH, &path, form.key.as_deref(), &change).await,
+        &app,
         &format!("/apps/{app}/variables"),
     )
 }
