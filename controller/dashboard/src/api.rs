@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{FromRequestParts, Request};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use form_urlencoded::byte_serialize;
 use futures_util::StreamExt as _;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
@@ -175,7 +175,7 @@ impl Failure {
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         if self.status == StatusCode::UNAUTHORIZED {
-            return Redirect::to(session::ENDED).into_response();
+            return session::ended();
         }
         (self.status, layout::error("That did not work", &self.message)).into_response()
     }

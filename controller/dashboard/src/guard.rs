@@ -37,7 +37,8 @@ pub(crate) async fn check(request: Request<Body>, next: Next) -> Response {
     };
     // htmx would follow the redirect itself, and replace the part of the page with nothing.
     if is_update && let Some(to) = answer.headers_mut().remove(LOCATION) {
-        answer = [("hx-redirect", to)].into_response();
+        answer.headers_mut().insert("hx-redirect", to);
+        *answer.status_mut() = StatusCode::OK;
     }
     for (name, value) in HEADERS {
         // The page with a terminal has a policy of its own.

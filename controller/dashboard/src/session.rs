@@ -18,7 +18,7 @@ const NAME: &str = "pontoon_session";
 /// The name of the tokens that links are exchanged for.
 const TOKEN_NAME: &str = "dashboard";
 /// Where visitors are sent whose session is over.
-pub(crate) const ENDED: &str = "/sign-in?ended=true";
+const ENDED: &str = "/sign-in?ended=true";
 /// How long a session lasts, in seconds: a working day.
 const LIFE: u64 = 12 * 60 * 60;
 
@@ -39,6 +39,16 @@ pub(crate) fn without_cookie(parts: &Parts) -> Response {
     // Only a page that was opened in a session sends forms and asks for updates.
     let has_ended = parts.method != Method::GET || is_update(&parts.headers);
     Redirect::to(if has_ended { ENDED } else { "/sign-in" }).into_response()
+}
+
+/// The response to a cookie whose token is no longer valid.
+pub(crate) fn ended() -> Response {
+    remove_cookie(ENDED)
+}
+
+fn remove_cookie(redirect_to: &str) -> Response {
+    let cookie = format!("{NAME}=; Path=/; HttpOnly; SameSite=Strict; Max-Age=0");
+    ([(SET_COOKIE, cookie)], Redirect::to(redirect_to)).into_response()
 }
 
 /// Whether htmx asks for a part of a page.
@@ -146,8 +156,7 @@ pub(crate) async fn end(Extension(origin): Extension<Origin>, headers: HeaderMap
         // Without a leader it stays until it expires.
         drop(revoke(&api, &own).await);
     }
-    let cookie = format!("{NAME}=; Path=/; HttpOnly; SameSite=Strict; Max-Age=0");
-    ([(SET_COOKIE, cookie)], Redirect::to("/sign-in")).into_response()
+    remove_cookie("/sign-in")
 }
 
 #[cfg(test)]

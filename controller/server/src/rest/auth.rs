@@ -18,7 +18,7 @@ use super::Api;
 use super::caller::Caller;
 use super::error::ApiError;
 use super::extract::state_at;
-use super::failures::AuthFailure;
+use super::failures::{AuthFailure, TokenKind};
 use crate::audit::DeniedRequest;
 use crate::error::ControllerError;
 
@@ -68,13 +68,16 @@ enum TokenLookup {
 
 /// Authenticates a request of the client `from`; the error is the response that refuses it.
 pub(super) async fn authenticate(api: &Api, headers: &HeaderMap, from: IpAddr) -> Result<Caller, Response> {
-    if let Some(wait) = api.failures.blocked(from, Instant::now()) {
-        return Err(too_many(from, wait));
-    }
     let Some(given) = bearer(headers) else {
         let message = "the request has no token: send `Authorization: Bearer TOKEN`";
         return Err(refuse(api, from, AuthFailure::NoToken, None, message));
     };
+    let kind = TokenKind::of(given);
+    if kind == TokenKind::Custom
+        && let Some(wait) = api.failures.blocked(from, Instant::now())
+    {
+        return Err(too_many(from, wait));
+    }
     // Looked up by its hash, so that the time it takes reveals nothing about any token.
     let hash = Digest::of(given.as_bytes());
     let mut found = find(api, &hash);
@@ -91,7 +94,7 @@ pub(super) async fn authenticate(api: &Api, headers: &HeaderMap, from: IpAddr) -
         TokenLookup::Nothing => {
             let message = "the token is not valid for this cluster, or was revoked; check PONTOON_TOKEN or the context, \
                            `pontoon login` takes another";
-            return Err(refuse(api, from, AuthFailure::Wrong, None, message));
+            return Err(refuse(api, from, AuthFailure::Wrong(kind, hash), None, message));
         }
     };
     // Compared with the cluster's time, by which it was set.
@@ -189,7 +192,8 @@ fn too_many(from: IpAddr, wait: Duration) -> Response {
     // Rounded up, so that the client does not try again too early.
     let seconds = wait.as_secs() + 1;
     let message = format!(
-        "too many wrong tokens came from {from}; requests from there are refused for {seconds} s: find out who sends them"
+        "too many wrong tokens came from {from}; for {seconds} s, only valid tokens that Pontoon generated (`pontoon token \
+         create`) are accepted from there. Check your token, and `pontoon audit` for the refused requests"
     );
     let mut answer = ApiError::new(ErrorCode::TooManyFailures, message).into_response();
     answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from(seconds));

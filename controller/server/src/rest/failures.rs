@@ -1,4 +1,7 @@
-//! Counts failed authentications by client address, and blocks an address for a while after too many wrong tokens.
+//! Counts failed authentications by client address, to limit guessing.
+//!
+//! Many people may share an address, so one of them must not lock out the others. A wrong token counts once, however
+//! often it is sent, and only tokens that could be guessed are ever blocked ([`TokenKind`]).
 //!
 //! Costs valid requests nothing: while no address is blocked, nothing is looked up.
 
@@ -8,18 +11,37 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use pontoon_kit::pki::is_generated_api_token;
 use pontoon_kit::source::source_of;
+use pontoon_model::Digest;
 
-/// Wrong tokens from one address before it is blocked. A person who pastes the wrong text a few times stays below this.
-const MAX_WRONG: u32 = 10;
+/// Different wrong tokens of one kind from one address before further ones are answered with 429. A person who pastes
+/// the wrong text a few times stays below this.
+const MAX_WRONG: usize = 10;
 /// Period for which failures are counted, and an address stays blocked. Ten guesses a minute are useless to an
 /// attacker, and other users behind the same address wait no longer than this.
 const WINDOW: Duration = Duration::from_secs(60);
-/// Number of addresses with a counter of their own, 64 bytes each. All further ones share a counter.
+/// Number of addresses with a counter of their own, about 1 KB each at most. All further ones share a counter.
 const MAX_ADDRESSES: usize = 4_096;
 /// Failures of an address that are recorded in the audit log per window: enough to see what happens, without filling
 /// the disk.
 const MAX_RECORDED: u32 = 10;
+
+/// Where a token comes from, judging by its form.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TokenKind {
+    /// Made by Pontoon. Nobody can guess its 256 random bits, so it is always looked up.
+    Generated,
+    /// Chosen by a person for `token_file`. It may be weak, so it is not looked up while its address is blocked: the
+    /// response would tell a right guess from a wrong one.
+    Custom,
+}
+
+impl TokenKind {
+    pub(super) fn of(token: &str) -> Self {
+        if is_generated_api_token(token) { Self::Generated } else { Self::Custom }
+    }
+}
 
 /// Why a request was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,8 +50,8 @@ pub(super) enum AuthFailure {
     NoToken,
     /// The token was valid once. Not counted as a guess.
     Expired,
-    /// The token is unknown.
-    Wrong,
+    /// The token with this hash is unknown.
+    Wrong(TokenKind, Digest),
 }
 
 impl AuthFailure {
@@ -37,7 +59,7 @@ impl AuthFailure {
         match self {
             Self::NoToken => "NoToken",
             Self::Expired => "ExpiredToken",
-            Self::Wrong => "WrongToken",
+            Self::Wrong(..) => "WrongToken",
         }
     }
 }
@@ -47,7 +69,7 @@ impl AuthFailure {
 pub(super) struct Consequence {
     /// Whether to record it in the audit log.
     pub(super) record: bool,
-    /// How long its address stays blocked.
+    /// Set if its address is over the limit: how long that lasts.
     pub(super) wait: Option<Duration>,
 }
 
@@ -67,16 +89,18 @@ struct Counters {
     cleaned_at: Option<Instant>,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 struct Count {
     since: Instant,
-    wrong: u32,
+    /// The hashes of the wrong tokens of each kind, at most [`MAX_WRONG`].
+    generated: Vec<Digest>,
+    custom: Vec<Digest>,
     recorded: u32,
 }
 
 impl Count {
     fn new(now: Instant) -> Self {
-        Self { since: now, wrong: 0, recorded: 0 }
+        Self { since: now, generated: Vec::new(), custom: Vec::new(), recorded: 0 }
     }
 
     /// How long it still counts from `now` on; `None` if it has expired.
@@ -85,12 +109,12 @@ impl Count {
     }
 
     fn blocked_for(&self, now: Instant) -> Option<Duration> {
-        (self.wrong >= MAX_WRONG).then(|| self.left(now)).flatten()
+        (self.custom.len() >= MAX_WRONG).then(|| self.left(now)).flatten()
     }
 }
 
 impl Failures {
-    /// How long `address` is still blocked, whatever token it sends.
+    /// How long custom tokens from `address` are still refused, right or wrong.
     pub(super) fn blocked(&self, address: IpAddr, now: Instant) -> Option<Duration> {
         if !self.any_blocked.load(Ordering::Relaxed) {
             return None;
@@ -118,17 +142,21 @@ impl Failures {
         }
         let record = count.recorded < MAX_RECORDED;
         count.recorded += u32::from(record);
-        if why != AuthFailure::Wrong {
-            return Consequence { record, wait: None };
+        let AuthFailure::Wrong(kind, hash) = why else { return Consequence { record, wait: None } };
+        let wrong = match kind {
+            TokenKind::Generated => &mut count.generated,
+            TokenKind::Custom => &mut count.custom,
+        };
+        if !wrong.contains(&hash) {
+            if wrong.len() >= MAX_WRONG {
+                return Consequence { record, wait: count.left(now) };
+            }
+            wrong.push(hash);
         }
-        count.wrong = count.wrong.saturating_add(1);
-        // The last allowed failure is still answered with its reason; later requests are refused as blocked.
-        let blocked = count.blocked_for(now);
-        let wait = blocked.filter(|_| count.wrong > MAX_WRONG);
-        if blocked.is_some() {
+        if count.blocked_for(now).is_some() {
             self.any_blocked.store(true, Ordering::Relaxed);
         }
-        Consequence { record, wait }
+        Consequence { record, wait: None }
     }
 
     /// Removes expired counters, once per window.
@@ -137,7 +165,7 @@ impl Failures {
         if due {
             counters.cleaned_at = Some(now);
             counters.addresses.retain(|_, count| count.left(now).is_some());
-            counters.others = counters.others.filter(|count| count.left(now).is_some());
+            counters.others.take_if(|count| count.left(now).is_none());
             let blocked = counters.addresses.values().any(|count| count.blocked_for(now).is_some());
             self.any_blocked.store(blocked, Ordering::Relaxed);
         }
@@ -156,19 +184,23 @@ mod tests {
         std::net::Ipv4Addr::from_bits(0x0A00_0000 + n).into()
     }
 
+    fn guess() -> AuthFailure {
+        AuthFailure::Wrong(TokenKind::Custom, Digest(rand::random()))
+    }
+
     #[test]
     fn ten_wrong_tokens_block_their_address_for_the_rest_of_the_minute_and_no_other() {
         let (failures, start) = (Failures::default(), Instant::now());
         for n in 0..MAX_WRONG {
             assert_eq!(failures.blocked(v4(1), start), None, "{n}");
-            assert_eq!(failures.note(v4(1), AuthFailure::Wrong, start), Consequence { record: true, wait: None });
+            assert_eq!(failures.note(v4(1), guess(), start), Consequence { record: true, wait: None });
         }
         let later = start + Duration::from_secs(20);
         assert_eq!(failures.blocked(v4(1), later), Some(Duration::from_secs(40)));
         assert_eq!(failures.blocked(v4(2), later), None);
-        assert!(!failures.note(v4(1), AuthFailure::Wrong, later).record, "no further audit records");
+        assert!(!failures.note(v4(1), guess(), later).record, "no further audit records");
         assert_eq!(failures.blocked(v4(1), start + WINDOW), None);
-        assert_eq!(failures.note(v4(1), AuthFailure::Wrong, start + WINDOW), Consequence { record: true, wait: None });
+        assert_eq!(failures.note(v4(1), guess(), start + WINDOW), Consequence { record: true, wait: None });
         assert!(!failures.any_blocked.load(Ordering::Relaxed), "nothing is looked up any more");
     }
 
@@ -186,12 +218,12 @@ mod tests {
     fn addresses_of_one_network_share_a_counter() {
         let (failures, now) = (Failures::default(), Instant::now());
         for n in 0..MAX_WRONG {
-            failures.note(format!("2001:db8::{n}").parse().unwrap(), AuthFailure::Wrong, now);
+            failures.note(format!("2001:db8::{n}").parse().unwrap(), guess(), now);
         }
         assert!(failures.blocked("2001:db8::ffff".parse().unwrap(), now).is_some());
         assert!(failures.blocked("2001:db8:0:1::".parse().unwrap(), now).is_none());
         for _ in 0..MAX_WRONG {
-            failures.note("::ffff:10.0.0.9".parse().unwrap(), AuthFailure::Wrong, now);
+            failures.note("::ffff:10.0.0.9".parse().unwrap(), guess(), now);
         }
         assert!(failures.blocked(v4(9), now).is_some(), "the same address in another form");
     }
@@ -200,17 +232,17 @@ mod tests {
     fn memory_is_bounded_and_further_addresses_share_a_counter() {
         let (failures, now) = (Failures::default(), Instant::now());
         let most = MAX_ADDRESSES as u32;
-        for n in 0..most + MAX_WRONG {
-            assert_eq!(failures.note(v4(n), AuthFailure::Wrong, now).wait, None);
+        for n in 0..most + MAX_WRONG as u32 {
+            assert_eq!(failures.note(v4(n), guess(), now).wait, None);
         }
         assert_eq!(failures.lock().addresses.len(), MAX_ADDRESSES);
-        assert!(failures.note(v4(most + 99), AuthFailure::Wrong, now).wait.is_some());
+        assert!(failures.note(v4(most + 99), guess(), now).wait.is_some());
         assert_eq!(
             failures.blocked(v4(most + 99), now),
             None,
             "an address without a counter of its own is not blocked"
         );
-        failures.note(v4(1), AuthFailure::Wrong, now + WINDOW);
+        failures.note(v4(1), guess(), now + WINDOW);
         assert_eq!(failures.lock().addresses.len(), 1);
     }
 }

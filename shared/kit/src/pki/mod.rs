@@ -21,7 +21,7 @@ use crate::file::{self, Private};
 pub use authority::{Authority, MOST_CROSSED};
 pub use identity::{Identity, Validity};
 pub use key::{Fingerprint, KeyId};
-pub use token::{JoinText, new_api_token};
+pub use token::{JoinText, is_generated_api_token, new_api_token};
 
 /// Suffix of all names in the cluster's certificates. They are never resolved.
 const DOMAIN: &str = "pontoon.internal";

@@ -9,8 +9,16 @@ use super::{Fingerprint, Role};
 
 /// A new API token with 256 random bits. The prefix makes it recognisable, for example to secret scanners.
 pub fn new_api_token() -> String {
-    format!("pontoon_{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>())
+    format!("{API_PREFIX}{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>())
 }
+
+/// Whether `token` has the form that [`new_api_token`] gives it.
+pub fn is_generated_api_token(token: &str) -> bool {
+    let digits = token.strip_prefix(API_PREFIX);
+    digits.is_some_and(|digits| digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()))
+}
+
+const API_PREFIX: &str = "pontoon_";
 
 const PREFIX: &str = "pontoon_join";
 

@@ -518,6 +518,40 @@ async fn an_address_that_sends_wrong_tokens_is_blocked_and_others_are_not() {
     let started = Instant::now();
     assert_eq!(api.ask("GET", "/v1/status", Some(TOKEN), None, good).await.status, 200);
     assert!(started.elapsed() < Duration::from_secs(1));
+    let made = api.call(Method::POST, "/v1/tokens", json!({"scopes": ["read"]})).await.1;
+    let generated = api.ask("GET", "/v1/status", made["token"].as_str(), None, bad).await;
+    assert_eq!(generated.status, 200, "a token that cannot be guessed is never blocked");
+}
+
+#[tokio::test]
+async fn dead_tokens_lock_out_no_valid_one() {
+    let (api, office) = (Fixture::with_apps().await, fresh_address());
+    let status = async |token: &str| api.ask("GET", "/v1/token", Some(token), None, office).await.status;
+    for _ in 0..20 {
+        assert_eq!(status("the revoked token of token_file").await, 401);
+    }
+    for n in 0..20 {
+        assert_eq!(status(&pontoon_kit::pki::new_api_token()).await, if n < 10 { 401 } else { 429 }, "{n}");
+    }
+    let made = api.call(Method::POST, "/v1/tokens", json!({"scopes": ["read"]})).await.1;
+    assert_eq!((status(TOKEN).await, status(made["token"].as_str().unwrap()).await), (200, 200));
+}
+
+#[tokio::test]
+async fn a_browser_with_a_revoked_session_is_sent_to_sign_in_and_loses_its_cookie() {
+    let (api, office) = (Fixture::with_apps().await, fresh_address());
+    let made = api.call(Method::POST, "/v1/tokens", json!({"scopes": ["read"]})).await.1;
+    assert_eq!(api.call(Method::DELETE, &format!("/v1/tokens/{}", made["id"]), None).await.0, 200);
+    let cookie = format!("pontoon_session={}", made["token"].as_str().unwrap());
+    // A page that is loaded, and one that updates itself.
+    for (sent, redirect) in [("x-none", "location"), ("hx-request", "hx-redirect")].repeat(6) {
+        let request = Request::get("/").header("cookie", &cookie).header(sent, "true");
+        let answer = api.app.answer(request.body(Body::empty()).unwrap(), office).await;
+        assert_eq!(header(&answer, redirect), Some("/sign-in?ended=true"));
+        let set = header(&answer, "set-cookie").unwrap_or_default();
+        assert!(set.starts_with("pontoon_session=;") && set.contains("Max-Age=0"), "{set}");
+    }
+    assert_eq!(api.ask("GET", "/v1/token", Some(TOKEN), None, office).await.status, 200);
 }
 
 #[tokio::test]
