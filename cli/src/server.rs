@@ -63,6 +63,7 @@ pub fn controller_verb(verb: controller::ServerVerb, format: Format) -> anyhow::
         controller::ServerVerb::Reconnect(args) => block_on(reconnect::run(&args, format))?,
         controller::ServerVerb::Recover(args) => block_on(recover::run(&args))?,
         controller::ServerVerb::Fingerprint(args) => fingerprint::run(&args, format)?,
+        controller::ServerVerb::AdminToken(args) => block_on(controller::admin_token::run(&args, format))?,
     }
     Ok(0)
 }

@@ -122,6 +122,7 @@ fn main() {
                 ("get_blob", "GetBlob", ServerStream, "BlobRequest", "BlobPart"),
                 ("put_blob", "PutBlob", ClientStream, "BlobPart", "BlobStored"),
                 ("open_log", "OpenLog", ServerStream, "LogRequest", "LogChunk"),
+                ("create_admin_token", "CreateAdminToken", Unary, "AdminTokenRequest", "AdminTokenReply"),
                 ("audit", "Audit", Unary, "AuditRequest", "AuditReply"),
                 ("requests", "Requests", Unary, "RequestStatsRequest", "RequestStatsReply"),
                 ("usage", "Usage", Unary, "UsageRequest", "UsageReply"),

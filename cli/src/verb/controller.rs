@@ -1,5 +1,8 @@
 //! `pontoon controller`: runs a controller, or changes the membership.
 
+#[cfg(feature = "server")]
+pub mod admin_token;
+
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
@@ -82,6 +85,8 @@ pub enum ServerVerb {
     Recover(RecoverArgs),
     /// Print the fingerprint for `pontoon login`, from the files of this controller
     Fingerprint(FingerprintArgs),
+    /// Create a new admin token if yours is lost; run it as root on any running controller
+    AdminToken(admin_token::AdminTokenArgs),
 }
 
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {

@@ -394,5 +394,7 @@ fn golden_bytes_of_every_message() {
     members(&mut text);
     message(&mut text, "KnownControllers", &KnownControllers { known: vec![known()] });
     enrolment(&mut text);
+    message(&mut text, "AdminTokenRequest", &AdminTokenRequest { hash: Digest([0xCD; 32]) });
+    message(&mut text, "AdminTokenReply", &AdminTokenReply { id: TokenId(7) });
     expect_file!["../tests/golden/messages.txt"].assert_eq(&text);
 }

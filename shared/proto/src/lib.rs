@@ -41,8 +41,9 @@ pub use members::{
 };
 pub use methods::{METHODS, MayCall, may_call};
 pub use peers::{
-    AuditReply, AuditRequest, DescribeRequest, Described, ProposeReply, ProposeRequest, ReadIndexReply,
-    ReadIndexRequest, RejoinReply, RejoinRequest, RelayBatch, Relayed, SealingKeysReply, SealingKeysRequest,
+    AdminTokenReply, AdminTokenRequest, AuditReply, AuditRequest, DescribeRequest, Described, ProposeReply,
+    ProposeRequest, ReadIndexReply, ReadIndexRequest, RejoinReply, RejoinRequest, RelayBatch, Relayed,
+    SealingKeysReply, SealingKeysRequest,
 };
 pub use raft::RaftMessage;
 pub use requests::{
@@ -125,4 +126,6 @@ pontoon_model::wire! {
     400, 1 => UsageReply;
     401, 1 => HistoryRequest;
     402, 1 => HistoryReply;
+    450, 1 => AdminTokenRequest;
+    451, 1 => AdminTokenReply;
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use pontoon_model::{BalancerName, ControllerId, HostName, Incarnation, Timestamp};
+use pontoon_model::{BalancerName, ControllerId, Digest, HostName, Incarnation, Timestamp, TokenId};
 use serde::{Deserialize, Serialize};
 
 use crate::{BalancerAck, Heartbeat};
@@ -107,6 +107,19 @@ pub enum RejoinReply {
     Wait { why: String },
     /// It is not possible.
     Refused { why: String },
+}
+
+/// Asks a controller for a new admin token. Only accepted with that controller's own key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdminTokenRequest {
+    /// The sha256 of the token.
+    pub hash: Digest,
+}
+
+/// The controller accepts the token now.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdminTokenReply {
+    pub id: TokenId,
 }
 
 /// Asks a controller for its audit records.

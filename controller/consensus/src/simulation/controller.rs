@@ -14,12 +14,12 @@ use pontoon_kit::{Authority, Credentials, Role};
 use pontoon_proto::services::peers_server::{self, PeersServer};
 use pontoon_proto::services::raft_server::RaftServer;
 use pontoon_proto::{
-    AuditReply, AuditRequest, BlobPart, BlobPresence, BlobRequest, BlobStored, ConnectedReply, ConnectedRequest,
-    DescribeRequest, Described, EdgeProgress, EdgeProgressRequest, HistoryReply, HistoryRequest, InspectRequest,
-    Inspected, LogChunk, LogRequest, MeasureRequest, MeasuredReply, MembershipReply, MembershipRequest, ProposeReply,
-    ProposeRequest, ReadIndexReply, ReadIndexRequest, RejoinReply, RejoinRequest, RelayBatch, Relayed,
-    RequestStatsReply, RequestStatsRequest, SealingKeysReply, SealingKeysRequest, TailChunk, TailRequest, TerminalPart,
-    TunnelPart, UsageReply, UsageRequest,
+    AdminTokenReply, AdminTokenRequest, AuditReply, AuditRequest, BlobPart, BlobPresence, BlobRequest, BlobStored,
+    ConnectedReply, ConnectedRequest, DescribeRequest, Described, EdgeProgress, EdgeProgressRequest, HistoryReply,
+    HistoryRequest, InspectRequest, Inspected, LogChunk, LogRequest, MeasureRequest, MeasuredReply, MembershipReply,
+    MembershipRequest, ProposeReply, ProposeRequest, ReadIndexReply, ReadIndexRequest, RejoinReply, RejoinRequest,
+    RelayBatch, Relayed, RequestStatsReply, RequestStatsRequest, SealingKeysReply, SealingKeysRequest, TailChunk,
+    TailRequest, TerminalPart, TunnelPart, UsageReply, UsageRequest,
 };
 use tonic::body::Body;
 use tonic::{Request, Response, Status, Streaming};
@@ -355,6 +355,9 @@ impl peers_server::Peers for PeersStub {
         not_here()
     }
     async fn tunnel(&self, _: Request<Streaming<TunnelPart>>) -> Result<Response<Self::TunnelStream>, Status> {
+        not_here()
+    }
+    async fn create_admin_token(&self, _: Request<AdminTokenRequest>) -> Result<Response<AdminTokenReply>, Status> {
         not_here()
     }
     async fn audit(&self, _: Request<AuditRequest>) -> Result<Response<AuditReply>, Status> {

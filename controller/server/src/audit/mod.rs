@@ -108,6 +108,7 @@ enum Event {
     DeniedRequest(DeniedRequest),
     JoinAttempt(JoinAttempt),
     TerminalUse(TerminalUse),
+    AdminToken(Option<(Arc<ApiToken>, u64)>),
 }
 
 #[derive(Debug)]
@@ -157,6 +158,11 @@ impl AuditLog {
     /// Records the beginning or the end of a terminal session.
     pub fn record_terminal(&self, terminal: TerminalUse) {
         self.put(Event::TerminalUse(terminal));
+    }
+
+    /// Records a use of `pontoon controller admin-token`: the new token and its Raft index, or `None` if it failed.
+    pub fn record_admin_token(&self, created: Option<(Arc<ApiToken>, u64)>) {
+        self.put(Event::AdminToken(created));
     }
 
     fn put(&self, event: Event) {

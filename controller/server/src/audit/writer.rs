@@ -124,6 +124,18 @@ impl Writer {
                 error: attempt.error,
                 ..empty
             },
+            Event::AdminToken(created) => {
+                let error = created.is_none().then_some(ErrorCode::Unavailable);
+                AuditRecord {
+                    token: created.as_ref().map(|(token, _)| token.id),
+                    token_name: created.as_ref().map(|(token, _)| token.name.clone()),
+                    action: "RecoverAdminToken".to_owned(),
+                    status: error.map_or(200, ErrorCode::status),
+                    error,
+                    index: created.map(|(_, index)| index),
+                    ..empty
+                }
+            }
             Event::TerminalUse(terminal) => {
                 let (path, app) = path_and_app(&terminal.uri);
                 AuditRecord {

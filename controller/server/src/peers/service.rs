@@ -10,12 +10,12 @@ use pontoon_model::{ControllerId, ControllerName};
 use pontoon_proto::known::RELEASE_STORAGE;
 use pontoon_proto::services::peers_server::Peers as PeersRpc;
 use pontoon_proto::{
-    AuditReply, AuditRequest, BlobPart, BlobPresence, BlobRequest, BlobStored, BusyServos, ConnectedReply,
-    ConnectedRequest, DescribeRequest, Described, EdgeProgress, EdgeProgressRequest, HistoryReply, HistoryRequest,
-    InspectRequest, Inspected, LogChunk, LogRequest, MeasureRequest, MeasuredReply, MembershipReply, MembershipRequest,
-    ProposeReply, ProposeRequest, ReadIndexReply, ReadIndexRequest, RejoinReply, RejoinRequest, RelayBatch, Relayed,
-    RequestStatsReply, RequestStatsRequest, SealingKeysReply, SealingKeysRequest, TailChunk, TailRequest, TerminalPart,
-    TunnelAnswer, TunnelPart, UsageReply, UsageRequest, known,
+    AdminTokenReply, AdminTokenRequest, AuditReply, AuditRequest, BlobPart, BlobPresence, BlobRequest, BlobStored,
+    BusyServos, ConnectedReply, ConnectedRequest, DescribeRequest, Described, EdgeProgress, EdgeProgressRequest,
+    HistoryReply, HistoryRequest, InspectRequest, Inspected, LogChunk, LogRequest, MeasureRequest, MeasuredReply,
+    MembershipReply, MembershipRequest, ProposeReply, ProposeRequest, ReadIndexReply, ReadIndexRequest, RejoinReply,
+    RejoinRequest, RelayBatch, Relayed, RequestStatsReply, RequestStatsRequest, SealingKeysReply, SealingKeysRequest,
+    TailChunk, TailRequest, TerminalPart, TunnelAnswer, TunnelPart, UsageReply, UsageRequest, known,
 };
 use tokio::sync::watch;
 use tokio_stream::wrappers::ReceiverStream;
@@ -228,6 +228,13 @@ impl PeersRpc for PeersService {
     async fn tunnel(&self, request: Request<Streaming<TunnelPart>>) -> RpcResult<TunnelAnswer> {
         let peer = rpc::caller(&request, Role::Controller)?;
         self.tunnels.answer(&peer, request.into_inner(), self.shutdown.clone()).await
+    }
+
+    async fn create_admin_token(&self, request: Request<AdminTokenRequest>) -> RpcResult<AdminTokenReply> {
+        // Only with its own key, so that the audit record names the machine on which it was asked for.
+        self.check_sender(&request, self.consensus.id())?;
+        let id = self.add_admin_token(&controller_of(&request)?, request.get_ref().hash).await?;
+        Ok(Response::new(AdminTokenReply { id }))
     }
 
     async fn audit(&self, request: Request<AuditRequest>) -> RpcResult<AuditReply> {

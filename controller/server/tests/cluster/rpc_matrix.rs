@@ -11,10 +11,10 @@ use pontoon_proto::services::enrolment_client::EnrolmentClient;
 use pontoon_proto::services::peers_client::PeersClient;
 use pontoon_proto::services::raft_client::RaftClient;
 use pontoon_proto::{
-    AgentMessage, BalancerMessage, ConnectedRequest, DescribeRequest, EdgeProgressRequest, HistoryRequest,
-    InspectRequest, METHODS, MayCall, MeasureRequest, MembershipReply, MembershipRequest, Purpose, RaftMessage,
-    ReadIndexRequest, RejoinRequest, RelayBatch, RenewReply, RenewRequest, RequestStatsRequest, SealingKeysRequest,
-    TunnelPart, TunnelRequest, UsageRequest,
+    AdminTokenRequest, AgentMessage, BalancerMessage, ConnectedRequest, DescribeRequest, EdgeProgressRequest,
+    HistoryRequest, InspectRequest, METHODS, MayCall, MeasureRequest, MembershipReply, MembershipRequest, Purpose,
+    RaftMessage, ReadIndexRequest, RejoinRequest, RelayBatch, RenewReply, RenewRequest, RequestStatsRequest,
+    SealingKeysRequest, TunnelPart, TunnelRequest, UsageRequest,
 };
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -45,6 +45,7 @@ const MATRIX: &[(&str, &[&str], MayCall)] = &[
             "PutBlob",
             "OpenLog",
             "Audit",
+            "CreateAdminToken",
             "Measure",
             "Connected",
             "Requests",
@@ -251,6 +252,9 @@ async fn as_another(cluster: &Cluster, path: &str) -> Option<Result<(), Status>>
         "/pontoon.Peers/Connected" => peers.connected(ConnectedRequest { from }).await.map(drop),
         "/pontoon.Peers/Requests" => peers.requests(RequestStatsRequest { from, app: None }).await.map(drop),
         "/pontoon.Peers/History" => peers.history(HistoryRequest { from, hours: false, after: 0 }).await.map(drop),
+        "/pontoon.Peers/CreateAdminToken" => {
+            peers.create_admin_token(AdminTokenRequest { hash: pontoon_model::Digest::of(b"") }).await.map(drop)
+        }
         "/pontoon.Peers/Usage" => peers.usage(UsageRequest { from }).await.map(drop),
         "/pontoon.Peers/EdgeProgress" => peers.edge_progress(EdgeProgressRequest { from }).await.map(drop),
         "/pontoon.Peers/SealingKeys" => peers.sealing_keys(SealingKeysRequest { from, offered: None }).await.map(drop),
