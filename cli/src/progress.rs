@@ -26,17 +26,17 @@ impl Progress {
     pub fn now(&self, text: &str) {
         if self.is_new(text) {
             match &self.spinner {
-                Some(spinner) => spinner.set_message(text.to_owned()),
+                Some(spinner) => spinner.set_message(output::escaped(text).into_owned()),
                 None => output::note(text),
             }
         }
     }
 
-    /// Prints a line that stays.
+    /// Prints a line that stays. It keeps its colours, as it may be output of a build or an app.
     pub fn line(&self, text: &str) {
         match &self.spinner {
-            Some(spinner) => spinner.suspend(|| output::note(text)),
-            None => output::note(text),
+            Some(spinner) => spinner.suspend(|| output::log_note(text)),
+            None => output::log_note(text),
         }
     }
 

@@ -36,6 +36,16 @@ fn answer(line: &str) -> (StatusCode, String) {
                 "method":"POST","path":"/v1/apps/shop/restart","app":"shop","status":200,"error":null,"index":3}"#;
             format!(r#"{{"records":[{record},{record}],"missing":["b (it does not answer)"]}}"#)
         }
+        "GET /v1/apps/shop/env" => r#"{"KEY":"a\r\nb\u001b"}"#.to_owned(),
+        "GET /v1/apps/shop/logs" => {
+            r#"{"at":1,"source":"web.s1","stderr":false,"text":"\u001b[31mred\u001b[2J"}"#.to_owned() + "\n"
+        }
+        "GET /v1/apps/shop/jobs" => r#"[{"name":"a","schedule":"* * * * *","timezone":null,
+            "command":"ls\u001b[2J\u009b","next":null,"runs":[]}]"#
+            .to_owned(),
+        "GET /v1/apps/blog/jobs" => {
+            return (StatusCode::CONFLICT, r#"{"error":{"code":"conflict","message":"ls\u001b[2J\u009b"}}"#.to_owned());
+        }
         _ => return (StatusCode::NOT_FOUND, r#"{"error":{"code":"not_found","message":"not there"}}"#.to_owned()),
     };
     (StatusCode::OK, text)
@@ -185,6 +195,21 @@ fn new_tokens_are_printed_alone_and_the_audit_log_names_missing_controllers() {
     );
     let lines = ok(run(&["audit", "-o", "json"]));
     assert!(lines.lines().count() == 2 && lines.lines().all(|line| line.starts_with('{')), "{lines}");
+}
+
+#[test]
+fn stored_escape_sequences_are_printed_as_text() {
+    let (home, controller) = (tempfile::tempdir().unwrap(), Controller::start());
+    let url = controller.url();
+    let run = |args: &[&str]| pontoon(home.path(), args, "", &[("PONTOON_URL", &url), ("PONTOON_TOKEN", "secret")]);
+    let table = ok(run(&["cron", "list", "--app", "shop"]));
+    let json = ok(run(&["cron", "list", "--app", "shop", "-o", "json"]));
+    let error = failed(run(&["cron", "list", "--app", "blog"]), 1);
+    for printed in [table, json, error] {
+        assert!(printed.contains(r"ls\u001b[2J\u009b"), "{printed:?}");
+    }
+    assert_eq!(ok(run(&["logs", "--app", "shop"])), "web.s1 | \x1b[31mred\\u001b[2J\n");
+    assert_eq!(ok(run(&["env", "get", "KEY", "--app", "shop"])), "a\r\nb\x1b\n", "scripts get the exact value");
 }
 
 /// Uses a pseudo-terminal and the signals that Ctrl-C and closing a terminal send.

@@ -1,12 +1,12 @@
 //! Asks before a command takes data out of use.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 
 use anyhow::{Context, bail};
 use clap::Args;
 use pontoon_model::AppName;
 
-use crate::Usage;
+use crate::{Usage, output};
 
 #[derive(Debug, Args)]
 pub struct YesArg {
@@ -32,7 +32,7 @@ impl YesArg {
 }
 
 pub(super) fn types_name(app: &AppName, prompt: &str) -> anyhow::Result<bool> {
-    io::stderr().write_all(prompt.as_bytes())?;
+    output::prompt(prompt)?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).context("cannot read the answer")?;
     Ok(answer.trim() == app.as_str())

@@ -126,7 +126,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             let app = app_of(&args.app)?;
             let env = session.client.env(&app).await?;
             match env.get(&args.name) {
-                Some(value) => Ok(output::print(session.format, value, Clone::clone)?),
+                Some(value) => Ok(output::value(session.format, value)?),
                 None => bail!("{app} has no variable {}; `pontoon env list --app {app}` lists them", args.name),
             }
         }

@@ -1,7 +1,5 @@
 //! `pontoon events`: follows changes of the cluster's state.
 
-use std::io::Write;
-
 use anyhow::bail;
 use clap::Args;
 use pontoon_kit::clock;
@@ -47,15 +45,13 @@ fn print(format: Format, event: &Event) -> anyhow::Result<()> {
     if event.event == "compacted" {
         bail!("too far behind: the next events are no longer held ({}); start again without --from", event.data);
     }
-    let mut out = std::io::stdout().lock();
     if event.event != "change" {
         return Ok(());
     }
     match format {
-        Format::Json => writeln!(out, "{}", event.data)?,
-        Format::Table => lines(&event.data).iter().try_for_each(|line| writeln!(out, "{line}"))?,
+        Format::Json => output::line(&event.data)?,
+        Format::Table => lines(&event.data).iter().try_for_each(|line| output::line(line))?,
     }
-    out.flush()?;
     Ok(())
 }
 
@@ -72,7 +68,7 @@ fn lines(data: &str) -> Vec<String> {
             row => describe(&table, row).unwrap_or_else(|| "changed".to_owned()),
         };
         let line = format!("{time} {index:<8} {table:<12} {:<24} {what}", word("key"));
-        // Reasons may contain output of programs, with escape sequences.
+        // Reasons may contain several lines of a program's output.
         line.replace(char::is_control, " ")
     };
     data["changes"].as_array().into_iter().flatten().map(one).collect()

@@ -143,11 +143,11 @@ impl Seen {
 }
 
 pub(super) fn print(line: &LogLine, format: Format) -> anyhow::Result<()> {
-    let text = match format {
-        Format::Table => format!("{} | {}", line.source, line.text),
-        Format::Json => serde_json::to_string(line)?,
-    };
-    Ok(output::line(&text)?)
+    match format {
+        Format::Table => output::log_line(&format!("{} | {}", line.source, line.text))?,
+        Format::Json => output::line(&serde_json::to_string(line)?)?,
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! `pontoon run`: runs a one-off command in a new servo.
 
-use std::io::{self, Write};
+use std::io;
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
@@ -191,9 +191,9 @@ async fn until_ended(client: &Client, app: &AppName, mut servo: Servo, format: F
 /// result.
 fn show(line: &LogLine, format: Format) -> io::Result<()> {
     if line.stderr || format == Format::Json {
-        writeln!(io::stderr().lock(), "{}", line.text)
+        output::verbatim(io::stderr().lock(), &line.text)
     } else {
-        output::line(&line.text)
+        output::verbatim(io::stdout().lock(), &line.text)
     }
 }
 

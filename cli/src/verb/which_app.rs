@@ -1,6 +1,6 @@
 //! Chooses the app that a folder is deployed to, and whether it may be created.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -12,7 +12,7 @@ use super::deploy::DeployArgs;
 use crate::Usage;
 use crate::client::Client;
 use crate::manifest::{self, Manifest};
-use crate::small_file;
+use crate::{output, small_file};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Chosen {
@@ -108,9 +108,7 @@ fn can_ask() -> bool {
 
 /// `default` is the answer if the user only presses Enter.
 fn confirm(question: &str, default: bool) -> anyhow::Result<bool> {
-    let mut err = io::stderr().lock();
-    write!(err, "{question} [{}] ", if default { "Y/n" } else { "y/N" })?;
-    err.flush()?;
+    output::prompt(&format!("{question} [{}] ", if default { "Y/n" } else { "y/N" }))?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).context("cannot read the answer")?;
     Ok(match answer.trim().to_ascii_lowercase().as_str() {

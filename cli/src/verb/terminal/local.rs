@@ -33,7 +33,8 @@ pub(in crate::verb) fn is_terminal() -> bool {
 /// Prints a line to stderr. On a terminal in raw mode, a line feed does not return to the left.
 pub(super) fn note(text: &str) {
     let end = if io::stderr().is_terminal() { "\r" } else { "" };
-    output::note(&format!("{end}[pontoon] {text}{end}"));
+    // Fails only if the terminal was closed.
+    let _ = output::verbatim(io::stderr().lock(), &format!("{end}[pontoon] {}{end}", output::escaped(text)));
 }
 
 #[cfg(unix)]
