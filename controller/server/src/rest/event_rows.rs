@@ -9,11 +9,13 @@ use pontoon_model::{
 };
 use serde_json::{Value, json};
 
+use super::caller::Caller;
 use super::convert;
+use super::servos::command_line_for;
 
-pub(super) fn change(change: &Change) -> Value {
+pub(super) fn change(change: &Change, caller: &Caller) -> Value {
     let (table, key) = name(&change.key);
-    json!({ "table": table, "key": key, "row": change.row.as_ref().map(row) })
+    json!({ "table": table, "key": key, "row": change.row.as_ref().map(|changed| row(changed, caller)) })
 }
 
 fn name(key: &RowKey) -> (&'static str, String) {
@@ -37,13 +39,13 @@ fn name(key: &RowKey) -> (&'static str, String) {
     }
 }
 
-fn row(row: &Row) -> Value {
+fn row(row: &Row, caller: &Caller) -> Value {
     match row {
         Row::App(row) => app(row),
         Row::Release(row) => release(row),
         Row::Build(row) => build(row),
         Row::Deployment(row) => deployment(row),
-        Row::Servo(row) => servo(row),
+        Row::Servo(row) => servo(row, caller),
         Row::Host(row) => host(row),
         Row::Balancer(row) => json!({ "name": row.name, "site": row.site, "listen": row.listen }),
         Row::Controller(row) => json!({
@@ -170,7 +172,7 @@ fn deployment(row: &Deployment) -> Value {
     })
 }
 
-fn servo(row: &Servo) -> Value {
+fn servo(row: &Servo, caller: &Caller) -> Value {
     let state = match row.desired {
         Desired::Stop => "stopping",
         Desired::Drain { .. } if row.one_off.is_none() => "draining",
@@ -196,7 +198,7 @@ fn servo(row: &Servo) -> Value {
         "restarts": row.restarts,
         "created_at": row.created_at,
         "exit": exit,
-        "one_off": row.one_off.as_deref().map(convert::one_off_command),
+        "one_off": row.one_off.as_deref().map(|line| command_line_for(caller, &row.app, convert::one_off_command(line))),
     })
 }
 

@@ -1,5 +1,6 @@
 //! `GET /v1/events`: the changes of each log entry, as server-sent events.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use pontoon_api::ErrorCode;
 use pontoon_api::query::EventQuery;
-use pontoon_core::Change;
+use pontoon_core::{Change, Row, State};
+use pontoon_model::{AppName, Timestamp};
 use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::timeout;
@@ -37,7 +39,7 @@ pub(super) async fn follow(
     Query(query): Query<EventQuery>,
     headers: HeaderMap,
     // Also waits until this controller has recovered its state.
-    Snapshot(_): Snapshot,
+    Snapshot(state): Snapshot,
 ) -> ApiResult<Response> {
     let from = match headers.get("last-event-id") {
         Some(id) => Some(
@@ -66,7 +68,7 @@ pub(super) async fn follow(
         }
     };
     let valid = api.until_revoked(&caller);
-    let reader = Reader { log, newest, caller, cursor, ended: false, _permit: permit };
+    let reader = Reader { log, newest, filter: Filter::new(caller, &state), cursor, ended: false, _permit: permit };
     let parts = stream::iter(start).chain(reader.parts());
     let parts = parts
         .take_until(api.shutdown.clone().cancelled_owned())
@@ -90,8 +92,7 @@ fn compacted(from: u64, oldest: u64) -> Response {
 struct Reader {
     log: EventLog,
     newest: watch::Receiver<u64>,
-    /// Decides which apps' changes the stream includes.
-    caller: Caller,
+    filter: Filter,
     /// Everything up to this index was sent.
     cursor: u64,
     ended: bool,
@@ -118,7 +119,7 @@ impl Reader {
                 }
                 EventRead::Events(events) if !events.is_empty() => {
                     self.cursor = events.last().map_or(self.cursor, |event| event.index);
-                    let part = encode(&events, &self.caller);
+                    let part = encode(&events, &mut self.filter);
                     if !part.is_empty() {
                         return Some(part);
                     }
@@ -134,11 +135,38 @@ impl Reader {
     }
 }
 
-fn encode(events: &[Arc<HeldEvent>], caller: &Caller) -> Bytes {
+/// Decides which changes a stream includes. A token for one app sees neither an earlier nor a later app of that name.
+struct Filter {
+    caller: Caller,
+    /// When the token's apps were created; `None` if it may read everything.
+    apps: Option<BTreeMap<AppName, Timestamp>>,
+}
+
+impl Filter {
+    fn new(caller: Caller, state: &State) -> Self {
+        let own = state.apps().filter(|app| caller.can_read(&app.name)).map(|app| (app.name.clone(), app.created_at));
+        let apps = (!caller.can_read_all()).then(|| own.collect());
+        Self { caller, apps }
+    }
+
+    /// Call it for all changes, in their order.
+    fn show(&mut self, change: &Change, time: Timestamp) -> Option<Value> {
+        if let Some(apps) = &mut self.apps {
+            let name = change.app()?;
+            let created_at = *apps.get(name).filter(|created_at| **created_at <= time)?;
+            if matches!(&change.row, Some(Row::App(app)) if app.created_at > created_at) {
+                apps.remove(name);
+                return None;
+            }
+        }
+        Some(event_rows::change(change, &self.caller))
+    }
+}
+
+fn encode(events: &[Arc<HeldEvent>], filter: &mut Filter) -> Bytes {
     let mut all = Vec::new();
-    let sees = |change: &&Change| caller.can_read_all() || change.app().is_some_and(|app| caller.can_read(app));
     for event in events {
-        let changes: Vec<Value> = event.changes.iter().filter(sees).map(event_rows::change).collect();
+        let changes: Vec<Value> = event.changes.iter().filter_map(|change| filter.show(change, event.time)).collect();
         if changes.is_empty() {
             continue;
         }

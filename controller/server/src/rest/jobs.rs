@@ -8,15 +8,17 @@ use pontoon_model::{self as model, AppName, JobRun};
 
 use super::Api;
 use super::apps::find;
+use super::caller::Caller;
 use super::change::Applied;
 use super::convert;
 use super::error::{ApiError, ApiResult};
 use super::extract::{Json, Key, Path, Snapshot, state_at};
-use super::servos::find_servo;
+use super::servos::{command_line_for, find_servo};
 use crate::schedule::Schedule;
 
 pub(super) async fn list(
     Context(api): Context<Api>,
+    caller: Caller,
     Path(app): Path<AppName>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<Vec<Job>>> {
@@ -27,7 +29,7 @@ pub(super) async fn list(
         name: name.clone(),
         schedule: job.schedule.clone(),
         timezone: job.timezone.clone(),
-        command: job.command.clone(),
+        command: command_line_for(&caller, &app, job.command.clone()),
         next: Schedule::of(job).ok().and_then(|schedule| schedule.next(now)).map(|time| time.0),
         runs: state.runs_of(&app, name).iter().rev().map(|run| run_of(&state, run)).collect(),
     };

@@ -10,6 +10,7 @@ use pontoon_model::{self as model, AppName, Host, RuntimeKind, ServoId};
 
 use super::Api;
 use super::apps::find;
+use super::caller::Caller;
 use super::change::Applied;
 use super::convert;
 use super::error::{ApiError, ApiResult};
@@ -30,13 +31,25 @@ pub(super) fn parse_id<T: std::str::FromStr<Err = String>>(text: &str) -> ApiRes
     text.parse().map_err(ApiError::invalid)
 }
 
-pub(super) async fn list(Path(app): Path<AppName>, Snapshot(state): Snapshot) -> ApiResult<Response> {
+/// The command line of a one-off or a job as `caller` may see it. It often contains passwords, so it needs the same
+/// scope as the app's variables.
+pub(super) fn command_line_for(caller: &Caller, app: &AppName, command: String) -> String {
+    if caller.can_change(app) { command } else { "(hidden)".to_owned() }
+}
+
+fn visible_to(caller: &Caller, state: &State, servo: &model::Servo) -> Servo {
+    let shown = convert::servo(state, servo);
+    Servo { one_off: shown.one_off.map(|command| command_line_for(caller, &servo.app, command)), ..shown }
+}
+
+pub(super) async fn list(caller: Caller, Path(app): Path<AppName>, Snapshot(state): Snapshot) -> ApiResult<Response> {
     find(&state, &app)?;
-    json_on_worker(move || state.servos_of(&app).map(|servo| convert::servo(&state, servo)).collect::<Vec<Servo>>())
+    json_on_worker(move || state.servos_of(&app).map(|servo| visible_to(&caller, &state, servo)).collect::<Vec<_>>())
         .await
 }
 
 pub(super) async fn show(
+    caller: Caller,
     Path((app, servo)): Path<(AppName, String)>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<Servo>> {
@@ -44,8 +57,8 @@ pub(super) async fn show(
     // The result of a command is kept longer than its servo.
     let ended = state.ended_one_off(&app, id).filter(|_| state.servo(id).is_none());
     Ok(Json(match ended {
-        Some(ended) => convert::servo(&state, ended),
-        None => convert::servo(&state, find_servo(&state, &app, id)?),
+        Some(ended) => visible_to(&caller, &state, ended),
+        None => visible_to(&caller, &state, find_servo(&state, &app, id)?),
     }))
 }
 

@@ -30,7 +30,9 @@ async fn a_source_becomes_a_routed_app_and_survives_the_loss_of_the_leader() {
     let balancer = FakeBalancer::start(&cluster, "lb1", 2).await;
     let created = cluster.post(0, "/v1/apps", json!({"name": "site"})).await;
     assert_eq!(created["domains"], json!(["site.localhost"]), "{created}");
-    let source = cluster.upload(0, "site", archive(&[("index.html", "<h1>hello</h1>")])).await;
+    let manifest = "[cron.leap]\nschedule = '0 0 29 2 *'\ncommand = 'echo hush'";
+    let files = [("index.html", "<h1>hello</h1>"), ("pontoon.toml", manifest)];
+    let source = cluster.upload(0, "site", archive(&files)).await;
     let digest = source["digest"].as_str().expect("a digest").to_owned();
     let copies = (0..3).filter(|node| cluster.has_blob(*node, &digest)).count();
     assert!(copies >= 2, "a majority has it before the answer: {copies}");
@@ -81,9 +83,33 @@ async fn a_source_becomes_a_routed_app_and_survives_the_loss_of_the_leader() {
         }
     })
     .await;
+    read_tokens_see_no_command_lines(&cluster, other).await;
     agent.stop();
     balancer.stop();
     cluster.stop_all().await;
+}
+
+async fn read_tokens_see_no_command_lines(cluster: &Cluster, node: usize) {
+    let before = cluster.patch(node, "/v1/apps/site/labels", json!({"set": {"a": "b"}})).await["index"].clone();
+    let servo = cluster.post(node, "/v1/apps/site/run", json!({"command": "echo hush"})).await["id"].clone();
+    for (scope, command) in [("read", r#""(hidden)""#), ("deploy:site", r#""echo hush""#)] {
+        let made = cluster.post(node, "/v1/tokens", json!({"scopes": [scope]})).await;
+        let token = made["token"].as_str().unwrap();
+        let mut shown = Vec::new();
+        for path in ["servos".to_owned(), format!("servos/{servo}"), "jobs".to_owned()] {
+            shown.push(cluster.get_as(token, node, &format!("/v1/apps/site/{path}")).await.unwrap().to_string());
+        }
+        let mut events = cluster.open_as(token, node, &format!("/v1/events?from={before}")).await;
+        shown.push(loop {
+            let line = events.next_line().await;
+            if line.contains(r#""process":"run""#) {
+                break line;
+            }
+        });
+        for text in shown {
+            assert!(text.contains(command) && text.contains("hush") == (scope != "read"), "{scope}: {text}");
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -267,7 +267,11 @@ impl Cluster {
 
     /// GET of a stream that is read line by line.
     pub async fn open(&self, node: usize, path: &str) -> Lines {
-        let request = self.http.get(self.url(node, path)).bearer_auth(TOKEN);
+        self.open_as(TOKEN, node, path).await
+    }
+
+    pub async fn open_as(&self, token: &str, node: usize, path: &str) -> Lines {
+        let request = self.http.get(self.url(node, path)).bearer_auth(token);
         let response = request.send().await.unwrap().error_for_status().unwrap();
         Lines { response, read: Vec::new() }
     }
