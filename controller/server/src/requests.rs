@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use pontoon_model::{AppName, BalancerName, side_release};
+use pontoon_core::State;
+use pontoon_model::{AppName, BalancerName, Timestamp, side_release};
 use pontoon_proto::{AppReport, REPORT_EVERY, RequestCounts, RequestReport, RequestStatsReply, RequestsRow, ServoLoad};
 use tokio::time::Instant;
 
@@ -28,6 +29,8 @@ pub struct RequestStats {
 
 #[derive(Debug)]
 struct Row {
+    /// Tells the app from a later one with the same name.
+    app_created_at: Option<Timestamp>,
     reported_at: Instant,
     in_flight: u64,
     servos: Vec<ServoLoad>,
@@ -40,6 +43,12 @@ struct Slot {
     from: Instant,
     to: Instant,
     counts: RequestCounts,
+}
+
+/// When the app was created that a row's name stands for: balancers report each release of a split app under a label.
+fn created_at(state: &State, name: &AppName) -> Option<Timestamp> {
+    let app = state.app(name).or_else(|| state.app(&side_release::of_label(name.as_str())?.0));
+    app.map(|app| app.created_at)
 }
 
 impl Row {
@@ -77,19 +86,24 @@ impl Row {
 }
 
 impl RequestStats {
-    pub(crate) fn record(&self, balancer: &BalancerName, mut report: RequestReport) {
+    pub(crate) fn record(&self, state: &State, balancer: &BalancerName, mut report: RequestReport) {
         let now = Instant::now();
         // Enforce the limit that balancers should keep to.
         report.apps.truncate(RequestReport::MOST_APPS);
         let mut rows = self.lock();
         for app in report.apps {
+            let app_created_at = created_at(state, &app.app);
             let row = rows.entry((app.app.clone(), balancer.clone()));
             let row = row.or_insert_with(|| Row {
+                app_created_at,
                 reported_at: now,
                 in_flight: 0,
                 servos: Vec::new(),
                 slots: VecDeque::new(),
             });
+            if std::mem::replace(&mut row.app_created_at, app_created_at) != app_created_at {
+                row.slots.clear();
+            }
             row.add(app, now);
         }
         if rows.len() > MAX_ROWS {
@@ -99,6 +113,10 @@ impl RequestStats {
             quiet.sort_unstable();
             quiet.iter().take(excess).for_each(|(_, key)| drop(rows.remove(key)));
         }
+    }
+
+    pub(crate) fn forget_destroyed_apps(&self, state: &State) {
+        self.lock().retain(|(name, _), row| row.app_created_at == created_at(state, name));
     }
 
     /// The counts of one app, or of all.
@@ -173,7 +191,7 @@ mod tests {
         let (stats, balancer) = (RequestStats::default(), "b".parse().unwrap());
         for _ in 0..120 {
             tokio::time::advance(REPORT_EVERY).await;
-            stats.record(&balancer, report("a", 50, 0));
+            stats.record(&State::default(), &balancer, report("a", 50, 0));
         }
         let answer = stats.answer(None);
         let [ten, minute, five] = requests(&answer.rows[0]);
@@ -191,10 +209,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_balancer_that_changed_its_controller_is_counted_once_with_its_latest_in_flight_requests() {
         let (one, other, balancer) = (RequestStats::default(), RequestStats::default(), "b".parse().unwrap());
-        one.record(&balancer, report("a", 3, 9));
-        one.record(&balancer, report("x", 1, 0));
+        one.record(&State::default(), &balancer, report("a", 3, 9));
+        one.record(&State::default(), &balancer, report("x", 1, 0));
         tokio::time::advance(Duration::from_secs(5)).await;
-        other.record(&balancer, report("a", 4, 2));
+        other.record(&State::default(), &balancer, report("a", 4, 2));
         let app = "a".parse().unwrap();
         let ask = || merge([one.answer(Some(&app)), other.answer(Some(&app))]);
         let rows = ask();
@@ -209,7 +227,7 @@ mod tests {
         let stats = RequestStats::default();
         for balancer in 0..MAX_ROWS / 1_000 + 2 {
             let apps = (0..1_500).flat_map(|app| report(&format!("a{app}"), 1, 0).apps).collect();
-            stats.record(&format!("b{balancer}").parse().unwrap(), RequestReport { apps });
+            stats.record(&State::default(), &format!("b{balancer}").parse().unwrap(), RequestReport { apps });
             tokio::time::advance(Duration::from_secs(1)).await;
         }
         let rows = stats.answer(None).rows;

@@ -7,9 +7,9 @@ pub(crate) mod times;
 use std::io;
 use std::time::Duration;
 
-use pontoon_model::{AppName, AutoscaleRules, Size, Timestamp};
+use pontoon_model::{App, AutoscaleRules, Size, Timestamp};
 
-use crate::history::{History, Query, series};
+use crate::history::{History, Query};
 use forecast::{Past, hour_of};
 
 /// The weeks that a forecast is made from, and one more in which it is judged.
@@ -18,14 +18,13 @@ const LENGTH: Duration = Duration::from_secs(5 * 7 * 24 * 3600);
 /// How many servos an app has needed in each hour, by its rules for requests and CPU.
 pub(crate) async fn past_of(
     history: &History,
-    app: &AppName,
+    app: &App,
     rules: &AutoscaleRules,
     size: Size,
     now: Timestamp,
 ) -> io::Result<Past> {
-    let (app, rules) = (app.clone(), rules.clone());
     let span = now.0.saturating_sub(LENGTH.as_millis() as u64)..=now.0;
-    let found = series(history, Query { span, points: u64::MAX }, move |slot| slot.app(&app)).await?;
+    let found = history.of_app(app, Query { span, points: u64::MAX }).await?;
     let of_step = |count: u64| count as f64 * 1000.0 / found.step_ms as f64;
     let needed = |point: &crate::history::AppPoint| {
         // By Little's law, what is in flight is the rate times the time that an answer takes.

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use pontoon_consensus::{Peers, StateFeed};
-use pontoon_model::{AppName, ControllerId};
+use pontoon_model::{AppName, ControllerId, Timestamp};
 use pontoon_proto::HistoryReply;
 use tokio::time::sleep;
 
@@ -24,7 +24,7 @@ use crate::usage::UsageReports;
 use files::{Files, Length};
 pub(crate) use points::AppPoint;
 use points::{HostPoint, Slot};
-pub(crate) use query::{Query, series};
+pub(crate) use query::Query;
 
 /// Slots in one answer to another controller.
 const MOST_SENT: usize = 720;
@@ -76,8 +76,8 @@ impl Historian {
                 on_disk(move || files.append(Length::Minute, &[slot])).await?;
                 let hour = (minute + 1) / 60;
                 if summed_up != hour {
-                    let files = self.history.files.clone();
-                    on_disk(move || sum_up_hours(&files, hour)).await?;
+                    let (files, state) = (self.history.files.clone(), self.feed.snapshot());
+                    on_disk(move || sum_up_hours(&files, hour, |app| Some(state.app(app)?.created_at))).await?;
                     summed_up = hour;
                 }
                 Ok::<_, io::Error>(())
@@ -114,10 +114,11 @@ impl Historian {
     async fn slot(&self, at: u64) -> Slot {
         let answers = requests_all(self.own, &self.peers.others(), None).await;
         let mut apps: BTreeMap<AppName, AppPoint> = BTreeMap::new();
+        let (state, mut hosts) = (self.feed.snapshot(), BTreeMap::new());
+        self.requests.forget_destroyed_apps(&state);
         for row in merge(answers.into_iter().chain([self.requests.answer(None)])) {
             apps.entry(row.app.clone()).or_default().counts.add(&row.windows[1]);
         }
-        let (state, mut hosts) = (self.feed.snapshot(), BTreeMap::new());
         for report in self.usage.of_all(self.own, &self.peers).await {
             for used in report.usage.servos {
                 let Some(servo) = state.servo(used.servo) else { continue };
@@ -134,12 +135,15 @@ impl Historian {
     }
 }
 
-/// Writes the hours that are over. `hour` is the current one.
-fn sum_up_hours(files: &Files, hour: u64) -> io::Result<()> {
+/// Writes the hours that are over, without the minutes of destroyed apps. `hour` is the current one.
+fn sum_up_hours(files: &Files, hour: u64, created_at: impl Fn(&AppName) -> Option<Timestamp>) -> io::Result<()> {
     let oldest = hour.saturating_sub(Length::Minute.kept() / 60);
     let first = files.last(Length::Hour)?.map_or(oldest, |last| last + 1).max(oldest);
     for hour in first..hour {
-        let minutes = files.read(Length::Minute, hour * 60..=hour * 60 + 59)?;
+        let mut minutes = files.read(Length::Minute, hour * 60..=hour * 60 + 59)?;
+        for Slot { at, apps, .. } in &mut minutes {
+            apps.retain(|app, _| created_at(app).is_some_and(|created| *at >= created.0 / Length::Minute.millis()));
+        }
         if !minutes.is_empty() {
             files.append(Length::Hour, &[Slot::sum_up(hour, &minutes)])?;
         }
@@ -154,6 +158,27 @@ async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn an_app_has_its_own_minutes_and_hours_and_none_of_a_destroyed_app() {
+        let folder = tempfile::tempdir().unwrap();
+        let (history, name, hour) = (History::new(folder.path()), "shop".parse::<AppName>().unwrap(), 500_000);
+        let time = |minute: u64| Timestamp((hour * 60 + minute) * Length::Minute.millis());
+        let slot = |(minute, requests): (u64, u64)| {
+            let counts = pontoon_proto::RequestCounts { requests, ..Default::default() };
+            let apps = [(name.clone(), AppPoint { counts, ..AppPoint::default() })].into();
+            Slot { at: hour * 60 + minute, apps, ..Slot::default() }
+        };
+        history.files.append(Length::Minute, &[(5, 100), (65, 100), (70, 1), (71, 2)].map(slot)).unwrap();
+        let app = pontoon_model::App::new(name.clone(), time(70).plus(Duration::from_secs(20)));
+        sum_up_hours(&history.files, hour + 1, |_| Some(time(0))).unwrap();
+        sum_up_hours(&history.files, hour + 2, |_| Some(app.created_at)).unwrap();
+        for (minutes, expected) in [(120, vec![1, 2]), (7 * 24 * 60, vec![3])] {
+            let found = history.of_app(&app, Query { span: time(0).0..=time(minutes).0, points: u64::MAX }).await;
+            let requests: Vec<u64> = found.unwrap().points.iter().map(|(_, point)| point.counts.requests).collect();
+            assert_eq!(requests, expected);
+        }
+    }
 
     #[test]
     fn hours_are_summed_up_once_and_gaps_stay() {
@@ -172,10 +197,10 @@ mod tests {
                 .map(|slot| slot.at - hour)
                 .collect::<Vec<_>>()
         };
-        sum_up_hours(&history.files, hour + 2).unwrap();
+        sum_up_hours(&history.files, hour + 2, |_| None).unwrap();
         assert_eq!(hours(), [0], "the second hour was missed, the third is not over");
-        sum_up_hours(&history.files, hour + 3).unwrap();
-        sum_up_hours(&history.files, hour + 3).unwrap();
+        sum_up_hours(&history.files, hour + 3, |_| None).unwrap();
+        sum_up_hours(&history.files, hour + 3, |_| None).unwrap();
         assert_eq!(hours(), [0, 2]);
         let sent = |hours, after| history.answer(hours, after).slots.len();
         assert_eq!((sent(false, 0), sent(false, hour * 60 + 1), sent(true, hour)), (4, 2, 1));

@@ -3,6 +3,8 @@
 use std::io;
 use std::ops::RangeInclusive;
 
+use pontoon_model::{App, HostName, Timestamp};
+
 use super::points::{AppPoint, HostPoint, Point, Slot};
 use super::{History, Length, on_disk};
 
@@ -22,10 +24,23 @@ pub(crate) struct Series<P> {
     pub(crate) points: Vec<(u64, P)>,
 }
 
-/// The history of what `find` finds in each slot.
-pub(crate) async fn series<P: Point + Send + 'static>(
+impl History {
+    /// Slots know apps by name, so those from before `app` was created belong to a destroyed app and are left out.
+    pub(crate) async fn of_app(&self, app: &App, query: Query) -> io::Result<Series<AppPoint>> {
+        let name = app.name.clone();
+        series(self, query, app.created_at, move |slot| slot.apps.get(&name).copied()).await
+    }
+
+    pub(crate) async fn of_host(&self, host: HostName, query: Query) -> io::Result<Series<HostPoint>> {
+        series(self, query, Timestamp(0), move |slot| slot.hosts.get(&host).copied()).await
+    }
+}
+
+/// The history of what `find` finds in each slot, from the one that contains `start` on.
+async fn series<P: Point + Send + 'static>(
     history: &History,
     query: Query,
+    start: Timestamp,
     find: impl Fn(&Slot) -> Option<P> + Send + 'static,
 ) -> io::Result<Series<P>> {
     let files = history.files.clone();
@@ -33,7 +48,8 @@ pub(crate) async fn series<P: Point + Send + 'static>(
         let (from, to) = (*query.span.start(), *query.span.end());
         let minutes = Length::Minute.millis();
         let length = if (to - from) / minutes <= Length::Minute.kept() { Length::Minute } else { Length::Hour };
-        let slots = files.read(length, from / length.millis()..=to / length.millis())?;
+        let mut slots = files.read(length, from / length.millis()..=to / length.millis())?;
+        slots.retain(|slot| slot.at >= start.0 / length.millis());
         let together = ((to - from) / length.millis()).div_ceil(query.points.max(1)).max(1);
         let found = slots.iter().filter_map(|slot| Some((slot.at / together, find(slot)?))).collect::<Vec<_>>();
         let step_ms = together * length.millis();
@@ -44,16 +60,6 @@ pub(crate) async fn series<P: Point + Send + 'static>(
         Ok(Series { step_ms, points: found.chunk_by(|one, next| one.0 == next.0).map(sum_up).collect() })
     })
     .await
-}
-
-impl Slot {
-    pub(crate) fn app(&self, app: &pontoon_model::AppName) -> Option<AppPoint> {
-        self.apps.get(app).copied()
-    }
-
-    pub(crate) fn host(&self, host: &pontoon_model::HostName) -> Option<HostPoint> {
-        self.hosts.get(host).copied()
-    }
 }
 
 impl AppPoint {

@@ -123,7 +123,7 @@ impl Autoscaler {
         };
         let now = self.feed.now();
         if known.past.as_ref().is_none_or(|(hour, _)| *hour != hour_of(now.0)) {
-            let past = past_of(&self.history, &row.app, rules, app.scale_of(&web).size, now).await;
+            let past = past_of(&self.history, app, rules, app.scale_of(&web).size, now).await;
             known.past = past.ok().map(|past| (hour_of(now.0), past));
         }
     }

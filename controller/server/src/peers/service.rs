@@ -196,6 +196,7 @@ impl PeersRpc for PeersService {
 
     async fn requests(&self, request: Request<RequestStatsRequest>) -> RpcResult<RequestStatsReply> {
         self.check_sender(&request, request.get_ref().from)?;
+        self.requests.forget_destroyed_apps(&self.feed.snapshot());
         Ok(Response::new(self.requests.answer(request.get_ref().app.as_ref())))
     }
 

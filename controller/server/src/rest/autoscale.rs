@@ -27,7 +27,7 @@ pub(super) async fn show(
     let Some(row) = state.autoscale_of(&name) else { return Ok(Json(Autoscale::default())) };
     let web = ProcessName::web();
     let forecast = match row.rules.get(&web) {
-        Some(rules) => forecast(&api, &name, rules, app.scale_of(&web).size).await?,
+        Some(rules) => forecast(&api, app, rules, app.scale_of(&web).size).await?,
         None => None,
     };
     let decisions = row.decisions.iter().cloned().collect();
@@ -36,7 +36,7 @@ pub(super) async fn show(
 
 async fn forecast(
     api: &Api,
-    app: &AppName,
+    app: &pontoon_model::App,
     rules: &AutoscaleRules,
     size: pontoon_model::Size,
 ) -> ApiResult<Option<Forecast>> {

@@ -11,7 +11,7 @@ use super::Api;
 use super::apps::find;
 use super::error::{ApiError, ApiResult};
 use super::extract::{Json, Path, Query, Snapshot};
-use crate::history::{self, series};
+use crate::history;
 
 /// The time that is shown unless the request says otherwise.
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -42,8 +42,7 @@ pub(super) async fn of_app(
     Query(query): Query<HistoryQuery>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<History<AppPoint>>> {
-    find(&state, &app)?;
-    let found = series(&api.history, to_query(&query, &api)?, move |slot| slot.app(&app)).await.map_err(unreadable)?;
+    let found = api.history.of_app(find(&state, &app)?, to_query(&query, &api)?).await.map_err(unreadable)?;
     let (step, ahead) = (found.step_ms, api.feed.ahead().as_millis() as u64);
     let points =
         found.points.into_iter().map(|(at, point)| point.to_response(at.saturating_sub(ahead), step)).collect();
@@ -61,8 +60,7 @@ pub(super) async fn of_host(
             "there is no host {host}; `pontoon hosts` shows those that there are"
         )));
     }
-    let found =
-        series(&api.history, to_query(&query, &api)?, move |slot| slot.host(&host)).await.map_err(unreadable)?;
+    let found = api.history.of_host(host, to_query(&query, &api)?).await.map_err(unreadable)?;
     let ahead = api.feed.ahead().as_millis() as u64;
     let points = found.points.into_iter().map(|(at, point)| point.to_response(at.saturating_sub(ahead))).collect();
     Ok(Json(History { step_seconds: found.step_ms / 1000, points }))

@@ -160,10 +160,12 @@ async fn read_all(
         if !query.follow {
             break;
         }
+        let created_at = state.app(&app).map(|app| app.created_at);
         state = feed.changed().await;
         // Later servos are read from the beginning.
         query.tail = None;
-        if state.app(&app).is_none() {
+        // It may have been destroyed and created again between two states.
+        if state.app(&app).map(|app| app.created_at) != created_at {
             break;
         }
         while readers.try_join_next().is_some() {}

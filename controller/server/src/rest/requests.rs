@@ -25,6 +25,7 @@ use crate::requests::{WINDOWS, merge};
 pub(super) async fn gather(api: &Api, app: Option<&AppName>) -> (Vec<RequestsRow>, bool) {
     let others = api.members.peers.others();
     let answers = requests_all(api.consensus.id(), &others, app).await;
+    api.requests.forget_destroyed_apps(&api.feed.snapshot());
     let complete = answers.len() == others.len();
     (merge(answers.into_iter().chain([api.requests.answer(app)])), complete)
 }
@@ -99,9 +100,13 @@ pub(super) async fn tail(
     Query(query): Query<TailQuery>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Response> {
-    find(&state, &app)?;
+    let created_at = find(&state, &app)?.created_at;
     let (status_from, status_to) = statuses(query.status.as_deref())?;
-    let chunks = api.tails.open(TailRequest { app, status_from, status_to });
+    let chunks = api.tails.open(TailRequest { app: app.clone(), status_from, status_to });
+    // Balancers know apps by name, and would go on with the requests of a later app.
+    let feed = api.feed.clone();
+    let is_same_app = move || feed.look(|state| state.app(&app).is_some_and(|app| app.created_at == created_at));
+    let chunks = chunks.take_while(move |_| std::future::ready(is_same_app()));
     let lines = chunks.flat_map(|chunk| stream::iter(lines(chunk)));
     let lines =
         lines.take_until(api.shutdown.clone().cancelled_owned()).take_until(Box::pin(api.until_revoked(&caller)));

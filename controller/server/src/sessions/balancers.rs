@@ -140,7 +140,7 @@ impl BalancersService {
         while let Some(message) = inbound.message().await? {
             match message {
                 BalancerMessage::Ack(ack) => self.heartbeats.note_ack(name, ack),
-                BalancerMessage::Requests(report) => self.requests.record(name, report),
+                BalancerMessage::Requests(report) => self.requests.record(&self.feed.snapshot(), name, report),
                 BalancerMessage::Tail(chunk) => {
                     if let Some(source) = tail_source {
                         source.forward(name, chunk);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State as Context};
 use axum::response::Response;
-use pontoon_model::AppName;
+use pontoon_model::{App, AppName};
 use serde::Deserialize;
 use tokio::net::TcpListener;
 use tokio::process::Command;
@@ -53,8 +53,7 @@ pub(super) async fn references(
     if service.as_deref() != Some("git-receive-pack") {
         return Err(ApiError::invalid("this repository only takes pushes, as the cluster does not keep your history"));
     }
-    let app = app_of(&name)?;
-    open(&api, &app).await?;
+    let app = open(&api, &app_of(&name)?).await?;
     let command = api.repositories.backend(&app, "info/refs", &caller);
     backend::run(&api, command, request, Running::default()).await
 }
@@ -66,8 +65,7 @@ pub(super) async fn push(
     Path(name): Path<String>,
     request: Request,
 ) -> ApiResult<Response> {
-    let app = app_of(&name)?;
-    find(&api.feed.snapshot(), &app)?;
+    let app = find(&api.feed.snapshot(), &app_of(&name)?)?.clone();
     let permit = permit(&api)?;
     // The first request may have gone to another controller.
     let named = app.clone();
@@ -76,16 +74,19 @@ pub(super) async fn push(
     let mut running = Running::default();
     running.keep(permit);
     let token = auth::bearer(request.headers()).unwrap_or_default();
-    deploy_with(&api, &app, token, &mut command, &mut running).await.map_err(|error| ApiError::internal(&error))?;
+    deploy_with(&api, &app.name, token, &mut command, &mut running)
+        .await
+        .map_err(|error| ApiError::internal(&error))?;
     backend::run(&api, command, request, running).await
 }
 
 /// Makes the repository of an app ready for new commits.
-async fn open(api: &Api, app: &AppName) -> ApiResult<()> {
+async fn open(api: &Api, name: &AppName) -> ApiResult<Arc<App>> {
     let state = api.feed.snapshot();
-    let live = find(&state, app)?.live.and_then(|live| state.release(app, live.release));
-    let (app, live) = (app.clone(), live.map(|release| release.bundle.digest));
-    on_worker(api, move |repositories| repositories.open(&app, live)).await
+    let app = find(&state, name)?;
+    let (opened, live) = (app.clone(), state.live_release(name).map(|release| release.bundle.digest));
+    on_worker(api, move |repositories| repositories.open(&opened, live)).await?;
+    Ok(app.clone())
 }
 
 fn permit(api: &Api) -> ApiResult<OwnedSemaphorePermit> {

@@ -145,9 +145,9 @@ pub(in crate::rest) async fn pull(
 async fn deploy(api: Api, app: AppName, token: String, url: String, branch: String) -> ApiResult<()> {
     let mut running = Running::default();
     running.keep(permit(&api)?);
-    open(&api, &app).await?;
+    let row = open(&api, &app).await?;
     let settings = settings(&api, &app, &url).await?;
-    let command = api.repositories.pull(&app, &url, &branch, &settings);
+    let command = api.repositories.pull(&row, &url, &branch, &settings);
     let mut command = command.ok_or_else(|| ApiError::unavailable("this controller does not know its own program"))?;
     deploy_with(&api, &app, &token, &mut command, &mut running).await.map_err(|error| ApiError::internal(&error))?;
     let ended = tokio::select! {

@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 use pontoon_consensus::StateFeed;
 use pontoon_core::State;
 use pontoon_kit::{CancellationToken, file};
-use pontoon_model::{AppName, Digest};
+use pontoon_model::{App, Digest};
 use tempfile::TempDir;
 
 use crate::rest::caller::Caller;
@@ -98,12 +98,12 @@ impl Repositories {
         Self { folder: data_dir.join("git").into(), program: program.map(Arc::from), is_ready: Arc::default() }
     }
 
-    fn path(&self, app: &AppName) -> PathBuf {
-        self.folder.join(format!("{app}.git"))
+    fn path(&self, app: &App) -> PathBuf {
+        self.folder.join(name_of(app))
     }
 
     /// Creates the repository of `app`, if there is none.
-    pub(super) fn create(&self, app: &AppName) -> Result<(), GitError> {
+    pub(super) fn create(&self, app: &App) -> Result<(), GitError> {
         if self.is_ready.get().is_none() {
             self.write_common_files()?;
             let _ = self.is_ready.set(());
@@ -118,7 +118,7 @@ impl Repositories {
     }
 
     /// Makes the repository of `app` ready for a push. `live` is the bundle that the app runs.
-    pub(super) fn open(&self, app: &AppName, live: Option<Digest>) -> Result<(), GitError> {
+    pub(super) fn open(&self, app: &App, live: Option<Digest>) -> Result<(), GitError> {
         let path = self.path(app);
         if size_of(&path) > MAX_REPOSITORY {
             fs::remove_dir_all(&path)?;
@@ -176,11 +176,11 @@ impl Repositories {
     }
 
     /// The command for a request of `caller` to the repository of `app`.
-    pub(super) fn backend(&self, app: &AppName, path: &str, caller: &Caller) -> tokio::process::Command {
+    pub(super) fn backend(&self, app: &App, path: &str, caller: &Caller) -> tokio::process::Command {
         let mut command = Command::new("git");
         self.set_environment(&mut command);
         command.arg("http-backend").env("GIT_PROJECT_ROOT", &*self.folder).env("GIT_HTTP_EXPORT_ALL", "1");
-        command.env("PATH_INFO", format!("/{app}.git/{path}"));
+        command.env("PATH_INFO", format!("/{}/{path}", name_of(app)));
         command.env("REMOTE_USER", caller.token().id.to_string()).env("REMOTE_ADDR", caller.from().to_string());
         if let Some(program) = &self.program {
             command.env("PONTOON_PROGRAM", &**program);
@@ -192,14 +192,21 @@ impl Repositories {
     /// not know its own program.
     pub(super) fn pull(
         &self,
-        app: &AppName,
+        app: &App,
         url: &str,
         branch: &str,
         settings: &[(&str, String)],
     ) -> Option<tokio::process::Command> {
         let mut command = Command::new(&**self.program.as_ref()?);
         self.set_environment(&mut command);
-        command.args(["git", "pull", "--app", app.as_str(), &format!("--url={url}"), &format!("--branch={branch}")]);
+        command.args([
+            "git",
+            "pull",
+            "--app",
+            app.name.as_str(),
+            &format!("--url={url}"),
+            &format!("--branch={branch}"),
+        ]);
         command.current_dir(self.path(app)).env("GIT_ALLOW_PROTOCOL", "http:https").env("GIT_TERMINAL_PROMPT", "0");
         command.env("GIT_CONFIG_COUNT", settings.len().to_string());
         for (at, (key, value)) in settings.iter().enumerate() {
@@ -212,8 +219,10 @@ impl Repositories {
     fn clean_up(&self, state: &State, now: SystemTime) -> io::Result<()> {
         for entry in fs::read_dir(&*self.folder)? {
             let path = entry?.path();
-            let Some(name) = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".git")) else { continue };
-            let exists = name.parse().is_ok_and(|app| state.app(&app).is_some());
+            let name = path.file_name().and_then(|name| name.to_str());
+            let Some(name) = name.filter(|name| name.ends_with(".git")) else { continue };
+            let app = name.split('.').next().and_then(|app| state.app(&app.parse().ok()?));
+            let exists = app.is_some_and(|app| name_of(app) == name);
             // Git receives new objects there.
             let pushed = fs::metadata(path.join("objects")).and_then(|folder| folder.modified());
             if !exists || pushed.is_ok_and(|pushed| now.duration_since(pushed).is_ok_and(|age| age > KEPT)) {
@@ -222,6 +231,12 @@ impl Repositories {
         }
         Ok(())
     }
+}
+
+/// The name of an app's repository. It includes the time of creation, so that an app does not inherit the commits of a
+/// destroyed one.
+fn name_of(app: &App) -> String {
+    format!("{}.{}.git", app.name, app.created_at.0)
 }
 
 fn size_of(folder: &Path) -> u64 {

@@ -95,11 +95,30 @@ async fn a_push_succeeds_if_its_commit_can_be_deployed() {
     assert!(is_ok && printed.contains("deploys good large"), "{printed}");
 
     // This controller's repository is older than the app, which was deployed elsewhere.
-    std::fs::write(pushing.fixture.folder.path().join("git/shop.git/deployed"), "another bundle").unwrap();
+    let created_at = pushing.fixture.call(Method::GET, "/v1/apps/shop", None).await.1["created_at"].clone();
+    let deployed = pushing.fixture.folder.path().join(format!("git/shop.{created_at}.git/deployed"));
+    std::fs::write(deployed, "another bundle").unwrap();
     pushing.git(&["reset", "--hard", "HEAD~2"]).await;
     pushing.commit("other", b"").await;
     let (is_ok, printed) = pushing.push(&token).await;
     assert!(is_ok && printed.contains("[new branch]") && printed.contains("deploys large other"), "{printed}");
+}
+
+#[tokio::test]
+async fn an_app_does_not_inherit_the_commits_of_a_destroyed_one() {
+    let pushing = Pushing::start().await;
+    pushing.commit("secret", b"").await;
+    assert!(pushing.push(TOKEN).await.0);
+    let advertised = async || {
+        let request = Request::get("/git/shop.git/info/refs?service=git-receive-pack");
+        let request = request.header(AUTHORIZATION, format!("Bearer {TOKEN}")).body(Body::empty()).unwrap();
+        let (status, body) = pushing.fixture.send(request).await;
+        assert_eq!(status, StatusCode::OK);
+        String::from_utf8_lossy(&body).contains("refs/")
+    };
+    assert!(advertised().await);
+    pushing.fixture.recreate("shop").await;
+    assert!(!advertised().await);
 }
 
 #[tokio::test]
