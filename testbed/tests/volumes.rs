@@ -78,6 +78,9 @@ fn what_an_app_writes_to_a_volume_outlives_deploys_and_restarts() -> Result<()> 
     cluster.run(&["app", "destroy", "diary", "--yes"])?.ok()?;
     let volumes = cluster.json(&["volume", "list"])?;
     ensure!(volumes[0]["in_use"] == false, "{volumes}");
+    let created = cluster.run(&["app", "create", "diary"])?;
+    ensure!(created.stderr.contains("diary takes over 1 volume"), "{created:?}");
+    cluster.run(&["app", "destroy", "diary", "--yes"])?.ok()?;
     until("the volume to be removed", PATIENCE, || {
         cluster.run(&["volume", "remove", "kept", "--yes", "--app", "diary"])?.ok()
     })?;

@@ -9,6 +9,7 @@ use pontoon_model::{AppLimits, AppName, MemoryBytes};
 
 use crate::Usage;
 use crate::args::AppArg;
+use crate::client::Client;
 use crate::output::{self, age, or_none, pairs, table};
 use crate::session::{Session, app_of};
 
@@ -77,6 +78,9 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Create { name } => {
             let app = client.create_app(&name).await?;
             output::print(session.format, &app, |app| format!("created {}", app.name))?;
+            if let Some(note) = inherited_data(client, &name).await {
+                output::note(&note);
+            }
         }
         Verb::List => output::print(session.format, &client.apps().await?, |apps| list(apps))?,
         Verb::Show(which) => output::print(session.format, &client.app(&which.name()?).await?, show)?,
@@ -98,6 +102,18 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// A note if a new app has taken over the data of a destroyed one, which its deploy tokens can then read.
+pub(super) async fn inherited_data(client: &Client, app: &AppName) -> Option<String> {
+    // Not fatal: the app exists already.
+    let data = client.data(app).await.ok().filter(|data| !data.volumes.is_empty() || !data.snapshots.is_empty())?;
+    Some(format!(
+        "note: {app} takes over {} and {} of a destroyed app with this name, and whoever may deploy it can read them. To \
+         start empty, run `pontoon volume remove NAME --app {app}` and `pontoon volume prune --snapshots --app {app}`",
+        output::counted(data.volumes.len() as u64, "volume"),
+        output::counted(data.snapshots.len() as u64, "snapshot"),
+    ))
 }
 
 /// Fails unless the user types the app's name.

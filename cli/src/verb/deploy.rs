@@ -362,6 +362,9 @@ async fn create_app(client: &Client, app: &AppName, progress: &Progress) -> anyh
         Err(error) if error.code() == Some(ErrorCode::Conflict) => return Ok(Some(client.app(app).await?)),
         Err(error) => return Err(error.into()),
     }
+    if let Some(note) = super::app::inherited_data(client, app).await {
+        progress.line(&note);
+    }
     Ok(None)
 }
 
