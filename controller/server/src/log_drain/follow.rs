@@ -109,14 +109,9 @@ impl Follower {
             up.map(|host| host.name.clone()).collect::<Vec<_>>()
         });
         join_all(hosts.into_iter().map(async |host| {
-            let source = LogSource::Kept { app: app.clone(), since };
-            let request = LogRequest { host: host.clone(), source, follow: false, tail: None };
-            let Ok(mut log) = self.logs.open(request).await else { return };
-            while let Some(chunk) = log.next().await {
-                for line in chunk.lines {
-                    let (source, line) = line.split_source();
-                    queue.push(self.line(&app, host.as_str(), &source, line));
-                }
+            let mut lines = self.logs.kept(&self.feed, host.clone(), &app, since).await;
+            while let Some((source, line)) = lines.next().await {
+                queue.push(self.line(&app, host.as_str(), &source, line));
             }
         }))
         .await;

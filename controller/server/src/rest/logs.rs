@@ -178,15 +178,11 @@ async fn read_kept(api: &Api, app: &AppName, state: &State, query: LogQuery, sen
     let since = Timestamp(query.since.unwrap_or_default());
     let hosts = state.hosts().filter(|host| host.state == HostState::Up).map(|host| host.name.clone());
     join_all(hosts.map(async |host| {
-        let source = LogSource::Kept { app: app.clone(), since };
         // What an unreachable host has kept is missing, as its running servos are.
-        let Ok(mut log) = api.logs.open(request(query, host, source)).await else { return };
-        while let Some(chunk) = log.next().await {
-            for line in chunk.lines {
-                let (source, line) = line.split_source();
-                if sender.send(log_line(&source, line)).await.is_err() {
-                    return;
-                }
+        let mut lines = api.logs.kept(&api.feed, host, app, since).await;
+        while let Some((source, line)) = lines.next().await {
+            if sender.send(log_line(&source, line)).await.is_err() {
+                return;
             }
         }
     }))

@@ -8,15 +8,15 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
-use futures_util::{Stream, StreamExt};
-use pontoon_model::HostName;
-use pontoon_proto::{AgentDirective, LogChunk, LogPushed, LogRequest, LogSource};
+use futures_util::{Stream, StreamExt, stream};
+use pontoon_model::{AppName, HostName, Timestamp};
+use pontoon_proto::{AgentDirective, LogChunk, LogLine, LogPushed, LogRequest, LogSource};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tonic::{Request, Status, Streaming};
 
 use super::AgentDirectory;
-use pontoon_consensus::Peers;
+use pontoon_consensus::{Peers, StateFeed};
 
 /// Queued chunks per reader, a few thousand lines. When the queue is full, the agent waits.
 const BUFFER: usize = 64;
@@ -133,6 +133,26 @@ impl Logs {
             }
         }
         Err(LogError::NotConnected { host: request.host })
+    }
+
+    /// The lines from `since` on that `host` has kept of an app's servos that are gone, each with its source, as in
+    /// `web.s12`. None if the host cannot be reached.
+    ///
+    /// Hosts keep them by the app's name, so the lines of a destroyed app with that name are left out here.
+    pub async fn kept(
+        &self,
+        feed: &StateFeed,
+        host: HostName,
+        app: &AppName,
+        since: Timestamp,
+    ) -> impl Stream<Item = (String, LogLine)> + Unpin + use<> {
+        let opening = async {
+            let created_at = feed.look(|state| Some(state.app(app)?.created_at))?;
+            let since = since.max(Timestamp(feed.to_local_time(created_at)));
+            let source = LogSource::Kept { app: app.clone(), since };
+            self.open(LogRequest { host, source, follow: false, tail: None }).await.ok()
+        };
+        stream::iter(opening.await).flatten().flat_map(|chunk| stream::iter(chunk.lines)).map(LogLine::split_source)
     }
 
     /// Opens a log of an agent that is connected here.
