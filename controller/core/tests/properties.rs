@@ -629,3 +629,20 @@ fn an_entry_that_raises_the_level_too_high_for_this_version_cannot_be_decoded() 
     let raise = entry(1, [(IdempotencyKey(1), RaiseFeatureLevel { to }.into())]);
     assert_eq!(Entry::decode(&raise.encode().unwrap()), Err(wire::WireError::LevelTooNew { level: to }));
 }
+
+#[test]
+fn a_retried_request_runs_a_job_once() {
+    let (mut world, app) = (World::new(), "shop".parse::<AppName>().unwrap());
+    (2..=5).for_each(|to| assert!(world.apply(RaiseFeatureLevel { to }).is_ok()));
+    world.host("a", "east", MemoryBytes::mib(4096));
+    world.apply(CreateApp { name: app.clone() }).unwrap();
+    world.build_with_job(&app, "tidy").unwrap();
+    world.converge();
+    let outcomes = [1, 2].map(|planned| {
+        let command = RunJob { app: app.clone(), job: "tidy".into(), planned: Timestamp(planned) }.into();
+        let commands = vec![KeyedCommand { key: IdempotencyKey::of_client(7), command }];
+        world.state.apply(world.state.index() + 1, &Entry { time: world.now, commands }).remove(0)
+    });
+    assert!(matches!(outcomes[0], Ok(pontoon_core::Reply::Servo(_))) && outcomes[0] == outcomes[1], "{outcomes:?}");
+    assert_eq!(world.state.runs_of(&app, "tidy").len(), 1);
+}

@@ -56,7 +56,11 @@ impl State {
 
     fn apply_stamped(&mut self, stamped: &KeyedCommand) -> Outcome {
         let KeyedCommand { key, command } = stamped;
-        if !needs_deduplication(command) {
+        // The leader's runs of a job are identified by their planned time, but a client's retry has a new one.
+        let is_requested_run = matches!(command, Command::RunJob(_))
+            && key.birth().is_none()
+            && self.header.feature_level >= crate::state::SCOPED_KEYS;
+        if !needs_deduplication(command) && !is_requested_run {
             return self.apply_command(command);
         }
         match self.answers.status(*key) {

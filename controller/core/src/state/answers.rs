@@ -15,7 +15,7 @@ use pontoon_model::{IdempotencyKey, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::recent::{Limits, RecentAnswers};
-use crate::{Outcome, Rejected, Reply};
+use crate::{Outcome, Rejected, Reply, State};
 
 /// How many answers to keys of controllers are kept. The latest retry comes after a failover, during which only the commands in
 /// flight and those queued behind them are applied. At about 100 bytes each this is at most 6 MB.
@@ -31,6 +31,9 @@ pub const CLIENT_KEPT_FOR: Duration = Duration::from_secs(600);
 
 /// How many answers to keys of clients are kept: 166 changes a second for ten minutes, about 10 MB.
 pub const CLIENT_KEPT: usize = 100_000;
+
+/// From this feature level on a client's key is scoped to its request, and also covers running a job.
+pub const SCOPED_KEYS: u32 = 5;
 
 /// A stored outcome. Rejections are rare, so they are behind a pointer to keep this small.
 pub(super) type StoredOutcome = Result<Reply, Arc<Rejected>>;
@@ -69,6 +72,13 @@ pub(crate) struct AnsweredRow {
     /// For a controller's key the index of its entry, for a client's key the time of its entry.
     at: u64,
     outcome: Outcome,
+}
+
+impl State {
+    /// Whether the outcome of a command with this key of a client is stored.
+    pub fn has_answered(&self, key: IdempotencyKey) -> bool {
+        self.answers.to_clients.contains_key(&key)
+    }
 }
 
 impl Answers {

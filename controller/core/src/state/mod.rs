@@ -31,7 +31,7 @@ use crate::level;
 
 pub use acme::Acme;
 pub(crate) use answers::{Answers, KeyStatus};
-pub use answers::{CLIENT_KEPT, CLIENT_KEPT_FOR, KEPT};
+pub use answers::{CLIENT_KEPT, CLIENT_KEPT_FOR, KEPT, SCOPED_KEYS};
 pub(crate) use changes::Touched;
 pub use changes::{Change, Row, RowKey};
 pub use edge::Edge;

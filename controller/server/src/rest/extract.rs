@@ -1,5 +1,7 @@
 //! Extractors for handlers. Their errors are JSON.
 
+mod key;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +17,6 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use pontoon_api::ErrorCode;
 use pontoon_api::query::ConsistencyQuery;
 use pontoon_core::State;
-use pontoon_model::{Digest, IdempotencyKey};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
@@ -24,6 +25,8 @@ use super::Api;
 use super::error::{ApiError, ApiResult};
 use super::index_header::ReadIndex;
 use pontoon_consensus::StateFeed;
+
+pub(super) use key::{Key, fingerprint};
 
 /// For reaching the log index that a read requires; longer than an election.
 const INDEX_TIMEOUT: Duration = Duration::from_secs(5);
@@ -184,41 +187,5 @@ pub(super) async fn state_at(feed: &StateFeed, index: u64) -> ApiResult<Arc<Stat
             feed.snapshot().index(),
             INDEX_TIMEOUT.as_secs()
         ))),
-    }
-}
-
-/// `Idempotency-Key`: a UUID or 32 hexadecimal digits, if the client sends one.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Key(Option<u128>);
-
-impl Key {
-    /// For changes that a retry may repeat.
-    pub(super) fn none() -> Self {
-        Self(None)
-    }
-
-    pub(super) fn is_given(self) -> bool {
-        self.0.is_some()
-    }
-
-    /// The key of the request's `n`th command; `None` if the client sent no key.
-    pub(super) fn of_item(self, n: u32) -> Option<IdempotencyKey> {
-        let given = self.0?;
-        // Hashed, so that consecutive keys of a client do not collide.
-        let digest = Digest::of(&[&given.to_be_bytes()[..], &n.to_be_bytes()[..]].concat());
-        let hash = digest.0.first_chunk().map(|bytes| u128::from_le_bytes(*bytes))?;
-        Some(IdempotencyKey::of_client(hash))
-    }
-}
-
-impl<S: Send + Sync> FromRequestParts<S> for Key {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> ApiResult<Self> {
-        let Some(header) = parts.headers.get("idempotency-key") else { return Ok(Self(None)) };
-        let digits: String = header.to_str().unwrap_or_default().chars().filter(|c| *c != '-').collect();
-        let key = (digits.len() == 32).then(|| u128::from_str_radix(&digits, 16).ok()).flatten();
-        key.map(|key| Self(Some(key)))
-            .ok_or_else(|| ApiError::invalid("Idempotency-Key must be a UUID or 32 hexadecimal digits"))
     }
 }

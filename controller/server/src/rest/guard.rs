@@ -13,7 +13,7 @@ use pontoon_api::{Endpoint, ErrorCode, Needs};
 use super::Api;
 use super::caller::{Caller, missing_caller};
 use super::controllers_header;
-use super::extract::discard_body;
+use super::extract::{discard_body, fingerprint};
 use super::index_header::INDEX_HEADER;
 use crate::audit::ChangeRequest;
 
@@ -26,6 +26,8 @@ pub(super) struct Guarded<H> {
     needs: Needs,
     /// Whether it changes something. If so, it needs a permit and is recorded.
     changes: bool,
+    /// Whether its body may be too large for memory. Uploads are identified by their content and need no idempotency key.
+    is_upload: bool,
 }
 
 /// A marker type that distinguishes [`Guarded`] from axum's own handlers.
@@ -55,7 +57,8 @@ where
         "DELETE" => MethodFilter::DELETE,
         other => unreachable!("{action} has the method {other}, which no endpoint has"),
     };
-    on(filter, Guarded { handler, action, needs, changes: filter != MethodFilter::GET })
+    let is_upload = [Endpoint::UploadSource, Endpoint::Push, Endpoint::Pull].map(Endpoint::name).contains(&action);
+    on(filter, Guarded { handler, action, needs, changes: filter != MethodFilter::GET, is_upload })
 }
 
 impl<H, T> Handler<(Guard, T), Api> for Guarded<H>
@@ -77,7 +80,11 @@ where
             let change = self.changes.then(|| (request.method().clone(), request.uri().clone()));
             let permit = || if self.changes { api.limits.change().map(Some) } else { Ok(None) };
             let mut answer = match caller.check(self.needs, request.uri().path()).and_then(|()| permit()) {
-                Ok(_permit) => self.handler.call(request, api.clone()).await,
+                Ok(_permit) if !self.changes || self.is_upload => self.handler.call(request, api.clone()).await,
+                Ok(_permit) => match fingerprint(request, &caller).await {
+                    Ok(request) => self.handler.call(request, api.clone()).await,
+                    Err(refusal) => refusal.into_response(),
+                },
                 Err(refusal) => {
                     Box::pin(discard_body(request.into_body())).await;
                     refusal.into_response()

@@ -64,7 +64,7 @@ pub(super) async fn run(
         let why = format!("the last run of {job} has not ended; `pontoon logs --app {app}` shows its output");
         ApiError::conflict(why)
     };
-    if api.feed.look(|state| state.running(&app, &job).is_some()) {
+    if api.feed.look(|state| state.running(&app, &job).is_some() && !key.is_answered(state)) {
         return Err(still_runs());
     }
     let run = command::RunJob { app: app.clone(), job: job.clone(), planned: api.feed.now() };

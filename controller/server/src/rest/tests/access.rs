@@ -1,6 +1,7 @@
 //! Tests tokens: the scope that each endpoint needs, what each token can read, and the audit log.
 
 mod destroyed_apps;
+mod idempotency;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

@@ -1,0 +1,107 @@
+//! The header `Idempotency-Key`.
+//!
+//! A key is scoped to its request: what the state remembers is a hash of the key, the token, the method, the path with
+//! its query, and the body. So a retry is recognised by every controller, and a different request with the same key is
+//! applied as a new one.
+
+use axum::extract::{FromRequestParts, Request};
+use http::request::Parts;
+use pontoon_core::State;
+use pontoon_core::state::SCOPED_KEYS;
+use pontoon_model::{Digest, IdempotencyKey};
+use serde_json::Value;
+
+use super::{read_all, state_at};
+use crate::rest::Api;
+use crate::rest::caller::Caller;
+use crate::rest::error::{ApiError, ApiResult};
+
+const HEADER: &str = "idempotency-key";
+
+/// The hash of everything that a retry must repeat; an extension of the request.
+#[derive(Debug, Clone, Copy)]
+struct Fingerprint(Digest);
+
+/// Adds its fingerprint to a request that has a key. Reads the body, so it is not for uploads.
+pub(in crate::rest) async fn fingerprint(request: Request, caller: &Caller) -> ApiResult<Request> {
+    if !request.headers().contains_key(HEADER) {
+        return Ok(request);
+    }
+    let (mut parts, body) = request.into_parts();
+    let body = read_all(body).await?;
+    let target = parts.uri.path_and_query().map_or("", |target| target.as_str());
+    let head = format!("{} {} {target}\n", caller.token().hash, parts.method);
+    // A client that encodes its body again for a retry may order the fields differently.
+    let sorted = serde_json::from_slice(&body).ok().map(|mut json: Value| {
+        json.sort_all_objects();
+        json.to_string()
+    });
+    let content = sorted.as_ref().map_or(&body[..], String::as_bytes);
+    parts.extensions.insert(Fingerprint(Digest::of(&[head.as_bytes(), content].concat())));
+    Ok(Request::from_parts(parts, body.into()))
+}
+
+/// What identifies a request and its retries, if the client has sent a key: a UUID or 32 hexadecimal digits.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::rest) struct Key(Option<u128>);
+
+impl Key {
+    /// For changes that a retry may repeat.
+    pub(in crate::rest) fn none() -> Self {
+        Self(None)
+    }
+
+    /// A key as controllers below [`SCOPED_KEYS`] use it: the same for every request.
+    pub(in crate::rest) fn unscoped(given: u128) -> Self {
+        Self(Some(given))
+    }
+
+    pub(in crate::rest) fn is_given(self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Whether an earlier attempt of this request was applied or rejected.
+    pub(in crate::rest) fn is_answered(self, state: &State) -> bool {
+        self.of_item(0).is_some_and(|key| state.has_answered(key))
+    }
+
+    /// The key of the request's `n`th command; `None` if the client sent no key.
+    pub(in crate::rest) fn of_item(self, n: u32) -> Option<IdempotencyKey> {
+        // Hashed, so that consecutive keys of a client do not collide.
+        Some(IdempotencyKey::of_client(hash(self.0?, &n.to_be_bytes())))
+    }
+}
+
+fn hash(key: u128, suffix: &[u8]) -> u128 {
+    let digest = Digest::of(&[&key.to_be_bytes()[..], suffix].concat());
+    u128::from_le_bytes(std::array::from_fn(|at| digest.0[at]))
+}
+
+impl FromRequestParts<Api> for Key {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> ApiResult<Self> {
+        let Some(header) = parts.headers.get(HEADER) else { return Ok(Self::none()) };
+        let digits: String = header.to_str().unwrap_or_default().chars().filter(|c| *c != '-').collect();
+        let given = (digits.len() == 32).then(|| u128::from_str_radix(&digits, 16).ok()).flatten();
+        let given =
+            given.ok_or_else(|| ApiError::invalid("Idempotency-Key must be a UUID or 32 hexadecimal digits"))?;
+        let Some(&Fingerprint(request)) = parts.extensions.get() else {
+            return Err(ApiError::invalid(
+                "this endpoint does not support Idempotency-Key; send the request without it",
+            ));
+        };
+        // All attempts must use the same key: during an upgrade, one may go to an older controller, or be made before
+        // the level rises.
+        let is_upgraded = |state: &State| state.feature_level() >= SCOPED_KEYS;
+        if !api.feed.look(is_upgraded) {
+            // This controller may only be behind.
+            state_at(&api.feed, api.consensus.reads().index().await?).await?;
+        }
+        let unscoped = Self::unscoped(given);
+        match api.feed.look(|state| is_upgraded(state) && !unscoped.is_answered(state)) {
+            true => Ok(Self(Some(hash(given, &request.0)))),
+            false => Ok(unscoped),
+        }
+    }
+}
