@@ -31,4 +31,4 @@ pub use command::Command;
 pub use entry::{Entry, KeyedCommand, Outcome, Rejected, RejectedKind, Reply, decode_outcome, encode_outcome};
 pub use observed::{BalancerStatus, HostHeartbeat, Observed};
 pub use plan::{Op, Plan, PlanInput, plan};
-pub use state::{Acme, Change, Edge, Firewall, Row, RowKey, Settings, State, Trust};
+pub use state::{Acme, Change, Edge, Firewall, FirstIdRow, Row, RowKey, Settings, State, Trust};

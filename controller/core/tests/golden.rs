@@ -795,6 +795,7 @@ fn golden_bytes_of_every_row() {
     let beside = |what, count| SideRelease { what, share: 10, count, since: at };
     let all = vec![beside(SideReleaseOrigin::Build(BuildId(5)), None), beside(release, Some(2))];
     row(&mut text, "SideReleasesRow", &SideReleasesRow { app: app.clone(), version: 2, all });
+    row(&mut text, "FirstIdRow", &pontoon_core::FirstIdRow { app: name("web"), id: 7 });
     expect_file!["golden/rows.txt"].assert_eq(&text);
 }
 

@@ -44,6 +44,9 @@ impl State {
         self.check_labels(&command.name)?;
         self.check_default_host(&command.name)?;
         self.put_app(App::new(command.name.clone(), self.header.time));
+        self.record_first_id(&command.name);
+        // An app that was destroyed at an older feature level has left them.
+        self.remove_webhooks_of(&command.name);
         Ok(Reply::Done)
     }
 
@@ -67,6 +70,8 @@ impl State {
         self.autoscale.remove(&app.name);
         self.remove_token_scopes_of(&app.name);
         self.remove_log_drains_of(&app.name);
+        self.remove_webhooks_of(&app.name);
+        self.first_ids.remove(&app.name);
         self.remove_edge_rows_of(&app.name);
         Ok(Reply::Done)
     }

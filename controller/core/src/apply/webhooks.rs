@@ -7,7 +7,7 @@ use pontoon_model::{
 };
 
 use crate::command::{Announce, NoteDelivery, PutWebhook, RemoveWebhook};
-use crate::{Outcome, Rejected, Reply, State};
+use crate::{FirstIdRow, Outcome, Rejected, Reply, State};
 
 impl State {
     pub(super) fn put_webhook(&mut self, command: &PutWebhook) -> Outcome {
@@ -42,6 +42,16 @@ impl State {
         self.webhooks = (!row.hooks.is_empty()).then(|| row.into());
         self.drop_delivered();
         Ok(Reply::Done)
+    }
+
+    /// Removes the webhooks that are only for `app`, so that they get no notices of a later app with its name.
+    pub(super) fn remove_webhooks_of(&mut self, app: &AppName) {
+        let Some(row) = self.webhooks.as_mut().filter(|_| self.header.feature_level >= FirstIdRow::LEVEL) else {
+            return;
+        };
+        Arc::make_mut(row).hooks.retain(|_, hook| hook.app.as_ref() != Some(app));
+        self.webhooks.take_if(|row| row.hooks.is_empty());
+        self.drop_delivered();
     }
 
     pub(super) fn note_delivery(&mut self, command: &NoteDelivery) -> Outcome {

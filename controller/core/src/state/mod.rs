@@ -7,6 +7,7 @@ mod data;
 mod difference;
 mod edge;
 mod firewall;
+mod first_ids;
 mod interner;
 mod next_epoch;
 mod read;
@@ -36,6 +37,7 @@ pub(crate) use changes::Touched;
 pub use changes::{Change, Row, RowKey};
 pub use edge::Edge;
 pub use firewall::Firewall;
+pub use first_ids::FirstIdRow;
 pub use trust::Trust;
 
 /// Everything the controllers agree on. `clone` is O(1): maps are structurally shared, rows are in `Arc`s.
@@ -64,6 +66,7 @@ pub struct State {
     pub(crate) pools: OrdMap<String, Arc<PoolRow>>,
     pub(crate) volumes: OrdMap<AppName, Arc<VolumesRow>>,
     pub(crate) copies: OrdMap<AppName, Arc<CopiesRow>>,
+    pub(crate) first_ids: OrdMap<AppName, Arc<FirstIdRow>>,
     pub(crate) links: OrdMap<AppName, Arc<LinksRow>>,
     pub(crate) undo: OrdMap<DeploymentId, Arc<UndoRow>>,
     /// `None` without log drains.

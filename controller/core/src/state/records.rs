@@ -12,7 +12,7 @@ use pontoon_model::{
 
 use super::answers::AnsweredRow;
 use super::interner::Interner;
-use super::{Header, State};
+use super::{FirstIdRow, Header, State};
 use crate::level;
 
 pontoon_model::wire! {
@@ -74,6 +74,7 @@ impl State {
             .chain(rows(self.copies.values().cloned(), level))
             .chain(rows(self.autoscale.values().cloned(), level))
             .chain(rows(self.undo.values().cloned(), level))
+            .chain(rows(self.first_ids.values().cloned(), level))
             .chain(self.edge_stamp().iter().map(wire::encode).collect::<Vec<_>>())
             .chain(self.answers.rows().map(|row| wire::encode(&row)))
     }
@@ -235,6 +236,10 @@ impl State {
             CopiesRow::KIND => {
                 let row = CopiesRow::open(&envelope)?;
                 self.copies.insert(row.app.clone(), row.into());
+            }
+            FirstIdRow::KIND => {
+                let row = FirstIdRow::open(&envelope)?;
+                self.first_ids.insert(row.app.clone(), row.into());
             }
             LinksRow::KIND => {
                 let row = LinksRow::open(&envelope)?;

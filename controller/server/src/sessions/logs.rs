@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{Stream, StreamExt, stream};
-use pontoon_model::{AppName, HostName, Timestamp};
+use pontoon_model::{AppName, HostName, ServoId, Timestamp};
 use pontoon_proto::{AgentDirective, LogChunk, LogLine, LogPushed, LogRequest, LogSource};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -146,13 +146,21 @@ impl Logs {
         app: &AppName,
         since: Timestamp,
     ) -> impl Stream<Item = (String, LogLine)> + Unpin + use<> {
+        let (created_at, first_id) =
+            feed.look(|state| (state.app(app).map(|app| app.created_at), state.first_id_of(app)));
         let opening = async {
-            let created_at = feed.look(|state| Some(state.app(app)?.created_at))?;
-            let since = since.max(Timestamp(feed.to_local_time(created_at)));
+            // Without a first id, only the time tells the two apps apart.
+            let created_at = Timestamp(feed.to_local_time(created_at?));
+            let since = if first_id.is_some() { since } else { since.max(created_at) };
             let source = LogSource::Kept { app: app.clone(), since };
             self.open(LogRequest { host, source, follow: false, tail: None }).await.ok()
         };
-        stream::iter(opening.await).flatten().flat_map(|chunk| stream::iter(chunk.lines)).map(LogLine::split_source)
+        let is_own = move |source: &str| {
+            let servo = source.rsplit('.').next().and_then(|id| id.parse::<ServoId>().ok());
+            first_id.is_none_or(|first| servo.is_some_and(|servo| servo.0 >= first))
+        };
+        let lines = stream::iter(opening.await).flatten().flat_map(|chunk| stream::iter(chunk.lines));
+        lines.map(LogLine::split_source).filter(move |(source, _)| std::future::ready(is_own(source)))
     }
 
     /// Opens a log of an agent that is connected here.
