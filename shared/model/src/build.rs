@@ -34,6 +34,9 @@ pub struct Build {
 }
 
 impl Build {
+    /// The variable of a build with a number that tells the app's build cache from that of a destroyed app with the same name.
+    pub const CACHE_ID: &str = "PONTOON_CACHE_ID";
+
     /// How much memory it reserves on its host.
     pub fn reserved_memory(&self) -> MemoryBytes {
         // What every build reserved before there was this setting.

@@ -75,7 +75,7 @@ impl DockerRuntime {
     async fn build_in(&self, name: &str, job: &BuildJob) -> Result<(), RuntimeError> {
         let engine_failed = |error: EngineError| failed(format!("cannot run the build: {}", describe(&error)));
         self.renew_network().await?;
-        caches::note_use(&self.settings, &job.spec.app);
+        caches::note_use(&self.settings, &job.spec);
         // Left over if the agent was killed during this build.
         self.remove_container(name).await.map_err(engine_failed)?;
         let options = CreateContainerOptionsBuilder::default().name(name).build();
@@ -108,7 +108,7 @@ impl DockerRuntime {
     fn build_body(&self, spec: &BuildSpec) -> ContainerCreateBody {
         let mut env: BTreeMap<String, String> = spec.env.clone();
         env.extend(PROXY_VARIABLES.iter().filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?))));
-        let mut binds = vec![format!("{}:/cache", caches::name_of(&self.settings, &spec.app))];
+        let mut binds = vec![format!("{}:/cache", caches::name_of(&self.settings, spec))];
         if let Some(bundle) = &self.settings.ca_bundle {
             binds.push(format!("{}:{CA_INSIDE}:ro", bundle.display()));
             env.extend(CA_VARIABLES.iter().map(|name| ((*name).to_owned(), CA_INSIDE.to_owned())));

@@ -4,12 +4,12 @@
 use std::collections::{BTreeSet, HashMap};
 use std::fs::{self, File};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use bollard::Docker;
 use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
-use pontoon_model::AppName;
+use pontoon_model::{AppName, Build, BuildSpec};
 
 use super::{DockerSettings, RuntimeError, status, unreachable};
 
@@ -18,9 +18,10 @@ const UNUSED_FOR: Duration = Duration::from_secs(10 * 24 * 3600);
 /// The same if the disk is nearly full: long enough for the next attempt after a failed build.
 const UNUSED_WHEN_LOW: Duration = Duration::from_secs(3600);
 
-/// The name of the cache volume of `app`.
-pub(super) fn name_of(settings: &DockerSettings, app: &AppName) -> String {
-    format!("{}{app}", prefix(&settings.cluster))
+/// The name of a build's cache volume: `PREFIX-APP.ID`, or without the id for an app from before ids were sent.
+pub(super) fn name_of(settings: &DockerSettings, spec: &BuildSpec) -> String {
+    let id = spec.env.get(Build::CACHE_ID).and_then(|id| id.parse::<u64>().ok());
+    format!("{}{}{}", prefix(&settings.cluster), spec.app, id.map(|id| format!(".{id}")).unwrap_or_default())
 }
 
 fn prefix(cluster: &str) -> String {
@@ -29,22 +30,28 @@ fn prefix(cluster: &str) -> String {
 
 /// The apps of `cluster` that have a cache, according to the files in `folder`.
 pub(crate) fn apps(folder: &Path, cluster: &str) -> BTreeSet<AppName> {
+    files(folder, cluster).map(|(app, _)| app).collect()
+}
+
+fn files(folder: &Path, cluster: &str) -> impl Iterator<Item = (AppName, PathBuf)> {
     let prefix = prefix(cluster);
     // Without a build there is no such folder.
-    let files = fs::read_dir(folder).into_iter().flatten().flatten();
-    files.filter_map(|file| file.file_name().to_str()?.strip_prefix(&prefix)?.parse().ok()).collect()
+    fs::read_dir(folder).into_iter().flatten().flatten().filter_map(move |file| {
+        let app = file.file_name().to_str()?.strip_prefix(&prefix)?.split('.').next()?.parse().ok()?;
+        Some((app, file.path()))
+    })
 }
 
-/// Lets the next garbage collection remove the cache of `app`.
+/// Lets the next garbage collection remove the caches of `app`.
 pub(crate) fn expire(folder: &Path, cluster: &str, app: &AppName) -> io::Result<()> {
-    let file = File::options().write(true).open(folder.join(format!("{}{app}", prefix(cluster))))?;
-    file.set_modified(SystemTime::UNIX_EPOCH)
+    let mut of_app = files(folder, cluster).filter(|(owner, _)| owner == app);
+    of_app.try_for_each(|(_, path)| File::options().write(true).open(path)?.set_modified(SystemTime::UNIX_EPOCH))
 }
 
-/// Records that a build of `app` uses its cache.
-pub(super) fn note_use(settings: &DockerSettings, app: &AppName) {
-    if let Err(error) = touch(&settings.caches, &name_of(settings, app)) {
-        tracing::warn!(%error, %app, "cannot record the use of a build cache; it may be removed too early");
+/// Records that a build uses its cache.
+pub(super) fn note_use(settings: &DockerSettings, spec: &BuildSpec) {
+    if let Err(error) = touch(&settings.caches, &name_of(settings, spec)) {
+        tracing::warn!(%error, app = %spec.app, "cannot record the use of a build cache; it may be removed too early");
     }
 }
 
@@ -116,8 +123,13 @@ mod tests {
 
     #[tokio::test]
     async fn unused_caches_are_removed() {
-        let there: Arc<Mutex<Vec<&str>>> =
-            Arc::new(Mutex::new(vec!["pontoon-dev-cache-shop", "pontoon-dev-cache-gone", "x-pontoon-dev-cache-gone"]));
+        let there: Arc<Mutex<Vec<&str>>> = Arc::new(Mutex::new(vec![
+            "pontoon-dev-cache-shop",
+            "pontoon-dev-cache-shop.7",
+            "pontoon-dev-cache-shop.9",
+            "pontoon-dev-cache-gone.3",
+            "x-pontoon-dev-cache-gone",
+        ]));
         let volumes = Arc::clone(&there);
         let engine = MockEngine::start(move |method, path| {
             let mut volumes = volumes.lock().unwrap();
@@ -134,12 +146,23 @@ mod tests {
         let count = || there.lock().unwrap().len();
         let start = SystemTime::now();
         collect(start + 2 * UNUSED_FOR).await;
-        assert_eq!(count(), 3, "the last use is not known yet");
+        assert_eq!(count(), 5, "the last use is not known yet");
         let found = apps(&settings.caches, "dev");
         assert_eq!(found, ["gone", "shop"].map(|app| app.parse().unwrap()).into());
         found.iter().for_each(|app| expire(&settings.caches, "dev", app).unwrap());
-        note_use(&settings, &"shop".parse().unwrap());
+        let mut spec = BuildSpec {
+            id: pontoon_model::BuildId(10),
+            app: "shop".parse().unwrap(),
+            source: crate::testing::spec(1).bundle,
+            language: pontoon_model::Language::Python,
+            env: Default::default(),
+            size: Default::default(),
+            timeout: Duration::ZERO,
+        };
+        assert_eq!(name_of(&settings, &spec), "pontoon-dev-cache-shop", "an older app keeps its cache");
+        spec.env.insert(Build::CACHE_ID.to_owned(), "9".to_owned());
+        note_use(&settings, &spec);
         collect(start).await;
-        assert_eq!(*there.lock().unwrap(), ["pontoon-dev-cache-shop", "x-pontoon-dev-cache-gone"]);
+        assert_eq!(*there.lock().unwrap(), ["pontoon-dev-cache-shop.9", "x-pontoon-dev-cache-gone"]);
     }
 }
