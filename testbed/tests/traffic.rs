@@ -66,7 +66,7 @@ fn an_app_has_a_domain_a_maintenance_and_a_certificate_at_every_balancer() -> Re
     ensure!(swapped.contains("no CERTIFICATE in it"), "{swapped}");
     let taken = cluster.run(&["cert", "add", chain, key])?.ok()?;
     ensure!(taken.contains(DOMAIN), "{taken}");
-    cluster.until_problem(&format!("the certificate of {DOMAIN} that browsers get expires at"))?;
+    cluster.until_problem(&format!("the HTTPS certificate of {DOMAIN} expires at"))?;
     until("the app over TLS at each balancer", PATIENCE, || {
         for address in &cluster.listen_tls {
             let (status, body) = get_tls(*address, DOMAIN, &root)?;

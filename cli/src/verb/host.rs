@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use pontoon_api::Host;
-use pontoon_api::volumes::CANNOT_LEAVE;
+use pontoon_api::problems::ProblemKind;
 use pontoon_model::{HostName, MachineRole};
 use tokio::time::Instant;
 
@@ -105,9 +105,9 @@ pub(super) async fn drain(session: &Session, args: &DrainArgs) -> anyhow::Result
 
 /// Why the servos of some app find no other host.
 async fn why_it_waits(session: &Session) -> Option<String> {
-    let problems = session.client.status().await.ok()?.problems;
-    if let Some(stuck) = problems.into_iter().find(|problem| problem.contains(CANNOT_LEAVE)) {
-        return Some(stuck);
+    let problems = session.client.status().await.ok()?.problem_details;
+    if let Some(stuck) = problems.into_iter().find(|problem| problem.kind == ProblemKind::VolumeBlocksDrain) {
+        return Some(stuck.to_string());
     }
     let apps = session.client.apps().await.ok()?;
     apps.into_iter().find_map(|app| Some(format!("{}: {}", app.name, app.waiting.first()?)))

@@ -50,6 +50,7 @@ mod tests {
             base_domain: "localhost".into(),
             problems: vec!["host-west has been silent for 12 s".into()],
             problems_since: vec![1],
+            problem_details: Vec::new(),
         };
         expect![[r#"
             leader:       east (does not answer)

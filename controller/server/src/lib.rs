@@ -28,6 +28,7 @@ mod mail;
 pub mod node;
 pub mod peers;
 mod pools;
+mod problems;
 mod recipes;
 mod requests;
 pub mod rest;

@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use tonic::transport::server::Router;
 
 use crate::address::{Advertised, Advertising, announce};
-use crate::alerts::{Alerts, ProblemTimes};
+use crate::alerts::Alerts;
 use crate::audit::AuditLog;
 use crate::blobs::{self, BlobStore, Fetcher, Replicator};
 use crate::config::Config;
@@ -32,6 +32,7 @@ use crate::error::ControllerError;
 use crate::history::{Historian, History};
 use crate::leader::{Leader, LeaderMemory, WaitReasons};
 use crate::peers::PeersService;
+use crate::problems::ProblemTimes;
 use crate::requests::RequestStats;
 use crate::rest::{self, Api, ApiParts, Failures, Limits, Repositories, Rest, Tls, TokenHash};
 use crate::sealing::{self, SealingKeeper, SealingKeys};

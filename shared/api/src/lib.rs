@@ -41,6 +41,7 @@ pub mod manifest;
 pub mod openapi;
 pub mod pools;
 pub mod ports;
+pub mod problems;
 pub mod query;
 pub mod request;
 pub mod requests;

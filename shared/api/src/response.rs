@@ -10,6 +10,7 @@ use pontoon_model::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::problems::Problem;
 use crate::{ErrorCode, ErrorDetail};
 
 /// An overview of the cluster.
@@ -43,6 +44,9 @@ pub struct Status {
     /// Since when this controller has seen each of them, in Unix milliseconds.
     #[serde(default)]
     pub problems_since: Vec<u64>,
+    /// The same problems in the same order, for programs.
+    #[serde(default)]
+    pub problem_details: Vec<Problem>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

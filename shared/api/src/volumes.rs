@@ -4,9 +4,6 @@ use pontoon_model::{AppName, EndedTask, HostName, Leftover, MemoryBytes, Timesta
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// In the problem of an app whose volumes hold up a drain.
-pub const CANNOT_LEAVE: &str = "its volumes cannot leave";
-
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Volume {
     pub app: AppName,

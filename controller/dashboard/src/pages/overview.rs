@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use maud::{Markup, html};
+use pontoon_api::problems::Severity;
 use pontoon_api::usage::{HostUsage, Usage};
 use pontoon_api::{App, Audit, Host, Status};
 use pontoon_model::ProcessName;
@@ -59,8 +60,8 @@ fn health(status: &Status) -> Markup {
             div.problem role="status" {
                 h2 { (state(State::Bad, match status.problems.len() { 1 => "1 problem".to_owned(), n => format!("{n} problems") })) }
                 ul {
-                    @for (at, problem) in status.problems.iter().enumerate() {
-                        li { (message(problem)) @if let Some(since) = status.problems_since.get(at) { " (began " (time(*since)) ")" } }
+                    @for problem in &status.problem_details {
+                        li { (severity(problem.severity)) ": " (message(&problem.to_string())) " (began " (time(problem.since)) ")" }
                     }
                 }
             }
@@ -71,6 +72,13 @@ fn health(status: &Status) -> Markup {
             div { dt { "Balancers" } dd { (status.balancers) } }
             div { dt { "Controllers" } dd { (status.controllers) ", led by " (status.leader.as_deref().unwrap_or("none")) } }
         }
+    }
+}
+
+fn severity(severity: Severity) -> Markup {
+    match severity {
+        Severity::Warning => state(State::Busy, "Warning"),
+        Severity::Critical => state(State::Bad, "Critical"),
     }
 }
 

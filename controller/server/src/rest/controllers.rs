@@ -18,6 +18,7 @@ use super::Api;
 use super::error::{ApiError, ApiResult};
 use super::extract::{Json, Key, Path, Query, Snapshot};
 use crate::peers::{PeerStatus, inspect, inspect_all, measure_all};
+use crate::problems::controllers::is_voter;
 use pontoon_consensus::MemberStatus;
 use pontoon_consensus::joining::members::MembersError;
 
@@ -102,27 +103,6 @@ fn too_short(name: &str, reply: &MeasuredReply) -> Option<String> {
 async fn ask_all(api: &Api) -> BTreeMap<ControllerId, PeerStatus> {
     let results = inspect_all(api.consensus.id(), &api.members.peers.others()).await;
     results.into_iter().filter_map(|result| Some((result.id, result.answer?))).collect()
-}
-
-pub(super) fn is_voter(row: &Controller) -> bool {
-    row.role == "leader" || row.role == "voter"
-}
-
-/// How many more voters are reachable than a majority needs; `None` if there is no majority.
-pub(super) fn spare_voters(rows: &[Controller]) -> Option<usize> {
-    let voters = rows.iter().filter(|row| is_voter(row)).count();
-    rows.iter().filter(|row| is_voter(row) && row.reachable).count().checked_sub(voters / 2 + 1)
-}
-
-/// What to do about a controller that does not answer. Without a majority, none can be removed.
-pub(super) fn how_to_fix(row: &Controller, rows: &[Controller]) -> String {
-    match spare_voters(rows) {
-        Some(_) => format!("start it, or `pontoon controller remove {}` if it is gone for good", row.name),
-        None => "start it; if all controllers have new addresses, `pontoon controller reconnect` on one tells it where the others \
-                 are; if too many are gone for good, `pontoon controller recover --from-this-copy --config FILE` on one that is \
-                 left makes its copy the cluster"
-            .to_owned(),
-    }
 }
 
 /// Warns about voters in the same site, which may fail together.
@@ -255,31 +235,9 @@ fn in_progress(how_far: String) -> Response {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use super::*;
-
-    pub(in crate::rest) fn row(name: &str, site: &str, role: &str) -> Controller {
-        Controller {
-            id: name.into(),
-            name: name.into(),
-            site: site.parse().unwrap(),
-            role: role.into(),
-            grpc: String::new(),
-            rest: String::new(),
-            matched: None,
-            reachable: true,
-            version: None,
-            term: None,
-            applied: None,
-            lag: None,
-            free_disk: None,
-            feature_level: None,
-            clock_offset_ms: None,
-            missing_blobs: None,
-            timing: None,
-            warnings: Vec::new(),
-        }
-    }
+    use crate::problems::controllers::tests::row;
 
     fn warnings(rows: &[(&str, &str, &str)]) -> Vec<String> {
         let mut rows: Vec<_> = rows.iter().map(|(name, site, role)| row(name, site, role)).collect();

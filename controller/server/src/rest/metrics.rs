@@ -5,20 +5,25 @@ use std::sync::Arc;
 use axum::extract::State as Context;
 use axum::response::{IntoResponse, Response};
 use http::header::CONTENT_TYPE;
+use pontoon_api::problems::Problem;
 use pontoon_core::State;
 use pontoon_kit::metrics::{self, Kind, Labels, Metrics};
 use pontoon_model::{CpuMillis, HostState, Pressure, ProcessName, Servo};
 use pontoon_proto::ReportedUsage;
 
-use super::Api;
 use super::extract::Snapshot;
+use super::{Api, status};
 
 pub(super) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Response {
-    let usage = api.usage.of_all(api.consensus.id(), &api.members.peers).await;
+    let (usage, problems) =
+        tokio::join!(api.usage.of_all(api.consensus.id(), &api.members.peers), status::problems(&api));
     let leads = api.leadership.borrow().leading;
     let mut all = Metrics::default();
     all.add("pontoon_controller_leads", Kind::Gauge, &[("controller", &api.name)], u8::from(leads));
     all.add("pontoon_controller_applied_index", Kind::Gauge, &[("controller", &api.name)], state.index());
+    for Problem { kind, subject, severity, .. } in &problems {
+        all.add("pontoon_problem", Kind::Gauge, &[("kind", kind), ("subject", subject), ("severity", severity)], 1);
+    }
     add_hosts(&mut all, &state);
     add_apps(&mut all, &state);
     usage.iter().for_each(|report| add_usage(&mut all, &state, report));

@@ -5,6 +5,7 @@ mod backup;
 mod edge;
 mod git;
 mod ports;
+mod problems;
 mod serving;
 mod side_release;
 
@@ -21,7 +22,7 @@ use pontoon_model::ControllerId;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::alerts::ProblemTimes;
+use crate::problems::ProblemTimes;
 use crate::sealing::{SealingKeeper, SealingKeys};
 use crate::sessions::AgentDirectory;
 use pontoon_consensus::{Compaction, ConsensusConfig, Member, Timing};

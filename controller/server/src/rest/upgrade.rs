@@ -8,19 +8,13 @@ use pontoon_core::State;
 use pontoon_model::{HostState, MachineRole};
 
 use super::Api;
-use super::controllers::{self, how_to_fix, is_voter};
+use super::controllers;
 use super::extract::{Json, Snapshot};
 use crate::peers::connected_all;
+use crate::problems::controllers::{MAX_LAG, MIN_FREE_DISK, how_to_fix, is_voter};
 
 /// Smallest number of voters for an upgrade without interruption: while one restarts, a majority must remain.
 const MIN_VOTERS: usize = 3;
-
-/// Log entries that a controller may lack and still count as up to date: some are written while it answers.
-pub(super) const MAX_LAG: u64 = 5_000;
-
-/// With less free space, a controller may start with a full disk: a start writes a snapshot and the log's journal, and
-/// the new binary is stored beside the old one.
-pub(super) const MIN_FREE_DISK: u64 = 512 * 1024 * 1024;
 
 type Versions = BTreeMap<(MachineRole, String), Option<String>>;
 
@@ -144,7 +138,7 @@ mod tests {
     use pontoon_model::MemoryBytes;
 
     use super::*;
-    use crate::rest::controllers::tests::row;
+    use crate::problems::controllers::tests::row;
 
     /// Three healthy controllers in three sites.
     fn three() -> Vec<Controller> {

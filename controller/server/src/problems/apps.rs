@@ -1,0 +1,94 @@
+//! Problems of an app's servos and responses.
+
+use std::time::Duration;
+
+use pontoon_api::problems::Severity::{Critical, Warning};
+use pontoon_api::problems::{Problem, ProblemKind as Kind};
+use pontoon_core::State;
+use pontoon_model::{App, AppName, ProcessName};
+use pontoon_proto::RequestCounts;
+
+use super::{AppFacts, MachineReports};
+
+/// Server errors are a problem from this number and this percentage on.
+const MIN_ERRORS: u64 = 10;
+const MIN_ERROR_PERCENT: u64 = 5;
+/// An app is slow if its median response time is longer, over at least this many responses.
+const MAX_MEDIAN: Duration = Duration::from_secs(2);
+const MIN_RESPONSES: u64 = 50;
+
+pub(super) fn all(
+    state: &State,
+    app: &App,
+    reports: &MachineReports,
+    facts: &AppFacts,
+) -> impl Iterator<Item = Problem> {
+    let name = &app.name;
+    // The maintenance page has status 503.
+    let counts = reports.responses.get(name).filter(|_| !state.edge().traffic_of(name).0.maintenance);
+    let found = [
+        servos_missing(state, app, facts.serving.get(name).copied().unwrap_or_default()),
+        counts.and_then(|counts| server_errors(name, counts)),
+        counts.and_then(|counts| slow(name, counts)),
+        facts.waiting.get(name).map(|reasons| Problem::of_app(Warning, Kind::AppWaiting, name, reasons.join("; "))),
+    ];
+    found.into_iter().flatten()
+}
+
+fn servos_missing(state: &State, app: &App, ready: usize) -> Option<Problem> {
+    let (name, web) = (&app.name, ProcessName::web());
+    state.release(name, app.live?.release)?.processes.contains_key(&web).then_some(())?;
+    let wanted = app.scale_of(&web).count.total();
+    (ready < wanted as usize).then(|| {
+        let severity = if ready == 0 { Critical } else { Warning };
+        Problem::of_app(severity, Kind::AppServosMissing, name, format!("{ready} of {wanted} web servos are ready"))
+            .next_step(format!("see `pontoon ps --app {name}`"))
+    })
+}
+
+fn server_errors(app: &AppName, counts: &RequestCounts) -> Option<Problem> {
+    let (all, errors) = (counts.statuses.iter().sum::<u64>(), counts.statuses[4]);
+    (errors >= MIN_ERRORS && errors * 100 >= all * MIN_ERROR_PERCENT).then(|| {
+        let percent = errors * 100 / all;
+        let message = format!("{percent}% of its answers in the last 5 minutes were server errors ({errors} of {all})");
+        Problem::of_app(Critical, Kind::AppServerErrors, app, message)
+            .next_step(format!("see `pontoon requests {app}` and `pontoon logs --app {app}`"))
+    })
+}
+
+fn slow(app: &AppName, counts: &RequestCounts) -> Option<Problem> {
+    let median = Duration::from_micros(counts.quantile(0.5)?);
+    (counts.statuses.iter().sum::<u64>() >= MIN_RESPONSES && median > MAX_MEDIAN).then(|| {
+        let message =
+            format!("half of its answers in the last 5 minutes took longer than {:.1} s", median.as_secs_f64());
+        Problem::of_app(Warning, Kind::AppSlow, app, message)
+            .next_step(format!("`pontoon top --app {app}` shows whether it lacks CPU or memory"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_server_errors_and_slow_responses_are_reported() {
+        let shop = "shop".parse().unwrap();
+        let found = |ok: u64, errors: u64, is_slow: bool| -> Vec<String> {
+            let mut counts = RequestCounts { requests: ok + errors, ..RequestCounts::default() };
+            (counts.statuses[1], counts.statuses[4]) = (ok, errors);
+            let bucket = if is_slow { counts.latency.len() - 1 } else { 0 };
+            counts.latency[bucket] = ok + errors;
+            [server_errors(&shop, &counts), slow(&shop, &counts)].iter().flatten().map(Problem::to_string).collect()
+        };
+        assert!(found(0, 0, false).is_empty() && found(9, 9, false).is_empty(), "too few to tell");
+        assert!(found(1000, 40, false).is_empty() && found(40, 0, true).is_empty());
+        assert_eq!(
+            found(90, 10, false),
+            [
+                "shop: 10% of its answers in the last 5 minutes were server errors (10 of 100); see `pontoon requests shop` and \
+              `pontoon logs --app shop`"
+            ]
+        );
+        assert!(matches!(&found(100, 0, true)[..], [slow] if slow.contains("took longer than 10.0 s")));
+    }
+}

@@ -1,0 +1,136 @@
+//! Problems of the cluster and its apps. `pontoon status`, alerts, metrics and the dashboard all show the same list.
+
+use std::fmt;
+
+use pontoon_model::AppName;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Something that needs attention. `kind` and `subject` identify it; the wording may change at any time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Problem {
+    pub kind: ProblemKind,
+    /// The name of the affected host, controller, app, pool and so on; `cluster` for the cluster as a whole.
+    pub subject: String,
+    /// The app that it belongs to, if any.
+    pub app: Option<AppName>,
+    pub severity: Severity,
+    /// What is wrong, and the consequences.
+    pub message: String,
+    /// What to do about it.
+    pub next_step: Option<String>,
+    /// When the answering controller first saw it, in Unix milliseconds.
+    pub since: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    /// Service continues, but with less redundancy or not for long.
+    Warning,
+    /// Something is down, or data is at risk.
+    Critical,
+}
+
+/// What is wrong. Later versions may add kinds.
+// Users' alerting rules and stored alerts contain these names, so they never change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ProblemKind {
+    NoLeader,
+    EvenVoters,
+    ControllerDown,
+    ControllerDiskLow,
+    ControllerLagging,
+    ControllerClockBehind,
+    ControllerTiming,
+    NoHosts,
+    HostSuspect,
+    HostLost,
+    HostDockerDown,
+    HostDiskLow,
+    HostPortsOpen,
+    BalancerDisconnected,
+    AppServosMissing,
+    AppServerErrors,
+    AppSlow,
+    AppWaiting,
+    /// The subject is `APP/VOLUME`.
+    VolumeFull,
+    VolumeHostLost,
+    VolumeBlocksDrain,
+    SnapshotFailed,
+    TestRestoreFailed,
+    ServiceNotReady,
+    BackupOverdue,
+    CertificateExpiring,
+    LogDrainFailing,
+    WebhookFailing,
+    PoolProviderFailing,
+    PoolCannotProvision,
+    /// How a client reads a kind of a later version. Never sent.
+    #[serde(other)]
+    #[schemars(skip)]
+    Unknown,
+}
+
+impl Problem {
+    /// The subject of problems of the cluster as a whole.
+    pub const CLUSTER: &str = "cluster";
+
+    pub fn new(severity: Severity, kind: ProblemKind, subject: impl ToString, message: impl Into<String>) -> Self {
+        let (subject, message) = (subject.to_string(), message.into());
+        Self { kind, subject, app: None, severity, message, next_step: None, since: 0 }
+    }
+
+    /// A problem whose subject is an app. The app's name is put before `message`.
+    pub fn of_app(severity: Severity, kind: ProblemKind, app: &AppName, message: impl fmt::Display) -> Self {
+        Self { app: Some(app.clone()), ..Self::new(severity, kind, app, format!("{app}: {message}")) }
+    }
+
+    #[must_use]
+    pub fn next_step(self, step: impl Into<String>) -> Self {
+        Self { next_step: Some(step.into()), ..self }
+    }
+
+    /// What stays the same while the problem lasts.
+    pub fn id(&self) -> (ProblemKind, String) {
+        (self.kind, self.subject.clone())
+    }
+}
+
+/// The message and the next step, in one line.
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)?;
+        self.next_step.iter().try_for_each(|step| write!(f, "; {step}"))
+    }
+}
+
+/// The name that JSON has.
+impl fmt::Display for ProblemKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+/// The name that JSON has.
+impl fmt::Display for Severity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_client_reads_a_kind_of_a_later_version() {
+        let sent =
+            json!({"kind": "moon_too_bright", "subject": "x", "severity": "warning", "message": "m", "since": 1});
+        assert_eq!(serde_json::from_value::<Problem>(sent).unwrap().kind, ProblemKind::Unknown);
+    }
+}
