@@ -25,7 +25,7 @@ pub enum Verb {
 #[command(
     after_help = "Events: deployment.live, deployment.failed, build.failed, host.lost, host.back, certificate.expiring, problem, \
                   problem.solved\n\n\
-                  The URL of an incoming webhook of Slack or Mattermost works as it is. That of an SMTP server sends e-mails: \
+                  The URL of an incoming webhook of Slack, Mattermost, Discord or Teams Workflows works as it is. That of an SMTP server sends e-mails: \
                   smtps://USER:PASSWORD@HOST?to=ADDRESS"
 )]
 pub struct AddArgs {

@@ -24,7 +24,6 @@ mod error;
 pub mod history;
 pub mod leader;
 mod log_drain;
-mod mail;
 pub mod node;
 pub mod peers;
 mod pools;

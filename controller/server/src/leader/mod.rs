@@ -49,7 +49,7 @@ use planner::Planner;
 use pools::PoolKeeper;
 use storage::StorageKeeper;
 pub use wait_reasons::WaitReasons;
-use webhooks::WebhookSender;
+pub(crate) use webhooks::WebhookSender;
 
 /// What the leader's tasks need.
 pub(crate) struct Leader<'a> {

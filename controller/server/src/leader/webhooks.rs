@@ -1,16 +1,18 @@
-//! Delivers notices to webhooks, in order and at least once, and tells them of certificates that end soon.
+//! Delivers notices to webhooks, in order and at least once, and announces certificates that expire soon.
+//!
+//! Each webhook has at most one delivery in flight, in a task of its own, so a slow one delays no other.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use pontoon_consensus::{Leadership, Proposer, StateFeed};
 use pontoon_core::command::{Announce, NoteDelivery};
-use pontoon_core::{Command, certificates};
+use pontoon_core::{Command, State, certificates};
 use pontoon_kit::clock::rfc3339;
-use pontoon_model::{Notice, Timestamp, Trouble, Webhook};
+use pontoon_model::{Notice, Secret, Timestamp, Trouble, Webhook};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::sealing::SealingKeys;
 use crate::webhook::deliver;
@@ -20,68 +22,70 @@ const CERTIFICATES_EVERY: Duration = Duration::from_secs(3600);
 /// The pause after the first failure; it doubles with each.
 const FIRST_PAUSE: Duration = Duration::from_secs(5);
 const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
+/// The pause after a delivery whose result could not be recorded.
+const UNRECORDED_PAUSE: Duration = Duration::from_secs(30);
 /// Older notices are given up: nobody wants to hear of them any more.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(24 * 3600);
 
-pub(super) struct WebhookSender {
-    pub(super) feed: StateFeed,
-    pub(super) proposer: Proposer,
-    pub(super) leadership: watch::Receiver<Leadership>,
-    pub(super) sealing: SealingKeys,
+#[derive(Clone)]
+pub(crate) struct WebhookSender {
+    pub(crate) feed: StateFeed,
+    pub(crate) proposer: Proposer,
+    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) sealing: SealingKeys,
     /// Whether the controllers can order certificates for wildcards.
-    pub(super) by_dns: bool,
-}
-
-/// What this leader knows about a webhook that does not answer.
-struct Pause {
-    failures: u32,
-    until: Instant,
+    pub(crate) by_dns: bool,
 }
 
 impl WebhookSender {
     /// Never returns.
-    pub(super) async fn run(self) {
-        let mut pauses: HashMap<String, Pause> = HashMap::new();
+    pub(crate) async fn run(self) {
+        // By name and URL: a delivery to a webhook that is replaced or removed is aborted.
+        let mut in_flight: HashMap<String, (Secret, AbortOnDropHandle<()>)> = HashMap::new();
         let mut certificates_at = Instant::now();
         loop {
             sleep(CHECK_EVERY).await;
-            if !self.leadership.borrow().leading {
-                pauses.clear();
+            // Before the state is read, so that it has the results of these.
+            in_flight.retain(|_, (_, task)| !task.is_finished());
+            let leading = self.leadership.borrow().leading;
+            let Some(row) = self.feed.look(|state| state.webhooks().cloned()).filter(|_| leading) else {
+                in_flight.clear();
                 continue;
+            };
+            in_flight.retain(|name, (url, _)| row.hooks.get(name).is_some_and(|hook| hook.url == *url));
+            let now = self.feed.now();
+            for (name, hook) in row.hooks.iter().filter(|(_, hook)| is_due(hook, now)) {
+                if let Some(next) = next(hook, &row.notices, now).filter(|_| !in_flight.contains_key(name)) {
+                    let task = tokio::spawn(self.clone().advance(name.clone(), hook.clone(), next));
+                    in_flight.insert(name.clone(), (hook.url.clone(), AbortOnDropHandle::new(task)));
+                }
             }
-            let Some(row) = self.feed.look(|state| state.webhooks().cloned()) else { continue };
             if certificates_at <= Instant::now() {
                 certificates_at = Instant::now() + CERTIFICATES_EVERY;
                 self.announce_certificates().await;
             }
-            pauses.retain(|name, _| row.hooks.contains_key(name));
-            let is_due = |name: &String| pauses.get(name).is_none_or(|pause| pause.until <= Instant::now());
-            let due = row.hooks.iter().filter(|(name, _)| is_due(name));
-            let due = due.filter_map(|(name, hook)| Some((name, hook, next(hook, &row.notices, self.feed.now())?)));
-            let results = join_all(due.map(async |(name, hook, next)| {
-                let result = match next {
-                    Next::Send(notice) => deliver(&self.sealing, name, hook, notice).await,
-                    Next::Skip(_) => Ok(()),
-                };
-                (name, next.id(), result)
-            }));
-            for (name, id, result) in results.await {
-                let noted = match result {
-                    Ok(()) => {
-                        pauses.remove(name);
-                        NoteDelivery { name: name.clone(), upto: id, trouble: None }
-                    }
-                    Err(error) => {
-                        let pause = pauses.entry(name.clone()).or_insert(Pause { failures: 0, until: Instant::now() });
-                        pause.until = Instant::now() + pause_after(pause.failures);
-                        pause.failures += 1;
-                        tracing::info!(%error, webhook = name, "a webhook could not be reached; trying again");
-                        let trouble = Trouble { failures: pause.failures, error, at: self.feed.now() };
-                        NoteDelivery { name: name.clone(), upto: 0, trouble: Some(trouble) }
-                    }
-                };
-                self.propose(noted.into()).await;
-            }
+        }
+    }
+
+    /// Sends or skips, and records the result.
+    async fn advance(self, name: String, hook: Webhook, next: Next) {
+        let (upto, trouble) = match next {
+            // Only a delivery shows that the webhook works again.
+            Next::Skip(id) => (id, hook.trouble),
+            Next::Send(notice) => match deliver(&self.sealing, &name, &hook, &notice).await {
+                Ok(()) => (notice.id, None),
+                Err(error) => {
+                    tracing::info!(%error, webhook = name, "a delivery failed; retrying later");
+                    let failures = hook.trouble.map_or(0, |trouble| trouble.failures).saturating_add(1);
+                    (0, Some(Trouble { failures, error, at: self.feed.now() }))
+                }
+            },
+        };
+        let is_replaced =
+            |state: &State| state.webhooks().and_then(|row| row.hooks.get(&name)).is_none_or(|now| now.url != hook.url);
+        if !self.feed.look(is_replaced) && !self.propose(NoteDelivery { name, upto, trouble }.into()).await {
+            // The same notice is due again, and must not flood the receiver.
+            sleep(UNRECORDED_PAUSE).await;
         }
     }
 
@@ -93,7 +97,7 @@ impl WebhookSender {
                 key: format!("certificate/{}/{host}", certificate.fingerprint),
                 event: Webhook::CERTIFICATE_ENDS.to_owned(),
                 text: format!(
-                    "the certificate of {host} ends at {ends}; `pontoon acme show` says why there is no newer one"
+                    "the HTTPS certificate of {host} expires at {ends}; `pontoon acme show` says why it was not renewed"
                 ),
                 details: [("host".to_owned(), host), ("ends".to_owned(), ends)].into(),
             };
@@ -101,42 +105,45 @@ impl WebhookSender {
         }
     }
 
-    async fn propose(&self, command: Command) {
+    /// Returns whether the command was committed.
+    async fn propose(&self, command: Command) -> bool {
         match self.proposer.propose(command).await {
-            // Waits until this controller has applied it, so that nothing is sent twice without need.
-            Ok((_, index)) => drop(tokio::time::timeout(CHECK_EVERY, self.feed.at(index)).await),
-            Err(error) => tracing::debug!(%error, "could not record a delivery; the webhook may get the event again"),
+            Ok((_, index)) => {
+                // Waits until this controller has applied it, so that nothing is sent twice without need.
+                drop(tokio::time::timeout(CHECK_EVERY, self.feed.at(index)).await);
+                true
+            }
+            Err(error) => {
+                tracing::debug!(%error, "could not record a delivery; the webhook may get the event again");
+                false
+            }
         }
     }
 }
 
+/// Whether the pause after the webhook's last failure is over.
+fn is_due(hook: &Webhook, now: Timestamp) -> bool {
+    hook.trouble.as_ref().is_none_or(|trouble| now.since(trouble.at) >= pause_after(trouble.failures))
+}
+
 fn pause_after(failures: u32) -> Duration {
-    FIRST_PAUSE.saturating_mul(2u32.saturating_pow(failures)).min(LONGEST_PAUSE)
+    FIRST_PAUSE.saturating_mul(2u32.saturating_pow(failures.saturating_sub(1))).min(LONGEST_PAUSE)
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Next<'a> {
-    Send(&'a Notice),
+enum Next {
+    Send(Notice),
     /// All up to this one are not for this webhook, or too old.
     Skip(u64),
 }
 
-impl Next<'_> {
-    fn id(&self) -> u64 {
-        match self {
-            Self::Send(notice) => notice.id,
-            Self::Skip(id) => *id,
-        }
-    }
-}
-
 /// What is next for a webhook; `None` if it has everything.
-fn next<'a>(hook: &Webhook, notices: &'a [Notice], now: Timestamp) -> Option<Next<'a>> {
+fn next(hook: &Webhook, notices: &[Notice], now: Timestamp) -> Option<Next> {
     let mut waiting = notices.iter().filter(|notice| notice.id > hook.upto);
     let is_wanted =
         |notice: &&Notice| hook.wants(&notice.event, notice.app.as_ref()) && now.since(notice.at) < GIVEN_UP_AFTER;
     let last = waiting.clone().next_back()?.id;
-    Some(waiting.find(is_wanted).map_or(Next::Skip(last), Next::Send))
+    Some(waiting.find(is_wanted).cloned().map_or(Next::Skip(last), Next::Send))
 }
 
 #[cfg(test)]
@@ -167,16 +174,16 @@ mod tests {
         ];
         let day = GIVEN_UP_AFTER.as_millis() as u64;
         let after = |upto, now| next(&hook(upto), &notices, Timestamp(now));
-        assert_eq!(after(0, 10), Some(Next::Send(&notices[0])));
-        assert_eq!(after(0, day), Some(Next::Send(&notices[2])), "the first one is too old");
-        assert_eq!(after(3, 10), Some(Next::Send(&notices[2])));
+        assert_eq!(after(0, 10), Some(Next::Send(notices[0].clone())));
+        assert_eq!(after(0, day), Some(Next::Send(notices[2].clone())), "the first one is too old");
+        assert_eq!(after(3, 10), Some(Next::Send(notices[2].clone())));
         assert_eq!(after(6, 10), Some(Next::Skip(8)));
         assert_eq!(after(8, 10), None);
     }
 
     #[test]
     fn pauses_grow_to_an_hour() {
-        let pauses = [0, 1, 4, 9, 10, u32::MAX].map(|failures| pause_after(failures).as_secs());
+        let pauses = [1, 2, 5, 10, 11, u32::MAX].map(|failures| pause_after(failures).as_secs());
         assert_eq!(pauses, [5, 10, 80, 2_560, 3_600, 3_600]);
     }
 }

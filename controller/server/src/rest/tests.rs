@@ -8,6 +8,7 @@ mod ports;
 mod problems;
 mod serving;
 mod side_release;
+mod webhooks;
 
 use std::io::Write;
 use std::net::{IpAddr, SocketAddr};

@@ -1,5 +1,7 @@
 //! Webhooks: list, add, remove, test.
 
+use std::time::Duration;
+
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::Changed;
@@ -15,6 +17,8 @@ use crate::webhook::{check_url, deliver, new_key, origin};
 
 /// Longest name of a webhook, in bytes.
 const MOST_NAME: usize = 64;
+/// A test must end before the CLI stops waiting, after 15 s.
+const TEST_TIMEOUT: Duration = Duration::from_secs(12);
 
 pub(super) async fn list(Context(api): Context<Api>, Snapshot(state): Snapshot) -> ApiResult<Json<Vec<Webhook>>> {
     let Some(row) = state.webhooks() else { return Ok(Json(Vec::new())) };
@@ -69,9 +73,10 @@ pub(super) async fn remove(
     api.change(key, command::RemoveWebhook { name }).await
 }
 
-/// Sends a test event now, and fails if the webhook does not accept it.
+/// Sends a test event now, and fails if the webhook does not accept it. Success ends the pause after earlier failures.
 pub(super) async fn test(
     Context(api): Context<Api>,
+    key: Key,
     Path(name): Path<String>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<()>> {
@@ -86,8 +91,17 @@ pub(super) async fn test(
         text: format!("Pontoon can reach the webhook {name}"),
         details: Default::default(),
     };
-    let delivered = deliver(&api.sealing, &name, hook, &notice).await;
-    delivered.map(Json).map_err(|why| ApiError::conflict(format!("the webhook {name} does not work: {why}")))
+    let timed_out =
+        |_| Err(format!("it did not accept the event within {} s; check its host and port", TEST_TIMEOUT.as_secs()));
+    let delivered = tokio::time::timeout(TEST_TIMEOUT, deliver(&api.sealing, &name, hook, &notice)).await;
+    delivered
+        .unwrap_or_else(timed_out)
+        .map_err(|why| ApiError::conflict(format!("the webhook {name} does not work: {why}")))?;
+    // A test must also work without a leader.
+    if hook.trouble.is_some() && api.leadership.borrow().leader.is_some() {
+        api.propose(key, command::NoteDelivery { name, upto: 0, trouble: None }).await?;
+    }
+    Ok(Json(()))
 }
 
 /// `what`: what it is the name of.

@@ -1,21 +1,26 @@
 //! Sends a notice to a webhook. Requests are signed as Standard Webhooks (<https://www.standardwebhooks.com>) describes.
 
+mod body;
+mod mail;
+
 use std::time::Duration;
 
 use data_encoding::BASE64;
-use pontoon_kit::clock::{self, rfc3339};
+use pontoon_kit::clock;
 use pontoon_model::{Notice, Secret, SecretPlace, Webhook};
 use reqwest::Url;
 use ring::hmac;
-use serde_json::{Value, json};
 
 use crate::error::with_causes;
 use crate::sealing::SealingKeys;
-use crate::{mail, web};
+use crate::web;
+use body::Receiver;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// For the whole request: a receiver should answer first and work later.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// For the whole SMTP session. Servers delay their greeting and scan messages before they accept them.
+const MAIL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The beginning of every key.
 const KEY_PREFIX: &str = "whsec_";
 
@@ -49,12 +54,14 @@ pub(crate) fn origin(url: &str) -> String {
 pub(crate) async fn deliver(sealing: &SealingKeys, name: &str, hook: &Webhook, notice: &Notice) -> Result<(), String> {
     let place = SecretPlace::Webhook { name: name.to_owned() };
     let open = |secret: &Secret| sealing.open_one(&place, secret).map_err(|error| error.to_string());
-    let (url, key) = (check_url(&open(&hook.url)?)?, open(&hook.key)?);
+    let (mut url, key) = (check_url(&open(&hook.url)?)?, open(&hook.key)?);
     if mail::is_mail(&url) {
-        return mail::send(&url, notice).await;
+        return mail::send(&url, notice, MAIL_TIMEOUT).await;
     }
     let client = web::client(CONNECT_TIMEOUT, TIMEOUT)?;
-    let (id, body) = (format!("notice_{}", notice.id), body(notice).to_string());
+    let receiver = Receiver::of(&url);
+    receiver.ask_for_confirmation(&mut url);
+    let (id, body) = (format!("notice_{}", notice.id), receiver.body(notice).to_string());
     let sent_at = (clock::unix_millis() / 1000).to_string();
     let request = client
         .post(url)
@@ -71,13 +78,12 @@ pub(crate) async fn deliver(sealing: &SealingKeys, name: &str, hook: &Webhook, n
     }
 }
 
-/// `text` is also what Slack, Mattermost and others show. A field `type`, as Standard Webhooks suggests, has another meaning there.
-fn body(notice: &Notice) -> Value {
-    let mut data = json!(notice.details);
-    if let Some(app) = &notice.app {
-        data["app"] = json!(app);
+/// At most `most` characters of `text`, with an ellipsis if it is longer.
+fn shortened(text: &str, most: usize) -> String {
+    match text.chars().count() > most {
+        true => text.chars().take(most - 1).chain(['…']).collect(),
+        false => text.to_owned(),
     }
-    json!({ "event": notice.event, "timestamp": rfc3339(notice.at.0 / 1000), "text": notice.text, "data": data })
 }
 
 fn signature(key: &str, id: &str, sent_at: &str, body: &str) -> Result<String, String> {
@@ -90,8 +96,6 @@ fn signature(key: &str, id: &str, sent_at: &str, body: &str) -> Result<String, S
 
 #[cfg(test)]
 mod tests {
-    use pontoon_model::Timestamp;
-
     use super::*;
 
     #[test]
@@ -102,25 +106,6 @@ mod tests {
         assert_eq!(made, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
         assert!(signature("key", "", "", "").is_err());
         assert!(signature(&new_key(), "", "", "").is_ok());
-    }
-
-    #[test]
-    fn the_body_is_for_people_and_for_programs() {
-        let notice = Notice {
-            id: 7,
-            at: Timestamp(1_800_000_000_000),
-            event: Webhook::DEPLOYED.into(),
-            app: Some("shop".parse().unwrap()),
-            text: "shop v2 is live".into(),
-            details: [("release".into(), "v2".into())].into(),
-        };
-        let expected = json!({
-            "event": "deployment.live",
-            "timestamp": "2027-01-15T08:00:00Z",
-            "text": "shop v2 is live",
-            "data": { "app": "shop", "release": "v2" },
-        });
-        assert_eq!(body(&notice), expected);
     }
 
     #[test]
