@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 
 use arc_swap::{ArcSwapOption, Guard};
 use pontoon_model::{ReleaseNumber, RouteServo};
@@ -54,6 +55,14 @@ impl Route {
 
     pub fn statistics(&self) -> &Statistics {
         &self.state().statistics
+    }
+
+    /// Counts a response: a servo's if `by_servo`, else the balancer's own. Those before the app's first release are not
+    /// counted, because they would be server errors of an app that has never run.
+    pub(crate) fn answered(&self, status: u16, after: Duration, by_servo: bool) {
+        if by_servo || self.release().is_some() {
+            self.statistics().answered(status, after);
+        }
     }
 
     /// The current servos; none while the route is asleep.

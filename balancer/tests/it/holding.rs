@@ -50,6 +50,21 @@ async fn it_waits_at_most_as_long_as_the_app_allows_and_only_for_a_servo_that_is
 }
 
 #[tokio::test]
+async fn requests_before_the_first_release_are_not_server_errors() {
+    let fixture = Fixture::start().await;
+    let deployed = empty_route("a.example", "it has no servos");
+    fixture.route(1, vec![Arc::new(Route { release: None, ..(*deployed).clone() })]);
+    let errors_after_a_request = async || {
+        assert_eq!(ask(fixture.address(), &get("a.example")).await.status(), 503);
+        let route = fixture.balancer.table().route("a.example").unwrap();
+        (route.statistics().errors(), route.statistics().counts().statuses[4])
+    };
+    assert_eq!(errors_after_a_request().await, (0, 0));
+    fixture.route(2, vec![deployed]);
+    assert_eq!(errors_after_a_request().await, (1, 1));
+}
+
+#[tokio::test]
 async fn the_replacement_of_a_servo_does_not_count_as_waiting() {
     const HOLD: Duration = Duration::from_millis(500);
     let fixture = Fixture::start().await;

@@ -61,7 +61,7 @@ async fn carry(shared: &Shared, mut client: TcpStream, peer: SocketAddr) {
     let hold = Duration::from_millis(route.app.settings().traffic.hold_ms.into());
     let reached = reach::servo(shared, &client, &mut route, hold, &first).await;
     let status = if reached.is_ok() { CARRIED } else { NO_SERVO };
-    route.statistics().answered(status, started.elapsed());
+    route.answered(status, started.elapsed(), reached.is_ok());
     if let Some(log) = &mut log {
         log.answered(status, reached.as_ref().ok().map(|(_, in_flight)| in_flight.servo().id));
     }

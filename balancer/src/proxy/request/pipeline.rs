@@ -155,7 +155,7 @@ impl Completion {
         servo: Option<ServoId>,
     ) {
         let after = started.elapsed();
-        route.statistics().answered(status, after);
+        route.answered(status, after, servo.is_some());
         if let Some(servo) = servo {
             context.worker.table.answered(route, servo, status, after);
         }
