@@ -12,7 +12,7 @@ use pontoon_model::{self as model, Notice, SecretPlace};
 use super::Api;
 use super::change::Applied;
 use super::error::{ApiError, ApiResult};
-use super::extract::{Json, Key, Path, Snapshot};
+use super::extract::{Json, Key, Path, Snapshot, state_at};
 use crate::webhook::{check_url, deliver, new_key, origin};
 
 /// Longest name of a webhook, in bytes.
@@ -62,7 +62,12 @@ pub(super) async fn put(
         Ok(command::PutWebhook { name: name.clone(), hook })
     };
     let (_, index) = api.propose_sealed(key, add).await?;
-    Ok(Applied { index, body: WebhookAdded { name, key: signed_with } })
+    // A retry gets the key that its first attempt has stored.
+    let state = state_at(&api.feed, index).await?;
+    let hook = state.webhooks().and_then(|row| row.hooks.get(&name));
+    let hook = hook.ok_or_else(|| ApiError::conflict(format!("the webhook {name} was added, but removed since")))?;
+    let key = api.sealing.open_one(&place(&name), &hook.key)?;
+    Ok(Applied { index, body: WebhookAdded { name, key } })
 }
 
 pub(super) async fn remove(

@@ -67,3 +67,11 @@ async fn an_upload_with_a_key_may_be_larger_than_a_json_body() {
     assert!(source.len() > 1 << 20);
     assert_eq!(keyed(&api, TOKEN, "POST /v1/apps/shop/source", source).await.0, 200);
 }
+
+#[tokio::test]
+async fn a_retry_gets_the_signing_key_that_was_stored() {
+    let api = upgraded().await;
+    let put = async || keyed(&api, TOKEN, "PUT /v1/webhooks/chat", r#"{"url": "http://127.0.0.1:9/"}"#).await;
+    let (first, retry) = (put().await, put().await);
+    assert!(first.1["key"].is_string() && first.1["key"] == retry.1["key"], "{first:?} {retry:?}");
+}
