@@ -192,6 +192,9 @@ fn build_spec<E>(
     if build.settings.runtime.is_some() {
         env.insert(Runtime::VARIABLE.to_owned(), build.settings.builder_of(build.language).to_string());
     }
+    if let Some(id) = state.first_id_of(&build.app) {
+        env.insert(Build::CACHE_ID.to_owned(), id.to_string());
+    }
     Ok(BuildSpec {
         id: build.id,
         app: build.app.clone(),

@@ -1,7 +1,5 @@
 //! Volumes that move and are restored, links, and failovers. The tests take the steps of the leader themselves.
 
-mod destroyed_apps;
-
 use std::time::Duration;
 
 use pontoon_core::command::*;

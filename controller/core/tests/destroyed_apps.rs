@@ -13,7 +13,7 @@ fn shop() -> AppName {
 /// With the app `shop`, which runs.
 fn world(level: u32) -> World {
     let mut world = World::new();
-    (2..=level).for_each(|to| drop(world.apply(RaiseFeatureLevel { to }).unwrap()));
+    (2..=level).for_each(|to| assert!(world.apply(RaiseFeatureLevel { to }).is_ok()));
     world.host("a", "east", MemoryBytes::mib(4096));
     create(&mut world);
     world
@@ -53,8 +53,22 @@ fn the_webhooks_of_an_app_do_not_pass_to_the_next() {
         }
         world.apply(DestroyApp { name: shop() }).unwrap();
         assert_eq!(names(&world), after_destroy);
-        (level + 1..=5).for_each(|to| drop(world.apply(RaiseFeatureLevel { to }).unwrap()));
+        (level + 1..=5).for_each(|to| assert!(world.apply(RaiseFeatureLevel { to }).is_ok()));
         create(&mut world);
         assert_eq!(names(&world), ["all"]);
     }
+}
+
+#[test]
+fn the_two_apps_have_different_build_caches() {
+    let mut world = world(5);
+    let cache = |world: &mut World| {
+        world.start_build(&shop()).unwrap();
+        world.settle();
+        crate::common::assignment(&world.state, &"a".parse().unwrap()).builds[0].env[Build::CACHE_ID].clone()
+    };
+    let old = cache(&mut world);
+    world.apply(DestroyApp { name: shop() }).unwrap();
+    create(&mut world);
+    assert_ne!(cache(&mut world), old);
 }

@@ -3,6 +3,7 @@
 mod certificates;
 mod common;
 mod data;
+mod destroyed_apps;
 mod edge;
 mod firewall;
 mod golden;
