@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use pontoon_controller::autoscale::decide::{Floor, Load, Memory};
+use pontoon_controller::autoscale::decide::{Decision, Floor, Load, Scaler};
 use pontoon_controller::autoscale::forecast::{Past, hour_of};
 use pontoon_model::{AutoscaleRules, Timestamp};
 
@@ -81,7 +81,7 @@ fn at_equal_cost(hours: &BTreeMap<u64, f64>, forecast: bool) -> Result<Outcome> 
 
 fn replay(hours: &BTreeMap<u64, f64>, target: f64, forecast: bool) -> Result<Outcome> {
     let rules = AutoscaleRules { min: 1, max: 1_000, requests: Some(target as u32), ..AutoscaleRules::default() };
-    let (mut memory, mut past) = (Memory::default(), Past::default());
+    let (mut scaler, mut past) = (Scaler::default(), Past::default());
     let mut cluster = Simulation::new(10)?;
     let (mut load, mut unserved, mut capacity, mut changes) = (0.0, 0.0, 0.0, 0);
     let mut floors: Vec<Floor> = Vec::new();
@@ -99,9 +99,10 @@ fn replay(hours: &BTreeMap<u64, f64>, target: f64, forecast: bool) -> Result<Out
             if forecast && (step == 0 || step == (HOUR_MS - AHEAD_MS) / STEP_MS) {
                 floors = floor(&past, now).into_iter().collect();
             }
-            if let Some(change) = memory.decide(&rules, (wanted, servos), &seen, &floors, Timestamp(now)) {
+            if let Decision::Scale { to, .. } = scaler.decide(&rules, (wanted, servos), &seen, &floors, Timestamp(now))
+            {
                 changes += 1;
-                cluster.scale(change.to)?;
+                cluster.scale(to)?;
                 cluster.advance(Timestamp(now), START)?;
             }
         }

@@ -126,6 +126,7 @@ fn main() {
                 ("audit", "Audit", Unary, "AuditRequest", "AuditReply"),
                 ("requests", "Requests", Unary, "RequestStatsRequest", "RequestStatsReply"),
                 ("usage", "Usage", Unary, "UsageRequest", "UsageReply"),
+                ("scaling", "Scaling", Unary, "ScalingRequest", "ScalingReply"),
                 ("history", "History", Unary, "HistoryRequest", "HistoryReply"),
                 ("open_tail", "OpenTail", ServerStream, "TailRequest", "TailChunk"),
                 ("open_terminal", "OpenTerminal", Both, "TerminalPart", "TerminalPart"),

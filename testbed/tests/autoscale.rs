@@ -24,6 +24,15 @@ fn an_app_gets_servos_as_its_queue_grows_and_sleeps_until_somebody_needs_it() ->
     let refused = cluster.run(&["autoscale", "report", "length=5", "--app", APP])?.failed(1)?;
     ensure!(refused.contains("no rule"), "{refused}");
     cluster.run(&["autoscale", "report", "queue=25", "--app", APP])?.ok()?;
+    // One of them leads, and the others ask it.
+    for rest in cluster.rest_of_all() {
+        until("the reason why there is one servo", PATIENCE, || {
+            let shown = cluster.command(&["autoscale", "show", "--app", APP])?.env("PONTOON_URL", &rest).output()?;
+            let shown = String::from_utf8(shown.stdout)?;
+            ensure!(shown.contains("queue 25") && shown.contains("stays at 1: 3 are needed (queue is 25.0"), "{shown}");
+            Ok(())
+        })?;
+    }
     until("three servos", SOON, || cluster.until_routed(APP, 3))?;
     let log = cluster.json(&["autoscale", "log", "--app", APP])?;
     ensure!(log[0]["to"] == 3 && log[0]["text"].as_str().is_some_and(|why| why.contains("queue is 25.0")), "{log}");
@@ -32,6 +41,11 @@ fn an_app_gets_servos_as_its_queue_grows_and_sleeps_until_somebody_needs_it() ->
     until("the app to sleep", SOON, || {
         let servos = cluster.json(&["ps", "--app", APP])?;
         ensure!(servos.as_array().is_some_and(Vec::is_empty), "{servos}");
+        Ok(())
+    })?;
+    until("the reason why there is no servo", PATIENCE, || {
+        let shown = cluster.json(&["autoscale", "show", "--app", APP])?;
+        ensure!(shown["status"]["web"]["hold"] == "asleep", "{shown}");
         Ok(())
     })?;
     let begun = Instant::now();

@@ -16,7 +16,7 @@ use crate::session::{Session, app_of};
 pub enum Verb {
     /// Set the rules of a process type
     Set(SetArgs),
-    /// Show the rules, what the app has reported, and the forecast
+    /// Show the rules, the current load, why the app is or is not being scaled, and the forecast
     Show {
         #[command(flatten)]
         app: AppArg,
@@ -172,8 +172,13 @@ fn show(all: &Autoscale) -> String {
     if all.rules.is_empty() {
         return "the app has no rules; `pontoon autoscale set` makes some".to_owned();
     }
-    let mut lines: Vec<(&str, String)> =
-        all.rules.iter().map(|(process, rules)| (process.as_str(), words(rules))).collect();
+    let mut lines: Vec<(&str, String)> = Vec::new();
+    for (process, rules) in &all.rules {
+        lines.push((process.as_str(), words(rules)));
+        if let Some(status) = all.status.get(process) {
+            lines.extend([("  load", status.load.to_string()), ("  servos", status.summary())]);
+        }
+    }
     let reported =
         all.metrics.iter().map(|(name, one)| (name.as_str(), format!("{}, {} ago", one.value, age(one.at.0))));
     lines.extend(reported);

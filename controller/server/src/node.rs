@@ -25,6 +25,7 @@ use tonic::transport::server::Router;
 use crate::address::{Advertised, Advertising, announce};
 use crate::alerts::Alerts;
 use crate::audit::AuditLog;
+use crate::autoscale::ScalingStatuses;
 use crate::blobs::{self, BlobStore, Fetcher, Replicator};
 use crate::config::Config;
 use crate::download::Downloads;
@@ -258,6 +259,7 @@ struct Parts {
     connected: ConnectedMachines,
     requests: RequestStats,
     usage: UsageReports,
+    scaling: ScalingStatuses,
     history: History,
     tails: Tails,
     logs: Logs,
@@ -283,6 +285,7 @@ impl Parts {
             tails: Tails::new(peers.clone()),
             requests: RequestStats::default(),
             usage: UsageReports::default(),
+            scaling: ScalingStatuses::default(),
             history: History::new(&config.data_dir),
             memory: LeaderMemory::default(),
             wait_reasons: WaitReasons::default(),
@@ -319,6 +322,7 @@ impl Parts {
             store: &self.store,
             fetcher: &self.fetcher,
             usage: &self.usage,
+            scaling: &self.scaling,
             history: &self.history,
             logs: &self.logs,
             terminals: &self.terminals,
@@ -539,6 +543,7 @@ impl Parts {
             requests: self.requests.clone(),
             usage: self.usage.clone(),
             history: self.history.clone(),
+            scaling: self.scaling.clone(),
             tails: self.tails.clone(),
             sealing: self.sealing.clone(),
             shutdown: self.stopping.clone(),
@@ -582,6 +587,7 @@ impl Parts {
             requests: self.requests.clone(),
             usage: self.usage.clone(),
             history: self.history.clone(),
+            scaling: self.scaling.clone(),
             tails: self.tails.clone(),
             consensus: self.consensus.clone(),
             feed: self.consensus.feed(),

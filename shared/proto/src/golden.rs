@@ -72,6 +72,8 @@ fn agents(text: &mut String) {
     let reported = ReportedUsage { host: name("a"), heard_ms_ago: 7, usage };
     message(text, "HistoryRequest", &HistoryRequest { from: ControllerId(1), hours: true, after: 7 });
     message(text, "HistoryReply", &HistoryReply { slots: vec!["{}".into()] });
+    message(text, "ScalingRequest", &ScalingRequest { from: ControllerId(1), app: name("shop") });
+    message(text, "ScalingReply", &ScalingReply { json: "{}".into() });
     message(text, "UsageReply", &UsageReply { hosts: vec![reported] });
     let sources = BalancerSources { addresses: ["10.0.0.1".parse().unwrap()].into() };
     message(text, "AgentDirective::Sources", &AgentDirective::Sources(sources.clone()));

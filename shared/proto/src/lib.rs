@@ -53,7 +53,8 @@ pub use requests::{
 pub use terminals::{ClientTerminal, TerminalPart, TerminalRequest};
 pub use tunnels::{Purpose, Transfer, Tunnel, TunnelAnswer, TunnelPart, TunnelRequest};
 pub use usage::{
-    HistoryReply, HistoryRequest, HostUsage, ReportedUsage, ServoUsage, USAGE_EVERY, UsageReply, UsageRequest,
+    HistoryReply, HistoryRequest, HostUsage, ReportedUsage, ScalingReply, ScalingRequest, ServoUsage, USAGE_EVERY,
+    UsageReply, UsageRequest,
 };
 
 /// Generated clients and servers, one module each.
@@ -126,6 +127,8 @@ pontoon_model::wire! {
     400, 1 => UsageReply;
     401, 1 => HistoryRequest;
     402, 1 => HistoryReply;
+    440, 1 => ScalingRequest;
+    441, 1 => ScalingReply;
     450, 1 => AdminTokenRequest;
     451, 1 => AdminTokenReply;
 }

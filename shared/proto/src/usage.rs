@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pontoon_model::settings::as_json;
-use pontoon_model::{ControllerId, CpuMillis, HostName, MemoryBytes, Pressure, ServoId};
+use pontoon_model::{AppName, ControllerId, CpuMillis, HostName, MemoryBytes, Pressure, ServoId};
 use serde::{Deserialize, Serialize};
 
 /// How often an agent reports.
@@ -64,6 +64,19 @@ pub struct ReportedUsage {
     pub host: HostName,
     pub heard_ms_ago: u64,
     pub usage: HostUsage,
+}
+
+/// Asks the leader why an app is or is not being scaled.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScalingRequest {
+    pub from: ControllerId,
+    pub app: AppName,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScalingReply {
+    /// As in `status` of `GET /v1/apps/APP/autoscale`.
+    pub json: String,
 }
 
 /// Asks a controller for its history after a minute or an hour.

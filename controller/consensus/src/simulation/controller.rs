@@ -18,8 +18,8 @@ use pontoon_proto::{
     ConnectedReply, ConnectedRequest, DescribeRequest, Described, EdgeProgress, EdgeProgressRequest, HistoryReply,
     HistoryRequest, InspectRequest, Inspected, LogChunk, LogRequest, MeasureRequest, MeasuredReply, MembershipReply,
     MembershipRequest, ProposeReply, ProposeRequest, ReadIndexReply, ReadIndexRequest, RejoinReply, RejoinRequest,
-    RelayBatch, Relayed, RequestStatsReply, RequestStatsRequest, SealingKeysReply, SealingKeysRequest, TailChunk,
-    TailRequest, TerminalPart, TunnelPart, UsageReply, UsageRequest,
+    RelayBatch, Relayed, RequestStatsReply, RequestStatsRequest, ScalingReply, ScalingRequest, SealingKeysReply,
+    SealingKeysRequest, TailChunk, TailRequest, TerminalPart, TunnelPart, UsageReply, UsageRequest,
 };
 use tonic::body::Body;
 use tonic::{Request, Response, Status, Streaming};
@@ -340,6 +340,9 @@ impl peers_server::Peers for PeersStub {
         not_here()
     }
     async fn history(&self, _: Request<HistoryRequest>) -> Result<Response<HistoryReply>, Status> {
+        not_here()
+    }
+    async fn scaling(&self, _: Request<ScalingRequest>) -> Result<Response<ScalingReply>, Status> {
         not_here()
     }
     async fn usage(&self, _: Request<UsageRequest>) -> Result<Response<UsageReply>, Status> {

@@ -173,6 +173,9 @@ fn scale_form(app: &App, autoscale: &Autoscale) -> Markup {
                 @if let Some(rules) = autoscale.rules.get(process) {
                     p.hint { "Rules keep " (process) " between " (rules.min) " and " (rules.max) " servos, and will override this number." }
                 }
+                @if let Some(status) = autoscale.status.get(process) {
+                    p.hint { "Load: " (status.load) ". Autoscaling: " (message(&status.summary())) "." }
+                }
             }
             @if !autoscale.decisions.is_empty() {
                 (layout::table("Latest decisions of the rules", &["When", "Process", "Servos", "Why"], html! {

@@ -1,8 +1,11 @@
-//! One decision for one process type: a change of its number of servos, with the reason, or none.
+//! One decision for one process type: to change its number of servos or to keep it, with the reason.
 
+use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use pontoon_api::autoscale::HoldReason;
+pub use pontoon_api::autoscale::Load;
 use pontoon_model::{AutoscaleRules, Timestamp};
 
 /// A load within this part of its target is good enough: nothing is gained by a change.
@@ -14,19 +17,6 @@ const BEFORE_LESS: Duration = Duration::from_secs(300);
 /// The load "grows" if it is this many times what it was five minutes ago.
 const GROWS: f64 = 1.1;
 
-/// What the servos of a process type have to do, on average over a minute. What is not known is `None`.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct Load {
-    /// Requests in flight, of all servos together.
-    pub in_flight: Option<f64>,
-    /// Percent of their limits.
-    pub cpu: Option<f64>,
-    pub memory: Option<f64>,
-    pub p95_ms: Option<f64>,
-    /// Numbers that the app has reported lately.
-    pub metrics: Vec<(String, u64)>,
-}
-
 /// A number of servos below which it must not fall, and why.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Floor {
@@ -36,7 +26,7 @@ pub struct Floor {
 
 /// What is remembered of a process type between decisions.
 #[derive(Debug, Default)]
-pub struct Memory {
+pub struct Scaler {
     /// Since when all its servos are ready and nothing has changed.
     settled: Option<Timestamp>,
     /// What the rules wanted lately, oldest first.
@@ -45,9 +35,22 @@ pub struct Memory {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Change {
-    pub to: u32,
-    pub why: String,
+pub enum Decision {
+    /// Goes into the app's log of decisions. With an unchanged number, it only puts a warning there.
+    Scale {
+        to: u32,
+        why: String,
+    },
+    Hold {
+        reason: HoldReason,
+        why: String,
+    },
+}
+
+impl Decision {
+    pub(crate) fn hold(reason: HoldReason, why: impl Into<String>) -> Self {
+        Self::Hold { reason, why: why.into() }
+    }
 }
 
 /// The number of servos that the rules want for this load, without limits.
@@ -90,20 +93,26 @@ fn by_load(rules: &AutoscaleRules, load: &Load, now: u32, grows: bool) -> Option
             wanted.push((now.saturating_sub(1), format!("95 % of the answers begin within {value:.0} ms")));
         }
     }
-    let is_unknown = (rules.cpu.is_some() && load.cpu.is_none())
-        || (rules.memory.is_some() && load.memory.is_none())
-        || missing_metric(rules, load).is_some();
-    let (most, why) = wanted.into_iter().max_by_key(|(count, _)| *count)?;
-    // What is not known may be what the servos are there for.
-    Some((if is_unknown { most.max(now) } else { most }, why))
+    wanted.into_iter().max_by_key(|(count, _)| *count)
 }
 
-fn missing_metric<'r>(rules: &'r AutoscaleRules, load: &Load) -> Option<&'r String> {
-    rules.metrics.keys().find(|name| !load.metrics.iter().any(|(known, _)| known == *name))
+fn missing_metric<'r>(rules: &'r AutoscaleRules, load: &Load) -> Option<&'r str> {
+    rules.metrics.keys().find(|name| !load.metrics.contains_key(*name)).map(String::as_str)
 }
 
-impl Memory {
-    /// What to change now. `servos` are wanted at the moment, of which `ready` serve.
+/// Something that has a target but is not measured.
+fn unknown<'r>(rules: &'r AutoscaleRules, load: &Load) -> Option<&'r str> {
+    let usage = [("CPU usage", rules.cpu, load.cpu), ("memory usage", rules.memory, load.memory)];
+    let usage = usage.into_iter().find(|(_, target, value)| target.is_some() && value.is_none());
+    missing_metric(rules, load).or(usage.map(|(name, ..)| name))
+}
+
+fn hold_for_unknown(name: &str) -> Decision {
+    Decision::hold(HoldReason::MetricMissing, format!("{name} is not reported, which blocks scale-down"))
+}
+
+impl Scaler {
+    /// What to do now. `servos` are wanted at the moment, of which `ready` serve.
     pub fn decide(
         &mut self,
         rules: &AutoscaleRules,
@@ -111,49 +120,81 @@ impl Memory {
         load: &Load,
         floors: &[Floor],
         now: Timestamp,
-    ) -> Option<Change> {
-        if ready < servos {
-            self.settled = None;
-        } else if self.settled.is_none() {
-            self.settled = Some(now);
-        }
-        let is_settled = self.settled.is_some_and(|since| now.since(since) >= SETTLE);
+    ) -> Decision {
+        self.settled = if ready < servos { None } else { self.settled.or(Some(now)) };
         self.wanted.retain(|(at, ..)| now.since(*at) <= BEFORE_LESS);
         let amount = load.in_flight.unwrap_or_default();
         let grows = self.wanted.front().is_none_or(|(_, _, before)| amount > before * GROWS);
         let floor = floors.iter().max_by_key(|floor| floor.count).filter(|floor| floor.count > rules.min);
         let least = floor.map_or(rules.min, |floor| floor.count).min(rules.max);
-        if servos < least || servos > rules.max {
-            let to = servos.clamp(least, rules.max);
-            let bound = if servos < least { "minimum" } else { "maximum" };
-            let why = floor
-                .filter(|_| servos < least)
-                .map_or_else(|| format!("the {bound} is {to}"), |floor| floor.why.clone());
-            return Some(self.change(to, why));
+        let why_least = || floor.map_or_else(|| format!("the minimum is {least}"), |floor| floor.why.clone());
+        if servos < least {
+            return self.scale(least, why_least());
+        } else if servos > rules.max {
+            return self.scale(rules.max, format!("the maximum is {}", rules.max));
         }
         // A command that fails has its own sentence.
         let missing = missing_metric(rules, load).filter(|name| !rules.commands.contains_key(*name));
         let was_missing = std::mem::replace(&mut self.lacks_metric, missing.is_some());
         if let Some(name) = missing.filter(|_| !was_missing && !self.wanted.is_empty()) {
             let why = format!("{name} is no longer reported, so no servo is removed until it is");
-            return Some(Change { to: servos, why });
+            return Decision::Scale { to: servos, why };
         }
-        let (by_load, why) = by_load(rules, load, servos, grows)?;
-        let wanted = by_load.clamp(least, rules.max);
+        let unknown = unknown(rules, load);
+        let Some((needed, why)) = by_load(rules, load, servos, grows) else {
+            let no_load = || Decision::hold(HoldReason::NoLoad, "no load is measured that the rules have a target for");
+            return unknown.map_or_else(no_load, hold_for_unknown);
+        };
+        // What is not known may be what the servos are there for.
+        let wanted = needed.clamp(if unknown.is_some() { servos } else { least }, rules.max);
         self.wanted.push_back((now, wanted, amount));
-        if wanted > servos && is_settled {
-            // A number that jumps must not start hundreds of servos at once.
-            return Some(self.change(wanted.min((servos * 2).max(servos + 4)), why));
+        if wanted > servos {
+            return self.scale_up(wanted, (servos, ready), why, now);
+        } else if wanted < servos {
+            return self.scale_down(servos, why, now);
         }
-        // Also if some are not ready: there may never be room for them. A new leader first looks for some minutes.
-        let is_known = self.wanted.front().is_some_and(|(at, ..)| now.since(*at) + SETTLE >= BEFORE_LESS);
-        let most_lately = self.wanted.iter().map(|(_, wanted, _)| *wanted).max().unwrap_or(servos);
-        (is_known && most_lately < servos).then(|| self.change(most_lately, why))
+        match (needed.cmp(&servos), unknown) {
+            (Ordering::Greater, _) => Decision::hold(
+                HoldReason::AtMaximum,
+                format!("the maximum is {servos}, although {needed} are needed ({why})"),
+            ),
+            (Ordering::Less, _) if servos == least => {
+                Decision::hold(HoldReason::AtMinimum, format!("{} ({why})", why_least()))
+            }
+            (_, Some(name)) => hold_for_unknown(name),
+            (_, None) => Decision::hold(HoldReason::OnTarget, format!("this number fits the load ({why})")),
+        }
     }
 
-    fn change(&mut self, to: u32, why: String) -> Change {
+    fn scale_up(&mut self, wanted: u32, (servos, ready): (u32, u32), why: String, now: Timestamp) -> Decision {
+        let (reason, but) = match self.settled.map(|since| SETTLE.saturating_sub(now.since(since))) {
+            // A number that jumps must not start hundreds of servos at once.
+            Some(Duration::ZERO) => return self.scale(wanted.min((servos * 2).max(servos + 4)), why),
+            Some(left) => (
+                HoldReason::ScaleUpDelay,
+                format!("the current servos must first serve for {} s more", left.as_millis().div_ceil(1000)),
+            ),
+            None => (HoldReason::ServosNotReady, format!("only {ready} of {servos} are ready; see `pontoon ps`")),
+        };
+        Decision::hold(reason, format!("{wanted} are needed ({why}), but {but}"))
+    }
+
+    /// Also if some servos are not ready: there may never be room for them.
+    fn scale_down(&mut self, servos: u32, why: String, now: Timestamp) -> Decision {
+        // A new leader first watches for some minutes.
+        let is_known = self.wanted.front().is_some_and(|(at, ..)| now.since(*at) + SETTLE >= BEFORE_LESS);
+        let most_lately = self.wanted.iter().map(|(_, wanted, _)| *wanted).max().unwrap_or(servos);
+        if is_known && most_lately < servos {
+            return self.scale(most_lately, why);
+        }
+        let minutes = BEFORE_LESS.as_secs() / 60;
+        let why = format!("fewer would do ({why}), but the load must first stay low for {minutes} minutes");
+        Decision::hold(HoldReason::ScaleDownDelay, why)
+    }
+
+    fn scale(&mut self, to: u32, why: String) -> Decision {
         *self = Self::default();
-        Change { to, why }
+        Decision::Scale { to, why }
     }
 }
 
@@ -176,15 +217,22 @@ mod tests {
         seconds: u64,
         load: impl Fn(u64, u32) -> Load,
     ) -> Vec<(u64, u32, String)> {
-        let (mut memory, mut changes) = (Memory::default(), Vec::new());
+        let (mut scaler, mut changes) = (Scaler::default(), Vec::new());
         for second in (0..seconds).step_by(10) {
             let at = Timestamp(second * 1000);
-            if let Some(change) = memory.decide(rules, (servos, servos), &load(second, servos), &[], at) {
-                servos = change.to;
-                changes.push((second, servos, change.why));
+            if let Some((to, why)) = change(scaler.decide(rules, (servos, servos), &load(second, servos), &[], at)) {
+                servos = to;
+                changes.push((second, servos, why));
             }
         }
         changes
+    }
+
+    fn change(decision: Decision) -> Option<(u32, String)> {
+        match decision {
+            Decision::Scale { to, why } => Some((to, why)),
+            Decision::Hold { .. } => None,
+        }
     }
 
     fn counts(changes: &[(u64, u32, String)]) -> Vec<(u64, u32)> {
@@ -210,7 +258,7 @@ mod tests {
     #[test]
     fn a_number_that_jumps_a_thousandfold_starts_a_few_servos_and_one_that_stops_coming_ends_none() {
         let rules = rules(r#"{"max": 500, "metrics": {"queue": 100}}"#);
-        let queue = |value: u64| Load { metrics: vec![("queue".into(), value)], ..Load::default() };
+        let queue = |value: u64| Load { metrics: [("queue".into(), value)].into(), ..Load::default() };
         let changes = run(&rules, 2, 130, |second, _| if second == 60 { queue(200_000) } else { queue(200) });
         assert_eq!(counts(&changes), [(60, 6)]);
         assert_eq!(run(&rules, 6, 3600, |_, _| Load::default()), []);
@@ -220,7 +268,7 @@ mod tests {
     fn a_metric_that_stops_coming_is_told_once_and_keeps_other_targets_from_removing_servos() {
         let rules = rules(r#"{"max": 10, "requests": 10, "metrics": {"queue": 100}}"#);
         let load = |second: u64, _| Load {
-            metrics: Vec::from_iter((second < 100).then(|| ("queue".into(), 600))),
+            metrics: (second < 100).then(|| ("queue".into(), 600)).into_iter().collect(),
             ..in_flight(1.0)
         };
         let why = "queue is no longer reported, so no servo is removed until it is";
@@ -230,15 +278,16 @@ mod tests {
     #[test]
     fn a_queue_at_its_target_starts_the_first_worker() {
         let rules = rules(r#"{"min": 0, "max": 3, "metrics": {"queue": 1}}"#);
-        let changes = run(&rules, 0, 600, |_, _| Load { metrics: vec![("queue".into(), 1)], ..Load::default() });
+        let changes = run(&rules, 0, 600, |_, _| Load { metrics: [("queue".into(), 1)].into(), ..Load::default() });
         assert_eq!(counts(&changes), [(60, 1)]);
     }
 
     #[test]
     fn servos_that_never_found_room_are_no_longer_wanted_when_the_load_is_over() {
-        let (rules, mut memory) = (rules(r#"{"max": 10, "requests": 10}"#), Memory::default());
-        let mut decide = |second: u64| memory.decide(&rules, (8, 5), &in_flight(15.0), &[], Timestamp(second * 1000));
-        assert_eq!((0..600).step_by(10).find_map(&mut decide).map(|change| change.to), Some(2));
+        let (rules, mut scaler) = (rules(r#"{"max": 10, "requests": 10}"#), Scaler::default());
+        let mut decide =
+            |second: u64| change(scaler.decide(&rules, (8, 5), &in_flight(15.0), &[], Timestamp(second * 1000)));
+        assert_eq!((0..600).step_by(10).find_map(&mut decide).map(|(to, _)| to), Some(2));
     }
 
     #[test]
@@ -251,11 +300,44 @@ mod tests {
     }
 
     #[test]
+    fn every_hold_has_its_reason() {
+        let requests = r#"{"min": 2, "max": 5, "requests": 10}"#;
+        let cases = [
+            (requests, (3, 3), 31.0),
+            (requests, (5, 5), 90.0),
+            (requests, (2, 2), 1.0),
+            (requests, (3, 2), 50.0),
+            (requests, (3, 3), 50.0),
+            (requests, (4, 4), 1.0),
+            (r#"{"max": 5, "requests": 10, "cpu": 70}"#, (4, 4), 1.0),
+            (r#"{"max": 5, "metrics": {"queue": 1}}"#, (4, 4), 1.0),
+            (r#"{"max": 5, "response_ms": 200}"#, (4, 4), 0.0),
+        ];
+        let held = cases.map(|(text, counts, load)| {
+            match Scaler::default().decide(&rules(text), counts, &in_flight(load), &[], Timestamp(0)) {
+                Decision::Hold { reason, why } => format!("{reason:?}: {why}\n"),
+                scale => panic!("{scale:?}"),
+            }
+        });
+        expect_test::expect![[r#"
+            OnTarget: this number fits the load (10.3 requests in flight per servo, with a target of 10)
+            AtMaximum: the maximum is 5, although 9 are needed (18.0 requests in flight per servo, with a target of 10)
+            AtMinimum: the minimum is 2 (0.5 requests in flight per servo, with a target of 10)
+            ServosNotReady: 5 are needed (16.7 requests in flight per servo, with a target of 10), but only 2 of 3 are ready; see `pontoon ps`
+            ScaleUpDelay: 5 are needed (16.7 requests in flight per servo, with a target of 10), but the current servos must first serve for 60 s more
+            ScaleDownDelay: fewer would do (0.2 requests in flight per servo, with a target of 10), but the load must first stay low for 5 minutes
+            MetricMissing: CPU usage is not reported, which blocks scale-down
+            MetricMissing: queue is not reported, which blocks scale-down
+            NoLoad: no load is measured that the rules have a target for
+        "#]]
+        .assert_eq(&held.concat());
+    }
+
+    #[test]
     fn bounds_and_floors_hold_without_any_load() {
         let rules = rules(r#"{"min": 2, "max": 5, "cpu": 70}"#);
         let decide = |servos: u32, floors: &[Floor]| {
-            let change = Memory::default().decide(&rules, (servos, servos), &Load::default(), floors, Timestamp(0));
-            change.map(|change| (change.to, change.why))
+            change(Scaler::default().decide(&rules, (servos, servos), &Load::default(), floors, Timestamp(0)))
         };
         let floor = |count| [Floor { count, why: "it is Monday".into() }];
         assert_eq!(decide(1, &[]), Some((2, "the minimum is 2".into())));

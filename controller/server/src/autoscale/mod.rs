@@ -2,6 +2,7 @@
 
 pub mod decide;
 pub mod forecast;
+mod status;
 pub(crate) mod times;
 
 use std::io;
@@ -11,6 +12,8 @@ use pontoon_model::{App, AutoscaleRules, Size, Timestamp};
 
 use crate::history::{History, Query};
 use forecast::{Past, hour_of};
+pub(crate) use status::ByProcess;
+pub use status::ScalingStatuses;
 
 /// The weeks that a forecast is made from, and one more in which it is judged.
 const LENGTH: Duration = Duration::from_secs(5 * 7 * 24 * 3600);

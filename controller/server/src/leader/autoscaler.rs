@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use pontoon_api::autoscale::{HoldReason, ScalingStatus};
 use pontoon_consensus::{Leadership, Peers, Proposer, StateFeed};
 use pontoon_core::State;
 use pontoon_core::command::ScaleByRules;
@@ -12,11 +13,11 @@ use pontoon_model::{
 };
 use pontoon_proto::{ReportedUsage, RequestsRow, ServoUsage};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use crate::autoscale::decide::{Floor, Load, Memory};
+use crate::autoscale::decide::{Decision, Floor, Load, Scaler};
 use crate::autoscale::forecast::{Past, hour_of};
-use crate::autoscale::{past_of, times};
+use crate::autoscale::{ByProcess, ScalingStatuses, past_of, times};
 use crate::history::History;
 use crate::peers::requests_all;
 use crate::requests::{RequestStats, merge};
@@ -37,13 +38,16 @@ pub(super) struct Autoscaler {
     pub(super) requests: RequestStats,
     pub(super) usage: UsageReports,
     pub(super) history: History,
+    pub(super) statuses: ScalingStatuses,
 }
 
 /// What this leader remembers of an app.
 #[derive(Default)]
 struct Known {
     in_flight: VecDeque<f64>,
-    memories: BTreeMap<ProcessName, Memory>,
+    scalers: BTreeMap<ProcessName, Scaler>,
+    /// Why the last change had no effect, until the next attempt is due.
+    refused: BTreeMap<ProcessName, String>,
     idleness: Idleness,
     /// The past, and the hour in which it was read.
     past: Option<(u64, Past)>,
@@ -78,21 +82,62 @@ impl Autoscaler {
             let state = self.feed.snapshot();
             if !self.leadership.borrow().leading || state.autoscale().next().is_none() {
                 known.clear();
+                self.statuses.set(HashMap::new());
                 continue;
             }
             known.retain(|app, _| state.autoscale_of(app).is_some());
             let reports = self.reports().await;
+            let mut statuses = HashMap::new();
             for row in state.autoscale() {
+                let Some(app) = state.app(&row.app) else { continue };
                 let known = known.entry(row.app.clone()).or_default();
                 self.refresh_past(&state, row, known).await;
-                for change in decide(&state, row, known, &reports, self.feed.now()) {
-                    tracing::info!(app = %change.app, process = %change.process, to = change.to, why = change.why, "scaling");
-                    if let Err(error) = self.proposer.propose(change.into()).await {
-                        tracing::debug!(%error, "could not change the number of servos; trying again");
-                    }
+                let mut of_app = ByProcess::new();
+                for (process, load, decision) in evaluate(&state, app, row, known, &reports, self.feed.now()) {
+                    let (servos, hold, why) = self.carry_out(app, process, decision, known).await;
+                    of_app.insert(process.clone(), ScalingStatus { servos, load, hold, why });
+                }
+                statuses.insert(row.app.clone(), of_app);
+            }
+            self.statuses.set(statuses);
+        }
+    }
+
+    /// Returns the number of servos afterwards, and the reason for it.
+    async fn carry_out(
+        &self,
+        app: &App,
+        process: &ProcessName,
+        decision: Decision,
+        known: &mut Known,
+    ) -> (u32, Option<HoldReason>, String) {
+        let servos = app.scale_of(process).count.total();
+        let refusal = match (decision, known.refused.remove(process)) {
+            (Decision::Hold { reason: HoldReason::ScaleUpDelay, .. }, Some(refusal)) => refusal,
+            (Decision::Hold { reason, why }, _) => return (servos, Some(reason), why),
+            (Decision::Scale { to, why }, _) => {
+                let change = ScaleByRules { app: app.name.clone(), process: process.clone(), to, why: why.clone() };
+                match self.scale(change).await {
+                    Ok(()) => return (to, (to == servos).then_some(HoldReason::MetricMissing), why),
+                    Err(refusal) => refusal,
                 }
             }
-        }
+        };
+        known.refused.insert(process.clone(), refusal.clone());
+        (servos, Some(HoldReason::Refused), refusal)
+    }
+
+    /// The error says why the number of servos has not changed.
+    async fn scale(&self, change: ScaleByRules) -> Result<(), String> {
+        let ScaleByRules { app, process, to, why } = &change;
+        tracing::info!(%app, %process, to, why, "scaling");
+        let failed = |error: &dyn std::fmt::Display| format!("the change to {to} servos failed: {error}");
+        let (_, index) = self.proposer.propose(change.clone().into()).await.map_err(|error| failed(&error))?;
+        let state = timeout(CHECK_EVERY, self.feed.at(index)).await.map_err(|error| failed(&error))?;
+        // The command records a refusal, such as that of a quota, as a decision.
+        let mut decisions = state.autoscale_of(app).into_iter().flat_map(|row| &row.decisions);
+        let refused = decisions.rfind(|decision| decision.process == *process).filter(|decision| decision.to != *to);
+        refused.map_or(Ok(()), |decision| Err(decision.text.clone()))
     }
 
     async fn reports(&self) -> Reports {
@@ -129,61 +174,71 @@ impl Autoscaler {
     }
 }
 
-fn decide(
+/// The load of each process type that has rules, and what to do about it.
+fn evaluate<'r>(
     state: &State,
-    row: &AutoscaleRow,
+    app: &App,
+    row: &'r AutoscaleRow,
     known: &mut Known,
     reports: &Reports,
     now: Timestamp,
-) -> Vec<ScaleByRules> {
+) -> Vec<(&'r ProcessName, Load, Decision)> {
     let requests = reports.requests.get(&row.app);
     known.in_flight.push_back(requests.map_or(0.0, |row| row.in_flight as f64));
     if known.in_flight.len() > SAMPLES {
         known.in_flight.pop_front();
     }
-    // A deployment brings servos of its own; afterwards the app is judged anew.
-    let Some(app) = state.app(&row.app).filter(|app| app.live.is_some() && app.deployment.is_none()) else {
-        known.memories.clear();
-        return Vec::new();
-    };
-    let in_flight = known.in_flight.iter().sum::<f64>() / known.in_flight.len() as f64;
-    let mut changes = Vec::new();
-    let runs =
-        |process: &ProcessName| state.live_release(&app.name).is_some_and(|live| live.processes.contains_key(process));
-    for (process, rules) in row.rules.iter().filter(|(process, _)| runs(process)) {
+    let of_process = |(process, rules): (&'r ProcessName, &AutoscaleRules)| {
+        let is_web = *process == ProcessName::web();
         let ready: Vec<&Arc<Servo>> = ready(state, app, process).collect();
         let mut load = Load { metrics: metrics(row, rules, now), ..used(&ready, reports) };
-        let mut past = None;
-        if *process == ProcessName::web() {
-            load.in_flight = Some(in_flight);
+        if is_web {
+            load.in_flight = Some(known.in_flight.iter().sum::<f64>() / known.in_flight.len() as f64);
             load.p95_ms = requests.and_then(|row| row.windows[1].quantile(0.95)).map(|micros| micros as f64 / 1000.0);
-            past = known.past.as_ref().map(|(_, past)| past);
         }
-        let memory = known.memories.entry(process.clone()).or_default();
+        if let Some(hold) = paused(state, app, process) {
+            // A deployment brings servos of its own; afterwards the app is judged anew.
+            known.scalers.remove(process);
+            return (process, load, hold);
+        }
         let counts = (app.scale_of(process).count.total(), ready.len() as u32);
-        let mut floors = floors(rules, past, now);
-        let scale = |to: u32, why: String| ScaleByRules { app: app.name.clone(), process: process.clone(), to, why };
-        if let Some(after) = rules.sleep_after_s.filter(|_| *process == ProcessName::web() && floors.is_empty()) {
+        let mut floors = floors(rules, known.past.as_ref().filter(|_| is_web).map(|(_, past)| past), now);
+        if let Some(after) = rules.sleep_after_s.filter(|_| is_web && floors.is_empty()) {
             // Those of the last minute: a request may fall between two reports of the last ten seconds.
             let is_needed = counts.0 == 0 || requests.is_some_and(|row| row.in_flight + row.windows[1].requests > 0);
             if known.idleness.is_time_to_sleep(is_needed, Duration::from_secs(after.into()), now) {
-                changes.push(scale(0, format!("there was no request for {} min", after / 60)));
-                continue;
+                return (
+                    process,
+                    load,
+                    Decision::Scale { to: 0, why: format!("there was no request for {} min", after / 60) },
+                );
             }
-            // Only a request wakes it.
             if counts.0 == 0 {
-                continue;
+                return (
+                    process,
+                    load,
+                    Decision::hold(HoldReason::Asleep, "it is asleep; the next request starts a servo"),
+                );
             }
         }
-        if *process == ProcessName::web() {
+        if is_web {
             // Without a servo there is no load to tell that one is needed.
             floors.push(Floor { count: 1, why: "web needs a servo, unless it sleeps".to_owned() });
         }
-        if let Some(change) = memory.decide(rules, counts, &load, &floors, now) {
-            changes.push(scale(change.to, change.why));
-        }
+        let decision = known.scalers.entry(process.clone()).or_default().decide(rules, counts, &load, &floors, now);
+        (process, load, decision)
+    };
+    row.rules.iter().map(of_process).collect()
+}
+
+/// Why the rules of a process type do not apply at the moment.
+fn paused(state: &State, app: &App, process: &ProcessName) -> Option<Decision> {
+    if let Some(deployment) = app.deployment {
+        let why = format!("autoscaling pauses until deployment {deployment} has finished");
+        return Some(Decision::hold(HoldReason::DeploymentInProgress, why));
     }
-    changes
+    let runs = state.live_release(&app.name).is_some_and(|live| live.processes.contains_key(process));
+    (!runs).then(|| Decision::hold(HoldReason::NotDeployed, format!("no live release has a {process} process")))
 }
 
 /// The live servos of a process type that are up.
@@ -211,7 +266,7 @@ fn used(servos: &[&Arc<Servo>], reports: &Reports) -> Load {
 }
 
 /// The numbers that the app has reported lately.
-fn metrics(row: &AutoscaleRow, rules: &AutoscaleRules, now: Timestamp) -> Vec<(String, u64)> {
+fn metrics(row: &AutoscaleRow, rules: &AutoscaleRules, now: Timestamp) -> BTreeMap<String, u64> {
     let is_valid = |reported: &Reported| now.since(reported.at) <= Reported::VALID;
     let known = row.metrics.iter().filter(|(name, value)| rules.metrics.contains_key(*name) && is_valid(value));
     known.map(|(name, value)| (name.clone(), value.value)).collect()

@@ -22,6 +22,7 @@ mod webhooks;
 use pontoon_consensus::Consensus;
 use pontoon_kit::CancellationToken;
 
+use crate::autoscale::ScalingStatuses;
 use crate::blobs::{BlobStore, Fetcher};
 use crate::config::Config;
 use crate::history::History;
@@ -64,6 +65,7 @@ pub(crate) struct Leader<'a> {
     pub(crate) store: &'a BlobStore,
     pub(crate) fetcher: &'a Fetcher,
     pub(crate) usage: &'a UsageReports,
+    pub(crate) scaling: &'a ScalingStatuses,
     pub(crate) history: &'a History,
     pub(crate) logs: &'a Logs,
     pub(crate) terminals: &'a Terminals,
@@ -147,6 +149,7 @@ impl Leader<'_> {
             requests: self.requests.clone(),
             usage: self.usage.clone(),
             history: self.history.clone(),
+            statuses: self.scaling.clone(),
         };
         tasks.spawn("the scaling of apps", until(stopping(), autoscaler.run()));
 

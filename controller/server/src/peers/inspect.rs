@@ -11,8 +11,8 @@ use pontoon_proto::known::RELEASE_STORAGE;
 use pontoon_proto::services::peers_client::PeersClient;
 use pontoon_proto::{
     ConnectedReply, ConnectedRequest, DescribeRequest, EdgeProgressRequest, HistoryReply, HistoryRequest,
-    InspectRequest, Inspected, MeasureRequest, MeasuredReply, RequestStatsReply, RequestStatsRequest, SealingKeysReply,
-    SealingKeysRequest, UsageReply, UsageRequest,
+    InspectRequest, Inspected, MeasureRequest, MeasuredReply, RequestStatsReply, RequestStatsRequest, ScalingReply,
+    ScalingRequest, SealingKeysReply, SealingKeysRequest, UsageReply, UsageRequest,
 };
 use tokio::time::timeout;
 use tonic::{Code, Request, Status};
@@ -111,6 +111,15 @@ pub(crate) async fn usage_all(from: ControllerId, others: &[Peer]) -> Vec<UsageR
     let ask =
         |mut client: PeersClient<Link>, _| async move { Ok(client.usage(UsageRequest { from }).await?.into_inner()) };
     ask_all(others, ask).await
+}
+
+/// The autoscaler's latest evaluation of an app.
+pub(crate) async fn scaling_of(from: ControllerId, leader: Peer, app: &AppName) -> Option<ScalingReply> {
+    let ask = |mut client: PeersClient<Link>, _| {
+        let question = ScalingRequest { from, app: app.clone() };
+        async move { Ok(client.scaling(question).await?.into_inner()) }
+    };
+    ask_all(&[leader], ask).await.pop()
 }
 
 /// The edge table version of each balancer that is connected to `others`.

@@ -9,6 +9,6 @@ mod service;
 pub use admin_token::{AdminTokenError, create_admin_token};
 pub(crate) use inspect::{
     PeerStatus, connected_all, edge_progress_all, history_of, inspect, inspect_all, measure_all, release_storage_all,
-    requests_all, sealing_keys_all, usage_all,
+    requests_all, scaling_of, sealing_keys_all, usage_all,
 };
 pub use service::PeersService;

@@ -14,8 +14,9 @@ use pontoon_proto::{
     BusyServos, ConnectedReply, ConnectedRequest, DescribeRequest, Described, EdgeProgress, EdgeProgressRequest,
     HistoryReply, HistoryRequest, InspectRequest, Inspected, LogChunk, LogRequest, MeasureRequest, MeasuredReply,
     MembershipReply, MembershipRequest, ProposeReply, ProposeRequest, ReadIndexReply, ReadIndexRequest, RejoinReply,
-    RejoinRequest, RelayBatch, Relayed, RequestStatsReply, RequestStatsRequest, SealingKeysReply, SealingKeysRequest,
-    TailChunk, TailRequest, TerminalPart, TunnelAnswer, TunnelPart, UsageReply, UsageRequest, known,
+    RejoinRequest, RelayBatch, Relayed, RequestStatsReply, RequestStatsRequest, ScalingReply, ScalingRequest,
+    SealingKeysReply, SealingKeysRequest, TailChunk, TailRequest, TerminalPart, TunnelAnswer, TunnelPart, UsageReply,
+    UsageRequest, known,
 };
 use tokio::sync::watch;
 use tokio_stream::wrappers::ReceiverStream;
@@ -25,6 +26,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::admission::{Admission, Requester};
 use super::inspect::inspect;
 use crate::audit::{AuditLog, Span};
+use crate::autoscale::ScalingStatuses;
 use crate::blobs::{BlobStore, parts, receive};
 use crate::history::History;
 use crate::leader::LeaderMemory;
@@ -64,6 +66,7 @@ pub struct PeersService {
     pub history: History,
     /// What the hosts of those agents use.
     pub usage: UsageReports,
+    pub scaling: ScalingStatuses,
     /// Live tails of their requests.
     pub tails: Tails,
     /// The edge table versions of those balancers.
@@ -205,6 +208,11 @@ impl PeersRpc for PeersService {
         let (history, HistoryRequest { hours, after, .. }) = (self.history.clone(), request.into_inner());
         let reading = tokio::task::spawn_blocking(move || history.answer(hours, after)).await;
         reading.map(Response::new).map_err(|error| Status::internal(error.to_string()))
+    }
+
+    async fn scaling(&self, request: Request<ScalingRequest>) -> RpcResult<ScalingReply> {
+        self.check_sender(&request, request.get_ref().from)?;
+        Ok(Response::new(self.scaling.answer(&request.get_ref().app)))
     }
 
     async fn usage(&self, request: Request<UsageRequest>) -> RpcResult<UsageReply> {

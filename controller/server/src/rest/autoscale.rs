@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
-use pontoon_api::autoscale::{Autoscale, Forecast, ForecastHour};
+use pontoon_api::autoscale::{Autoscale, Forecast, ForecastHour, HoldReason, Load, ScalingStatus};
 use pontoon_core::command;
-use pontoon_model::{AppName, AutoscaleRules, ForecastMode, Process, ProcessName};
+use pontoon_model::{App, AppName, AutoscaleRow, AutoscaleRules, ForecastMode, Process, ProcessName};
 
 use super::Api;
 use super::apps::find;
@@ -14,7 +14,7 @@ use super::change::Applied;
 use super::error::{ApiError, ApiResult};
 use super::extract::{Json, Key, Path, Snapshot};
 use crate::autoscale::forecast::hour_of;
-use crate::autoscale::{past_of, times};
+use crate::autoscale::{ByProcess, ScalingStatuses, past_of, times};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -31,7 +31,30 @@ pub(super) async fn show(
         None => None,
     };
     let decisions = row.decisions.iter().cloned().collect();
-    Ok(Json(Autoscale { rules: row.rules.clone(), metrics: row.metrics.clone(), decisions, forecast }))
+    let status = status(&api, app, row).await;
+    Ok(Json(Autoscale { rules: row.rules.clone(), metrics: row.metrics.clone(), status, decisions, forecast }))
+}
+
+/// The leader's latest evaluation of each process type, or why there is none.
+async fn status(api: &Api, app: &App, row: &AutoscaleRow) -> ByProcess {
+    let (own, leader) = (api.consensus.id(), api.leadership.borrow().leader);
+    let evaluated = match leader.map(|id| (id, api.members.peers.get(id))) {
+        None => Err("the cluster has no leader; see `pontoon status`"),
+        Some((id, _)) if id == own => Ok(api.scaling.of(&app.name)),
+        Some((_, peer)) => async { ScalingStatuses::at_leader(own, peer?, &app.name).await }
+            .await
+            .ok_or("the leader does not report why: it is not responding, or runs an older version"),
+    };
+    let of_process = |process: &ProcessName| {
+        let why = match evaluated.as_ref().map(|all| all.get(process)) {
+            Ok(Some(status)) => return status.clone(),
+            Ok(None) => "the leader has not evaluated the rules yet; it does so every 10 s",
+            Err(why) => why,
+        };
+        let servos = app.scale_of(process).count.total();
+        ScalingStatus { servos, load: Load::default(), hold: Some(HoldReason::NotEvaluated), why: why.to_owned() }
+    };
+    row.rules.keys().map(|process| (process.clone(), of_process(process))).collect()
 }
 
 async fn forecast(

@@ -75,6 +75,7 @@ use pontoon_model::{ApiToken, ControllerName};
 use tokio::sync::watch;
 
 use crate::audit::AuditLog;
+use crate::autoscale::ScalingStatuses;
 use crate::blobs::{BlobStore, Fetcher, Replicator};
 use crate::download::Downloads;
 use crate::history::History;
@@ -162,6 +163,8 @@ pub struct ApiParts {
     pub requests: RequestStats,
     /// What the hosts of those agents use.
     pub usage: UsageReports,
+    /// Why apps are or are not being scaled.
+    pub scaling: ScalingStatuses,
     /// What apps and hosts did and used earlier.
     pub history: History,
     /// Live tails of requests.

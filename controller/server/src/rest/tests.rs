@@ -104,6 +104,7 @@ impl Fixture {
             terminals: crate::sessions::Terminals::new(AgentDirectory::default(), peers.clone()),
             connected: crate::sessions::ConnectedMachines::default(),
             requests: crate::requests::RequestStats::default(),
+            scaling: crate::autoscale::ScalingStatuses::default(),
             usage: crate::usage::UsageReports::default(),
             history: crate::history::History::new(folder.path()),
             tails: crate::sessions::Tails::new(peers),

@@ -14,7 +14,7 @@ use pontoon_proto::{
     AdminTokenRequest, AgentMessage, BalancerMessage, ConnectedRequest, DescribeRequest, EdgeProgressRequest,
     HistoryRequest, InspectRequest, METHODS, MayCall, MeasureRequest, MembershipReply, MembershipRequest, Purpose,
     RaftMessage, ReadIndexRequest, RejoinRequest, RelayBatch, RenewReply, RenewRequest, RequestStatsRequest,
-    SealingKeysRequest, TunnelPart, TunnelRequest, UsageRequest,
+    ScalingRequest, SealingKeysRequest, TunnelPart, TunnelRequest, UsageRequest,
 };
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -55,6 +55,7 @@ const MATRIX: &[(&str, &[&str], MayCall)] = &[
             "EdgeProgress",
             "SealingKeys",
             "Usage",
+            "Scaling",
             "History",
         ],
         MayCall::Controller,
@@ -254,6 +255,9 @@ async fn as_another(cluster: &Cluster, path: &str) -> Option<Result<(), Status>>
         "/pontoon.Peers/History" => peers.history(HistoryRequest { from, hours: false, after: 0 }).await.map(drop),
         "/pontoon.Peers/CreateAdminToken" => {
             peers.create_admin_token(AdminTokenRequest { hash: pontoon_model::Digest::of(b"") }).await.map(drop)
+        }
+        "/pontoon.Peers/Scaling" => {
+            peers.scaling(ScalingRequest { from, app: "shop".parse().unwrap() }).await.map(drop)
         }
         "/pontoon.Peers/Usage" => peers.usage(UsageRequest { from }).await.map(drop),
         "/pontoon.Peers/EdgeProgress" => peers.edge_progress(EdgeProgressRequest { from }).await.map(drop),
