@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use serde_json::{Value, json};
 
 use crate::cluster::free_ports;
@@ -146,6 +146,19 @@ impl Pebble {
         Ok(program)
     }
 
+    /// Starts `tests/acme_proxy.py` in front of it. From then on, [`Pebble::directory`] is that of the proxy.
+    pub fn add_faults(&mut self) -> Result<()> {
+        let proxy = free_ports(1)?[0];
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/acme_proxy.py");
+        let mut command = Command::new("python3");
+        command.arg(script).args([proxy.port().to_string(), self.address.to_string()]);
+        command.args(["pebble-cert.pem", "pebble-key.pem"].map(|name| self.folder.join(name))).arg(&self.ca_file);
+        // Pebble stays the last process.
+        self.processes.insert(0, command.stdin(Stdio::null()).spawn().context("python3 does not start")?);
+        self.address = proxy;
+        until("the proxy of the ACME directory", PATIENCE, || self.get(&format!("{proxy}/dir")).map(drop))
+    }
+
     pub fn directory(&self) -> String {
         format!("https://{}/dir", self.address)
     }
@@ -199,6 +212,8 @@ impl Pebble {
 fn for_loopback() -> Result<(String, String, String)> {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    // OpenSSL takes a certificate with its issuer's name for self-signed.
+    params.distinguished_name.push(DnType::CommonName, "authority of the directory");
     let (ca_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
     let authority = params.self_signed(&ca_key)?.pem();
     let leaf = CertificateParams::new(["127.0.0.1".to_owned()])?.signed_by(&key, &Issuer::new(params, ca_key))?;

@@ -1,5 +1,5 @@
 //! Certificates from an ACME directory, with pebble as the authority: both kinds of validation at both balancers,
-//! readable errors, renewal, and a leader that dies in the middle of an order.
+//! readable errors, renewal, rate limits, slow orders, and a leader that dies in the middle of an order.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -152,6 +152,36 @@ fn a_domain_gets_a_certificate_by_either_proof_keeps_one_and_says_what_is_in_the
     cluster.run(&["acme", "off"])?.ok()?;
     ensure!(cluster.json(&["acme", "show"])?["on"] == false, "none any more");
     ensure!(ordered(&cluster)?.len() == 1, "what there is goes on until its end");
+    drop(pebble);
+    cluster.run(&["domain", "remove", DOMAIN, "--app", APP])?.ok()?;
+    a_rate_limit_holds_back_one_name_and_a_slow_order_is_continued(&cluster)
+}
+
+fn a_rate_limit_holds_back_one_name_and_a_slow_order_is_continued(cluster: &Cluster) -> Result<()> {
+    let (limited, slow) = ("limited.other.test", "slow.example.test");
+    let folder = tempfile::tempdir()?;
+    let mut pebble = Pebble::start(folder.path(), options(cluster))?;
+    pebble.add_faults()?;
+    set(cluster, &pebble, &[])?;
+    let until_error = |name: &str, why: &str| {
+        until(&format!("the error of {name}"), PATIENCE, || {
+            let row = shown(cluster, name)?;
+            ensure!(row["error"].as_str().is_some_and(|error| error.contains(why)), "{row}");
+            Ok(row)
+        })
+    };
+    cluster.run(&["domain", "add", limited, "--app", APP])?.ok()?;
+    let row = until_error(limited, "too many certificates")?;
+    ensure!(row["next"].as_u64() > Some(millis() + 23 * HOUR.as_millis() as u64), "it obeys Retry-After: {row}");
+
+    cluster.run(&["domain", "add", slow, "--app", APP])?.ok()?;
+    // Once in the validation, and once after the certificate request.
+    for _ in 0..2 {
+        until_error(slow, "the authority is slow")?;
+        cluster.run(&["acme", "retry", slow])?.ok()?;
+    }
+    until_shown_by_each(cluster, slow, &pebble)?;
+    ensure!(pebble.orders() == 1, "the first order was completed: {}", pebble.log());
     Ok(())
 }
 

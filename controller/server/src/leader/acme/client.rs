@@ -1,8 +1,8 @@
 //! The HTTP client for ACME: with our TLS and roots instead of the library's, limits for time and size, and
 //! `Retry-After`.
 
+use std::cell::Cell;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use bytes::{Bytes, BytesMut};
@@ -28,29 +28,23 @@ const MAX_RESPONSE: usize = 256 * 1024;
 /// Longest `Retry-After` that is obeyed.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(24 * 3600);
 
-/// The `Retry-After` of the authority's last refusal. Clones share it.
-#[derive(Debug, Clone, Default)]
-pub(super) struct RetryAfter(Arc<Mutex<Option<Duration>>>);
+tokio::task_local! {
+    /// The library's errors do not carry the header, and concurrent orders share one client.
+    static RETRY_AFTER_REFUSAL: Cell<Option<Duration>>;
+}
 
-impl RetryAfter {
-    pub(super) fn take(&self) -> Option<Duration> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
-    }
-
-    fn set(&self, retry_after: Option<Duration>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = retry_after;
-    }
+/// Runs `requests`, and also returns the `Retry-After` of the last refusal among them.
+pub(super) async fn with_retry_after<T>(requests: impl Future<Output = T>) -> (T, Option<Duration>) {
+    RETRY_AFTER_REFUSAL.scope(Cell::new(None), async { (requests.await, RETRY_AFTER_REFUSAL.with(Cell::get)) }).await
 }
 
 /// An HTTP client for one authority.
 pub(super) struct AuthorityClient {
     client: reqwest::Client,
-    retry_after: RetryAfter,
 }
 
 impl AuthorityClient {
-    /// For the directory of `settings`; `retry_after` receives what it asks for.
-    pub(super) fn new(settings: &AcmeSettings, retry_after: RetryAfter) -> Result<Self, Failure> {
+    pub(super) fn new(settings: &AcmeSettings) -> Result<Self, Failure> {
         let broken = |why: String| Failure::Here { why };
         let roots = match &settings.authority {
             Some(pem) => private_roots(pem)?,
@@ -63,7 +57,7 @@ impl AuthorityClient {
             .timeout(REQUEST_TIMEOUT)
             .build()
             .map_err(|error| broken(with_causes(&error)))?;
-        Ok(Self { client, retry_after })
+        Ok(Self { client })
     }
 }
 
@@ -88,7 +82,7 @@ impl HttpClient for AuthorityClient {
         &self,
         request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
-        let (client, retry_after) = (self.client.clone(), self.retry_after.clone());
+        let client = self.client.clone();
         Box::pin(async move {
             let (parts, body) = request.into_parts();
             let body = match body.collect().await {
@@ -99,7 +93,9 @@ impl HttpClient for AuthorityClient {
             let sent = client.request(parts.method, parts.uri.to_string()).headers(parts.headers).body(body).send();
             let mut answer = sent.await.map_err(other)?;
             if !answer.status().is_success() {
-                retry_after.set(parse_retry_after(answer.headers(), SystemTime::now()));
+                let retry_after = parse_retry_after(answer.headers(), SystemTime::now());
+                // Fails outside of `with_retry_after`, where nobody asks for it.
+                let _ = RETRY_AFTER_REFUSAL.try_with(|last| last.set(retry_after));
             }
             let mut text = BytesMut::new();
             while let Some(part) = answer.chunk().await.map_err(other)? {

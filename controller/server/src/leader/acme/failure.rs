@@ -88,11 +88,25 @@ impl Failure {
         own.max(retry_after.unwrap_or_default())
     }
 
-    /// How long the authority wants no other request either.
+    /// How long the orders of all other names must wait, too.
     pub(super) fn pause(&self, retry_after: Option<Duration>) -> Option<Duration> {
         match self {
-            Self::Refused(problem) if is(problem, "rateLimited") => Some(retry_after.unwrap_or(RATE_LIMITED_WAIT)),
-            _ => retry_after,
+            Self::Refused(problem) if is(problem, "rateLimited") => {
+                limits_all_names(problem).then(|| retry_after.unwrap_or(RATE_LIMITED_WAIT))
+            }
+            Self::Refused(_) | Self::Authority { .. } => retry_after,
+            _ => None,
+        }
+    }
+
+    /// Whether an order that the authority is working on may still succeed after this.
+    pub(super) fn is_temporary(&self) -> bool {
+        match self {
+            Self::Slow | Self::Authority { .. } => true,
+            Self::Refused(problem) => {
+                ["rateLimited", "serverInternal", "badNonce"].iter().any(|kind| is(problem, kind))
+            }
+            _ => false,
         }
     }
 
@@ -118,7 +132,10 @@ impl Failure {
                 "no balancer is connected, so nothing would answer when the authority looks at {host}; start one (`pontoon \
                  balancers` lists them)"
             ),
-            Self::Slow => "the authority took too long to validate the name or to issue the certificate".to_owned(),
+            Self::Slow => {
+                "the authority is slow to validate the name or to issue the certificate; the cluster keeps asking"
+                    .to_owned()
+            }
             Self::Here { why } => why.clone(),
             Self::NotCommitted(error) => error.to_string(),
         };
@@ -128,6 +145,14 @@ impl Failure {
 
 fn is(problem: &Problem, kind: &str) -> bool {
     problem.r#type.as_deref().and_then(|text| text.strip_prefix(URN)) == Some(kind)
+}
+
+/// Whether a rate limit concerns the whole account, or the authority is overloaded. Most limits concern one name or one
+/// registered domain. ACME has no field for the scope, so this knows Let's Encrypt's wording; after an account-wide limit
+/// in other words, each name is refused once and then waits by itself.
+fn limits_all_names(problem: &Problem) -> bool {
+    let detail = problem.detail.as_deref().unwrap_or_default();
+    problem.status == Some(503) || ["too many new orders", "Service busy"].iter().any(|words| detail.contains(words))
 }
 
 /// Whether another method may succeed where this one failed. Errors about the name itself concern all methods.
@@ -189,8 +214,10 @@ fn unproven(host: &str, tried: &[(ProofMethod, Problem)], balancers: &[IpAddr]) 
 }
 
 fn refused(problem: &Problem) -> String {
-    let advice = if is(problem, "rateLimited") {
-        "the authority accepts no more orders for now; the order is retried by itself"
+    let advice = if is(problem, "rateLimited") && limits_all_names(problem) {
+        "the authority accepts no more orders for now; all names wait and are retried automatically"
+    } else if is(problem, "rateLimited") {
+        "the authority's rate limit holds back this name; the order is retried automatically"
     } else if is(problem, "externalAccountRequired") {
         "this authority requires an account with it: create one there, and pass its EAB key id and HMAC key to `pontoon acme set \
          --eab-kid … --eab-hmac …`"
@@ -270,7 +297,7 @@ mod tests {
             (Failure::NoRecord { why: "no such zone".into() }, ["`acme_dns_hook`", "a.b is yours", "no such zone"]),
             (both, ["`acme_dns_hook` could not", "no such zone; and the authority", "cannot reach a.b"]),
             (unproven(&[(http, "caa")]), ["CAA record", "forbids this authority", "its words"]),
-            (Failure::Refused(problem("rateLimited", "too many")), ["no more orders", "by itself", "too many"]),
+            (Failure::Refused(problem("rateLimited", "too many")), ["this name", "automatically", "too many"]),
             (Failure::Refused(problem("externalAccountRequired", "who?")), ["EAB key id", "--eab-kid", "who?"]),
             (Failure::Refused(problem("rejectedIdentifier", "policy")), ["for this name", "--except", "policy"]),
             (Failure::Authority { why: "refused".into() }, ["cannot be reached", "refused", "pontoon acme show"]),
@@ -287,7 +314,7 @@ mod tests {
 
     #[test]
     fn waits_obey_retry_after_and_grow_with_the_number_of_failures() {
-        let limited = || Failure::Refused(problem("rateLimited", "x"));
+        let limited = || Failure::Refused(problem("rateLimited", "too many new orders (300) from this account"));
         let hours = Duration::from_secs(7 * 3600);
         let retry_after = Some(hours);
         assert_eq!((limited().wait(1, retry_after), limited().pause(retry_after)), (hours, retry_after));
@@ -298,6 +325,26 @@ mod tests {
         assert_eq!(unproven.wait(1, retry_after), hours);
         assert_eq!(Failure::NoBalancer.wait(1, None), FIRST_WAIT);
         assert_eq!(Failure::Slow.wait(u32::MAX, None), MAX_WAIT);
+    }
+
+    #[test]
+    fn a_limit_of_one_name_or_domain_pauses_no_other_name() {
+        let retry_after = Some(Duration::from_secs(20 * 3600));
+        for detail in [
+            "too many certificates (50) already issued for \"example.org\" in the last 168h0m0s",
+            "too many certificates (5) already issued for this exact set of identifiers in the last 168h0m0s",
+            "too many failed authorizations (5) for \"a.example.org\" in the last 1h0m0s",
+            "the words of another authority",
+        ] {
+            let limited = Failure::Refused(problem("rateLimited", detail));
+            assert_eq!(
+                (Some(limited.wait(1, retry_after)), limited.pause(retry_after)),
+                (retry_after, None),
+                "{detail}"
+            );
+        }
+        let overloaded = Problem { status: Some(503), ..problem("rateLimited", "later") };
+        assert_eq!(Failure::Refused(overloaded).pause(retry_after), retry_after);
     }
 
     #[test]

@@ -2,11 +2,12 @@
 //! after two thirds of its life.
 //!
 //! [`pontoon_core::certificates`] decides from the state alone which order is due when, so a new leader continues where
-//! the former one stopped and starts unfinished orders again. [`order`] performs one order, [`dns`] and the balancers
-//! answer its challenges, [`failure`] explains why there is no certificate, [`client`] speaks HTTP with the authority,
-//! and [`account`] stores the account.
+//! the former one stopped and starts unfinished orders again. [`attempt`] records the result of an [`order`], [`dns`] and
+//! the balancers answer its challenges, [`failure`] explains why there is no certificate, [`client`] speaks HTTP with the
+//! authority, and [`account`] stores the account.
 
 mod account;
+mod attempt;
 mod client;
 mod dns;
 mod failure;
@@ -16,31 +17,28 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use data_encoding::BASE64URL_NOPAD;
 use instant_acme::{Account, ExternalAccountKey, NewAccount};
-use pontoon_core::apply::edge::MAX_CERTIFICATES;
 use pontoon_core::certificates::{self, Due};
-use pontoon_core::command::{NoteAcmeAccount, NoteOrder, PutCertificate, RemoveCertificate, SetChallenge};
+use pontoon_core::command::{NoteAcmeAccount, NoteOrder, RemoveCertificate};
 use pontoon_core::{Acme, Command, Edge, State};
 use pontoon_model::{
-    AcmeAccount, AcmeRow, AcmeSettings, Certificate, ControllerId, ExternalAccount, OrderRow, SecretPlace, Timestamp,
-    Trouble,
+    AcmeAccount, AcmeRow, AcmeSettings, ControllerId, ExternalAccount, OrderRow, SecretPlace, Timestamp, Trouble,
 };
 use tokio::sync::watch;
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::certificate_chain;
 use crate::sealing::{SealError, SealingKeys};
 use crate::sessions::Heartbeats;
-use client::{AuthorityClient, RetryAfter};
+use attempt::Ended;
+use client::{AuthorityClient, with_retry_after};
 pub use dns::DnsHook;
 use failure::Failure;
-use order::{Issued, OrderContext};
+use order::{OpenOrder, OrderContext};
 use pontoon_consensus::{Leadership, Peers, Proposer, StateFeed};
 
 /// How often it is checked whether an order is due: people wait for the first certificate.
@@ -48,10 +46,6 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Concurrent orders. A thousand names take an hour, and authorities limit the orders of an account (Let's Encrypt: 300
 /// in three hours).
 const MAX_ORDERS: usize = 4;
-/// Time limit of an order without a DNS hook. It covers both other methods; each request has its own timeout.
-const ORDER_TIMEOUT: Duration = Duration::from_secs(5 * 60);
-/// Added to it with a DNS hook, which runs one call at a time: each concurrent order adds and removes a record.
-const HOOK_ALLOWANCE: Duration = dns::HOOK_TIMEOUT.saturating_mul(2 * MAX_ORDERS as u32);
 /// A new leader starts an unfinished order of the former one again after this time. Orders usually take seconds.
 const TAKEOVER_AFTER: Duration = Duration::from_secs(20);
 
@@ -112,23 +106,33 @@ fn external_key(external: &ExternalAccount) -> Result<ExternalAccountKey, Failur
     Ok(ExternalAccountKey::new(external.kid.clone(), &key))
 }
 
-/// How an order ended.
-struct OrderEnd {
-    /// How long the authority wants no other request either.
-    pause: Option<Duration>,
+/// A time in which the authority wants no orders.
+struct Pause {
+    until: Instant,
+    /// The name whose order was refused; `None` if the account was.
+    host: Option<String>,
+}
+
+impl Pause {
+    /// `acme retry` ends it early, by removing the refused order.
+    fn holds(&self, state: &State) -> bool {
+        self.until > Instant::now() && self.host.as_ref().is_none_or(|host| state.acme().order(host).is_some())
+    }
 }
 
 /// The orders of one term of this controller as leader.
 struct LeaderTerm {
     feed: StateFeed,
     context: OrderContext,
-    orders: JoinSet<OrderEnd>,
+    orders: JoinSet<Ended>,
     under_way: BTreeMap<Id, String>,
+    /// Orders that the authority is slow to finish, with their keys, by host name.
+    open: BTreeMap<String, OpenOrder>,
     /// The account, and the version of the settings that it belongs to.
-    account: Option<(u64, Account, RetryAfter)>,
+    account: Option<(u64, Account)>,
     /// Version of the current settings.
     version: u64,
-    paused_until: Option<Instant>,
+    pause: Option<Pause>,
     last_due: Option<(Arc<Edge>, Arc<Acme>, Due)>,
 }
 
@@ -147,9 +151,10 @@ impl LeaderTerm {
             context,
             orders: JoinSet::new(),
             under_way: BTreeMap::new(),
+            open: BTreeMap::new(),
             account: None,
             version: 0,
-            paused_until: None,
+            pause: None,
             last_due: None,
         }
     }
@@ -171,7 +176,7 @@ impl LeaderTerm {
             self.write(RemoveCertificate { fingerprint }).await;
         }
         let Some(row) = state.acme().row() else {
-            self.orders.abort_all();
+            self.abandon_orders();
             self.account = None;
             return;
         };
@@ -179,10 +184,13 @@ impl LeaderTerm {
             // Somebody has changed the settings and wants to see whether they work, so do not wait; running orders used
             // the old ones.
             self.version = row.version;
-            self.paused_until = None;
-            self.orders.abort_all();
+            self.pause = None;
+            self.abandon_orders();
         }
-        if self.paused_until.is_some_and(|until| until > Instant::now()) {
+        // After `acme retry`, a name has no order in the state but is due.
+        self.open.retain(|host, _| state.acme().order(host).is_some() || due.hosts.contains(host));
+        self.pause.take_if(|pause| !pause.holds(&state));
+        if self.pause.is_some() {
             return;
         }
         let busy: BTreeSet<&String> = self.under_way.values().collect();
@@ -191,7 +199,7 @@ impl LeaderTerm {
         if self.is_ready(row) && waiting.len() == 0 {
             return;
         }
-        let Some((account, retry_after)) = self.open_account(row).await else { return };
+        let Some(account) = self.open_account(row).await else { return };
         while self.orders.len() < MAX_ORDERS
             && let Some(host) = waiting.next()
         {
@@ -204,15 +212,18 @@ impl LeaderTerm {
             if !self.write(NoteOrder { host: host.clone(), order: Some(started) }).await {
                 return;
             }
-            let order = run_order(
-                self.feed.clone(),
-                self.context.clone(),
-                (account.clone(), retry_after.clone()),
-                host.clone(),
-            );
-            let id = self.orders.spawn(order).id();
+            let open = self.open.remove(&host);
+            let attempt = attempt::run(self.feed.clone(), self.context.clone(), account.clone(), host.clone(), open);
+            let id = self.orders.spawn(attempt).id();
             self.under_way.insert(id, host);
         }
+    }
+
+    fn abandon_orders(&mut self) {
+        // Dropping the set also discards results that were not collected yet.
+        self.orders = JoinSet::new();
+        self.under_way.clear();
+        self.open.clear();
     }
 
     /// Whether there is an account and the authority knows the contact address of the settings.
@@ -239,34 +250,29 @@ impl LeaderTerm {
         due
     }
 
-    fn end(&mut self, ended: Result<(Id, OrderEnd), JoinError>) {
-        let (id, pause) = match ended {
-            Ok((id, OrderEnd { pause })) => (id, pause),
-            Err(error) => {
-                if error.is_panic() {
-                    tracing::error!(%error, "a certificate order panicked");
-                }
-                (error.id(), None)
-            }
-        };
-        self.under_way.remove(&id);
+    fn end(&mut self, ended: Result<(Id, Ended), JoinError>) {
+        let (id, Ended { pause, open }) = ended.unwrap_or_else(|error| {
+            tracing::error!(%error, "a certificate order panicked");
+            (error.id(), Ended::default())
+        });
+        let Some(host) = self.under_way.remove(&id) else { return };
         if let Some(pause) = pause {
             tracing::warn!("the ACME authority accepts no orders for {pause:?}");
-            self.paused_until = Some(Instant::now() + pause);
+            self.pause = Some(Pause { until: Instant::now() + pause, host: Some(host.clone()) });
         }
+        self.open.extend(open.map(|open| (host, open)));
     }
 
     /// The account with the authority, created if there is none; `None` if that fails.
-    async fn open_account(&mut self, row: &AcmeRow) -> Option<(Account, RetryAfter)> {
-        if let Some((_, account, retry_after)) = self.account.as_ref().filter(|(version, _, _)| *version == row.version)
-        {
+    async fn open_account(&mut self, row: &AcmeRow) -> Option<Account> {
+        if let Some((_, account)) = self.account.as_ref().filter(|(version, _)| *version == row.version) {
             // An order may have found that the authority does not know the account any more.
             if row.account.as_ref().is_some_and(|known| known.url == account.id()) {
-                return Some((account.clone(), retry_after.clone()));
+                return Some(account.clone());
             }
         }
-        let retry_after = RetryAfter::default();
-        match open_or_create(row, retry_after.clone(), &self.context.sealing).await {
+        let (opened, retry_after) = with_retry_after(open_or_create(row, &self.context.sealing)).await;
+        match opened {
             Ok((account, made)) => {
                 let sealed = made.map(|made| self.seal(made)).transpose();
                 let made = sealed
@@ -282,19 +288,19 @@ impl LeaderTerm {
                     let what = if row.account.is_some() { "has the new contact address" } else { "created an account" };
                     tracing::info!(directory = row.settings.directory, account = made.url, "the ACME authority {what}");
                 }
-                self.account = Some((row.version, account.clone(), retry_after.clone()));
-                Some((account, retry_after))
+                self.account = Some((row.version, account.clone()));
+                Some(account)
             }
             Err(failure) => {
                 let failures = row.trouble.as_ref().map_or(0, |trouble| trouble.failures).saturating_add(1);
-                let wait = failure.wait(failures, retry_after.take());
+                let wait = failure.wait(failures, retry_after);
                 let error = failure.explain("the names", &[]);
                 tracing::warn!(
                     directory = row.settings.directory,
                     error,
                     "no certificates can be ordered for {wait:?}"
                 );
-                self.paused_until = Some(Instant::now() + wait);
+                self.pause = Some(Pause { until: Instant::now() + wait, host: None });
                 let trouble = Some(Trouble { failures, error, at: self.feed.now() });
                 // If the authority does not know the account, a new one is created.
                 let account = row.account.clone().filter(|_| !failure.is_unknown_account());
@@ -334,14 +340,10 @@ async fn write(feed: &StateFeed, context: &OrderContext, command: Command) -> bo
 }
 
 /// Opens the account of the settings, or creates it. Also returns what to store if it was created or changed.
-async fn open_or_create(
-    row: &AcmeRow,
-    retry_after: RetryAfter,
-    keys: &SealingKeys,
-) -> Result<(Account, Option<AcmeAccount>), Failure> {
+async fn open_or_create(row: &AcmeRow, keys: &SealingKeys) -> Result<(Account, Option<AcmeAccount>), Failure> {
     let row = keys.open_acme(row).map_err(|error| Failure::Here { why: error.to_string() })?;
     let settings = &row.settings;
-    let builder = Account::builder_with_http(Box::new(AuthorityClient::new(settings, retry_after)?));
+    let builder = Account::builder_with_http(Box::new(AuthorityClient::new(settings)?));
     let contact = format!("mailto:{}", settings.email);
     if let Some(known) = &row.account {
         let account = builder.from_credentials(account::credentials(known)?).await?;
@@ -357,89 +359,4 @@ async fn open_or_create(
     let (account, credentials) = builder.create(&new, settings.directory.clone(), external.as_ref()).await?;
     let made = account::store(account.id().to_owned(), &credentials, &settings.email)?;
     Ok((account, Some(made)))
-}
-
-/// Performs one order and records its result.
-async fn run_order(
-    feed: StateFeed,
-    context: OrderContext,
-    (account, retry_after): (Account, RetryAfter),
-    host: String,
-) -> OrderEnd {
-    let made = if has_room(&feed, &host) {
-        let limit = ORDER_TIMEOUT + context.dns.as_ref().map_or(Duration::ZERO, |_| HOOK_ALLOWANCE);
-        let ordered = timeout(limit, context.order(&account, &host)).await;
-        ordered.unwrap_or(Err(Failure::Slow)).and_then(|made| Ok((checked(&feed, &context, &made)?, made.method)))
-    } else {
-        Err(Failure::Here {
-            why: format!("there are {MAX_CERTIFICATES} certificates already; remove some with `pontoon cert remove`"),
-        })
-    };
-    let failure = match made {
-        Ok((certificate, method)) => {
-            let ends = certificate.ends;
-            // Applying this replaces the former certificate, ends the order and removes its challenge in one step.
-            match context.proposer.propose(PutCertificate { certificate }.into()).await {
-                Ok((_, index)) => {
-                    tracing::info!(host, ?method, %ends, "got a certificate");
-                    drop(timeout(CHECK_EVERY, feed.at(index)).await);
-                    return OrderEnd { pause: None };
-                }
-                Err(error) => Failure::NotCommitted(error),
-            }
-        }
-        Err(failure) => failure,
-    };
-    note_failure(&feed, &context, &host, &failure, retry_after.take()).await
-}
-
-async fn note_failure(
-    feed: &StateFeed,
-    context: &OrderContext,
-    host: &str,
-    failure: &Failure,
-    retry_after: Option<Duration>,
-) -> OrderEnd {
-    write(feed, context, SetChallenge { host: host.to_owned(), challenge: None }.into()).await;
-    let (state, now) = (feed.snapshot(), feed.now());
-    if failure.is_unknown_account()
-        && let Some(row) = state.acme().row()
-    {
-        write(feed, context, NoteAcmeAccount { of: row.version, account: None, trouble: None }.into()).await;
-    }
-    // Without an order, the host name or the settings were removed, or somebody asked for an immediate retry.
-    if let Some(order) = state.acme().order(host) {
-        let failures = order.trouble.as_ref().map_or(0, |trouble| trouble.failures).saturating_add(1);
-        let error = failure.explain(host, &addresses(&state));
-        let wait = failure.wait(failures, retry_after);
-        tracing::warn!(host, error, "could not get a certificate; trying again in {wait:?}");
-        let trouble = Some(Trouble { failures, error, at: now });
-        let order = OrderRow { trouble, next_try: now.plus(wait), ..OrderRow::clone(order) };
-        write(feed, context, NoteOrder { host: host.to_owned(), order: Some(order) }.into()).await;
-    }
-    OrderEnd { pause: failure.pause(retry_after) }
-}
-
-/// Whether the cluster may store one more certificate, or the new one replaces another.
-fn has_room(feed: &StateFeed, host: &str) -> bool {
-    feed.look(|state| {
-        let certificates = || state.edge().certificates();
-        certificates().count() < MAX_CERTIFICATES || certificates().any(|row| row.names == [host])
-    })
-}
-
-/// Checks an ordered certificate and encrypts its key.
-fn checked(feed: &StateFeed, context: &OrderContext, made: &Issued) -> Result<Certificate, Failure> {
-    let certificate = certificate_chain::parse_ordered(&made.chain, &made.key)
-        .map_err(|error| Failure::Authority { why: format!("its certificate cannot be used: {error}") })?;
-    let place = SecretPlace::Certificate(certificate.fingerprint);
-    let key = context.sealing.seal(feed.snapshot().trust(), &place, &certificate.key.0);
-    let key = key.map_err(|error| Failure::Here { why: error.to_string() })?;
-    Ok(Certificate { key, ..certificate })
-}
-
-/// The distinct addresses at which users reach the balancers.
-fn addresses(state: &State) -> Vec<IpAddr> {
-    let all: BTreeSet<IpAddr> = state.balancers().map(|balancer| balancer.listen.ip()).collect();
-    all.into_iter().filter(|address| !address.is_unspecified()).collect()
 }

@@ -12,7 +12,7 @@ use pontoon_model::{BalancerName, Challenge, ChallengeKind, ControllerId, RouteV
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use tokio::time::{Instant, sleep};
 
-use super::dns::DnsHook;
+use super::dns::{DnsHook, DnsRecord};
 use super::failure::{Failure, other_method_may_succeed};
 use crate::peers::edge_progress_all;
 use crate::sealing::SealingKeys;
@@ -45,10 +45,13 @@ fn methods(host: &str, has_hook: bool) -> &'static [ProofMethod] {
     }
 }
 
-/// How an order is polled. The authority validates within seconds, from several places.
+/// How an order is polled in one attempt. Most take seconds; a slower one makes room for others, and is continued later.
 const POLLING: RetryPolicy = RetryPolicy::new().initial_delay(FIRST_POLL).backoff(1.4).timeout(POLL_TIMEOUT);
 const FIRST_POLL: Duration = Duration::from_millis(250);
 const POLL_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// How long a slow order is continued before a new one replaces it. ZeroSSL can take hours.
+const OPEN_FOR: Duration = Duration::from_secs(24 * 3600);
 
 /// How long to wait until every balancer answers a challenge. It usually takes milliseconds; one that takes longer is
 /// probably failing, and the others answer the authority.
@@ -77,10 +80,22 @@ pub(super) struct Issued {
     pub method: Option<ProofMethod>,
 }
 
-/// The result of one method.
-enum ProofResult {
-    Proven(Option<ProofMethod>),
-    Unproven(Problem),
+/// An order whose challenge was answered, and that now depends on the authority.
+pub(super) struct OpenOrder {
+    order: Order,
+    method: ProofMethod,
+    /// Whether an earlier proof was still valid.
+    was_proven: bool,
+    /// Dropped, and so removed, when the authority has validated them.
+    records: Vec<DnsRecord>,
+    /// The key of the certificate request, from before that is sent.
+    key: Option<KeyPair>,
+    placed: Instant,
+}
+
+/// Why one method has not led to a certificate.
+enum Unproven {
+    Failed(Problem),
     /// The authority does not offer this method for the name.
     NotOffered,
     /// The DNS record could not be added.
@@ -88,16 +103,24 @@ enum ProofResult {
 }
 
 impl OrderContext {
-    /// Gets a certificate for `host`.
-    pub(super) async fn order(&self, account: &Account, host: &str) -> Result<Issued, Failure> {
-        let names = [Identifier::Dns(host.to_owned())];
+    /// Gets a certificate for `host`, and continues the order in `open` if there is one. After an error or a cancellation,
+    /// `open` has the order that was in progress.
+    pub(super) async fn order(
+        &self,
+        account: &Account,
+        host: &str,
+        open: &mut Option<OpenOrder>,
+    ) -> Result<Issued, Failure> {
         let (mut tried, mut no_record) = (Vec::new(), None);
-        for &method in methods(host, self.dns.is_some()) {
+        let continued = open.as_ref().map(|open| open.method);
+        let methods = methods(host, self.dns.is_some()).iter();
+        for &method in methods.skip_while(|method| continued.is_some_and(|continued| continued != **method)) {
+            let result = self.order_by(method, account, host, open).await?;
             // A failed proof makes an order invalid, so each method needs a new one.
-            let mut order = account.new_order(&NewOrder::new(&names)).await?;
-            match self.prove(&mut order, host, method).await? {
-                ProofResult::Proven(method) => return finish(&mut order, host, method).await,
-                ProofResult::Unproven(problem) => {
+            *open = None;
+            match result {
+                Ok(issued) => return Ok(issued),
+                Err(Unproven::Failed(problem)) => {
                     // Authorities allow few failed validations, so after DNS-01 has failed nothing else is tried:
                     // people with a DNS hook fix that.
                     let try_next = method != ProofMethod::Dns01 && other_method_may_succeed(&problem);
@@ -106,9 +129,9 @@ impl OrderContext {
                         break;
                     }
                 }
-                ProofResult::NotOffered => {}
+                Err(Unproven::NotOffered) => {}
                 // The hook may not manage this zone, so try the next method.
-                ProofResult::NoRecord(why) => no_record = Some(why),
+                Err(Unproven::NoRecord(why)) => no_record = Some(why),
             }
         }
         Err(match (tried.is_empty(), no_record) {
@@ -120,10 +143,38 @@ impl OrderContext {
         })
     }
 
-    async fn prove(&self, order: &mut Order, host: &str, method: ProofMethod) -> Result<ProofResult, Failure> {
-        let mut proven_by = None;
-        // Dropped, and so removed, when the authority has validated them.
-        let mut records = Vec::new();
+    async fn order_by(
+        &self,
+        method: ProofMethod,
+        account: &Account,
+        host: &str,
+        open: &mut Option<OpenOrder>,
+    ) -> Result<Result<Issued, Unproven>, Failure> {
+        let open = match open {
+            Some(open) => {
+                open.order.refresh().await?;
+                open
+            }
+            None => match self.place(method, account, host).await? {
+                Ok(placed) => open.insert(placed),
+                Err(unproven) => return Ok(Err(unproven)),
+            },
+        };
+        if let Some(problem) = open.validate().await? {
+            return Ok(Err(Unproven::Failed(problem)));
+        }
+        open.issue(host).await.map(Ok)
+    }
+
+    /// Places a new order and answers its challenge.
+    async fn place(
+        &self,
+        method: ProofMethod,
+        account: &Account,
+        host: &str,
+    ) -> Result<Result<OpenOrder, Unproven>, Failure> {
+        let mut order = account.new_order(&NewOrder::new(&[Identifier::Dns(host.to_owned())])).await?;
+        let (mut was_proven, mut records) = (true, Vec::new());
         let mut authorizations = order.authorizations();
         while let Some(authorization) = authorizations.next().await {
             let mut authorization = authorization?;
@@ -138,7 +189,7 @@ impl OrderContext {
                 }
             }
             let Some(mut challenge) = authorization.challenge(challenge_type(method)) else {
-                return Ok(ProofResult::NotOffered);
+                return Ok(Err(Unproven::NotOffered));
             };
             let answer = challenge.key_authorization();
             match (method, &self.dns) {
@@ -150,40 +201,18 @@ impl OrderContext {
                     Ok(record) => records.push(record),
                     Err(why) => {
                         tracing::warn!(host, why, "the DNS hook could not add the record");
-                        return Ok(ProofResult::NoRecord(why));
+                        return Ok(Err(Unproven::NoRecord(why)));
                     }
                 },
-                (ProofMethod::Dns01, None) => return Ok(ProofResult::NotOffered),
+                (ProofMethod::Dns01, None) => return Ok(Err(Unproven::NotOffered)),
             }
             match challenge.set_ready().await {
-                Ok(()) => proven_by = Some(method),
-                Err(AcmeError::Api(problem)) => return Ok(ProofResult::Unproven(problem)),
+                Ok(()) => was_proven = false,
+                Err(AcmeError::Api(problem)) => return Ok(Err(Unproven::Failed(problem))),
                 Err(error) => return Err(error.into()),
             }
         }
-        let problem = match order.poll_ready(&POLLING).await {
-            Ok(OrderStatus::Ready) => return Ok(ProofResult::Proven(proven_by)),
-            Ok(_) => None,
-            Err(AcmeError::Api(problem)) => Some(problem),
-            Err(error) => return Err(error.into()),
-        };
-        match self.why_unproven(order).await?.or(problem) {
-            Some(problem) => Ok(ProofResult::Unproven(problem)),
-            None => Err(Failure::Authority { why: "the order is invalid, and it does not say why".to_owned() }),
-        }
-    }
-
-    /// The authority's reason, which is in the challenge: the order only says that it is invalid.
-    async fn why_unproven(&self, order: &mut Order) -> Result<Option<Problem>, Failure> {
-        let mut authorizations = order.authorizations();
-        while let Some(authorization) = authorizations.next().await {
-            let mut authorization = authorization?;
-            let state = authorization.refresh().await?;
-            if let Some(problem) = state.challenges.iter().find_map(|challenge| challenge.error.clone()) {
-                return Ok(Some(problem));
-            }
-        }
-        Ok(None)
+        Ok(Ok(OpenOrder { order, method, was_proven, records, key: None, placed: Instant::now() }))
     }
 
     /// Lets the balancers answer a challenge; returns when all connected ones do.
@@ -227,14 +256,61 @@ impl OrderContext {
     }
 }
 
-async fn finish(order: &mut Order, host: &str, method: Option<ProofMethod>) -> Result<Issued, Failure> {
-    let key = KeyPair::generate()?;
-    let mut params = CertificateParams::new([host.to_owned()])?;
-    params.distinguished_name = DistinguishedName::new();
-    let request = params.serialize_request(&key)?;
-    order.finalize_csr(request.der()).await?;
-    let chain = order.poll_certificate(&POLLING).await?;
-    Ok(Issued { chain, key: key.serialize_pem(), method })
+impl OpenOrder {
+    /// Whether a later attempt should continue it.
+    pub(super) fn may_succeed(&mut self) -> bool {
+        let is_possible = match self.order.state().status {
+            OrderStatus::Pending | OrderStatus::Ready => true,
+            OrderStatus::Processing | OrderStatus::Valid => self.key.is_some(),
+            OrderStatus::Invalid => false,
+        };
+        is_possible && self.placed.elapsed() < OPEN_FOR
+    }
+
+    /// Waits until the authority has validated the name; returns its reason if it could not.
+    async fn validate(&mut self) -> Result<Option<Problem>, Failure> {
+        if self.key.is_some() {
+            return Ok(None);
+        }
+        let problem = match self.order.poll_ready(&POLLING).await {
+            Ok(OrderStatus::Ready) => return Ok(None),
+            Ok(_) => None,
+            // Otherwise only the poll was refused, which says nothing about the name.
+            Err(AcmeError::Api(problem)) if self.order.state().error.is_some() => Some(problem),
+            Err(error) => return Err(error.into()),
+        };
+        let why = || Failure::Authority { why: "the order is invalid, and it does not say why".to_owned() };
+        self.why_unproven().await?.or(problem).map(Some).ok_or_else(why)
+    }
+
+    /// The authority's reason, which is in the challenge: the order only says that it is invalid.
+    async fn why_unproven(&mut self) -> Result<Option<Problem>, Failure> {
+        let mut authorizations = self.order.authorizations();
+        while let Some(authorization) = authorizations.next().await {
+            let mut authorization = authorization?;
+            let state = authorization.refresh().await?;
+            if let Some(problem) = state.challenges.iter().find_map(|challenge| challenge.error.clone()) {
+                return Ok(Some(problem));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Sends the certificate request unless the authority has it, and waits for the certificate.
+    async fn issue(&mut self, host: &str) -> Result<Issued, Failure> {
+        self.records.clear();
+        let key = match &self.key {
+            Some(key) => key,
+            None => self.key.insert(KeyPair::generate()?),
+        };
+        if self.order.state().status == OrderStatus::Ready {
+            let mut params = CertificateParams::new([host.to_owned()])?;
+            params.distinguished_name = DistinguishedName::new();
+            self.order.finalize_csr(params.serialize_request(key)?.der()).await?;
+        }
+        let chain = self.order.poll_certificate(&POLLING).await?;
+        Ok(Issued { chain, key: key.serialize_pem(), method: (!self.was_proven).then_some(self.method) })
+    }
 }
 
 fn challenge_type(method: ProofMethod) -> ChallengeType {

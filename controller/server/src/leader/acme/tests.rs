@@ -17,9 +17,9 @@ use tokio_rustls::TlsAcceptor;
 use super::*;
 
 /// With an empty set of sealing keys: nothing is encrypted in these tests.
-async fn open_or_create(row: &AcmeRow, retry_after: RetryAfter) -> Result<(Account, Option<AcmeAccount>), Failure> {
+async fn open_or_create(row: &AcmeRow) -> Result<(Account, Option<AcmeAccount>), Failure> {
     let folder = tempfile::tempdir().unwrap();
-    super::open_or_create(row, retry_after, &SealingKeys::open(folder.path()).unwrap()).await
+    super::open_or_create(row, &SealingKeys::open(folder.path()).unwrap()).await
 }
 
 /// An ACME authority that creates accounts and answers every order with a fixed response.
@@ -102,18 +102,18 @@ impl FakeAuthority {
 
     /// Places an order; returns its failure and the authority's `Retry-After`.
     async fn order(&self) -> (Failure, Option<Duration>) {
-        let retry_after = RetryAfter::default();
         let row = self.row(&self.certificate);
-        let (account, made) = open_or_create(&row, retry_after.clone()).await.unwrap();
+        let (account, made) = open_or_create(&row).await.unwrap();
         let made = made.expect("an account was made");
-        assert_eq!((made.url.as_str(), retry_after.take()), (account.id(), None));
+        assert_eq!(made.url, account.id());
         // Another leader uses the same account and only reads the directory.
         let asked = self.seen.load(Ordering::Relaxed);
-        let (account, again) =
-            open_or_create(&AcmeRow { account: Some(made), ..row }, retry_after.clone()).await.unwrap();
+        let (account, again) = open_or_create(&AcmeRow { account: Some(made), ..row }).await.unwrap();
         assert_eq!((again, self.seen.load(Ordering::Relaxed)), (None, asked + 1), "the directory alone");
-        let failed = account.new_order(&NewOrder::new(&[Identifier::Dns("a.example".into())])).await;
-        (failed.map(drop).unwrap_err().into(), retry_after.take())
+        let names = [Identifier::Dns("a.example".into())];
+        let order = NewOrder::new(&names);
+        let (failed, retry_after) = with_retry_after(account.new_order(&order)).await;
+        (failed.map(drop).unwrap_err().into(), retry_after)
     }
 }
 
@@ -128,29 +128,29 @@ fn ok(body: &serde_json::Value) -> String {
 async fn a_new_contact_address_is_sent_to_the_authority_once() {
     let fake = FakeAuthority::start(String::new()).await;
     let row = fake.row(&fake.certificate);
-    let (_, made) = open_or_create(&row, RetryAfter::default()).await.unwrap();
+    let (_, made) = open_or_create(&row).await.unwrap();
     let row = AcmeRow { account: made, ..row };
     let settings = AcmeSettings { email: "other@example.org".into(), ..row.settings.clone() };
     let row = AcmeRow { settings, ..row };
-    let (account, updated) = open_or_create(&row, RetryAfter::default()).await.unwrap();
+    let (account, updated) = open_or_create(&row).await.unwrap();
     let updated = updated.expect("the contact was updated");
     assert_eq!(updated.url, account.id());
     let heard = || fake.updates.lock().unwrap().clone();
     assert_eq!(heard(), [serde_json::json!({"contact": ["mailto:other@example.org"]})]);
     let row = AcmeRow { account: Some(updated.clone()), ..row };
-    assert_eq!(open_or_create(&row, RetryAfter::default()).await.unwrap().1, None);
+    assert_eq!(open_or_create(&row).await.unwrap().1, None);
     assert_eq!(heard().len(), 1);
     // An account that an earlier version stored, without the contact.
     let mut bare: serde_json::Value = serde_json::from_str(&updated.credentials.0).unwrap();
     assert_eq!(bare.as_object_mut().unwrap().remove("contact"), Some("other@example.org".into()));
     let bare = AcmeAccount { credentials: Secret(bare.to_string()), ..updated };
     let row = AcmeRow { account: Some(bare), ..row };
-    assert!(open_or_create(&row, RetryAfter::default()).await.unwrap().1.is_some());
+    assert!(open_or_create(&row).await.unwrap().1.is_some());
     assert_eq!(heard().len(), 2);
 }
 
 #[tokio::test]
-async fn a_rate_limit_pauses_orders_for_as_long_as_retry_after_says() {
+async fn a_rate_limit_of_the_account_pauses_orders_for_as_long_as_retry_after_says() {
     let problem = r#"{"type":"urn:ietf:params:acme:error:rateLimited","detail":"too many new orders","status":429}"#;
     let length = problem.len();
     let answer = format!("HTTP/1.1 429 Too Many\r\nretry-after: 7200\r\ncontent-length: {length}\r\n{END}{problem}");
@@ -173,12 +173,12 @@ async fn an_endless_response_and_a_directory_with_another_certificate_are_explai
     );
 
     let other = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap().cert.pem();
-    let failure = open_or_create(&fake.row(&other), RetryAfter::default()).await.map(drop).unwrap_err();
+    let failure = open_or_create(&fake.row(&other)).await.map(drop).unwrap_err();
     let message = failure.explain("a.example", &[]);
     assert!(message.contains("certificate") && message.contains("`pontoon acme show`"), "{message}");
     let nobody = AcmeSettings { directory: "https://127.0.0.1:1/dir".into(), ..fake.row(&other).settings };
     let row = AcmeRow { settings: nobody, ..fake.row(&other) };
-    let message = open_or_create(&row, RetryAfter::default()).await.map(drop).unwrap_err().explain("a.example", &[]);
+    let message = open_or_create(&row).await.map(drop).unwrap_err().explain("a.example", &[]);
     assert!(message.contains("cannot be reached") && message.contains("refused"), "{message}");
 }
 
