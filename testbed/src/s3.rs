@@ -48,6 +48,43 @@ impl S3 {
         self.create(bucket)
     }
 
+    pub fn enable_versioning(&self, bucket: &str) -> Result<()> {
+        let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+        let (status, body) =
+            http::send(|client| client.put(format!("{}/{bucket}?versioning", self.url())).body(enabled))?;
+        ensure!(status == 200, "{status}: {body}");
+        Ok(())
+    }
+
+    /// From now on it checks signatures and session tokens. Returns the variables of the only keys that it accepts.
+    pub fn require_temporary_keys(&self) -> Result<Vec<(&'static str, String)>> {
+        let call = |service: &str, form: &[(&str, &str)]| {
+            // This header tells moto which service is meant.
+            let scope = format!("AWS4-HMAC-SHA256 Credential=x/20260101/us-east-1/{service}/aws4_request, Signature=x");
+            let (status, body) =
+                http::send(|client| client.post(self.url()).header("authorization", scope).form(form))?;
+            ensure!(status == 200, "{status}: {body}");
+            Ok(body)
+        };
+        let all = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"*","Resource":"*"}]}"#;
+        let (role, arn) = (("RoleName", "all"), "arn:aws:iam::123456789012:role/all");
+        call("iam", &[("Action", "CreateRole"), role, ("AssumeRolePolicyDocument", "{}")])?;
+        call("iam", &[("Action", "PutRolePolicy"), role, ("PolicyName", "all"), ("PolicyDocument", all)])?;
+        let keys = call("sts", &[("Action", "AssumeRole"), ("RoleArn", arn), ("RoleSessionName", "test")])?;
+        let (status, body) = http::send(|client| client.post(format!("{}/moto-api/reset-auth", self.url())).body("0"))?;
+        ensure!(status == 200, "{status}: {body}");
+        let variable = |(variable, tag): (&'static str, &str)| {
+            let value = keys.split_once(&format!("<{tag}>")).and_then(|(_, rest)| rest.split_once('<'));
+            Ok((variable, value.with_context(|| format!("no {tag} in {keys}"))?.0.to_owned()))
+        };
+        let tags = [
+            ("AWS_ACCESS_KEY_ID", "AccessKeyId"),
+            ("AWS_SECRET_ACCESS_KEY", "SecretAccessKey"),
+            ("AWS_SESSION_TOKEN", "SessionToken"),
+        ];
+        tags.into_iter().map(variable).collect()
+    }
+
     pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }

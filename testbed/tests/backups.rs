@@ -6,11 +6,18 @@ use pontoon_testbed::{Cluster, Options, app, skip};
 
 const APP: &str = "procfile-hello";
 
+type Keys = [(&'static str, String)];
+
 /// Runs a command that reaches `store`; returns its exit code, and all that it said.
 fn run(cluster: &Cluster, store: &S3, passphrase: &str, args: &[&str]) -> Result<(i32, String)> {
+    let keys = [("AWS_ACCESS_KEY_ID", "a key".into()), ("AWS_SECRET_ACCESS_KEY", "a secret".into())];
+    run_with(&keys, cluster, store, passphrase, args)
+}
+
+fn run_with(keys: &Keys, cluster: &Cluster, store: &S3, passphrase: &str, args: &[&str]) -> Result<(i32, String)> {
     let mut command = cluster.command(args)?;
-    command.env("AWS_ENDPOINT_URL", store.url()).env("AWS_ACCESS_KEY_ID", "a key");
-    command.env("AWS_SECRET_ACCESS_KEY", "a secret").env("PONTOON_PASSPHRASE", passphrase);
+    command.env("AWS_ENDPOINT_URL", store.url()).env_remove("AWS_SESSION_TOKEN").envs(keys.iter().cloned());
+    command.env("PONTOON_PASSPHRASE", passphrase);
     let output = command.output()?;
     let said = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned();
     Ok((output.status.code().context("an exit code")?, said))
@@ -31,6 +38,9 @@ fn a_cluster_stores_backups_of_itself_that_restore_it() -> Result<()> {
         let (code, said) = run(&cluster, &store, "", &["backups", "set", url])?;
         ensure!(code == 1 && said.contains(why), "{code}: {said}");
     }
+    let without_scheme = ["backups", "set", "s3://backups/home", "--endpoint", &store.address.to_string()];
+    let (code, said) = run(&cluster, &store, "", &without_scheme)?;
+    ensure!(code == 1 && said.contains("is not a valid URL"), "{code}: {said}");
     ensure!(cluster.json(&["backups", "show"])?.is_null(), "nothing was changed");
 
     let (code, said) = run(&cluster, &store, "", &["backups", "set", "s3://backups/home", "--bundles", "-o", "json"])?;
@@ -67,7 +77,25 @@ fn a_cluster_stores_backups_of_itself_that_restore_it() -> Result<()> {
     cluster.json(&["backups", "now"])?;
     let (code, said) = restore("folder", disk, passphrase)?;
     ensure!(code == 0 && said.contains("with 1 apps"), "{code}: {said}");
+    temporary_keys_and_a_bucket_with_versioning(&cluster, &store, passphrase)?;
     cluster.run(&["backups", "off"])?.ok()?;
     ensure!(cluster.json(&["backups", "show"])?.is_null(), "it is off");
+    Ok(())
+}
+
+fn temporary_keys_and_a_bucket_with_versioning(cluster: &Cluster, store: &S3, passphrase: &str) -> Result<()> {
+    store.enable_versioning("backups")?;
+    let keys = store.require_temporary_keys()?;
+    let set = ["backups", "set", "s3://backups/home"];
+    let (code, said) = run_with(&keys[..2], cluster, store, "", &set)?;
+    ensure!(code == 1 && said.contains("Nothing was changed"), "without the session token: {code}: {said}");
+    let (code, said) = run_with(&keys, cluster, store, "", &set)?;
+    ensure!(code == 0 && said.contains("keys are temporary") && said.contains("has versioning"), "{code}: {said}");
+    cluster.json(&["backups", "now"])?;
+    let folder = tempfile::tempdir()?;
+    let to = folder.path().join("restored");
+    let restore = ["restore", "s3://backups/home", "--data-dir", to.to_str().context("path")?];
+    let (code, said) = run_with(&keys, cluster, store, passphrase, &restore)?;
+    ensure!(code == 0 && said.contains("with 1 apps"), "{code}: {said}");
     Ok(())
 }

@@ -58,12 +58,24 @@ const PLACES: [Place<'static>; 3] = [
 ];
 
 fn create(cluster: &Cluster, name: &str, place: &Place<'_>, endpoint: &str, more: &[&str]) -> Result<()> {
+    let keys = [("AWS_ACCESS_KEY_ID", "AKID".into()), ("AWS_SECRET_ACCESS_KEY", "a secret".into())];
+    create_with(&keys, cluster, name, place, endpoint, more)
+}
+
+fn create_with(
+    keys: &[(&str, String)],
+    cluster: &Cluster,
+    name: &str,
+    place: &Place<'_>,
+    endpoint: &str,
+    more: &[&str],
+) -> Result<()> {
     let Place { provider, region, size, image } = place;
     let template = ["--provider", provider, "--site", provider, "--region", region, "--type", size, "--image", image];
     let pool = ["--min", "1", "--max", "2", "--endpoint", endpoint];
     let token: &[&str] = if *provider == "ec2" { &[] } else { &["--token-stdin"] };
     let mut command = cluster.command(&[&["pool", "create", name], &template[..], &pool, token, more].concat())?;
-    command.env("AWS_ACCESS_KEY_ID", "AKID").env("AWS_SECRET_ACCESS_KEY", "a secret");
+    command.env_remove("AWS_SESSION_TOKEN").envs(keys.iter().cloned());
     let folder = tempfile::tempdir()?;
     let path = folder.path().join("token");
     std::fs::write(&path, TOKEN)?;
@@ -132,8 +144,17 @@ fn rented(cluster: &Cluster) -> Result<()> {
         ensure!(pool["error"].as_str().is_some_and(|why| why.contains("refused")), "{pool}");
         Ok(())
     })?;
+    // The session token must also survive `pool resize`.
+    let keys = ec2.require_temporary_keys()?;
     for place in &PLACES {
-        create(cluster, place.provider, place, if place.provider == "ec2" { &ec2_url } else { &others.url }, &[])?;
+        create_with(
+            &keys,
+            cluster,
+            place.provider,
+            place,
+            if place.provider == "ec2" { &ec2_url } else { &others.url },
+            &[],
+        )?;
     }
     for Place { provider, .. } in &PLACES {
         // A lost answer brings no second machine: the next list shows the first one.

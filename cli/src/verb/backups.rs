@@ -65,7 +65,7 @@ pub struct AccessArgs {
     /// Region of the bucket [default: us-east-1]
     #[arg(long, env = "AWS_REGION", hide_env_values = true)]
     pub region: Option<String>,
-    /// Access key; the secret key is taken from AWS_SECRET_ACCESS_KEY, or asked for
+    /// Access key; the secret key is taken from AWS_SECRET_ACCESS_KEY (with AWS_SESSION_TOKEN, if set), or asked for
     #[arg(long, value_name = "KEY", env = "AWS_ACCESS_KEY_ID", hide_env_values = true)]
     pub access_key: Option<String>,
 }
@@ -84,6 +84,12 @@ impl AccessArgs {
     }
 }
 
+/// The token that belongs to AWS_SECRET_ACCESS_KEY, if that is a temporary key.
+pub fn session_token() -> Option<String> {
+    std::env::var_os("AWS_SECRET_ACCESS_KEY")?;
+    std::env::var("AWS_SESSION_TOKEN").ok().filter(|token| !token.is_empty())
+}
+
 #[derive(Debug, Args)]
 pub struct NowArgs {
     /// How long to wait until it is stored
@@ -94,34 +100,7 @@ pub struct NowArgs {
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     let (client, format) = (&session.client, session.format);
     match verb {
-        Verb::Set(args) => {
-            let is_folder = args.url.starts_with('/');
-            let SetArgs { url, access, every, bundles } = args;
-            let secret_key = if is_folder { None } else { access.secret_key()? };
-            let AccessArgs { endpoint, region, access_key } = access;
-            let (endpoint, region, access_key) =
-                if is_folder { (None, None, None) } else { (endpoint, region, access_key) };
-            let every_s = every.as_secs();
-            let settings = SetBackups { url, endpoint, region, access_key, secret_key, every_s, bundles };
-            let set = client.set_backups(&settings).await?;
-            if format == Format::Table {
-                // On stderr, so that stdout has only the passphrase.
-                output::note(&format!(
-                    "the cluster stores a backup in {} every {}. Keep this passphrase in a safe place elsewhere: without it, nobody can open \
-                     them",
-                    settings.url,
-                    exactly(every)
-                ));
-            }
-            if let Some((app, url)) =
-                snapshot_in_target(session, |url| url != settings.url.trim_end_matches('/')).await?
-            {
-                output::note(&format!(
-                    "warning: snapshots of {app} are in {url}, and can only be restored while that is the target"
-                ));
-            }
-            output::print(format, &set, |set| set.passphrase.clone())?;
-        }
+        Verb::Set(args) => set(session, args).await?,
         Verb::Show => output::print(format, &client.backups().await?, |row| row.as_ref().map_or_else(none, summary))?,
         Verb::List => output::print(format, &client.stored_backups().await?, |all| list(all))?,
         Verb::Now(args) => {
@@ -141,6 +120,46 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
+    let (client, format) = (&session.client, session.format);
+    let is_folder = args.url.starts_with('/');
+    let SetArgs { url, access, every, bundles } = args;
+    let secret_key = if is_folder { None } else { access.secret_key()? };
+    let session_token = secret_key.as_ref().and_then(|_| session_token());
+    let AccessArgs { endpoint, region, access_key } = access;
+    let (endpoint, region, access_key) = if is_folder { (None, None, None) } else { (endpoint, region, access_key) };
+    let every_s = every.as_secs();
+    let settings = SetBackups { url, endpoint, region, access_key, secret_key, session_token, every_s, bundles };
+    let set = client.set_backups(&settings).await?;
+    if format == Format::Table {
+        // On stderr, so that stdout has only the passphrase.
+        output::note(&format!(
+            "the cluster stores a backup in {} every {}. Keep this passphrase in a safe place elsewhere: without it, nobody can open \
+             them",
+            settings.url,
+            exactly(every)
+        ));
+    }
+    if settings.session_token.is_some() {
+        output::note(
+            "warning: these keys are temporary (AWS_SESSION_TOKEN). Backups and snapshots fail once they expire; run this \
+             command again with new ones before that, or use permanent keys",
+        );
+    }
+    if set.versioned {
+        output::note(
+            "warning: this bucket has versioning, so backups and snapshots that Pontoon deletes stay stored. Give it a \
+             lifecycle rule that expires noncurrent versions, unless it has one",
+        );
+    }
+    if let Some((app, url)) = snapshot_in_target(session, |url| url != settings.url.trim_end_matches('/')).await? {
+        output::note(&format!(
+            "warning: snapshots of {app} are in {url}, and can only be restored while that is the target"
+        ));
+    }
+    Ok(output::print(format, &set, |set| set.passphrase.clone())?)
 }
 
 /// An app with a snapshot in a backup target whose URL `is_wanted`, and that URL.

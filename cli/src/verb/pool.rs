@@ -40,8 +40,8 @@ pub enum ProviderArg {
 #[derive(Debug, Args)]
 #[command(
     after_help = "The same name again changes the pool; with another type, image or region, its machines are replaced one by one.\n\n\
-                  For EC2, the keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For the others, the API token is asked for, or read \
-                  from standard input with --token-stdin."
+                  For EC2, the keys come from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, if set, AWS_SESSION_TOKEN. For the others, the API \
+                  token is asked for, or read from standard input with --token-stdin."
 )]
 pub struct CreateArgs {
     /// Name of the pool; its machines are called NAME-1, NAME-2 …
@@ -98,9 +98,10 @@ impl CreateArgs {
             }
             _ => (None, read_secret("Token", self.token_stdin)?.trim().to_owned()),
         };
+        let session_token = super::backups::session_token().filter(|_| provider == Provider::Ec2);
         let Self { site, region, kind, image, endpoint, min, max, dry_run, .. } = self;
         let template = MachineTemplate { provider, site, region, kind, image, options, endpoint };
-        Ok(PutPool { template, min, max, account, secret: Some(secret), dry_run })
+        Ok(PutPool { template, min, max, account, secret: Some(secret), session_token, dry_run })
     }
 }
 
@@ -109,14 +110,21 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Create(args) => {
             let name = args.name.clone();
-            let changed = client.put_pool(&name, &args.pool()?).await?;
+            let pool = args.pool()?;
+            let changed = client.put_pool(&name, &pool).await?;
+            if pool.session_token.is_some() {
+                output::note(
+                    "warning: these keys are temporary (AWS_SESSION_TOKEN). Once they expire, the pool can neither launch nor \
+                     terminate machines; run this command again with new ones before that, or use permanent keys",
+                );
+            }
             output::print(format, &changed, |_| format!("`pontoon pool list` shows the machines of {name}"))?;
         }
         Verb::Resize { name, min, max } => {
             let pool = find(session, &name).await?;
             let Pool { template, account, dry_run, .. } = pool;
             let (min, max) = (min.unwrap_or(pool.min), max.unwrap_or(pool.max));
-            let new = PutPool { template, min, max, account, secret: None, dry_run };
+            let new = PutPool { template, min, max, account, secret: None, session_token: None, dry_run };
             let changed = client.put_pool(&name, &new).await?;
             output::print(format, &changed, |_| format!("{name} has {min} to {max} machines"))?;
         }

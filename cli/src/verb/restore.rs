@@ -92,7 +92,13 @@ async fn from_store(url: &str, access: &AccessArgs) -> anyhow::Result<Box<dyn Re
         None => (std::path::absolute(url)?.to_string_lossy().into_owned(), None),
     };
     let AccessArgs { endpoint, region, access_key } = access.clone();
-    let access = Access { endpoint, region, access_key, secret_key: access.secret_key()? };
+    let access = Access {
+        endpoint,
+        region,
+        access_key,
+        secret_key: access.secret_key()?,
+        session_token: super::backups::session_token(),
+    };
     let target = Target::open(&folder, &access).map_err(anyhow::Error::msg)?;
     let name = match name {
         Some(name) => name,

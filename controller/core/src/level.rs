@@ -39,6 +39,9 @@ pub const CLONES: u32 = 5;
 /// From this level on a servo without a health check must stay up for a moment before it is ready.
 pub(crate) const MIN_UPTIME: u32 = 5;
 
+/// From this level on a sealed secret may come with a token. Older controllers would take both for the secret.
+pub const TOKENS_WITH_SECRETS: u32 = 5;
+
 /// Kind, version, and the lowest level at which they may be written. Everything not listed may always be written.
 const NEEDS: &[(u16, u16, u32)] = &[
     // ChangeLabels, and the App that has labels.

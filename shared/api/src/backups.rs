@@ -19,6 +19,9 @@ pub struct SetBackups {
     pub access_key: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_key: Option<String>,
+    /// Only of temporary keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub session_token: Option<String>,
     /// Seconds from one backup to the next.
     #[serde(default = "a_day")]
     pub every_s: u64,
@@ -36,6 +39,9 @@ fn a_day() -> u64 {
 pub struct BackupsSet {
     /// Opens the backups. It stays the same as long as the cluster makes backups.
     pub passphrase: String,
+    /// The bucket keeps the content of deleted files, unless it has a lifecycle rule for noncurrent versions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub versioned: bool,
 }
 
 /// The settings, and how the last backup went.

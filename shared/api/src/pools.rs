@@ -18,6 +18,9 @@ pub struct PutPool {
     /// The secret key of EC2, or the API token of the other providers; absent: the one that the pool has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
+    /// Only with a temporary key of EC2 in `secret`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub session_token: Option<String>,
     /// Rent and give back nothing, and only tell in `events` what would be done.
     #[serde(default)]
     pub dry_run: bool,

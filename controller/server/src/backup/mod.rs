@@ -1,6 +1,7 @@
 //! Backups: streams the whole state at one log index (`pontoon_backup` defines the format), and restores a controller
 //! from that.
 
+mod bucket;
 mod restore;
 mod target;
 mod write;
@@ -18,9 +19,10 @@ use crate::blobs::BlobError;
 use crate::sealing::SealError;
 use pontoon_consensus::SnapshotError;
 
+pub use bucket::{Access, Deleted};
 pub use restore::{Place, Restored, restore};
 pub(crate) use target::superfluous;
-pub use target::{Access, SUFFIX, Target};
+pub use target::{SUFFIX, Target};
 pub(crate) use write::{Source, SourceError, stream};
 
 /// Why a backup cannot be read or restored.

@@ -3,19 +3,17 @@
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use object_store::aws::AmazonS3Builder;
 use object_store::buffered::BufWriter;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ClientOptions, ObjectStore, ObjectStoreExt as _, RetryConfig};
+use object_store::{ObjectStore, ObjectStoreExt as _};
 use pontoon_backup::seal::{SecretString, open_from, seal_with_random};
 use pontoon_backup::{Contents, verify};
 use pontoon_kit::{CancellationToken, clock};
-use pontoon_model::{BackupTarget, SecretPlace, StoredBackup, Timestamp};
+use pontoon_model::{BackupTarget, MemoryBytes, SecretPlace, StoredBackup, Timestamp};
 use pontoon_proto::blobs::PART_BYTES;
 use tokio::io::AsyncWriteExt as _;
 use tokio::runtime::Handle;
@@ -23,34 +21,27 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
+use super::bucket::{Access, Bucket, Deleted, message_in};
 use crate::error::with_causes;
-use crate::sealing::{SealError, SealingKeys};
+use crate::sealing::{SealError, SealingKeys, WithToken};
 
 const S3: &str = "s3://";
 /// The end of each backup's name.
 pub const SUFFIX: &str = ".backup";
-/// What is sent at once. A store accepts 10,000 parts, so a backup can have 100 GB.
+/// What is sent or read at once, unless a file needs larger parts.
 const PART: usize = 10 * 1024 * 1024;
+/// An upload keeps three parts in memory.
+const LARGEST_PART: usize = 64 * 1024 * 1024;
+/// S3 accepts 10,000 parts; the rest is left for what encryption adds.
+const MAX_PARTS: u64 = 9_990;
 /// Parts on their way at once; each takes memory.
 const PARTS_AT_ONCE: usize = 2;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Enough for a part over a slow line.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
-const RETRIES: usize = 4;
-const RETRY_TIMEOUT: Duration = Duration::from_secs(600);
-
-/// What a store wants to know besides its URL.
-#[derive(Debug, Clone, Default)]
-pub struct Access {
-    pub endpoint: Option<String>,
-    pub region: Option<String>,
-    pub access_key: Option<String>,
-    pub secret_key: Option<String>,
-}
 
 /// A folder or bucket for backups.
 pub struct Target {
     store: Arc<dyn ObjectStore>,
+    /// `None` for a folder.
+    bucket: Option<Bucket>,
     folder: Path,
     url: String,
 }
@@ -61,7 +52,9 @@ impl Target {
         let secret_key =
             target.secret_key.as_ref().map(|key| sealing.open_one(&SecretPlace::Backups, key)).transpose()?;
         let (endpoint, region) = (target.endpoint.clone(), target.region.clone());
-        let access = Access { endpoint, region, access_key: target.access_key.clone(), secret_key };
+        let (secret_key, session_token) =
+            secret_key.map(WithToken::from_text).map_or((None, None), |key| (Some(key.secret), key.token));
+        let access = Access { endpoint, region, access_key: target.access_key.clone(), secret_key, session_token };
         Ok(Self::open(&target.url, &access))
     }
 
@@ -76,52 +69,25 @@ impl Target {
             }
             let store = LocalFileSystem::new_with_prefix(url);
             let store = store.map_err(|error| format!("the folder {url} cannot be used: {}", reason(&error)))?;
-            return Ok(Self { store: Arc::new(store), folder: Path::default(), url: url.to_owned() });
+            return Ok(Self { store: Arc::new(store), bucket: None, folder: Path::default(), url: url.to_owned() });
         };
         let (bucket, folder) = rest.split_once('/').unwrap_or((rest, ""));
         let folder = Path::parse(folder.trim_end_matches('/'));
         let folder = folder.map_err(|error| format!("{url:?} is no folder of a bucket: {error}"))?;
-        let (Some(access_key), Some(secret_key)) = (&access.access_key, &access.secret_key) else {
-            return Err(format!(
-                "{url} needs an access key and a secret key: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
-            ));
-        };
-        if bucket.is_empty() {
-            return Err(format!("{url:?} names no bucket: write {S3}BUCKET/FOLDER"));
-        }
-        let is_plain = access.endpoint.as_ref().is_some_and(|endpoint| endpoint.starts_with("http://"));
-        let client = ClientOptions::new()
-            .with_connect_timeout(CONNECT_TIMEOUT)
-            .with_timeout(REQUEST_TIMEOUT)
-            .with_allow_http(is_plain);
-        let mut builder = AmazonS3Builder::new()
-            .with_bucket_name(bucket)
-            .with_region(access.region.as_deref().unwrap_or("us-east-1"))
-            .with_access_key_id(access_key)
-            .with_secret_access_key(secret_key)
-            .with_client_options(client)
-            .with_retry(RetryConfig { max_retries: RETRIES, retry_timeout: RETRY_TIMEOUT, ..Default::default() });
-        if let Some(endpoint) = &access.endpoint {
-            builder = builder.with_endpoint(endpoint);
-        }
-        let store = builder.build().map_err(|error| format!("{url} cannot be used: {}", reason(&error)))?;
-        Ok(Self { store: Arc::new(store), folder, url: url.to_owned() })
+        let bucket = Bucket::open(bucket, access).map_err(|why| format!("{url} cannot be used: {why}"))?;
+        Ok(Self { store: Arc::new(bucket.store.clone()), bucket: Some(bucket), folder, url: url.to_owned() })
     }
 
-    /// Writes a small file, reads it and removes it.
-    pub async fn check(&self) -> Result<(), String> {
+    /// Writes a small file, reads it and deletes it.
+    pub async fn check(&self) -> Result<Deleted, String> {
         let path = self.folder.clone().join(format!("pontoon-{:016x}.tmp", rand::random::<u64>()));
-        let trying = async {
-            self.store.put(&path, Bytes::from_static(b"pontoon").into()).await?;
-            let read = self.store.get(&path).await?.bytes().await?;
-            self.store.delete(&path).await?;
-            Ok::<_, object_store::Error>(read)
-        };
-        match trying.await {
-            Ok(read) if *read == *b"pontoon" => Ok(()),
-            Ok(_) => Err(format!("{} returns something else than what was stored there", self.url)),
-            Err(error) => Err(self.explain(&error)),
+        self.store.put(&path, Bytes::from_static(b"pontoon").into()).await.map_err(|error| self.explain(&error))?;
+        let read = async { self.store.get(&path).await?.bytes().await }.await;
+        let deleted = self.delete(&path).await;
+        if *read.map_err(|error| self.explain(&error))? != *b"pontoon" {
+            return Err(format!("{} returns something else than what was stored there", self.url));
         }
+        deleted
     }
 
     /// The backups there, oldest first; with `cluster`, only those of that cluster.
@@ -166,24 +132,29 @@ impl Target {
         passphrase: SecretString,
     ) -> Result<StoredBackup, String> {
         let name = name_of(cluster, at);
-        let size = self.write(&name, bytes, passphrase).await?;
+        let size = self.write(&name, bytes, 0, passphrase).await?;
         Ok(StoredBackup { name, at, size })
     }
 
-    /// Stores an encrypted file, and returns its size.
+    /// Stores an encrypted file, and returns its size. `expected` is an estimate of that in bytes, or 0.
     pub(crate) async fn write(
         &self,
         name: &str,
         bytes: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+        expected: u64,
         passphrase: SecretString,
     ) -> Result<u64, String> {
         let path = self.path(name);
+        let (part, bytes) = match self.bucket {
+            Some(_) => (part_size(expected), within_parts(bytes, part_size(expected)).boxed()),
+            None => (PART, bytes.boxed()),
+        };
         // The thread outlives this future, and must not go on copying without it.
         let abandoned = CancellationToken::new();
         let _guard = abandoned.clone().drop_guard();
         let bytes = bytes
             .map(move |part| if abandoned.is_cancelled() { Err(io::Error::other("it was cancelled")) } else { part });
-        let writer = BufWriter::with_capacity(self.store.clone(), path.clone(), PART);
+        let writer = BufWriter::with_capacity(self.store.clone(), path.clone(), part);
         let writer = writer.with_max_concurrency(PARTS_AT_ONCE);
         let copying = tokio::task::spawn_blocking(move || {
             let mut writer = SyncIoBridge::new(writer);
@@ -262,8 +233,15 @@ impl Target {
     }
 
     pub async fn remove(&self, name: &str) -> Result<(), String> {
-        match self.store.delete(&self.path(name)).await {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+        self.delete(&self.path(name)).await.map(drop)
+    }
+
+    async fn delete(&self, path: &Path) -> Result<Deleted, String> {
+        if let Some(bucket) = &self.bucket {
+            return bucket.delete(path).await.map_err(|why| format!("{} cannot be used: {why}", self.url));
+        }
+        match self.store.delete(path).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(Deleted::Gone),
             Err(error) => Err(self.explain(&error)),
         }
     }
@@ -277,10 +255,32 @@ impl Target {
     }
 }
 
+/// The size of parts that leaves room for one and a half times `expected` bytes. It cannot grow during an upload: R2
+/// wants equal parts.
+fn part_size(expected: u64) -> usize {
+    let needed = expected.saturating_add(expected / 2).div_ceil(MAX_PARTS);
+    needed.clamp(PART as u64, LARGEST_PART as u64) as usize
+}
+
+/// Fails as soon as `bytes` would need more parts than a bucket accepts.
+fn within_parts(bytes: impl Stream<Item = io::Result<Bytes>>, part: usize) -> impl Stream<Item = io::Result<Bytes>> {
+    let (limit, mut size) = (part as u64 * MAX_PARTS, 0);
+    bytes.map(move |bytes| {
+        size += bytes.as_ref().map_or(0, |bytes| bytes.len() as u64);
+        if size > limit {
+            return Err(io::Error::other(format!(
+                "it is larger than {}, the limit of this upload to a bucket; use a folder as the backup target",
+                MemoryBytes(limit)
+            )));
+        }
+        bytes
+    })
+}
+
 /// What is wrong, without the library's own words around it.
 fn reason(error: &(dyn std::error::Error + 'static)) -> String {
     let text = with_causes(error);
-    if let Some((message, _)) = text.split_once("<Message>").and_then(|(_, rest)| rest.split_once("</Message>")) {
+    if let Some(message) = message_in(&text) {
         return message.to_owned();
     }
     // `Generic S3 error: Error performing PUT URL in 1s, after 4 retries - HTTP error: …`
@@ -342,6 +342,21 @@ mod tests {
         for other in ["a.backup", "my-home-20251221T195415Z", "a-b.backup", "x-2025é221T195415Z.backup", "notes.txt"] {
             assert_eq!(parse_name(other), None, "{other}");
         }
+    }
+
+    #[tokio::test]
+    async fn parts_are_large_enough_for_the_expected_size_and_an_upload_stops_at_their_limit() {
+        const GIB: u64 = 1024 * 1024 * 1024;
+        let mebibyte = Bytes::from(vec![0; 1024 * 1024]);
+        let upload = async |expected: u64, size: u64| {
+            let bytes = stream::repeat_with(|| Ok(mebibyte.clone())).take((size / 1024 / 1024) as usize);
+            within_parts(bytes, part_size(expected)).try_for_each(async |_| Ok(())).await
+        };
+        assert_eq!((part_size(0), part_size(GIB), part_size(u64::MAX)), (PART, PART, LARGEST_PART));
+        upload(0, 97 * GIB).await.unwrap();
+        upload(150 * GIB, 200 * GIB).await.unwrap();
+        let error = upload(0, 98 * GIB).await.unwrap_err().to_string();
+        assert!(error.contains("the limit of this upload"), "{error}");
     }
 
     #[derive(Debug, thiserror::Error)]

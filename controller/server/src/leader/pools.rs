@@ -20,7 +20,7 @@ use super::WaitReasons;
 use crate::error::with_causes;
 use crate::pools::decide::{Action, Memory, Seen};
 use crate::pools::{self, Listed, Machines, ProviderError, Setup, script};
-use crate::sealing::SealingKeys;
+use crate::sealing::{SealingKeys, WithToken};
 
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 /// Providers limit how often they may be asked, for all programs of an account together.
@@ -86,11 +86,13 @@ impl PoolKeeper {
         let founding = state.trust().founding().ok_or("this cluster issues no certificates, so no machine can join")?;
         let place = SecretPlace::Pool { name: pool.name.clone() };
         let secret = self.sealing.open_one(&place, &pool.settings.secret).map_err(|error| with_causes(&error))?;
+        let WithToken { secret, token } = WithToken::from_text(secret);
         let client = match &known.client {
             Some(client) => client.clone(),
             None => known.client.insert(pools::client()?).clone(),
         };
-        let machines = Machines { pool, cluster: &founding.cluster, secret: &secret, client };
+        let machines =
+            Machines { pool, cluster: &founding.cluster, secret: &secret, session_token: token.as_deref(), client };
         if known.next_list.as_ref().is_none_or(|(at, settings)| *at <= now || *settings != pool.settings) {
             self.list(&machines, known, now).await?;
         }

@@ -108,10 +108,11 @@ async fn call<T: DeserializeOwned>(
         service: "ec2",
         time: &time,
     };
-    let headers = [("content-type", FORM), ("host", &host), ("x-amz-date", &time)];
-    let authorization = signing.authorization(&headers, &body);
-    let request = machines.client.post(url).header("content-type", FORM).header("x-amz-date", &time);
-    let (status, text) = send(request.header("authorization", authorization).body(body)).await?;
+    let mut headers = vec![("content-type", FORM), ("host", &host), ("x-amz-date", &time)];
+    headers.extend(machines.session_token.map(|token| ("x-amz-security-token", token)));
+    let request = machines.client.post(url).header("authorization", signing.authorization(&headers, &body));
+    let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+    let (status, text) = send(request.body(body)).await?;
     if status.is_success() {
         return quick_xml::de::from_str(&text)
             .map_err(|error| ProviderError::Unclear(format!("its answer is unreadable: {error}")));

@@ -45,6 +45,8 @@ pub(crate) struct Machines<'p> {
     pub(crate) cluster: &'p str,
     /// The opened secret.
     pub(crate) secret: &'p str,
+    /// Only with a temporary key of EC2.
+    pub(crate) session_token: Option<&'p str>,
     pub(crate) client: Client,
 }
 

@@ -13,7 +13,8 @@ use super::Api;
 use super::change::Applied;
 use super::error::{ApiError, ApiResult};
 use super::extract::{Json, Key, Snapshot};
-use crate::backup::{Access, Target};
+use crate::backup::{Access, Deleted, Target};
+use crate::sealing::WithToken;
 
 /// Bounds of the time from one backup to the next.
 const EVERY: std::ops::RangeInclusive<Duration> = Duration::from_secs(900)..=Duration::from_secs(31 * 24 * 3600);
@@ -45,10 +46,10 @@ pub(super) async fn set(
     if !EVERY.contains(&Duration::from_secs(body.every_s)) {
         return Err(ApiError::invalid("there can be a backup every 15 minutes to 31 days"));
     }
-    let SetBackups { url, endpoint, region, access_key, secret_key, every_s, bundles } = body;
-    let access = Access { endpoint, region, access_key, secret_key };
+    let SetBackups { url, endpoint, region, access_key, secret_key, session_token, every_s, bundles } = body;
+    let access = Access { endpoint, region, access_key, secret_key, session_token };
     let target = Target::open(&url, &access).map_err(ApiError::invalid)?;
-    target.check().await.map_err(|why| ApiError::conflict(format!("{why}. Nothing was changed")))?;
+    let deleted = target.check().await.map_err(|why| ApiError::conflict(format!("{why}. Nothing was changed")))?;
     // One passphrase for all backups, so that people need to keep only one.
     let known = api.feed.look(|state| state.backups().map(|row| row.target.passphrase.clone()));
     let passphrase = match known {
@@ -56,21 +57,23 @@ pub(super) async fn set(
         None => format!("{:032x}", rand::random::<u128>()),
     };
     let set = |state: &State| {
-        let seal = |value: &str| api.sealing.seal(state.trust(), &SecretPlace::Backups, value);
+        let place = SecretPlace::Backups;
+        let secret_key =
+            access.secret_key.clone().map(|secret| WithToken { secret, token: access.session_token.clone() });
         let target = BackupTarget {
             url: url.clone(),
             endpoint: access.endpoint.clone(),
             region: access.region.clone(),
             access_key: access.access_key.clone(),
-            secret_key: access.secret_key.as_deref().map(seal).transpose()?,
-            passphrase: seal(&passphrase)?,
+            secret_key: secret_key.map(|key| api.seal_with_token(state, &place, &key)).transpose()?,
+            passphrase: api.sealing.seal(state.trust(), &place, &passphrase)?,
             every_s,
             bundles,
         };
         Ok(command::SetBackups { target: Some(target) })
     };
     let (_, index) = api.propose_sealed(key, set).await?;
-    Ok(Applied { index, body: BackupsSet { passphrase } })
+    Ok(Applied { index, body: BackupsSet { passphrase, versioned: deleted == Deleted::Hidden } })
 }
 
 pub(super) async fn end(Context(api): Context<Api>, key: Key) -> ApiResult<Applied<Changed>> {

@@ -18,6 +18,7 @@ use super::change::Applied;
 use super::error::{ApiError, ApiResult};
 use super::extract::{Json, Key, Path, Query, Snapshot};
 use super::webhooks::check_name;
+use crate::sealing::WithToken;
 
 pub(super) async fn list(Snapshot(state): Snapshot) -> Json<Vec<Pool>> {
     let to_response = |row: &Arc<PoolRow>| {
@@ -42,15 +43,26 @@ pub(super) async fn put(
             PoolRow::LONGEST_NAME
         )));
     }
-    let PutPool { template, min, max, account, secret, dry_run } = body;
+    let PutPool { template, min, max, account, secret, session_token, dry_run } = body;
     if template.provider == Provider::Ec2 && account.is_none() {
         return Err(ApiError::invalid("a pool at EC2 needs the access key in `account`"));
     }
+    if session_token.is_some() && (template.provider != Provider::Ec2 || secret.is_none()) {
+        return Err(ApiError::invalid(
+            "`session_token` belongs to a temporary key of EC2; send it with that key in `secret`",
+        ));
+    }
+    if let Some(endpoint) = template.endpoint.as_ref().filter(|endpoint| reqwest::Url::parse(endpoint).is_err()) {
+        return Err(ApiError::invalid(format!(
+            "the endpoint {endpoint:?} is not a valid URL; write it like https://api.example.org"
+        )));
+    }
+    let secret = secret.map(|secret| WithToken { secret, token: session_token });
     let place = SecretPlace::Pool { name: name.clone() };
     let put = |state: &State| {
         let known = state.pool(&name).map(|row| row.settings.secret.clone());
         let secret = match (&secret, known) {
-            (Some(secret), _) => api.sealing.seal(state.trust(), &place, secret)?,
+            (Some(secret), _) => api.seal_with_token(state, &place, secret)?,
             (None, Some(known)) => known,
             (None, None) => return Err(ApiError::invalid("a new pool needs the provider's secret")),
         };

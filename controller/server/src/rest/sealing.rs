@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_core::{Command, Reply, State, level};
+use pontoon_model::{Secret, SecretPlace};
 use tokio::time::timeout;
 
 use super::Api;
 use super::error::{ApiError, ApiResult};
 use super::extract::{Key, state_at};
-use crate::sealing::SealError;
+use crate::sealing::{SealError, WithToken};
 
 /// How long to wait for a new cluster's first sealing key. It takes a second or two: an election, the feature level,
 /// and a round trip to all controllers.
@@ -36,6 +37,19 @@ impl Api {
                 proposed => return proposed,
             }
         }
+    }
+
+    /// Refuses a token while a member could not read it.
+    pub(super) fn seal_with_token(&self, state: &State, place: &SecretPlace, value: &WithToken) -> ApiResult<Secret> {
+        if value.token.is_some() && state.feature_level() < level::TOKENS_WITH_SECRETS {
+            return Err(ApiError::conflict(format!(
+                "storing a token needs feature level {}, but the cluster is at {}; the level rises once all controllers run a \
+                 newer Pontoon. Nothing was changed",
+                level::TOKENS_WITH_SECRETS,
+                state.feature_level()
+            )));
+        }
+        Ok(self.sealing.seal(state.trust(), place, &value.to_text())?)
     }
 
     /// A state with every change that was acknowledged before, and with the key to seal with. There is no key while

@@ -8,7 +8,9 @@ mod keeper;
 mod keys;
 #[cfg(test)]
 pub(crate) mod tests;
+mod with_token;
 
 pub(crate) use keeper::id_of_sent;
 pub use keeper::{SealingKeeper, complete};
 pub use keys::{SealError, SealingKeys};
+pub(crate) use with_token::WithToken;

@@ -63,8 +63,9 @@ impl Attempt<'_> {
         let at = self.copier.feed.now();
         let location = self.snapshot_location(state, row, at, if dump_of.is_some() { "dump" } else { "tar" });
         self.step(TaskStep::Reserve(vec![location.clone()])).await?;
+        let expected = self.size_of(row).await;
         let data = self.copier.tunnels.open(&row.host, transfer).await?.into_bytes();
-        let (digest, size) = self.copier.store(&location, data).await?;
+        let (digest, size) = self.copier.store(&location, data, expected).await?;
         let volumes = row.volumes.keys().cloned().collect();
         let mut snapshot = VolumeSnapshot { number: 0, at, location, size, digest, volumes, dump_of, unverified: None };
         if snapshot.dump_of.is_some() {
@@ -94,11 +95,17 @@ impl Attempt<'_> {
         Location { place, path }
     }
 
+    /// The bytes in all volumes, as far as their host has reported them.
+    async fn size_of(&self, row: &VolumesRow) -> u64 {
+        let Copier { usage, own, peers, .. } = self.copier;
+        let usage = usage.of_all(*own, peers).await;
+        row.volumes.keys().filter_map(|name| volume_size(&usage, row, name)).map(|size| size.0).sum()
+    }
+
     async fn move_to(&self, row: &VolumesRow, to: &HostName) -> io::Result<TaskStep> {
-        let Copier { usage, own, peers, tunnels, .. } = self.copier;
-        let (names, usage): (BTreeSet<String>, _) =
-            (row.volumes.keys().cloned().collect(), usage.of_all(*own, peers).await);
-        let bytes = names.iter().filter_map(|name| volume_size(&usage, row, name)).map(|size| size.0).sum();
+        let tunnels = &self.copier.tunnels;
+        let names: BTreeSet<String> = row.volumes.keys().cloned().collect();
+        let bytes = self.size_of(row).await;
         // First, so that the app is not stopped for a host that cannot take it.
         let sink = tunnels.open(to, Transfer::Unpack { folders: self.reserve(to, &names).await?, bytes }).await?;
         self.halt().await?;

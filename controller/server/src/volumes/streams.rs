@@ -18,8 +18,13 @@ use crate::backup::Target;
 pub(super) type Data = BoxStream<'static, io::Result<Bytes>>;
 
 impl Copier {
-    /// Returns the digest and the size of what was stored.
-    pub(super) async fn store(&self, Location { place, path }: &Location, data: Data) -> io::Result<(Digest, u64)> {
+    /// Returns the digest and the size of what was stored. `expected` is an estimate of that size.
+    pub(super) async fn store(
+        &self,
+        Location { place, path }: &Location,
+        data: Data,
+        expected: u64,
+    ) -> io::Result<(Digest, u64)> {
         let (data, sum) = summed(data);
         match place {
             Place::Host(host) => {
@@ -28,7 +33,7 @@ impl Copier {
             }
             Place::Storage(url) => {
                 let (target, passphrase) = self.target(url)?;
-                target.write(path, data, passphrase).await.map_err(io::Error::other)?;
+                target.write(path, data, expected, passphrase).await.map_err(io::Error::other)?;
             }
         }
         Ok(sum())
