@@ -99,6 +99,7 @@ main() {
     ! $tests || "$(dirname "$0")/browser.sh" >/dev/null || say "there is no Playwright: the test of the dashboard is skipped"
     ! $tests || "$(dirname "$0")/python-tools.sh" >/dev/null || say "there is no moto: the tests of backups in S3 and of pools are skipped"
     ! $tests || "$(dirname "$0")/postfix.sh" || say "there is no Postfix: the test of e-mail alerts is skipped"
+    ! $tests || "$(dirname "$0")/rsyslog.sh" || say "there is no rsyslog: the test of log drains is skipped"
     mention_docker
     say "everything is in place"
 }

@@ -18,6 +18,7 @@ pub mod pebble;
 pub mod process;
 pub mod proxy;
 mod recovery;
+pub mod rsyslog;
 pub mod s3;
 pub mod skip;
 pub mod until;

@@ -1,84 +1,17 @@
 //! The output of servos that are gone, and a log drain whose receiver goes away and returns.
 
-use std::io::{BufRead, BufReader, Read};
-use std::net::{SocketAddr, TcpListener};
+use std::io::{BufRead, BufReader};
 use std::process::Stdio;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, mpsc};
-use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::sync::mpsc;
+use std::thread;
 
 use anyhow::{Context, Result, ensure};
 use pontoon_testbed::cluster::PATIENCE;
-use pontoon_testbed::{Cluster, Options, app, skip::python_or_skip, until};
+use pontoon_testbed::rsyslog::Rsyslog;
+use pontoon_testbed::skip::{self, python_or_skip};
+use pontoon_testbed::{Cluster, Options, app, until};
 
 const APP: &str = "procfile-hello";
-
-/// A syslog server that keeps what it gets.
-struct Receiver {
-    address: SocketAddr,
-    got: Arc<Mutex<String>>,
-    running: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
-}
-
-impl Receiver {
-    fn start() -> Result<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0")?;
-        let mut receiver = Self { address: listener.local_addr()?, got: Arc::default(), running: None };
-        receiver.serve(listener)?;
-        Ok(receiver)
-    }
-
-    fn serve(&mut self, listener: TcpListener) -> Result<()> {
-        listener.set_nonblocking(true)?;
-        let (stop, got) = (Arc::new(AtomicBool::new(false)), self.got.clone());
-        let stopped = stop.clone();
-        let serving = thread::spawn(move || {
-            let mut connections = Vec::new();
-            while !stopped.load(Ordering::Relaxed) {
-                if let Ok((connection, _)) = listener.accept()
-                    && connection.set_nonblocking(true).is_ok()
-                {
-                    connections.push(connection);
-                }
-                let mut part = [0; 64 * 1024];
-                for connection in &mut connections {
-                    while let Ok(length @ 1..) = connection.read(&mut part) {
-                        got.lock().unwrap().push_str(&String::from_utf8_lossy(&part[..length]));
-                    }
-                }
-                thread::sleep(Duration::from_millis(20));
-            }
-        });
-        self.running = Some((stop, serving));
-        Ok(())
-    }
-
-    fn stop(&mut self) {
-        if let Some((stop, serving)) = self.running.take() {
-            stop.store(true, Ordering::Relaxed);
-            let _ = serving.join();
-        }
-    }
-
-    fn restart(&mut self) -> Result<()> {
-        self.serve(TcpListener::bind(self.address)?)
-    }
-
-    fn until_got(&self, parts: &[&str]) -> Result<()> {
-        until(&format!("{parts:?} at the receiver"), PATIENCE, || {
-            let got = self.got.lock().unwrap();
-            let line = got.lines().chain(got.split(">1 ")).find(|line| parts.iter().all(|part| line.contains(part)));
-            line.map(drop).with_context(|| format!("it has {got:.2000}"))
-        })
-    }
-}
-
-impl Drop for Receiver {
-    fn drop(&mut self) {
-        self.stop();
-    }
-}
 
 fn serving() -> Result<Cluster> {
     let cluster = Cluster::start(Options::process())?;
@@ -89,27 +22,30 @@ fn serving() -> Result<Cluster> {
 
 #[test]
 fn a_log_drain_gets_output_and_requests_and_what_it_missed() -> Result<()> {
+    if !skip::browser_or_skip("a log drain to rsyslog", Rsyslog::usable()) {
+        return Ok(());
+    }
     let cluster = Cluster::start(Options::process())?;
-    let mut receiver = Receiver::start()?;
+    let mut receiver = Rsyslog::start()?;
     let url = format!("syslog://{}", receiver.address);
     for (wrong, why) in [("127.0.0.1:514", "begins with"), ("syslog://127.0.0.1", "needs a port")] {
         let refused = cluster.run(&["log-drain", "add", "logs", wrong])?.failed(1)?;
         ensure!(refused.contains(why), "{refused}");
     }
-    cluster.run(&["log-drain", "add", "logs", &url, "--requests"])?.ok()?;
+    let (data, file) = (r#"[logs@41058 token="s3cret"]"#, tempfile::NamedTempFile::new()?);
+    std::fs::write(&file, format!("{data}\n"))?;
+    let file = file.path().to_str().context("path")?;
+    cluster.run(&["log-drain", "add", "logs", &url, "--requests", "--structured-data-file", file])?.ok()?;
     cluster.run(&["deploy", app::example(APP).to_str().context("path")?])?.ok()?;
     cluster.until_routed(APP, 1)?;
-    receiver.until_got(&[APP, "web.s", "istening"])?;
+    receiver.until_has(&[&format!("{APP}|web.s"), &format!("|{data}|"), "istening"])?;
     let get = |path: &str| cluster.get(0, &format!("{APP}.localhost"), path);
     until("a request at the receiver", PATIENCE, || {
         get("/?first")?;
-        thread::sleep(Duration::from_millis(500));
-        let got = receiver.got.lock().unwrap();
-        ensure!(got.contains("method=GET host=procfile-hello.localhost path=\"/?first\" status=200"), "{got:.2000}");
-        Ok(())
+        receiver.has(&["|balancer|", "method=GET host=procfile-hello.localhost path=\"/?first\" status=200"])
     })?;
 
-    receiver.stop();
+    receiver.kill()?;
     get("/?second")?;
     until("a failure in the list", PATIENCE, || {
         let drains = cluster.json(&["log-drain", "list"])?;
@@ -119,11 +55,12 @@ fn a_log_drain_gets_output_and_requests_and_what_it_missed() -> Result<()> {
     cluster.until_problem("log drain logs takes no lines")?;
     get("/?third")?;
     receiver.restart()?;
-    receiver.until_got(&["path=\"/?second\""])?;
-    receiver.until_got(&["path=\"/?third\""])?;
+    receiver.until_has(&["path=\"/?second\""])?;
+    receiver.until_has(&["path=\"/?third\""])?;
     until("no failure in the list", PATIENCE, || {
         let drains = cluster.json(&["log-drain", "list"])?;
         ensure!(drains[0]["error"].is_null() && drains[0]["dropped"] == 0, "{drains}");
+        ensure!(drains[0]["url"] == *url && !drains.to_string().contains("s3cret"), "{drains}");
         Ok(())
     })
 }

@@ -1,11 +1,15 @@
 //! `pontoon log-drain`: where the cluster sends the output of apps.
 
+use std::path::PathBuf;
+
+use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use pontoon_api::log_drains::{LogDrain, PutLogDrain};
 use pontoon_model::AppName;
 
 use crate::output::{self, age, table};
 use crate::session::Session;
+use crate::small_file::{self, MOST_SECRET};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
@@ -27,6 +31,12 @@ pub struct AddArgs {
     /// Name of the log drain, e.g. papertrail; replaces the one of this name
     pub name: String,
     pub url: String,
+    /// For https://: read a bearer token from this file, or with - from standard input
+    #[arg(long, value_name = "FILE", conflicts_with = "structured_data_file")]
+    pub bearer_token_file: Option<PathBuf>,
+    /// For syslog: read structured data such as `[TOKEN@41058]` from this file, or with - from standard input
+    #[arg(long, value_name = "FILE")]
+    pub structured_data_file: Option<PathBuf>,
     /// Only the output of this app
     #[arg(short, long)]
     pub app: Option<AppName>,
@@ -38,8 +48,10 @@ pub struct AddArgs {
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     let (client, format) = (&session.client, session.format);
     match verb {
-        Verb::Add(AddArgs { name, url, app, requests }) => {
-            let changed = client.put_log_drain(&name, &PutLogDrain { url, app, requests }).await?;
+        Verb::Add(AddArgs { name, url, bearer_token_file, structured_data_file, app, requests }) => {
+            let (bearer_token, structured_data) = (read(bearer_token_file)?, read(structured_data_file)?);
+            let drain = PutLogDrain { url, bearer_token, structured_data, app, requests };
+            let changed = client.put_log_drain(&name, &drain).await?;
             output::print(format, &changed, |_| {
                 format!("{name} gets what is written from now on; `pontoon log-drain list` shows whether it arrives")
             })?;
@@ -51,6 +63,13 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+fn read(file: Option<PathBuf>) -> anyhow::Result<Option<String>> {
+    let Some(file) = file else { return Ok(None) };
+    let text =
+        small_file::read_or_stdin(&file, MOST_SECRET).with_context(|| format!("cannot read {}", file.display()))?;
+    Ok(Some(text.trim().to_owned()))
 }
 
 fn list(drains: &[LogDrain]) -> String {

@@ -10,6 +10,12 @@ use serde::{Deserialize, Serialize};
 pub struct PutLogDrain {
     /// `syslog+tls://HOST:PORT`, `syslog://HOST:PORT` or an HTTPS URL.
     pub url: String,
+    /// For an HTTPS URL: sent as `Authorization: Bearer TOKEN`. It is never shown again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bearer_token: Option<String>,
+    /// For syslog: the structured data of each message, such as `[TOKEN@41058]`. It is never shown again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub structured_data: Option<String>,
     /// Only the output of this app.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app: Option<AppName>,
@@ -27,8 +33,8 @@ pub struct LogDrain {
     pub requests: bool,
     /// It has everything up to then, in Unix milliseconds. Recorded once a minute.
     pub upto: u64,
-    /// Lines that it did not get because too many waited.
+    /// Lines that it did not get because too many waited, or because it refused them.
     pub dropped: u64,
-    /// Why it gets nothing at the moment.
+    /// Why it gets nothing at the moment, or why lines were dropped in the last ten minutes.
     pub error: Option<String>,
 }

@@ -10,7 +10,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
 use crate::log_drain::{Follower, Sending};
-use crate::sealing::SealingKeys;
+use crate::sealing::{SealingKeys, WithToken};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
@@ -47,8 +47,8 @@ impl LogDrainKeeper {
             for (name, drain) in drains.into_iter().filter(|(name, _)| !running.contains_key(name)).collect::<Vec<_>>()
             {
                 let place = SecretPlace::LogDrain { name: name.clone() };
-                let url = match self.sealing.open_one(&place, &drain.url) {
-                    Ok(url) => url,
+                let destination = match self.sealing.open_one(&place, &drain.url) {
+                    Ok(text) => WithToken::from_text(text),
                     Err(error) => {
                         tracing::warn!(%error, drain = name, "a log drain cannot be used");
                         continue;
@@ -57,7 +57,7 @@ impl LogDrainKeeper {
                 let (feed, proposer) = (self.follower.feed.clone(), self.proposer.clone());
                 let known = settings(&drain);
                 let sending =
-                    Sending { name: name.clone(), drain, url, follower: self.follower.clone(), feed, proposer };
+                    Sending { name: name.clone(), drain, destination, follower: self.follower.clone(), feed, proposer };
                 running.insert(name, (known, tasks.spawn(sending.run())));
             }
             while tasks.try_join_next().is_some() {}

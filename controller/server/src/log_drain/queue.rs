@@ -1,10 +1,12 @@
 //! The lines that wait for a drain.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::Line;
 
@@ -14,6 +16,11 @@ const MAX_BYTES: usize = 16 * 1024 * 1024;
 const OVERHEAD: usize = 128;
 /// Lines that are sent at once.
 const BATCH: usize = 1_000;
+/// Their size. As JSON, it usually stays below the 1 MiB that nginx accepts by default.
+const BATCH_BYTES: usize = 512 * 1024;
+/// How long dropped lines are reported as an error.
+const LOSS_REPORTED_FOR: Duration = Duration::from_secs(10 * 60);
+const TOO_SLOW: &str = "the log drain was too slow";
 /// How long a line may wait for others to be sent with it.
 const GATHER: Duration = Duration::from_millis(500);
 
@@ -31,13 +38,18 @@ struct Waiting {
     missing: Option<(u64, Line)>,
     /// How many did not since the last report.
     dropped: u64,
+    /// When a line was last dropped here, and why.
+    loss: Option<(Instant, Cow<'static, str>)>,
 }
 
 impl Waiting {
+    fn has_full_batch(&self) -> bool {
+        self.lines.len() >= BATCH || self.bytes >= BATCH_BYTES
+    }
+
     fn note_of_missing(&mut self) -> Option<Line> {
         let (count, last) = self.missing.take()?;
-        let text = format!("[pontoon] {count} lines are missing here: the log drain was too slow");
-        Some(Line { text, source: "pontoon".to_owned(), stderr: true, ..last })
+        Some(last.replaced_by_notice(&format!("{count} lines are missing here: {TOO_SLOW}")))
     }
 }
 
@@ -58,6 +70,7 @@ impl Queue {
             let count = waiting.missing.take().map_or(0, |(count, _)| count);
             waiting.missing = Some((count + 1, line));
             waiting.dropped += 1;
+            waiting.loss = Some((Instant::now(), TOO_SLOW.into()));
             return;
         }
         if let Some(note) = waiting.note_of_missing() {
@@ -75,16 +88,35 @@ impl Queue {
         self.lock().dropped += lines;
     }
 
+    /// Counts a line that was taken from here but not delivered.
+    pub(super) fn count_lost(&self, why: String) {
+        let mut waiting = self.lock();
+        waiting.dropped += 1;
+        waiting.loss = Some((Instant::now(), why.into()));
+    }
+
+    /// Why lines were dropped, if that has happened lately.
+    pub(super) fn recent_loss(&self) -> Option<String> {
+        let waiting = self.lock();
+        let (_, why) = waiting.loss.as_ref().filter(|(at, _)| at.elapsed() < LOSS_REPORTED_FOR)?;
+        Some(format!("lines were dropped because {why}"))
+    }
+
     /// The next lines, at least one.
     pub(super) async fn next(&self) -> Vec<Line> {
         while self.lock().lines.is_empty() {
             self.filled.notified().await;
         }
-        if self.lock().lines.len() < BATCH {
+        if !self.lock().has_full_batch() {
             tokio::time::sleep(GATHER).await;
         }
         let mut waiting = self.lock();
-        let count = waiting.lines.len().min(BATCH);
+        let mut bytes = 0;
+        let fitting = waiting.lines.iter().take(BATCH).take_while(|line| {
+            bytes += size(line);
+            bytes <= BATCH_BYTES
+        });
+        let count = fitting.count().max(1);
         let mut batch: Vec<Line> = waiting.lines.drain(..count).collect();
         waiting.bytes -= batch.iter().map(size).sum::<usize>();
         if waiting.lines.is_empty() {
@@ -111,6 +143,15 @@ mod tests {
         Line { at: Timestamp(1), host: "h".into(), app, source: "web.s1".into(), stderr: false, text }
     }
 
+    /// The texts of all batches until the queue is empty.
+    async fn texts(queue: &Queue) -> Vec<String> {
+        let mut texts = Vec::new();
+        while !queue.lock().lines.is_empty() {
+            texts.extend(queue.next().await.into_iter().map(|line| line.text));
+        }
+        texts
+    }
+
     #[tokio::test(start_paused = true)]
     async fn what_does_not_fit_is_counted_and_told_in_its_place() {
         let queue = Queue::default();
@@ -120,12 +161,24 @@ mod tests {
         }
         assert_eq!((queue.take_dropped(), queue.take_dropped()), (2, 0));
         let note = "[pontoon] 2 lines are missing here: the log drain was too slow";
-        assert_eq!(queue.next().await[3].text, note, "although no line follows");
+        assert_eq!(texts(&queue).await[3], note, "although no line follows");
 
         for text in [&long, &long, &long, &long, &long, "later"] {
             queue.push(line(text.to_owned()));
         }
-        let texts: Vec<String> = queue.next().await.into_iter().skip(3).map(|line| line.text).collect();
-        assert_eq!(texts, [note, "later"]);
+        assert_eq!(texts(&queue).await[3..], [note, "later"]);
+        assert_eq!(queue.recent_loss().unwrap(), "lines were dropped because the log drain was too slow");
+        tokio::time::advance(LOSS_REPORTED_FOR).await;
+        assert_eq!(queue.recent_loss(), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_is_limited_in_bytes_and_a_full_one_does_not_wait() {
+        let (queue, start) = (Queue::default(), Instant::now());
+        for _ in 0..40 {
+            queue.push(line("x".repeat(16 * 1024 - OVERHEAD)));
+        }
+        assert_eq!((queue.next().await.len(), start.elapsed()), (32, Duration::ZERO));
+        assert_eq!((queue.next().await.len(), start.elapsed()), (8, GATHER));
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use jiff::Timestamp;
-use reqwest::{Client, Url};
+use reqwest::{Client, StatusCode, Url};
 use rustls_pki_types::ServerName;
 use serde_json::json;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -16,71 +16,76 @@ use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
 use super::Line;
+use super::destination::{SYSLOG, SYSLOG_TLS, check_url};
 use crate::error::with_causes;
+use crate::sealing::WithToken;
 use crate::web;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Syslog confirms nothing: what was sent shortly before a connection broke is sent again.
 const UNSURE: Duration = Duration::from_secs(5);
-const SYSLOG: &str = "syslog";
-const SYSLOG_TLS: &str = "syslog+tls";
 /// Facility `local0`, with the severities `informational` and `error`.
 const PRIORITIES: [u8; 2] = [134, 131];
+/// Statuses that may be about the content of a request: its size, its syntax, or a firewall's rule.
+const ABOUT_CONTENT: [u16; 5] = [400, 403, 406, 413, 422];
 
-/// Checks a URL; the error is a sentence.
-pub(crate) fn check_url(url: &str) -> Result<Url, String> {
-    let known = [SYSLOG, SYSLOG_TLS, "http", "https"];
-    let parsed = Url::parse(url).ok().filter(|url| known.contains(&url.scheme()) && url.has_host());
-    let parsed = parsed.ok_or("the URL of a log drain begins with syslog+tls://, syslog:// or https://")?;
-    if parsed.scheme().starts_with(SYSLOG) && parsed.port().is_none() {
-        return Err("the URL of a syslog server needs a port, for example syslog+tls://logs.example.org:6514".into());
-    }
-    Ok(parsed)
-}
-
-/// The URL without what may be secret.
-pub(crate) fn origin(url: &str) -> String {
-    let Ok(url) = check_url(url) else { return "?".to_owned() };
-    let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
-    format!("{}://{}{port}", url.scheme(), url.host_str().unwrap_or_default())
+/// Why lines were not taken. It never contains the URL.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum SendError {
+    /// Other lines might be taken.
+    #[error("it answered {0}")]
+    Refused(StatusCode),
+    #[error("{0}")]
+    Failed(String),
 }
 
 trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
 pub(super) enum Sender {
-    Http { client: Client, url: Url },
+    Http { client: Client, url: Url, bearer_token: Option<String> },
     Syslog(Syslog),
 }
 
 pub(super) struct Syslog {
     url: Url,
+    structured_data: Option<String>,
     connection: Option<Box<dyn Connection>>,
     /// What was sent last, and when.
     unsure: VecDeque<(Instant, Vec<u8>)>,
 }
 
 impl Sender {
-    pub(super) fn new(url: &str) -> Result<Self, String> {
-        let url = check_url(url)?;
+    pub(super) fn new(destination: &WithToken) -> Result<Self, String> {
+        let (url, token) = (check_url(&destination.secret)?, destination.token.clone());
         if url.scheme().starts_with(SYSLOG) {
-            return Ok(Self::Syslog(Syslog { url, connection: None, unsure: VecDeque::new() }));
+            return Ok(Self::Syslog(Syslog { url, structured_data: token, connection: None, unsure: VecDeque::new() }));
         }
-        Ok(Self::Http { client: web::client(CONNECT_TIMEOUT, SEND_TIMEOUT)?, url })
+        Ok(Self::Http { client: web::client(CONNECT_TIMEOUT, SEND_TIMEOUT)?, url, bearer_token: token })
     }
 
-    /// Returns when the drain has taken all lines. The error never contains the URL.
-    pub(super) async fn send(&mut self, lines: &[Line]) -> Result<(), String> {
+    /// Returns when the drain has taken all lines.
+    pub(super) async fn send(&mut self, lines: &[Line]) -> Result<(), SendError> {
         match self {
-            Self::Http { client, url } => {
+            Self::Http { client, url, bearer_token } => {
                 let body = lines.iter().fold(String::new(), |text, line| text + &to_json(line) + "\n");
-                let request = client.post(url.clone()).header("content-type", "application/x-ndjson").body(body);
-                let answer = request.send().await.map_err(|error| with_causes(&error.without_url()))?;
-                let status = answer.status();
-                if status.is_success() { Ok(()) } else { Err(format!("it answered {status}")) }
+                let mut request = client.post(url.clone()).header("content-type", "application/x-ndjson").body(body);
+                if let Some(token) = bearer_token {
+                    request = request.bearer_auth(token);
+                }
+                let answer =
+                    request.send().await.map_err(|error| SendError::Failed(with_causes(&error.without_url())))?;
+                match answer.status() {
+                    status if status.is_success() => Ok(()),
+                    status if ABOUT_CONTENT.contains(&status.as_u16()) => Err(SendError::Refused(status)),
+                    status => Err(SendError::Failed(format!("it answered {status}"))),
+                }
             }
-            Self::Syslog(syslog) => syslog.send(lines.iter().flat_map(to_frame).collect()).await,
+            Self::Syslog(syslog) => {
+                let frames = lines.iter().flat_map(|line| to_frame(line, syslog.structured_data.as_deref())).collect();
+                syslog.send(frames).await.map_err(SendError::Failed)
+            }
         }
     }
 }
@@ -155,17 +160,18 @@ fn to_json(line: &Line) -> String {
 }
 
 /// A message with its length before it, so that its text may have any characters.
-fn to_frame(line: &Line) -> Vec<u8> {
+fn to_frame(line: &Line, structured_data: Option<&str>) -> Vec<u8> {
     let mut message = String::new();
-    // The host, the app and the process, then no message id and no structured data.
+    // The host, the app and the process, then no message id.
     let _ = write!(
         message,
-        "<{}>1 {} {} {} {} - - {}",
+        "<{}>1 {} {} {} {} - {} {}",
         PRIORITIES[usize::from(line.stderr)],
         time(line),
         line.host,
         line.app,
         line.source,
+        structured_data.unwrap_or("-"),
         line.text
     );
     [format!("{} ", message.len()).into_bytes(), message.into_bytes()].concat()
@@ -191,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_line_becomes_a_syslog_message_and_a_json_object() {
-        let frame = String::from_utf8(to_frame(&line())).unwrap();
+        let frame = String::from_utf8(to_frame(&line(), None)).unwrap();
         let (length, message) = frame.split_once(' ').unwrap();
         assert_eq!(message, "<131>1 2025-12-21T19:56:40.123Z attic shop web.s12 - - Grüße \"x\"");
         assert_eq!(length.parse(), Ok(message.len()));
@@ -207,7 +213,7 @@ mod tests {
     async fn what_a_syslog_server_may_have_missed_is_sent_again_after_a_long_outage() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let mut sender = Sender::new(&format!("syslog://{address}")).unwrap();
+        let mut sender = Sender::new(&WithToken { secret: format!("syslog://{address}"), token: None }).unwrap();
         sender.send(&[line()]).await.unwrap();
         drop(listener);
         let other = [Line { text: "other".into(), ..line() }];
@@ -223,15 +229,6 @@ mod tests {
         drop(sender);
         let mut got = Vec::new();
         listener.accept().await.unwrap().0.read_to_end(&mut got).await.unwrap();
-        assert!(got.starts_with(&to_frame(&line())), "{}", String::from_utf8_lossy(&got));
-    }
-
-    #[test]
-    fn a_url_names_a_protocol_and_only_its_origin_is_shown() {
-        assert_eq!(origin("syslog+tls://logs.example.org:6514/x"), "syslog+tls://logs.example.org:6514");
-        assert_eq!(origin("https://user:pw@logs.example.org/T1/secret"), "https://logs.example.org");
-        for wrong in ["logs.example.org:514", "syslog://logs.example.org", "udp://logs.example.org:514"] {
-            assert!(check_url(wrong).is_err(), "{wrong}");
-        }
+        assert!(got.starts_with(&to_frame(&line(), None)), "{}", String::from_utf8_lossy(&got));
     }
 }

@@ -11,14 +11,15 @@ use super::change::Applied;
 use super::error::{ApiError, ApiResult};
 use super::extract::{Json, Key, Path, Snapshot};
 use super::webhooks::check_name;
-use crate::log_drain::{check_url, origin};
+use crate::log_drain::{check, origin};
+use crate::sealing::WithToken;
 
 pub(super) async fn list(Context(api): Context<Api>, Snapshot(state): Snapshot) -> ApiResult<Json<Vec<LogDrain>>> {
     let Some(row) = state.log_drains() else { return Ok(Json(Vec::new())) };
     let to_response = |(name, drain): (&String, &model::LogDrain)| {
         Ok(LogDrain {
             name: name.clone(),
-            url: origin(&api.sealing.open_one(&place(name), &drain.url)?),
+            url: origin(&WithToken::from_text(api.sealing.open_one(&place(name), &drain.url)?).secret),
             app: drain.app.clone(),
             requests: drain.requests,
             upto: drain.upto.0,
@@ -36,10 +37,10 @@ pub(super) async fn put(
     Json(body): Json<PutLogDrain>,
 ) -> ApiResult<Applied<Changed>> {
     check_name("log drain", &name)?;
-    check_url(&body.url).map_err(ApiError::invalid)?;
+    let destination = check(&body).map_err(ApiError::invalid)?;
     let add = |state: &State| {
         let drain = model::LogDrain {
-            url: api.sealing.seal(state.trust(), &place(&name), &body.url)?,
+            url: api.seal_with_token(state, &place(&name), &destination)?,
             app: body.app.clone(),
             requests: body.requests,
             upto: Timestamp(0),
