@@ -38,7 +38,7 @@ fn a_clone_is_refused_even_while_its_host_is_down_and_a_move_works() -> Result<(
     let mut clone = Process::start("clone", &args, folder.path().join("clone.log"))?;
 
     let result = (|| {
-        cluster.until_problem("clone")?;
+        cluster.until_problem("host-east in test.east has a clone at 127.0.0.")?;
         until("the clone to stop its servos and say why", PATIENCE, || {
             ensure!(clone.log().contains("this machine is a clone of host host-east"), "{}", clone.log_tail());
             ensure!(process::servos_below(&copy).is_empty());

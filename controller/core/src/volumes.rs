@@ -64,6 +64,12 @@ pub fn is_apart(state: &State, row: &VolumesRow, place: &Place) -> bool {
     }
 }
 
+/// Whether the app has snapshots, but none that [`is_apart`].
+pub fn has_only_local_snapshots(state: &State, row: &VolumesRow) -> bool {
+    let snapshots = state.copies_of(&row.app).map_or(&[][..], |copies| &copies.snapshots);
+    !snapshots.is_empty() && !snapshots.iter().any(|snapshot| is_apart(state, row, &snapshot.location.place))
+}
+
 /// Where the next snapshot goes: to the backup target, or else as far from the volumes as possible.
 pub fn snapshot_place(state: &State, row: &VolumesRow) -> Place {
     if let Some(backups) = state.backups() {

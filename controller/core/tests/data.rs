@@ -287,14 +287,16 @@ fn a_failover_from_a_running_primary_is_lossless_and_one_that_must_be_is_refused
 #[test]
 fn volumes_that_move_to_their_newest_snapshot_get_another_at_once() {
     let mut world = world();
+    let is_at_risk =
+        |world: &World| volumes::has_only_local_snapshots(&world.state, world.state.volumes_of(&name("db")).unwrap());
     snapshot(&mut world, None).unwrap();
-    assert_eq!(due(&world, 1), None);
+    assert_eq!((due(&world, 1), is_at_risk(&world)), (None, false));
     start(&mut world, VolumeAction::Move { to: Some(name("c")) }).unwrap();
     step(&mut world, TaskStep::Halt).unwrap();
     world.converge();
     step(&mut world, copied()).unwrap();
     world.converge();
-    assert_eq!(due(&world, 1), Some(VolumeAction::Snapshot));
+    assert_eq!((due(&world, 1), is_at_risk(&world)), (Some(VolumeAction::Snapshot), true));
     for host in ["a", "b"] {
         world.apply(DrainHost { host: name(host), drain: true }).unwrap();
     }

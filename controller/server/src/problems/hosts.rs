@@ -3,14 +3,14 @@
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind, Severity};
 use pontoon_core::State;
-use pontoon_model::{Host, HostState};
+use pontoon_model::{Host, HostState, Timestamp};
 
-pub(super) fn all(state: &State) -> Vec<Problem> {
+pub(super) fn all(state: &State, now: Timestamp) -> Vec<Problem> {
     if state.hosts_that_belong().next().is_none() {
         let problem = Problem::new(Critical, Kind::NoHosts, Problem::CLUSTER, "no host has joined, so nothing can run");
         return vec![problem.next_step("start an agent")];
     }
-    let of_host = |host| [silent(host), docker_down(host), disk_low(host), ports_open(state, host)];
+    let of_host = |host| [silent(host), docker_down(host), disk_low(host), ports_open(state, host), cloned(host, now)];
     state.hosts_that_belong().map(|host| &**host).flat_map(of_host).flatten().collect()
 }
 
@@ -48,4 +48,12 @@ fn ports_open(state: &State, host: &Host) -> Option<Problem> {
     let why = &state.firewall().open_ports_of(&host.name)?.why;
     let what = format!("lets anybody connect to its apps directly, bypassing the balancers: {why}");
     Some(problem(Warning, Kind::HostPortsOpen, host, &what))
+}
+
+fn cloned(host: &Host, now: Timestamp) -> Option<Problem> {
+    let clone = host.facts.refused_clone.as_ref().filter(|clone| clone.is_running(now))?;
+    let at = clone.address.map(|address| format!(" at {address}")).unwrap_or_default();
+    let what = format!("has a clone{at}: two machines have its name and key, and the second one is refused");
+    let step = "switch the clone off, or see `journalctl -u pontoon-agent` there for how to keep it";
+    Some(problem(Warning, Kind::HostCloned, host, &what).next_step(step))
 }

@@ -58,7 +58,7 @@ pub(crate) struct AppFacts<'a> {
 /// The problems that belong to no app, apart from [`controllers::no_leader`].
 pub(crate) fn of_cluster(state: &State, reports: &MachineReports, this: &ThisController) -> Vec<Problem> {
     let mut problems = controllers::all(&reports.controllers, this);
-    problems.extend(hosts::all(state));
+    problems.extend(hosts::all(state, this.now));
     // If most controllers do not respond, the balancers may be connected to those.
     if controllers::spare_voters(&reports.controllers).is_some() {
         problems.extend(balancers::disconnected(state, &reports.balancers));

@@ -3,7 +3,7 @@
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_api::volumes::Volume;
-use pontoon_core::State;
+use pontoon_core::{State, volumes};
 use pontoon_kit::clock;
 use pontoon_model::{App, AppName, HostState, VolumeAction, VolumesRow};
 
@@ -19,6 +19,7 @@ pub(super) fn all(state: &State, app: &App, reports: &MachineReports, facts: &Ap
         host_lost(state, app, row),
         blocks_drain(state, row),
         snapshot_failed(state, &app.name),
+        no_remote_snapshot(state, row),
         test_restore_failed(state, &app.name),
         service_not_ready(state, &app.name, facts),
     ];
@@ -77,6 +78,19 @@ fn snapshot_failed(state: &State, app: &AppName) -> Option<Problem> {
     let why = last_failure(state, app, &VolumeAction::Snapshot)?;
     let problem = Problem::of_app(Warning, Kind::SnapshotFailed, app, format!("its last snapshot failed: {why}"));
     Some(problem.next_step(format!("`pontoon volume snapshot --app {app}` retries now")))
+}
+
+fn no_remote_snapshot(state: &State, row: &VolumesRow) -> Option<Problem> {
+    let VolumesRow { app, host, .. } = row;
+    volumes::has_only_local_snapshots(state, row).then(|| {
+        let message =
+            format!("it has no snapshot outside {host}, where its volumes are, so losing that host loses its data");
+        let step = match volumes::is_apart(state, row, &volumes::snapshot_place(state, row)) {
+            true => format!("run `pontoon volume snapshot --app {app}`"),
+            false => "add a host, or set a backup target with `pontoon backups set`".to_owned(),
+        };
+        Problem::of_app(Warning, Kind::NoRemoteSnapshot, app, message).next_step(step)
+    })
 }
 
 fn test_restore_failed(state: &State, app: &AppName) -> Option<Problem> {
