@@ -96,5 +96,20 @@ fn the_apps_of_a_compose_file_find_each_other_and_keep_their_data() -> Result<()
     fs::write(folder.join("broken.yaml"), broken)?;
     let failed = deploy("broken.yaml")?.failed(1)?;
     ensure!(failed.contains("code 127") && failed.contains("no-such-program"), "{failed}");
+
+    // A public service becomes private only on purpose, and its return to a port is checked like any deploy.
+    let site = |rest: &str| {
+        fs::write(
+            folder.join("site.yaml"),
+            format!("services: {{ site: {{ image: pontoon/run-python-3.13:1, {rest} }} }}"),
+        )?;
+        deploy("site.yaml")
+    };
+    let refused = site("command: 'true'")?.failed(1)?;
+    ensure!(refused.contains("has no web process"), "{refused}");
+    cluster.run(&["scale", "web=0", "--app", "home-site"])?.ok()?;
+    site("command: 'true'")?.ok()?;
+    let failed = site("command: 'false', ports: ['8000:3000']")?.failed(1)?;
+    ensure!(failed.contains("exited with code 1"), "{failed}");
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, ensure};
 use pontoon_api::{App, ChangeLabels, SetScale};
-use pontoon_model::{AppName, Digest};
+use pontoon_model::{AppName, DeploymentId, Digest};
 use serde_json::json;
 
 use super::deploy::{self, DeployArgs};
@@ -125,7 +125,7 @@ async fn deploy_one(client: &Client, project: &Project, service: &Service, sourc
     // The cluster only scales process types that the live release has.
     let is_new_process = app.live.is_some() && !app.scale.contains_key(&service.process);
     if !is_new_process {
-        scale(client, service, app.live.is_none()).await?;
+        wait_for(client, name, scale(client, service, app.live.is_none()).await?).await?;
     }
     let digest = Digest::of(&std::fs::read(source.file.path())?);
     let (mut new_env, mut new_links) = (service.env.clone(), project.links.clone());
@@ -150,23 +150,30 @@ async fn deploy_one(client: &Client, project: &Project, service: &Service, sourc
     let live = staged.undo_if_failed(deployed).await?;
     live.warnings.iter().for_each(|warning| output::note(&format!("warning: {}: {warning}", service.name)));
     if is_new_process {
-        scale(client, service, true).await?;
+        let mut deployment = scale(client, service, true).await?;
+        // Its deployment had no servos, and only another one shows whether they start.
+        if deployment.is_none() && live.wanted == 0 {
+            deployment = client.restart(name).await?.deployment;
+        }
+        wait_for(client, name, deployment).await?;
     }
     label(client, name, DEPLOYED, &format!("{} {digest}", live.release)).await?;
     Ok(client.app(name).await?)
 }
 
 /// What the file does not say gets a default once, and is then left to `pontoon scale`.
-async fn scale(client: &Client, service: &Service, is_new: bool) -> anyhow::Result<()> {
+async fn scale(client: &Client, service: &Service, is_new: bool) -> anyhow::Result<Option<DeploymentId>> {
     let count = service.scale.count.or(is_new.then_some(1));
     let memory = service.scale.memory.or(is_new.then_some(Service::MEMORY));
     if count.is_none() && memory.is_none() && service.scale.cpu.is_none() {
-        return Ok(());
+        return Ok(None);
     }
-    if let Some(id) =
-        client.set_scale(&service.app, &SetScale { count, memory, ..service.scale.clone() }).await?.deployment
-    {
-        wait::deployment(client, &service.app, id, &Progress::start()).await?;
+    Ok(client.set_scale(&service.app, &SetScale { count, memory, ..service.scale.clone() }).await?.deployment)
+}
+
+async fn wait_for(client: &Client, app: &AppName, deployment: Option<DeploymentId>) -> anyhow::Result<()> {
+    if let Some(id) = deployment {
+        wait::deployment(client, app, id, &Progress::start()).await?;
     }
     Ok(())
 }
