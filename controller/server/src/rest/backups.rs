@@ -12,7 +12,7 @@ use pontoon_model::{BackupTarget, BackupsRow, SecretPlace, StoredBackup};
 use super::Api;
 use super::change::Applied;
 use super::error::{ApiError, ApiResult};
-use super::extract::{Json, Key, Snapshot};
+use super::extract::{Json, Key, Snapshot, state_at};
 use crate::backup::{Access, Deleted, Target};
 use crate::sealing::WithToken;
 
@@ -73,6 +73,11 @@ pub(super) async fn set(
         Ok(command::SetBackups { target: Some(target) })
     };
     let (_, index) = api.propose_sealed(key, set).await?;
+    // A retry gets the passphrase that its first attempt has stored.
+    let state = state_at(&api.feed, index).await?;
+    let row =
+        state.backups().ok_or_else(|| ApiError::conflict("backups were turned on, but turned off again since"))?;
+    let passphrase = api.sealing.open_one(&SecretPlace::Backups, &row.target.passphrase)?;
     Ok(Applied { index, body: BackupsSet { passphrase, versioned: deleted == Deleted::Hidden } })
 }
 
