@@ -89,6 +89,19 @@ fn the_output_of_servos_that_are_gone_is_found() -> Result<()> {
     })?;
     let found = cluster.run(&["logs", "--app", APP, "--grep", "LISTENING"])?.ok()?;
     ensure!(found.lines().count() == 2 && found.contains(&source), "{found}");
+
+    // The servo of the destroyed app prints its last line about when the new app is created.
+    let last = cluster.json(&["ps", "--app", APP])?[0]["id"].as_u64().context("a servo")?;
+    cluster.run(&["app", "destroy", APP, "--yes"])?.ok()?;
+    cluster.run(&["app", "create", APP])?.ok()?;
+    until("its host to keep the output", PATIENCE, || {
+        let folders = cluster.agent_data().into_iter().flat_map(|data| std::fs::read_dir(data.join("logs").join(APP)));
+        let names: Vec<_> = folders.flatten().flatten().map(|file| file.file_name()).collect();
+        ensure!(names.iter().any(|name| name.to_string_lossy().ends_with(&format!(".s{last}.log.zst"))), "{names:?}");
+        Ok(())
+    })?;
+    let inherited = cluster.run(&["logs", "--app", APP, "--since", "1h"])?.ok()?;
+    ensure!(inherited.is_empty(), "a new app has the output of a destroyed one: {inherited}");
     Ok(())
 }
 
