@@ -42,6 +42,12 @@ pub(crate) const MIN_UPTIME: u32 = 5;
 /// From this level on a sealed secret may come with a token. Older controllers would take both for the secret.
 pub const TOKENS_WITH_SECRETS: u32 = 5;
 
+/// From this level on the state knows the first id of each new app, and webhooks of an app are removed with it.
+pub(crate) const FIRST_IDS: u32 = 5;
+
+/// From this level on a client's idempotency key is scoped to its request, and also covers running a job.
+pub const SCOPED_KEYS: u32 = 5;
+
 /// Kind, version, and the lowest level at which they may be written. Everything not listed may always be written.
 const NEEDS: &[(u16, u16, u32)] = &[
     // ChangeLabels, and the App that has labels.
@@ -179,6 +185,8 @@ const NEEDS: &[(u16, u16, u32)] = &[
     (76, 1, UNDO),
     // NoteClone.
     (230, 1, CLONES),
+    // The first id of an app.
+    (250, 1, FIRST_IDS),
     // Only in test builds: NextLevelProbe, and the App that has a note.
     #[cfg(feature = "next-level")]
     (290, 1, 6),
@@ -207,7 +215,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::Command;
+    use crate::{Command, FirstIdRow};
 
     #[test]
     fn each_level_has_something_that_needs_it_and_nothing_needs_more_than_the_newest() {
@@ -220,6 +228,7 @@ mod tests {
                 (App::KIND, App::VERSION),
                 (Build::KIND, Build::VERSION),
                 (Host::KIND, Host::VERSION),
+                (FirstIdRow::KIND, FirstIdRow::VERSION),
                 (JobsRow::KIND, JobsRow::VERSION),
                 (WebhooksRow::KIND, WebhooksRow::VERSION),
                 (AutoscaleRow::KIND, AutoscaleRow::VERSION),

@@ -59,7 +59,7 @@ impl State {
         // The leader's runs of a job are identified by their planned time, but a client's retry has a new one.
         let is_requested_run = matches!(command, Command::RunJob(_))
             && key.birth().is_none()
-            && self.header.feature_level >= crate::state::SCOPED_KEYS;
+            && self.header.feature_level >= level::SCOPED_KEYS;
         if !needs_deduplication(command) && !is_requested_run {
             return self.apply_command(command);
         }

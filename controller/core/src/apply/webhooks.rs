@@ -7,7 +7,7 @@ use pontoon_model::{
 };
 
 use crate::command::{Announce, NoteDelivery, PutWebhook, RemoveWebhook};
-use crate::{FirstIdRow, Outcome, Rejected, Reply, State};
+use crate::{Outcome, Rejected, Reply, State, level};
 
 impl State {
     pub(super) fn put_webhook(&mut self, command: &PutWebhook) -> Outcome {
@@ -46,7 +46,7 @@ impl State {
 
     /// Removes the webhooks that are only for `app`, so that they get no notices of a later app with its name.
     pub(super) fn remove_webhooks_of(&mut self, app: &AppName) {
-        let Some(row) = self.webhooks.as_mut().filter(|_| self.header.feature_level >= FirstIdRow::LEVEL) else {
+        let Some(row) = self.webhooks.as_mut().filter(|_| self.header.feature_level >= level::FIRST_IDS) else {
             return;
         };
         Arc::make_mut(row).hooks.retain(|_, hook| hook.app.as_ref() != Some(app));

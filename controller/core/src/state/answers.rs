@@ -32,9 +32,6 @@ pub const CLIENT_KEPT_FOR: Duration = Duration::from_secs(600);
 /// How many answers to keys of clients are kept: 166 changes a second for ten minutes, about 10 MB.
 pub const CLIENT_KEPT: usize = 100_000;
 
-/// From this feature level on a client's key is scoped to its request, and also covers running a job.
-pub const SCOPED_KEYS: u32 = 5;
-
 /// A stored outcome. Rejections are rare, so they are behind a pointer to keep this small.
 pub(super) type StoredOutcome = Result<Reply, Arc<Rejected>>;
 

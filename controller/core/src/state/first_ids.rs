@@ -6,17 +6,13 @@ use pontoon_model::AppName;
 use serde::{Deserialize, Serialize};
 
 use super::State;
+use crate::level;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FirstIdRow {
     pub app: AppName,
     /// No servo or build of the app has a lower id, and all those of earlier apps with its name have.
     pub id: u64,
-}
-
-impl FirstIdRow {
-    /// The feature level from which it is written, and webhooks are removed with their app.
-    pub(crate) const LEVEL: u32 = 5;
 }
 
 pontoon_model::wire! {
@@ -31,7 +27,7 @@ impl State {
 
     /// For an app that is being created.
     pub(crate) fn record_first_id(&mut self, app: &AppName) {
-        if self.header.feature_level >= FirstIdRow::LEVEL {
+        if self.header.feature_level >= level::FIRST_IDS {
             self.first_ids.insert(app.clone(), FirstIdRow { app: app.clone(), id: self.header.last_id + 1 }.into());
         }
     }

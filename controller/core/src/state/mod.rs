@@ -32,7 +32,7 @@ use crate::level;
 
 pub use acme::Acme;
 pub(crate) use answers::{Answers, KeyStatus};
-pub use answers::{CLIENT_KEPT, CLIENT_KEPT_FOR, KEPT, SCOPED_KEYS};
+pub use answers::{CLIENT_KEPT, CLIENT_KEPT_FOR, KEPT};
 pub(crate) use changes::Touched;
 pub use changes::{Change, Row, RowKey};
 pub use edge::Edge;

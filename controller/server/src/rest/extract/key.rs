@@ -7,7 +7,7 @@
 use axum::extract::{FromRequestParts, Request};
 use http::request::Parts;
 use pontoon_core::State;
-use pontoon_core::state::SCOPED_KEYS;
+use pontoon_core::level::SCOPED_KEYS;
 use pontoon_model::{Digest, IdempotencyKey};
 use serde_json::Value;
 

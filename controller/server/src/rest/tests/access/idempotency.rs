@@ -1,6 +1,6 @@
 //! An `Idempotency-Key` identifies one request of one token.
 
-use pontoon_core::state::SCOPED_KEYS;
+use pontoon_core::level::SCOPED_KEYS;
 
 use super::*;
 
