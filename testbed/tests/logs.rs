@@ -52,7 +52,7 @@ fn a_log_drain_gets_output_and_requests_and_what_it_missed() -> Result<()> {
         ensure!(drains[0]["error"].as_str().is_some_and(|why| why.contains("refused")), "{drains}");
         Ok(())
     })?;
-    cluster.until_problem("log drain logs takes no lines")?;
+    cluster.until_problem("log drain logs cannot deliver logs")?;
     get("/?third")?;
     receiver.restart()?;
     receiver.until_has(&["path=\"/?second\""])?;

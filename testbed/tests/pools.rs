@@ -189,7 +189,7 @@ fn no_fault_of_ec2_and_no_killed_leader_makes_a_second_machine() -> Result<()> {
     for name in &names[..4] {
         create(&cluster, name, &PLACES[0], &proxy.url, &[])?;
     }
-    cluster.until_problem("pool full gets no machine: InsufficientInstanceCapacity")?;
+    cluster.until_problem("pool full cannot provision a host: InsufficientInstanceCapacity")?;
     // Otherwise it would wait for two minutes.
     cluster.run(&["pool", "resize", "full"])?.ok()?;
     names[..4].iter().try_for_each(|name| until_one_starts(&cluster, name))?;
@@ -204,7 +204,7 @@ fn no_fault_of_ec2_and_no_killed_leader_makes_a_second_machine() -> Result<()> {
         until_one_starts(&cluster, name)?;
         cluster.run(&["pool", "resize", name, "--min", "0", "--max", "0"])?.ok()?;
     }
-    cluster.until_problem("pool limited has trouble with its provider: it does not end")?;
+    cluster.until_problem("requests to the provider of pool limited fail: it does not end")?;
     for name in names {
         until_empty(&cluster, name)?;
         let counted = [calls(&format!("{name} RunInstances"))?, calls(&format!("{name} TerminateInstances"))?];

@@ -39,7 +39,7 @@ fn expiring_certificate(host: &str, expires: Timestamp, now: Timestamp) -> Probl
 }
 
 fn failing_drain((name, drain): (&String, &LogDrain)) -> Option<Problem> {
-    let message = format!("log drain {name} takes no lines: {}", drain.trouble.as_ref()?.error);
+    let message = format!("log drain {name} cannot deliver logs: {}", drain.trouble.as_ref()?.error);
     let problem = Problem::new(Warning, Kind::LogDrainFailing, name, message);
     Some(problem.next_step("`pontoon log-drain list` shows how many lines were dropped"))
 }
@@ -57,7 +57,7 @@ fn failing_provider(pool: &PoolRow) -> Option<Problem> {
         Warning,
         Kind::PoolProviderFailing,
         name,
-        format!("pool {name} has trouble with its provider: {why}"),
+        format!("requests to the provider of pool {name} fail: {why}"),
     );
     Some(problem.next_step(format!("they are retried; see `pontoon pool log {name}`")))
 }
@@ -73,6 +73,6 @@ fn cannot_provision(pool: &PoolRow, now: Timestamp) -> Option<Problem> {
         // It was not retried, so no host is needed any more.
         return None;
     };
-    let message = format!("pool {name} gets no machine: {error}");
+    let message = format!("pool {name} cannot provision a host: {error}");
     Some(Problem::new(Warning, Kind::PoolCannotProvision, name, message).next_step(next_step))
 }
