@@ -49,6 +49,10 @@ pub(super) async fn set(
     let SetBackups { url, endpoint, region, access_key, secret_key, session_token, every_s, bundles } = body;
     let access = Access { endpoint, region, access_key, secret_key, session_token };
     let target = Target::open(&url, &access).map_err(ApiError::invalid)?;
+    let secret_key = match access.secret_key.clone() {
+        Some(secret) => Some(api.text_to_seal(&WithToken { secret, token: access.session_token.clone() }).await?),
+        None => None,
+    };
     let deleted = target.check().await.map_err(|why| ApiError::conflict(format!("{why}. Nothing was changed")))?;
     // One passphrase for all backups, so that people need to keep only one.
     let known = api.feed.look(|state| state.backups().map(|row| row.target.passphrase.clone()));
@@ -57,16 +61,14 @@ pub(super) async fn set(
         None => format!("{:032x}", rand::random::<u128>()),
     };
     let set = |state: &State| {
-        let place = SecretPlace::Backups;
-        let secret_key =
-            access.secret_key.clone().map(|secret| WithToken { secret, token: access.session_token.clone() });
+        let seal = |value: &str| api.sealing.seal(state.trust(), &SecretPlace::Backups, value);
         let target = BackupTarget {
             url: url.clone(),
             endpoint: access.endpoint.clone(),
             region: access.region.clone(),
             access_key: access.access_key.clone(),
-            secret_key: secret_key.map(|key| api.seal_with_token(state, &place, &key)).transpose()?,
-            passphrase: api.sealing.seal(state.trust(), &place, &passphrase)?,
+            secret_key: secret_key.as_deref().map(seal).transpose()?,
+            passphrase: seal(&passphrase)?,
             every_s,
             bundles,
         };

@@ -38,9 +38,10 @@ pub(super) async fn put(
 ) -> ApiResult<Applied<Changed>> {
     check_name("log drain", &name)?;
     let destination = check(&body).map_err(ApiError::invalid)?;
+    let destination = api.text_to_seal(&destination).await?;
     let add = |state: &State| {
         let drain = model::LogDrain {
-            url: api.seal_with_token(state, &place(&name), &destination)?,
+            url: api.sealing.seal(state.trust(), &place(&name), &destination)?,
             app: body.app.clone(),
             requests: body.requests,
             upto: Timestamp(0),

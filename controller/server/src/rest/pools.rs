@@ -57,12 +57,15 @@ pub(super) async fn put(
             "the endpoint {endpoint:?} is not a valid URL; write it like https://api.example.org"
         )));
     }
-    let secret = secret.map(|secret| WithToken { secret, token: session_token });
+    let secret = match secret {
+        Some(secret) => Some(api.text_to_seal(&WithToken { secret, token: session_token }).await?),
+        None => None,
+    };
     let place = SecretPlace::Pool { name: name.clone() };
     let put = |state: &State| {
         let known = state.pool(&name).map(|row| row.settings.secret.clone());
         let secret = match (&secret, known) {
-            (Some(secret), _) => api.seal_with_token(state, &place, secret)?,
+            (Some(secret), _) => api.sealing.seal(state.trust(), &place, secret)?,
             (None, Some(known)) => known,
             (None, None) => return Err(ApiError::invalid("a new pool needs the provider's secret")),
         };

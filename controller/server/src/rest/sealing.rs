@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_core::{Command, Reply, State, level};
-use pontoon_model::{Secret, SecretPlace};
 use tokio::time::timeout;
 
 use super::Api;
@@ -15,6 +14,9 @@ use crate::sealing::{SealError, WithToken};
 /// How long to wait for a new cluster's first sealing key. It takes a second or two: an election, the feature level,
 /// and a round trip to all controllers.
 const FIRST_KEY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long to wait for the feature level. A new or just upgraded cluster raises it within seconds.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Number of tries if the sealing key is replaced at the same time.
 const TRIES: usize = 3;
@@ -39,17 +41,23 @@ impl Api {
         }
     }
 
-    /// Refuses a token while a member could not read it.
-    pub(super) fn seal_with_token(&self, state: &State, place: &SecretPlace, value: &WithToken) -> ApiResult<Secret> {
-        if value.token.is_some() && state.feature_level() < level::TOKENS_WITH_SECRETS {
+    /// The text to seal for `value`. Refuses a token while a member could not read it.
+    pub(super) async fn text_to_seal(&self, value: &WithToken) -> ApiResult<String> {
+        let mut feed = self.feed.clone();
+        let rising = async {
+            while feed.look(State::feature_level) < level::TOKENS_WITH_SECRETS {
+                feed.changed().await;
+            }
+        };
+        if value.token.is_some() && timeout(LEVEL_TIMEOUT, rising).await.is_err() {
             return Err(ApiError::conflict(format!(
                 "storing a token needs feature level {}, but the cluster is at {}; the level rises once all controllers run a \
                  newer Pontoon. Nothing was changed",
                 level::TOKENS_WITH_SECRETS,
-                state.feature_level()
+                self.feed.look(State::feature_level)
             )));
         }
-        Ok(self.sealing.seal(state.trust(), place, &value.to_text())?)
+        Ok(value.to_text())
     }
 
     /// A state with every change that was acknowledged before, and with the key to seal with. There is no key while
