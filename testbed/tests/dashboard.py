@@ -280,7 +280,9 @@ def use_service(visitor: Visitor, link: str, name: str) -> None:
     host = page.get_by_label("Move to another host").input_value()
     visitor.press("button", "Move")
     visitor.press("button", f"Move to {host}")
-    visitor.until(f"finished moving to {host}")
+    visitor.until(f"it moved to {host}")
+    # The only snapshot is now on the same host as the volume.
+    visitor.until("finished taking a snapshot")
     visitor.press("link", "Detach cache")
     visitor.press("button", "Detach cache")
     visitor.press("link", "Data")
