@@ -153,7 +153,6 @@ fn until_the_build() -> Script {
     BTreeMap::from([
         ("GET /v1/apps/guestbook", vec![(404, error("not_found", "no such app")), (200, app(Some(3)))]),
         ("POST /v1/apps", vec![(200, app(None))]),
-        ("PUT /v1/apps/guestbook/scale", vec![(200, CHANGED.into())]),
         ("POST /v1/apps/guestbook/source", vec![(200, UPLOADED.into())]),
         ("POST /v1/apps/guestbook/builds", vec![(200, build("queued", None, None))]),
         ("GET /v1/apps/guestbook/builds/b4/log", vec![(200, log("build.b4", &[("-----> installing", false)]))]),
@@ -194,11 +193,11 @@ fn deploy_waits_until_the_release_is_live() {
     assert_eq!(stderr.matches("2 of 2 servos ready").count(), 1, "{stderr}");
     let line = "\nworker: 0 servos; start one with: pontoon scale worker=1";
     assert_eq!(stderr.matches(line).count(), 1, "{stderr}");
-    let scale = controller.body_of("PUT /v1/apps/guestbook/scale");
-    assert!(scale.contains(r#""count":2"#) && scale.contains("134217728"), "{scale}");
     let requests = controller.requests();
-    let at = |line: &str| requests.iter().position(|request| request == line).unwrap();
-    assert!(at("PUT /v1/apps/guestbook/scale") < at("POST /v1/apps/guestbook/builds"));
+    assert!(
+        !requests.iter().any(|request| request.ends_with("/scale")),
+        "[scale] travels with the build: {requests:?}"
+    );
 }
 
 #[test]

@@ -42,6 +42,13 @@ struct Fixture {
 }
 
 impl Fixture {
+    async fn until_newest_level(&self) {
+        let mut feed = self.api.feed.clone();
+        while feed.look(|state| state.feature_level()) < pontoon_core::level::NEWEST {
+            tokio::time::timeout(ELECTED, feed.changed()).await.expect("the level rises");
+        }
+    }
+
     async fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let identity = Authority::create().unwrap().issue(Role::Controller, "a").unwrap();
@@ -309,7 +316,9 @@ async fn a_retry_with_the_same_key_is_applied_once() {
 async fn a_source_is_inspected_stored_and_built() {
     let api = Fixture::start().await;
     api.call(Method::POST, "/v1/apps", json!({"name": "site"})).await;
-    let bytes = archive(&[("index.html", "<h1>hi</h1>"), ("pontoon.toml", "[scale]\nweb = 2")]);
+    api.until_newest_level().await;
+    let manifest = "[scale]\nweb = 2\n[autoscale.web]\nmax = 4\nrequests = 10";
+    let bytes = archive(&[("index.html", "<h1>hi</h1>"), ("pontoon.toml", manifest)]);
     let (status, source) = api.upload("site", bytes).await;
     assert_eq!((status, &source["language"], &source["files"]), (200, &json!("static"), &json!(2)), "{source}");
     assert_eq!(api.stored(), 1);
@@ -318,9 +327,12 @@ async fn a_source_is_inspected_stored_and_built() {
     assert_eq!((status, &build["state"]), (200, &json!("queued")), "{build}");
     let path = format!("/v1/apps/site/builds/{}", build["id"]);
     assert_eq!(api.call(Method::GET, &path, None).await.1["language"], "static");
-    // Applied once: the app has a scale from then on.
-    let shown = api.call(Method::GET, "/v1/apps/site", None).await.1;
-    assert_eq!(shown["scale"]["web"]["count"], 2, "{shown}");
+    // The build carries the scale and the rules, so that nothing changes if it fails.
+    let (state, web) = (api.api.feed.snapshot(), pontoon_model::ProcessName::web());
+    let carried = &state.builds().next().unwrap().settings;
+    assert_eq!((carried.initial_scale[&web].count.total(), carried.autoscale[&web].max), (2, 4));
+    let app = state.apps().next().unwrap();
+    assert!(app.scale.is_empty() && state.autoscale_of(&app.name).is_none());
     api.call(Method::PUT, "/v1/apps/site/scale", json!({"count": 3})).await;
     api.call(Method::POST, "/v1/apps/site/builds", json!({"source": source["digest"]})).await;
     assert_eq!(api.call(Method::GET, "/v1/apps/site", None).await.1["scale"]["web"]["count"], 3);

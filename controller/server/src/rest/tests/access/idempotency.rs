@@ -1,17 +1,12 @@
 //! An `Idempotency-Key` identifies one request of one token.
 
-use pontoon_core::level::SCOPED_KEYS;
-
 use super::*;
 
 const KEY: u128 = 7;
 
 async fn upgraded() -> Fixture {
     let api = Fixture::with_apps().await;
-    let mut feed = api.api.feed.clone();
-    while feed.look(State::feature_level) < SCOPED_KEYS {
-        tokio::time::timeout(ELECTED, feed.changed()).await.expect("the level rises");
-    }
+    api.until_newest_level().await;
     api
 }
 
