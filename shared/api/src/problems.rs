@@ -53,6 +53,8 @@ pub enum ProblemKind {
     HostCloned,
     BalancerDisconnected,
     AppServosMissing,
+    /// The subject is `APP/PROCESS`, for process types other than `web`.
+    ProcessServosMissing,
     AppServerErrors,
     AppSlow,
     AppWaiting,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::State;
-use pontoon_model::{App, AppName, ProcessName};
+use pontoon_model::{App, AppName, HostState, ProcessName, Servo};
 use pontoon_proto::RequestCounts;
 
 use super::{AppFacts, MachineReports};
@@ -32,17 +32,45 @@ pub(super) fn all(
         counts.and_then(|counts| slow(name, counts)),
         facts.waiting.get(name).map(|reasons| Problem::of_app(Warning, Kind::AppWaiting, name, reasons.join("; "))),
     ];
-    found.into_iter().flatten()
+    found.into_iter().flatten().chain(processes_down(state, app))
+}
+
+/// Process types other than `web` that lack servos. Services have a problem of their own.
+fn processes_down(state: &State, app: &App) -> Vec<Problem> {
+    let name = &app.name;
+    let release = state.live_release(name).filter(|release| release.settings.service.is_none());
+    let others =
+        release.iter().flat_map(|release| release.processes.keys()).filter(|process| **process != ProcessName::web());
+    let problem = |process: &ProcessName| {
+        let is_ready = |servo: &Servo| {
+            let is_running =
+                servo.desired.is_run() && servo.status.is_up() && !state.host_is(&servo.host, HostState::Lost);
+            is_running && servo.process == *process && servo.one_off.is_none()
+        };
+        let (ready, wanted) =
+            (state.servos_of(name).filter(|servo| is_ready(servo)).count(), app.scale_of(process).count.total());
+        let problem = too_few(name, process, ready, wanted)?;
+        Some(Problem { kind: Kind::ProcessServosMissing, subject: format!("{name}/{process}"), ..problem })
+    };
+    others.filter_map(problem).collect()
 }
 
 fn servos_missing(state: &State, app: &App, ready: usize) -> Option<Problem> {
     let (name, web) = (&app.name, ProcessName::web());
     state.release(name, app.live?.release)?.processes.contains_key(&web).then_some(())?;
-    let wanted = app.scale_of(&web).count.total();
+    too_few(name, &web, ready, app.scale_of(&web).count.total())
+}
+
+fn too_few(name: &AppName, process: &ProcessName, ready: usize, wanted: u32) -> Option<Problem> {
     (ready < wanted as usize).then(|| {
         let severity = if ready == 0 { Critical } else { Warning };
-        Problem::of_app(severity, Kind::AppServosMissing, name, format!("{ready} of {wanted} web servos are ready"))
-            .next_step(format!("see `pontoon ps --app {name}`"))
+        Problem::of_app(
+            severity,
+            Kind::AppServosMissing,
+            name,
+            format!("{ready} of {wanted} {process} servos are ready"),
+        )
+        .next_step(format!("see `pontoon ps --app {name}`"))
     })
 }
 
