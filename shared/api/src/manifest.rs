@@ -18,7 +18,7 @@ use serde::de::{self, Deserializer, Visitor};
 
 use crate::runtimes::Chosen;
 
-pub use scale::initial_scale;
+pub use scale::{default_size, initial_scale};
 
 /// Limit of `[deploy] release_timeout`: a running release command blocks other deploys of the app.
 const MAX_RELEASE_TIMEOUT: Duration = Duration::from_secs(60 * 60);

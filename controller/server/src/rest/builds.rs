@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::State as Context;
-use pontoon_api::manifest::{Manifest, initial_scale};
+use pontoon_api::manifest::{Manifest, default_size, initial_scale};
 use pontoon_api::query::AppQuery;
 use pontoon_api::side_release::SetSideRelease;
 use pontoon_api::{Build, Changed, Deployment, PreviewSettings, StartBuild};
@@ -179,6 +179,14 @@ async fn add_scaling(
 
 fn wanted_scale(app: &AppName, manifest: &Manifest, detected: &Detected) -> ApiResult<Vec<command::SetScale>> {
     let mut wanted = initial_scale(&manifest.scale).map_err(ApiError::invalid)?;
+    // The size at the top of the section is also for the process types that it does not name.
+    let size = default_size(&manifest.scale).map_err(ApiError::invalid)?;
+    wanted.retain(|scale| scale.process.is_some());
+    for process in detected.processes.keys().filter(|_| size != pontoon_api::SetScale::default()) {
+        if wanted.iter().all(|scale| scale.process.as_ref() != Some(process)) {
+            wanted.push(pontoon_api::SetScale { process: Some(process.clone()), ..size.clone() });
+        }
+    }
     // Otherwise only `web` has a servo by default.
     if let Some(main) = model::Release::main_of(&detected.processes).filter(|_| detected.settings.service.is_some()) {
         match wanted.iter_mut().find(|scale| scale.process.as_ref() == Some(main)) {

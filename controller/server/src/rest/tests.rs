@@ -347,6 +347,21 @@ async fn a_source_is_inspected_stored_and_built() {
 }
 
 #[tokio::test]
+async fn the_size_at_the_top_of_scale_is_for_every_process_type() {
+    let api = Fixture::start().await;
+    api.until_newest_level().await;
+    api.call(Method::POST, "/v1/apps", json!({"name": "site"})).await;
+    let files =
+        [("Procfile", "web: serve\nworker: work\nmail: send"), ("pontoon.toml", "[scale]\nmemory = '64M'\nworker = 1")];
+    let (_, source) = api.upload("site", archive(&files)).await;
+    api.call(Method::POST, "/v1/apps/site/builds", json!({"source": source["digest"]})).await;
+    let scale = api.api.feed.look(|state| state.builds().next().unwrap().settings.initial_scale.clone());
+    let found: Vec<_> =
+        scale.iter().map(|(name, one)| format!("{name} {} {}", one.count.total(), one.size.memory)).collect();
+    assert_eq!(found, ["mail 0 64M", "web 1 64M", "worker 1 64M"]);
+}
+
+#[tokio::test]
 async fn a_refused_upload_leaves_nothing() {
     let api = Fixture::start().await;
     assert_eq!(code(&api.upload("nope", archive(&[("index.html", "")])).await), (404, "not_found"));

@@ -9,8 +9,7 @@ use crate::SetScale;
 /// The initial scale of an app from `[scale]`: `web = 2` or `web = { count = 1, memory = "1G", cpu = 0.5, sites = { "home.attic" = 1 } }`.
 /// `memory` and `cpu` at the top level apply to all process types.
 pub fn initial_scale(table: &toml::Table) -> Result<Vec<SetScale>, String> {
-    let memory = table.get("memory").map(memory_of).transpose()?;
-    let cpu = table.get("cpu").map(cpu_of).transpose()?;
+    let SetScale { memory, cpu, .. } = default_size(table)?;
     let mut all = Vec::new();
     for (name, value) in table.iter().filter(|(name, _)| !matches!(name.as_str(), "memory" | "cpu")) {
         let process: ProcessName = name.parse().map_err(|error| format!("{error}"))?;
@@ -26,6 +25,13 @@ pub fn initial_scale(table: &toml::Table) -> Result<Vec<SetScale>, String> {
         all.push(SetScale { memory, cpu, ..SetScale::default() });
     }
     Ok(all)
+}
+
+/// `memory` and `cpu` at the top level of `[scale]`.
+pub fn default_size(table: &toml::Table) -> Result<SetScale, String> {
+    let memory = table.get("memory").map(memory_of).transpose()?;
+    let cpu = table.get("cpu").map(cpu_of).transpose()?;
+    Ok(SetScale { memory, cpu, ..SetScale::default() })
 }
 
 fn read_fields(name: &str, fields: &toml::Table, one: &mut SetScale) -> Result<(), String> {
