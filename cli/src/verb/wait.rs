@@ -183,8 +183,10 @@ fn live_summary(release: ReleaseNumber, app: &App) -> String {
     }
     let running: Vec<_> = app.scale.keys().filter(|process| wanted(process) > 0).map(ToString::to_string).collect();
     // Preferably the process type that serves requests.
-    let to_start = app.scale.keys().find(|process| **process == web).or_else(|| app.scale.keys().next());
+    let to_start =
+        app.scale.keys().filter(|process| **process != ProcessName::release()).min_by_key(|process| **process != web);
     match (to_start, running.as_slice()) {
+        (None, []) => format!("{release} is live, but runs nothing, as it has only a release command"),
         (Some(process), []) => format!(
             "{release} is live, but has no servos, as the app is scaled to 0; \
              `pontoon scale {process}=1 --app {}` starts one",

@@ -47,6 +47,7 @@ pub(super) async fn start(
     check_variables(&api.feed.snapshot(), &app, &files)?;
     if body.beside.is_none() {
         check_web(&api.feed.snapshot(), &app, &files, &detected)?;
+        check_something_runs(&api.feed.snapshot(), &app, &detected)?;
     }
     let image_for = detected.settings.architecture.take();
     if api.feed.look(|state| state.feature_level() >= level::FACTS) {
@@ -128,6 +129,21 @@ fn check_web(state: &State, app: &AppName, files: &Inspection, detected: &Detect
          first{or_write}",
         names.join(", ")
     )))
+}
+
+/// Refuses a source with only a release command for an app whose workers run.
+fn check_something_runs(state: &State, app: &AppName, detected: &Detected) -> ApiResult<()> {
+    let (row, web) = (find(state, app)?, model::ProcessName::web());
+    let live = state.live_release(app).filter(|_| model::Release::main_of(&detected.processes).is_none());
+    let mut removed =
+        live.iter().flat_map(|live| live.processes.keys()).filter(|name| !detected.processes.contains_key(name));
+    match removed.find(|name| **name != web && row.scale_of(name).count.total() > 0) {
+        None => Ok(()),
+        Some(name) => Err(ApiError::conflict(format!(
+            "this source has only a release command, so nothing of {app} would run. Add a line `{name}: COMMAND` to the Procfile. To \
+             remove {name} on purpose, run `pontoon scale {name}=0 --app {app}` first"
+        ))),
+    }
 }
 
 fn checked(plan: CanaryPlan) -> ApiResult<CanaryPlan> {
