@@ -84,12 +84,17 @@ fn the_apps_of_a_compose_file_find_each_other_and_keep_their_data() -> Result<()
     second.ok()?;
     cluster.until_serves("home-site.localhost", "ahoy green afloat secret written")?;
 
-    // A failed deploy leaves no variable behind for the next release.
+    // A failed deploy leaves the variables and the scale as they were.
     let variables = || cluster.json(&["env", "list", "--show", "--app", "home-site"]);
-    let before = variables()?;
+    let scale = || cluster.json(&["scale", "--app", "home-site"]);
+    let (before, scale_before) = (variables()?, scale()?);
+    let resized = COMPOSE.replace("\n  site:\n", "\n  site:\n    mem_limit: 96m\n");
+    ensure!(resized != COMPOSE);
+    fs::write(folder.join("compose.yaml"), resized)?;
     fs::write(folder.join(".env"), "GREETING=broken")?;
     fs::write(folder.join("site/Dockerfile"), format!("{DOCKERFILE}RUN false\n"))?;
     deploy("compose.yaml")?.failed(1)?;
+    ensure!(scale()? == scale_before);
     ensure!(variables()? == before && before.to_string().contains("ahoy"), "{before}");
 
     let broken = "services: { worker: { image: pontoon/run-python-3.13:1, command: no-such-program } }";

@@ -1,6 +1,6 @@
 //! `pontoon deploy compose.yaml`: deploys each service that has changed as an app.
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use pontoon_api::{App, ChangeLabels, SetScale};
 use pontoon_model::{AppName, DeploymentId, Digest};
 use serde_json::json;
@@ -109,9 +109,39 @@ async fn label(client: &Client, app: &AppName, name: &str, value: &str) -> anyho
     Ok(())
 }
 
+/// The scale changes first, because the new release may need it. So a failure restores it.
 async fn deploy_one(client: &Client, project: &Project, service: &Service, source: &Packed) -> anyhow::Result<App> {
+    let (name, process) = (&service.app, &service.process);
+    let before = client.app(name).await?;
+    let error = match scale_and_deploy(client, project, service, source, &before).await {
+        Ok(app) => return Ok(app),
+        Err(error) => error,
+    };
+    let Some(old) = before.scale.get(process).filter(|_| before.live.is_some()) else { return Err(error) };
+    let restoring = async {
+        if client.app(name).await?.scale.get(process).is_none_or(|now| now == old) {
+            return Ok(());
+        }
+        output::note(&format!("restoring the previous scale of {name}"));
+        let (count, memory, cpu) = (Some(old.count), Some(old.memory), Some(old.cpu));
+        let scale = SetScale { process: Some(process.clone()), count, sites: None, memory, cpu };
+        wait_for(client, name, client.set_scale(name, &scale).await?.deployment).await
+    };
+    match restoring.await {
+        Ok(()) => Err(error),
+        Err(why) => bail!("{error:#}. {name} may keep the scale of the file, which could not be undone: {why:#}"),
+    }
+}
+
+async fn scale_and_deploy(
+    client: &Client,
+    project: &Project,
+    service: &Service,
+    source: &Packed,
+    app: &App,
+) -> anyhow::Result<App> {
     let name = &service.app;
-    let (app, env, links) = (client.app(name).await?, client.env(name).await?, client.links(name).await?);
+    let (env, links) = (client.env(name).await?, client.links(name).await?);
     let others: Vec<&str> = env.keys().filter(|key| !service.env.contains_key(*key)).map(String::as_str).collect();
     if !others.is_empty() {
         output::note(&format!("note: {name} keeps variables that are not in the file: {}", others.join(", ")));
@@ -136,7 +166,7 @@ async fn deploy_one(client: &Client, project: &Project, service: &Service, sourc
     // One that runs once, such as a migration, does so at each deploy.
     if is_live && new_env.is_empty() && new_links.is_empty() && service.scale.count != Some(0) {
         output::note(&format!("{} is unchanged", service.name));
-        return Ok(app);
+        return Ok(app.clone());
     }
     output::note(&format!("deploying {} as {name}", service.name));
     label(client, name, DEPLOYED, "unfinished").await?;
