@@ -200,6 +200,8 @@ fn a_standby_takes_over_from_a_running_primary_and_from_a_lost_one() -> Result<(
         promoting.join().expect("no panic")
     })?;
     ensure!(sql("second", "SELECT count(*) FROM import")?.trim() == "200000");
+    let refused = cluster.run(&["service", "attach", "db", "--app", "ledger", "--replace"])?.failed(1)?;
+    ensure!(refused.contains("db was replaced by its standby"), "{refused}");
 
     writes.survive(&cluster, &["service", "standby", "second", "third"])?;
     let (replicated, last) = (Instant::now(), writes.acknowledged.lock().unwrap().last().context("a write")?.0);

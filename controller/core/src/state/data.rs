@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pontoon_model::{
-    AppName, Copies, CopiesRow, HostState, Link, LinksRow, ProcessName, ServiceSettings, Servo, VolumeTask, VolumesRow,
+    AppName, Copies, CopiesRow, HostState, Link, LinksRow, ProcessName, ServiceSettings, Servo, VolumeAction,
+    VolumeTask, VolumesRow,
 };
 
 use super::State;
@@ -81,6 +82,15 @@ impl State {
     /// Like [`State::server_of`], if it has started and its host is not lost.
     pub fn running_server_of<'a>(&'a self, service: &'a AppName) -> Option<&'a Arc<Servo>> {
         self.server_of(service).filter(|servo| servo.status.is_up() && !self.host_is(&servo.host, HostState::Lost))
+    }
+
+    /// Whether a failover has replaced the service, and it has stayed stopped since. Forgotten with the task.
+    pub fn is_former_primary(&self, service: &AppName) -> bool {
+        let Some(app) = self.app(service).filter(|_| self.server_of(service).is_none()) else { return false };
+        let mut ended = self.copies_of(service).into_iter().flat_map(|copies| &copies.ended);
+        ended.any(|task| {
+            matches!(task.action, VolumeAction::Failover { .. }) && task.error.is_none() && task.at >= app.created_at
+        })
     }
 
     /// The service that `app` is the standby of.

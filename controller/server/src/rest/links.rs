@@ -63,6 +63,12 @@ fn urls(api: &Api, state: &State, app: &AppName, body: &ChangeLinks) -> ApiResul
             )));
         }
         let Some(variable) = &link.variable else { continue };
+        if state.is_former_primary(&link.app) {
+            return Err(ApiError::conflict(format!(
+                "{} was replaced by its standby and has old data; attach the new primary (see `pontoon service list`)",
+                link.app
+            )));
+        }
         if find(state, app)?.env.contains_key(variable) && old != Some(link) && !body.replace {
             return Err(ApiError::conflict(format!(
                 "{app} already has the variable {variable}; choose another name (--as NAME), or overwrite it (--replace)"
