@@ -16,6 +16,9 @@ use super::extract::{Json, Key, Snapshot, state_at};
 use crate::backup::{Access, Deleted, Target};
 use crate::sealing::WithToken;
 
+/// For the test of a new target. Shorter than the 15 s after which the CLI takes the controller for dead.
+const CHECK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(12);
+
 /// Bounds of the time from one backup to the next.
 const EVERY: std::ops::RangeInclusive<Duration> = Duration::from_secs(900)..=Duration::from_secs(31 * 24 * 3600);
 
@@ -53,7 +56,9 @@ pub(super) async fn set(
         Some(secret) => Some(api.text_to_seal(&WithToken { secret, token: access.session_token.clone() }).await?),
         None => None,
     };
-    let deleted = target.check().await.map_err(|why| ApiError::conflict(format!("{why}. Nothing was changed")))?;
+    let silent = |_| Err(format!("{url} did not respond within {} s; check the endpoint", CHECK_TIMEOUT.as_secs()));
+    let checked = tokio::time::timeout(CHECK_TIMEOUT, target.check()).await.unwrap_or_else(silent);
+    let deleted = checked.map_err(|why| ApiError::conflict(format!("{why}. Nothing was changed")))?;
     // One passphrase for all backups, so that people need to keep only one.
     let known = api.feed.look(|state| state.backups().map(|row| row.target.passphrase.clone()));
     let passphrase = match known {
