@@ -39,7 +39,7 @@ impl Delivery {
                     self.parts.push(first);
                     match error {
                         SendError::Refused(_) => continue,
-                        SendError::Failed(_) => return Err(error),
+                        SendError::Stalled | SendError::Failed(_) => return Err(error),
                     }
                 }
             }

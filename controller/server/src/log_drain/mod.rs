@@ -22,7 +22,7 @@ use delivery::Delivery;
 pub(crate) use destination::{check, origin};
 pub(crate) use follow::Follower;
 use queue::Queue;
-use send::Sender;
+use send::{SendError, Sender};
 
 /// How often the cluster is told how far a drain has come.
 const NOTE_EVERY: Duration = Duration::from_secs(60);
@@ -93,6 +93,10 @@ impl Sending {
                 let (mut failures, mut backoff) = (0, Backoff::new(PAUSES.0, PAUSES.1));
                 while let Err(error) = delivery.resume(&mut sender, queue, self.feed.now()).await {
                     failures += 1;
+                    // The buffers of the next connection take lines too, which would pass for a recovery.
+                    if error == SendError::Stalled {
+                        queue.suspect_loss("the server stopped reading");
+                    }
                     if failures == 1 {
                         tracing::info!(drain = self.name, %error, "a log drain takes nothing; trying again");
                     }

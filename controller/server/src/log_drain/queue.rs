@@ -40,6 +40,8 @@ struct Waiting {
     dropped: u64,
     /// When a line was last dropped here, and why.
     loss: Option<(Instant, Cow<'static, str>)>,
+    /// When lines that were sent may last have been lost, and why.
+    suspected: Option<(Instant, &'static str)>,
 }
 
 impl Waiting {
@@ -95,11 +97,19 @@ impl Queue {
         waiting.loss = Some((Instant::now(), why.into()));
     }
 
+    /// Notes that an unknown number of lines that were sent may not have arrived.
+    pub(super) fn suspect_loss(&self, why: &'static str) {
+        self.lock().suspected = Some((Instant::now(), why));
+    }
+
     /// Why lines were dropped, if that has happened lately.
     pub(super) fn recent_loss(&self) -> Option<String> {
         let waiting = self.lock();
-        let (_, why) = waiting.loss.as_ref().filter(|(at, _)| at.elapsed() < LOSS_REPORTED_FOR)?;
-        Some(format!("lines were dropped because {why}"))
+        let is_recent = |at: &Instant| at.elapsed() < LOSS_REPORTED_FOR;
+        let dropped = waiting.loss.as_ref().filter(|(at, _)| is_recent(at));
+        let suspected = waiting.suspected.filter(|(at, _)| is_recent(at));
+        let dropped = dropped.map(|(_, why)| format!("lines were dropped because {why}"));
+        dropped.or_else(|| suspected.map(|(_, why)| format!("lines may have been lost because {why}")))
     }
 
     /// The next lines, at least one.

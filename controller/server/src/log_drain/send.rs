@@ -36,6 +36,9 @@ pub(super) enum SendError {
     /// Other lines might be taken.
     #[error("it answered {0}")]
     Refused(StatusCode),
+    /// A syslog server has stopped reading. What is in the buffers of that connection may never be read.
+    #[error("it took nothing for {} s", SEND_TIMEOUT.as_secs())]
+    Stalled,
     #[error("{0}")]
     Failed(String),
 }
@@ -84,17 +87,17 @@ impl Sender {
             }
             Self::Syslog(syslog) => {
                 let frames = lines.iter().flat_map(|line| to_frame(line, syslog.structured_data.as_deref())).collect();
-                syslog.send(frames).await.map_err(SendError::Failed)
+                syslog.send(frames).await
             }
         }
     }
 }
 
 impl Syslog {
-    async fn send(&mut self, frames: Vec<u8>) -> Result<(), String> {
+    async fn send(&mut self, frames: Vec<u8>) -> Result<(), SendError> {
         let sent = match timeout(SEND_TIMEOUT, self.try_send(&frames)).await {
-            Ok(sent) => sent.map_err(|error| with_causes(&*error)),
-            Err(_) => Err(format!("it took nothing for {} s", SEND_TIMEOUT.as_secs())),
+            Ok(sent) => sent.map_err(|error| SendError::Failed(with_causes(&*error))),
+            Err(_) => Err(SendError::Stalled),
         };
         match &sent {
             Ok(()) => {
