@@ -70,10 +70,12 @@ pub(super) async fn change(
     done: &str,
 ) -> anyhow::Result<()> {
     let changed = session.client.change_links(app, links).await?;
-    if changed.deployment.is_some() && !wait.no_wait {
+    let waits = changed.deployment.is_some() && !wait.no_wait;
+    wait::change(session, app, changed, wait, done).await?;
+    if waits {
         output::note(done);
     }
-    wait::change(session, app, changed, wait, done).await
+    Ok(())
 }
 
 fn list(links: &BTreeMap<String, Link>) -> String {
