@@ -94,6 +94,19 @@ fn web_is_removed_only_on_purpose(cluster: &Cluster, folder: &std::path::Path) -
     ensure!(refused.contains("v2 has no web process"), "{refused}");
     on(&["scale", "web=0"])?.ok()?;
     on(&["rollback", "v2"])?.ok()?;
+    workers_do_not_stop_silently(cluster, &source)
+}
+
+fn workers_do_not_stop_silently(cluster: &Cluster, source: &std::path::Path) -> Result<()> {
+    let on = |args: &[&str]| cluster.run(&[args, &["--app", "procfile-hello"]].concat());
+    std::fs::write(source.join("Procfile"), "worker: echo no queue; exit 3")?;
+    on(&["deploy", path(source)])?.ok()?;
+    let crashed = on(&["scale", "worker=1"])?.failed(1)?;
+    ensure!(crashed.contains("no queue") && crashed.contains("keeps crashing"), "{crashed}");
+    cluster.until_problem("procfile-hello: 0 of 1 worker servos are ready")?;
+    std::fs::write(source.join("Procfile"), "release: true")?;
+    let refused = on(&["deploy", path(source)])?.failed(1)?;
+    ensure!(refused.contains("has only a release command"), "{refused}");
     Ok(())
 }
 

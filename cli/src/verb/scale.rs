@@ -19,6 +19,8 @@ use crate::session::{Session, app_of};
 
 /// How long to wait for the new scale. A servo that is not ready by then has missed its readiness deadline.
 const SCALE_TIMEOUT: Duration = Duration::from_secs(180);
+/// Restarts after which a servo that has exited again is not waited for.
+const CRASH_LOOP: u32 = 2;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  pontoon scale 3\n  pontoon scale web=2 worker=1 --memory 256M\n  \
@@ -143,6 +145,19 @@ async fn until_scaled(client: &Client, app: &AppName, processes: &[ProcessName])
         let mut text = text.collect::<Vec<_>>().join(", ");
         if counted.iter().all(|(_, have, wanted)| have.ready == *wanted && have.all == *wanted) {
             return Ok(text);
+        }
+        let is_needed = |servo: &Servo| {
+            counted.iter().any(|(process, have, wanted)| **process == servo.process && have.all <= *wanted)
+        };
+        let crashes = |servo: &&Servo| {
+            servo.one_off.is_none() && servo.state == "exited" && servo.restarts >= CRASH_LOOP && is_needed(servo)
+        };
+        if let Some(Servo { id, exit: Some(exit), .. }) = servos.iter().find(crashes) {
+            wait::last_lines(&progress, &exit.last_lines);
+            bail!(
+                "{text}: servo {id} keeps crashing ({}). The new scale stays, and the cluster keeps trying",
+                exit.reason
+            );
         }
         if !now.waiting.is_empty() {
             text = format!("{text}; waiting: {}", now.waiting.join("; "));
