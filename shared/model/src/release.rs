@@ -145,7 +145,7 @@ impl Default for HealthCheck {
     }
 }
 
-/// The languages of the first release of Pontoon. Others count as `Procfile`; the [`Runtime`](crate::Runtime) says more.
+/// The languages of the first release of Pontoon. Others count as `Procfile`; the [`Runtime`] says more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Language {
