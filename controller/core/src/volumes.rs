@@ -16,6 +16,8 @@ use crate::{Rejected, State};
 
 /// The first snapshot comes early, so that new data is not without a copy for a whole day.
 const FIRST_SNAPSHOT: Duration = Duration::from_secs(3600);
+/// The planner places the servos of an app within this time after a move.
+const PLACED_WITHIN: Duration = Duration::from_secs(3);
 
 pub fn schedule(state: &State, app: &AppName) -> SnapshotSchedule {
     state.live_release(app).and_then(|release| release.settings.snapshots).unwrap_or_default()
@@ -37,10 +39,7 @@ fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> 
     let (app, copies) = (&row.app, state.copies_of(&row.app));
     let every = Duration::from_secs(schedule(state, app).every_secs.into());
     let next_snapshot = match copies.and_then(|copies| copies.snapshots.last()) {
-        // The volumes have moved to it, or its place is gone.
-        Some(last)
-            if !is_apart(state, row, &last.location.place) && is_apart(state, row, &snapshot_place(state, row)) =>
-        {
+        Some(last) if is_snapshot_misplaced(state, row, &last.location.place) && has_settled(state, app, now) => {
             last.at
         }
         Some(last) => last.at.plus(every),
@@ -54,6 +53,19 @@ fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> 
     wanted.into_iter().filter(|(is_wanted, _)| *is_wanted).map(|(_, action)| action).find(|action| {
         copies.is_none_or(|copies| copies.may_retry(action, now)) && state.checked_action(app, action).is_ok()
     })
+}
+
+/// Whether the volumes have moved to `place`, or it is gone, and there is a better one.
+fn is_snapshot_misplaced(state: &State, row: &VolumesRow, place: &Place) -> bool {
+    !is_apart(state, row, place) && is_apart(state, row, &snapshot_place(state, row))
+}
+
+/// Whether the app runs again after its last task. A service that is starting cannot make a dump, and pausing a container while its
+/// health command starts can hang Docker.
+fn has_settled(state: &State, app: &AppName, now: Timestamp) -> bool {
+    let last = state.copies_of(app).and_then(|copies| copies.ended.last());
+    last.is_none_or(|task| now.since(task.at) >= PLACED_WITHIN)
+        && state.volume_users(app).all(|servo| servo.status.is_up())
 }
 
 /// Whether the cluster could restore a snapshot in `place` after the host of the volumes is lost.

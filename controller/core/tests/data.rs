@@ -295,6 +295,9 @@ fn volumes_that_move_to_their_newest_snapshot_get_another_at_once() {
     step(&mut world, TaskStep::Halt).unwrap();
     world.converge();
     step(&mut world, copied()).unwrap();
+    assert_eq!(due(&world, 0), None, "its servo is not placed yet");
+    world.settle();
+    assert_eq!(due(&world, 1), None, "its servo is starting");
     world.converge();
     assert_eq!((due(&world, 1), is_at_risk(&world)), (Some(VolumeAction::Snapshot), true));
     for host in ["a", "b"] {
