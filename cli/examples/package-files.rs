@@ -12,7 +12,7 @@ use std::{env, fs};
 use anyhow::{Context as _, ensure};
 use clap::CommandFactory;
 use clap_complete::Shell;
-use pontoon_cli::args::Cli;
+use pontoon_cli::command::Cli;
 use serde_json::Value;
 
 fn main() -> anyhow::Result<()> {

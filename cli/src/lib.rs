@@ -1,61 +1,50 @@
 //! The binary `pontoon`: client commands over REST and, with the feature `server`, the roles controller, agent and
 //! balancer, and `pontoon dev`, which runs all of them in one process.
 //!
-//! [`args`] defines the command line, `verb/` has one file per command, [`client`] all REST calls, `server` the
-//! commands that run or set up a role, and `dev::provision` creates a cluster's configuration (also for tests).
+//! The modules are layers, and each uses only those after it:
+//!
+//! 1. [`command`]: the command tree.
+//! 2. `dev`: a cluster in one process. `dev::provision` creates its configuration, also for tests.
+//! 3. `verb`: the commands, one folder per feature.
+//! 4. The rest is what commands share: arguments (`args`), the selected cluster (`session`), waiting (`wait`), printing
+//!    (`output`), packing a source (`pack`), running a role (`role`), and so on.
 
 pub mod args;
+mod aws;
 pub mod client;
+pub mod command;
 mod compose;
+mod confirm;
 pub mod context;
 #[cfg(feature = "server")]
 pub mod dev;
 mod dotenv;
+mod error;
+mod follow;
+mod labels;
 pub mod manifest;
 pub mod output;
 pub mod pack;
-mod passphrase;
 pub mod progress;
+mod release_ref;
 #[cfg(feature = "server")]
 pub mod role;
-#[cfg(feature = "server")]
-pub mod server;
+mod runtime;
+mod scale;
 mod session;
+mod shell;
 mod silent;
 mod small_file;
-mod ssh;
-pub mod verb;
+mod verb;
+mod wait;
 
-use std::collections::BTreeSet;
 use std::io;
 use std::process::ExitCode;
 
 use clap::Parser;
-use client::ClientError;
 
-/// Wrong usage that clap cannot detect, e.g. no app is named anywhere. Exits with 2, as clap does.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct Usage(pub String);
-
-impl Usage {
-    /// Refuses duplicate names, as their values may contradict each other.
-    fn unless_once<T: Ord + std::fmt::Display>(names: impl IntoIterator<Item = T>) -> Result<(), Self> {
-        let mut seen = BTreeSet::new();
-        for name in names {
-            if seen.contains(&name) {
-                return Err(Self(format!("{name} is there twice; leave one of them out")));
-            }
-            seen.insert(name);
-        }
-        Ok(())
-    }
-}
-
-/// Ctrl-C interrupted the command; the text says what continues in the cluster. Exits with 130, as shells do.
-#[derive(Debug, thiserror::Error)]
-#[error("interrupted: {0}")]
-pub struct Interrupted(pub String);
+use crate::client::ClientError;
+use crate::error::{Interrupted, Usage, report};
 
 const FAILED: u8 = 1;
 const WRONG_USAGE: u8 = 2;
@@ -64,8 +53,7 @@ const INTERRUPTED: u8 = 130;
 
 /// Parses the command line, runs the command, and prints its error.
 pub fn main() -> ExitCode {
-    let cli = args::Cli::parse();
-    match verb::dispatch(cli) {
+    match command::Cli::parse().run() {
         Ok(code) => ExitCode::from(code),
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
@@ -93,17 +81,4 @@ fn is_broken_pipe(error: &anyhow::Error) -> bool {
             // A broken connection to a controller is a failure.
             && !error.is::<ClientError>()
     })
-}
-
-/// Prints the error and its causes, one per line, without causes that only repeat the line before.
-pub(crate) fn report(error: &anyhow::Error) {
-    output::note(&format!("error: {error}"));
-    let mut last = error.to_string();
-    for cause in error.chain().skip(1) {
-        let text = cause.to_string();
-        if !last.contains(&text) {
-            output::note(&format!("  because: {text}"));
-            last = text;
-        }
-    }
 }

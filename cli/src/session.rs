@@ -4,12 +4,13 @@ use std::path::Path;
 
 use pontoon_model::AppName;
 
-use crate::Usage;
-use crate::args::{AppArg, Format};
+use crate::args::{AppArg, Format, GlobalArgs};
 use crate::client::Client;
 use crate::context::{CA_VARIABLE, Chosen, Context, ContextError, StoredContext, URL_VARIABLE, variables_set};
+use crate::error::Usage;
 use crate::manifest::Manifest;
 use crate::output;
+use crate::runtime::block_on;
 
 /// One run of a client command.
 #[derive(Debug)]
@@ -21,8 +22,20 @@ pub struct Session {
 }
 
 impl Session {
+    /// Runs `work` with the selected cluster, and then saves what it has learned about the cluster in the context.
+    pub fn run<T>(global: &GlobalArgs, work: impl AsyncFnOnce(&Self) -> anyhow::Result<T>) -> anyhow::Result<T> {
+        block_on(async {
+            let session = Self::open(global.output, global.context.as_deref())?;
+            let done = work(&session).await;
+            // Also after an error: a refusal comes from an authenticated controller too.
+            session.save_ca();
+            session.save_controllers();
+            done
+        })
+    }
+
     /// Takes addresses and token from the environment, the context with the given name, or the current context.
-    pub fn open(format: Format, context: Option<&str>) -> anyhow::Result<Self> {
+    fn open(format: Format, context: Option<&str>) -> anyhow::Result<Self> {
         let Chosen { context, stored } = Context::choose(context).map_err(|error| match error {
             ContextError::Both { .. } => anyhow::Error::from(Usage(error.to_string())),
             error => error.into(),
@@ -36,12 +49,13 @@ impl Session {
     }
 
     /// Uses an existing client; nothing is saved to the context file.
+    #[cfg(feature = "server")]
     pub fn with_client(client: Client, format: Format) -> Self {
         Self { client, format, stored: None }
     }
 
     /// Saves the current addresses of the controllers in the context.
-    pub fn save_controllers(&self) {
+    fn save_controllers(&self) {
         let urls = self.client.known_urls();
         if let (Some(stored), false) = (&self.stored, urls.is_empty())
             && let Err(error) = stored.save_known(&urls)
@@ -52,7 +66,7 @@ impl Session {
 
     /// Saves the cluster's new authority in the context, after a rotation. The old one still proves the new one now,
     /// but not after many more rotations.
-    pub fn save_ca(&self) {
+    fn save_ca(&self) {
         let Some(ca) = self.client.new_ca() else { return };
         match &self.stored {
             Some(stored) => {

@@ -4,8 +4,9 @@ use std::io::{self, IsTerminal};
 
 use anyhow::Context as _;
 
+use crate::error::Usage;
+use crate::output;
 use crate::small_file::{self, MOST_SECRET};
-use crate::{Usage, output};
 
 /// Asks for `what` and returns the typed line.
 pub(crate) fn ask_silently(what: &str) -> io::Result<String> {

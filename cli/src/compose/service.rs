@@ -12,7 +12,7 @@ use super::image::Image;
 use super::mounts::Volume;
 use super::{Node, Shared, env_file, ports, read, slug};
 use crate::pack::{self, PackError, Packed};
-use crate::verb::run::quoted;
+use crate::shell::quoted;
 
 const DOCKERFILE: &str = Runtime::COMPOSE_DOCKERFILE;
 /// Keys that ask for what servos do anyway.

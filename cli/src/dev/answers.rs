@@ -11,7 +11,7 @@ use reqwest::header::HOST;
 use tokio::time::Instant;
 
 use crate::progress::Progress;
-use crate::verb::scale;
+use crate::scale;
 
 /// How long to wait for the apps. Servos of existing releases start within seconds, and a broken one may never start.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);

@@ -21,10 +21,13 @@ use pontoon_model::MemoryBytes;
 use crate::args::Format;
 use crate::client::Client;
 use crate::context::{self, Contexts};
+use crate::error::{Interrupted, report};
 use crate::progress::Progress;
+use crate::runtime::block_on;
 use crate::session::Session;
-use crate::verb::{block_on, dashboard, deploy};
-use crate::{Interrupted, output, role};
+use crate::verb::builds::deploy;
+use crate::verb::observability::dashboard;
+use crate::{output, role};
 
 use current::Current;
 use https::Https;
@@ -171,7 +174,7 @@ async fn try_deploy(session: &Session, path: &Path) -> anyhow::Result<Option<App
         Ok(name) => Ok(Some(session.client.app(&name).await?)),
         Err(error) if error.is::<Interrupted>() => Err(error),
         Err(error) => {
-            crate::report(&error);
+            report(&error);
             output::note("the cluster keeps running; fix the problem and deploy again");
             Ok(None)
         }

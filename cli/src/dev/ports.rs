@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use anyhow::{Context as _, bail};
 
 use super::DevArgs;
-use crate::Usage;
+use crate::error::Usage;
 
 /// Default HTTP port of the first balancer.
 pub(super) const BALANCER: u16 = 8000;

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::context::Context;
 use crate::role::files::{AgentFile, BalancerFile, ControllerFile, FoundingFile, Member, toml_of};
-use crate::verb::init::new_id;
+use crate::verb::machines::init::new_id;
 
 /// Resolves to the machine itself everywhere.
 pub const BASE_DOMAIN: &str = "localhost";

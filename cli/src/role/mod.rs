@@ -11,14 +11,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use clap::{Args, Subcommand};
+use clap::Args;
 use pontoon_kit::{CancellationToken, telemetry};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::output;
-use crate::verb::join::{AgentJoin, BalancerJoin};
 
 pub(crate) use link::{
     check_agent, check_agent_with_files, check_balancer, check_balancer_with_files, check_controller,
@@ -47,48 +46,6 @@ pub(crate) fn parse_config(text: &str) -> Result<PathBuf, Infallible> {
     let given = PathBuf::from(text);
     let is_link = given.is_symlink();
     Ok(if is_link { fs::canonicalize(&given).unwrap_or(given) } else { given })
-}
-
-/// Arguments of `balancer reload`.
-#[derive(Debug, Args)]
-pub struct ReloadArgs {
-    /// Configuration file (TOML) of the running balancer
-    #[arg(long, value_name = "FILE", value_parser = parse_config)]
-    pub config: PathBuf,
-}
-
-/// `pontoon agent`.
-#[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true)]
-pub struct AgentArgs {
-    #[command(flatten)]
-    pub(crate) role: RoleArgs,
-    #[command(subcommand)]
-    pub(crate) verb: Option<AgentVerb>,
-}
-
-#[derive(Debug, Subcommand)]
-pub enum AgentVerb {
-    /// Join this machine to a cluster as a host, which runs apps
-    Join(AgentJoin),
-}
-
-/// `pontoon balancer`.
-#[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true)]
-pub struct BalancerArgs {
-    #[command(flatten)]
-    pub(crate) role: RoleArgs,
-    #[command(subcommand)]
-    pub(crate) verb: Option<BalancerVerb>,
-}
-
-#[derive(Debug, Subcommand)]
-pub enum BalancerVerb {
-    /// Join this machine to a cluster as a balancer, which receives requests
-    Join(Box<BalancerJoin>),
-    /// Restart the running balancer with the current binary and configuration, without refusing a connection
-    Reload(ReloadArgs),
 }
 
 /// Runs a controller until SIGTERM, SIGINT or SIGHUP.

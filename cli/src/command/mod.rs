@@ -1,0 +1,116 @@
+//! The command tree: joins the commands of all features, and runs the one that was typed.
+
+mod completions;
+#[cfg(test)]
+mod tests;
+
+use clap::{CommandFactory, Parser, Subcommand};
+
+use crate::args::GlobalArgs;
+#[cfg(feature = "server")]
+use crate::dev;
+#[cfg(not(feature = "server"))]
+use crate::error::Usage;
+use crate::output;
+use crate::verb::{access, apps, builds, data, machines, observability, scaling, traffic};
+
+/// Below the help of `pontoon` itself: how to get a cluster.
+#[cfg(feature = "server")]
+const FIRST_STEP: &str = "To start, run `pontoon dev`: it runs a whole cluster on this machine, in one process.";
+/// Below the help of `pontoon` itself: how to get a cluster.
+#[cfg(not(feature = "server"))]
+const FIRST_STEP: &str =
+    "This binary is only the client. To start, log in to a running cluster with `pontoon login URL`.";
+
+/// Run applications on your own machines
+#[derive(Debug, Parser)]
+#[command(name = "pontoon", version, max_term_width = 100)]
+#[command(after_help = FIRST_STEP)]
+pub struct Cli {
+    #[command(flatten)]
+    global: GlobalArgs,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    #[command(flatten)]
+    Builds(builds::Command),
+    #[command(flatten)]
+    Apps(apps::Command),
+    #[command(flatten)]
+    Traffic(traffic::Command),
+    #[command(flatten)]
+    Scaling(scaling::Command),
+    #[command(flatten)]
+    Data(data::Command),
+    #[command(flatten)]
+    Observability(observability::Command),
+    #[command(flatten)]
+    Machines(machines::Command),
+    #[command(flatten)]
+    Access(access::Command),
+    #[command(flatten)]
+    Other(Other),
+}
+
+/// The commands that belong to no feature.
+#[derive(Debug, Subcommand)]
+enum Other {
+    /// Run a whole cluster on this machine, in one process
+    #[cfg(feature = "server")]
+    Dev(dev::DevArgs),
+    /// Commands that the client-only binary lacks: hidden, and refused with an explanation.
+    #[cfg(not(feature = "server"))]
+    #[command(name = "dev", aliases = ["agent", "balancer", "images", "restore"], hide = true, disable_help_flag = true)]
+    ServerOnly(ServerOnly),
+    /// Print the version
+    Version,
+    /// Print the completion script for a shell
+    Completions(completions::CompletionsArgs),
+}
+
+/// Accepts any arguments after a command that the client-only binary lacks.
+#[cfg(not(feature = "server"))]
+#[derive(Debug, Args)]
+pub struct ServerOnly {
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    pub ignored: Vec<std::ffi::OsString>,
+}
+
+impl Cli {
+    /// Runs the command, and returns the process's exit code.
+    pub(crate) fn run(self) -> anyhow::Result<u8> {
+        let global = &self.global;
+        match self.command {
+            Command::Builds(command) => builds::run(command, global),
+            Command::Apps(command) => apps::run(command, global),
+            Command::Traffic(command) => traffic::run(command, global),
+            Command::Scaling(command) => scaling::run(command, global),
+            Command::Data(command) => data::run(command, global),
+            Command::Observability(command) => observability::run(command, global),
+            Command::Machines(command) => machines::run(command, global),
+            Command::Access(command) => access::run(command, global),
+            Command::Other(command) => run_other(command, global).map(|()| 0),
+        }
+    }
+}
+
+fn run_other(command: Other, global: &GlobalArgs) -> anyhow::Result<()> {
+    match command {
+        #[cfg(feature = "server")]
+        Other::Dev(args) => dev::run(args, global.output),
+        #[cfg(not(feature = "server"))]
+        Other::ServerOnly(_) => Err(Usage(
+            "this binary is only the client; to run a cluster, install the full Pontoon on Linux (docs/operating.md)"
+                .into(),
+        )
+        .into()),
+        Other::Version => {
+            let version = serde_json::json!({ "version": pontoon_model::VERSION });
+            Ok(output::print(global.output, &version, |_| format!("pontoon {}", pontoon_model::VERSION))?)
+        }
+        Other::Completions(args) => completions::run(&args, Cli::command()),
+    }
+}

@@ -1,0 +1,40 @@
+//! Asks before a command takes data out of use.
+
+use std::io::{self, IsTerminal};
+
+use anyhow::{Context, bail};
+use clap::Args;
+use pontoon_model::AppName;
+
+use crate::error::Usage;
+use crate::output;
+
+#[derive(Debug, Args)]
+pub struct YesArg {
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+}
+
+impl YesArg {
+    /// `effect` continues a sentence that begins with "This".
+    pub(crate) fn confirm(&self, app: &AppName, effect: &str) -> anyhow::Result<()> {
+        if self.yes {
+            return Ok(());
+        }
+        if !io::stdin().is_terminal() {
+            return Err(Usage(format!("this {effect}; add --yes to do it without a terminal")).into());
+        }
+        if !types_name(app, &format!("This {effect}.\nType {app} to confirm: "))? {
+            bail!("the name does not match {app}; nothing was changed");
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn types_name(app: &AppName, prompt: &str) -> anyhow::Result<bool> {
+    output::prompt(prompt)?;
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).context("cannot read the answer")?;
+    Ok(answer.trim() == app.as_str())
+}

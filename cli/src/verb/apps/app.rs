@@ -1,0 +1,238 @@
+//! `pontoon app`: create, list, show, destroy.
+
+use std::io::{self, IsTerminal};
+
+use anyhow::bail;
+use clap::{Args, Subcommand};
+use pontoon_api::App;
+use pontoon_model::{AppLimits, AppName, MemoryBytes};
+
+use crate::args::AppArg;
+use crate::client::Client;
+use crate::error::Usage;
+use crate::output::{self, age, or_none, pairs, table};
+use crate::session::{Session, app_of};
+use crate::{confirm, labels, scale};
+
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Create an app
+    Create {
+        /// Name of the app; its default host name is NAME.BASE_DOMAIN
+        name: AppName,
+    },
+    /// List the apps
+    List,
+    /// Show an app
+    Show(Which),
+    /// Show or limit what an app may take of the cluster
+    Limit(LimitArgs),
+    /// Destroy an app with its releases, environment and servos
+    Destroy {
+        #[command(flatten)]
+        which: Which,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct LimitArgs {
+    #[command(flatten)]
+    pub which: Which,
+    /// Most servos, with previews and one-off commands
+    #[arg(long, value_name = "N", conflicts_with = "none")]
+    pub servos: Option<u32>,
+    /// Most memory of all servos together, e.g. 4G
+    #[arg(long, conflicts_with = "none")]
+    pub memory: Option<MemoryBytes>,
+    /// Remove the limits
+    #[arg(long)]
+    pub none: bool,
+}
+
+/// An app's name, as an argument or with `--app`.
+#[derive(Debug, Args)]
+pub struct Which {
+    /// Name of the app [default: the name in ./pontoon.toml]
+    pub name: Option<AppName>,
+    #[command(flatten)]
+    pub app: AppArg,
+}
+
+impl Which {
+    fn name(self) -> anyhow::Result<AppName> {
+        match (self.name, &self.app.app) {
+            (Some(name), Some(other)) if name != *other => {
+                Err(Usage(format!("two apps are named, {name} and {other}; name only one")).into())
+            }
+            (Some(name), _) => Ok(name),
+            (None, _) => app_of(&self.app),
+        }
+    }
+}
+
+pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
+    let client = &session.client;
+    match verb {
+        Verb::Create { name } => {
+            let app = client.create_app(&name).await?;
+            output::print(session.format, &app, |app| format!("created {}", app.name))?;
+            if let Some(note) = inherited_data(client, &name).await {
+                output::note(&note);
+            }
+        }
+        Verb::List => output::print(session.format, &client.apps().await?, |apps| list(apps))?,
+        Verb::Show(which) => output::print(session.format, &client.app(&which.name()?).await?, show)?,
+        Verb::Limit(args) => {
+            let (name, wanted) = (args.which.name()?, AppLimits { servos: args.servos, memory: args.memory });
+            if args.none || wanted != AppLimits::default() {
+                client.set_limits(&name, &wanted).await?;
+            }
+            output::print(session.format, &client.limits(&name).await?, limits)?;
+        }
+        Verb::Destroy { which, yes } => {
+            let name = which.name()?;
+            if !yes {
+                client.app(&name).await?;
+                confirm(&name)?;
+            }
+            let changed = client.destroy_app(&name).await?;
+            output::print(session.format, &changed, |_| format!("destroyed {name}"))?;
+        }
+    }
+    Ok(())
+}
+
+/// A note if a new app has taken over the data of a destroyed one, which its deploy tokens can then read.
+pub(crate) async fn inherited_data(client: &Client, app: &AppName) -> Option<String> {
+    // Not fatal: the app exists already.
+    let data = client.data(app).await.ok().filter(|data| !data.volumes.is_empty() || !data.snapshots.is_empty())?;
+    Some(format!(
+        "note: {app} takes over {} and {} of a destroyed app with this name, and whoever may deploy it can read them. To \
+         start empty, run `pontoon volume remove NAME --app {app}` and `pontoon volume prune --snapshots --app {app}`",
+        output::counted(data.volumes.len() as u64, "volume"),
+        output::counted(data.snapshots.len() as u64, "snapshot"),
+    ))
+}
+
+/// Fails unless the user types the app's name.
+fn confirm(name: &AppName) -> anyhow::Result<()> {
+    if !io::stdin().is_terminal() {
+        return Err(Usage(format!("destroying {name} cannot be undone; add --yes to do it without a terminal")).into());
+    }
+    let prompt = format!(
+        "This permanently destroys {name} with its releases, environment and servos.\nType its name to confirm: "
+    );
+    if !confirm::types_name(name, &prompt)? {
+        bail!("the name does not match {name}; nothing was destroyed");
+    }
+    Ok(())
+}
+
+fn list(apps: &[App]) -> String {
+    let row = |app: &App| {
+        let wanted: u32 = app.scale.values().map(scale::total).sum();
+        let has_web = app.live.is_none() || app.scale.keys().any(|process| process.as_str() == "web");
+        let url = app.urls.first().filter(|_| has_web).cloned().unwrap_or_default();
+        [app.name.to_string(), or_none(app.live), format!("{}/{wanted}", app.ready), age(app.created_at), url]
+    };
+    table(["NAME", "LIVE", "READY", "AGE", "URL"], apps.iter().map(row))
+}
+
+fn limits(limits: &AppLimits) -> String {
+    let text = |limit: Option<String>| limit.unwrap_or_else(|| "no limit".to_owned());
+    pairs([
+        ("servos", text(limits.servos.map(|servos| servos.to_string()))),
+        ("memory", text(limits.memory.map(|memory| memory.to_string()))),
+    ])
+}
+
+fn show(app: &App) -> String {
+    let mut lines = vec![
+        ("name", app.name.to_string()),
+        ("live", or_none(app.live)),
+        ("deployment", or_none(app.deployment)),
+        ("ready", app.ready.to_string()),
+        ("age", age(app.created_at)),
+        ("domains", app.domains.join(", ")),
+        ("urls", app.urls.join(", ")),
+    ];
+    if !app.labels.is_empty() {
+        lines.push(("labels", labels::words(&app.labels)));
+    }
+    lines.extend(app.waiting.iter().map(|waiting| ("waiting", waiting.clone())));
+    format!("{}\n\n{}", pairs(lines), scale::list(&app.scale))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use expect_test::expect;
+    use pontoon_api::AppScale;
+    use pontoon_kit::clock;
+    use pontoon_model::CpuMillis;
+
+    use super::*;
+
+    fn guestbook() -> App {
+        let scale = AppScale {
+            count: 1,
+            sites: BTreeMap::from([("home.attic".parse().unwrap(), 2)]),
+            memory: MemoryBytes::mib(256),
+            cpu: CpuMillis(500),
+        };
+        App {
+            name: "guestbook".parse().unwrap(),
+            created_at: clock::unix_millis() - 3 * 3_600_000,
+            domains: vec!["guestbook.localhost".into()],
+            urls: vec!["http://guestbook.localhost:8000/".into(), "http://guestbook.localhost:8001/".into()],
+            live: Some("v3".parse().unwrap()),
+            deployment: None,
+            labels: [("team".into(), "blue".into())].into_iter().collect(),
+            scale: BTreeMap::from([("web".parse().unwrap(), scale)]),
+            ready: 2,
+            waiting: vec!["0 of 2 hosts in home.attic fit: 2 lack 256M".into()],
+        }
+    }
+
+    #[test]
+    fn apps_are_listed_one_a_line() {
+        expect![[r#"
+            NAME        LIVE   READY   AGE   URL
+            guestbook   v3     2/3     3h    http://guestbook.localhost:8000/"#]]
+        .assert_eq(&list(&[guestbook()]));
+    }
+
+    #[test]
+    fn an_app_is_shown_with_what_it_waits_for() {
+        expect![[r#"
+            name:        guestbook
+            live:        v3
+            deployment:  -
+            ready:       2
+            age:         3h
+            domains:     guestbook.localhost
+            urls:        http://guestbook.localhost:8000/, http://guestbook.localhost:8001/
+            labels:      team=blue
+            waiting:     0 of 2 hosts in home.attic fit: 2 lack 256M
+
+            PROCESS   ANYWHERE   SITES          MEMORY   CPU
+            web       1          home.attic=2   256M     0.5"#]]
+        .assert_eq(&show(&guestbook()));
+    }
+
+    #[test]
+    fn json_is_what_the_api_answers() {
+        let json = serde_json::to_value(guestbook()).unwrap();
+        assert_eq!((&json["name"], &json["live"], &json["ready"]), (&"guestbook".into(), &3.into(), &2.into()));
+    }
+
+    #[test]
+    fn two_different_names_are_refused() {
+        let which = Which { name: "a".parse().ok(), app: AppArg { app: "b".parse().ok() } };
+        assert!(which.name().unwrap_err().is::<Usage>());
+    }
+}

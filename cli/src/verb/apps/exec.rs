@@ -1,0 +1,81 @@
+//! `pontoon exec`: runs a command in a servo that is running.
+
+use anyhow::bail;
+use clap::Args;
+use pontoon_api::Servo;
+use pontoon_model::{AppName, ProcessName, ServoId};
+
+use super::terminal::{self, Entry};
+use crate::args::{AppArg, Format};
+use crate::error::Usage;
+use crate::session::{Session, app_of};
+use crate::shell::shell_command;
+
+#[derive(Debug, Args)]
+pub struct ExecArgs {
+    #[command(flatten)]
+    pub app: AppArg,
+    /// Servo [default: a web servo], then command and arguments; a single argument is run as a shell command line
+    #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "[SERVO] [--] COMMAND")]
+    pub words: Vec<String>,
+}
+
+/// Runs the command with our terminal or our standard streams, and returns its exit code.
+pub async fn run(session: &Session, args: ExecArgs) -> anyhow::Result<u8> {
+    let (servo, command) = split(&args.words)?;
+    let app = app_of(&args.app)?;
+    let servo = match servo {
+        Some(servo) => servo,
+        None => choose(&app, &session.client.servos(&app).await?)?,
+    };
+    let entry = Entry {
+        app,
+        servo,
+        command,
+        on_terminal: terminal::is_terminal(),
+        ends_servo: false,
+        quiet_stdout: session.format == Format::Json,
+    };
+    terminal::run(&session.client, &entry).await
+}
+
+/// The servo, if one is named, and the command line.
+fn split(words: &[String]) -> Result<(Option<ServoId>, String), Usage> {
+    // With its letter, or a command that is a number could not be run.
+    let named = words.first().filter(|word| word.starts_with('s')).and_then(|word| word.parse::<ServoId>().ok());
+    let command = if named.is_some() { &words[1..] } else { words };
+    let command = command.strip_prefix(&["--".to_owned()]).unwrap_or(command);
+    if command.iter().all(|word| word.trim().is_empty()) {
+        return Err(Usage("there is no command; write one, as in pontoon exec s12 bash".into()));
+    }
+    Ok((named, shell_command(command)))
+}
+
+/// A web servo that is ready, or else another one.
+fn choose(app: &AppName, servos: &[Servo]) -> anyhow::Result<ServoId> {
+    let ready = || servos.iter().filter(|servo| servo.state == "ready" && servo.one_off.is_none());
+    match ready().find(|servo| servo.process == ProcessName::web()).or_else(|| ready().next()) {
+        Some(servo) => Ok(servo.id),
+        None => bail!(
+            "no servo of {app} is ready; `pontoon ps --app {app}` shows them, and `pontoon run` starts a new one for a command"
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_servo_may_be_named_before_the_command() {
+        let split = |line: &str| split(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+        let command = |line: &str| split(line).unwrap();
+        assert_eq!(command("s12 bash"), (Some(ServoId(12)), "bash".into()));
+        assert_eq!(command("s12 -- ls -l"), (Some(ServoId(12)), "ls -l".into()));
+        assert_eq!(command("sh -c ls"), (None, "sh -c ls".into()));
+        assert_eq!(command("12 x"), (None, "12 x".into()));
+        for empty in ["s12", "s12 --", ""] {
+            assert!(split(empty).is_err(), "{empty:?}");
+        }
+    }
+}

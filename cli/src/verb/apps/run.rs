@@ -1,0 +1,199 @@
+//! `pontoon run`: runs a one-off command in a new servo.
+
+use std::io;
+
+use anyhow::{Context as _, anyhow, bail};
+use clap::Args;
+use pontoon_api::{ErrorCode, LogLine, RunOneOff, Servo, WITHOUT_TERMINALS};
+use pontoon_model::{AppName, ServoId};
+
+use super::terminal::{self, Entry};
+use crate::args::{AppArg, Format};
+use crate::client::{Client, ClientError};
+use crate::error::{Interrupted, Usage};
+use crate::follow::{FollowError, Follower};
+use crate::progress::Progress;
+use crate::release_ref::ReleaseRef;
+use crate::session::{Session, app_of};
+use crate::shell::shell_command;
+use crate::{output, wait};
+
+#[derive(Debug, Args)]
+pub struct RunArgs {
+    #[command(flatten)]
+    pub app: AppArg,
+    /// Print the servo's id and return at once; `pontoon ps` shows how it ended
+    #[arg(short, long, conflicts_with = "no_input")]
+    pub detach: bool,
+    /// Run it in this preview or canary, e.g. v7 or 1.1.0-rc1 [default: the live release]
+    #[arg(long)]
+    pub release: Option<ReleaseRef>,
+    /// Do not pass on standard input, and do not use a terminal
+    #[arg(long)]
+    pub no_input: bool,
+    /// Command and arguments; a single argument is run as a shell command line
+    #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
+    pub command: Vec<String>,
+}
+
+/// Runs the command, prints its output, and returns its exit code.
+pub async fn run(session: &Session, args: RunArgs) -> anyhow::Result<u8> {
+    if args.command.iter().all(|argument| argument.trim().is_empty()) {
+        return Err(Usage("there is no command; write one, as in pontoon run -- ls -l".into()).into());
+    }
+    let app = app_of(&args.app)?;
+    let client = &session.client;
+    let release = match args.release {
+        Some(release) => Some(release.find(session, &app).await?),
+        None => None,
+    };
+    let run = RunOneOff { command: shell_command(&args.command), terminal: false, release };
+    if args.detach {
+        let servo = client.run_one_off(&app, &run).await?;
+        output::print(session.format, &servo, |servo| servo.id.to_string())?;
+        return Ok(0);
+    }
+    let on_terminal = terminal::is_terminal() && session.format == Format::Table;
+    if !args.no_input && (on_terminal || terminal::has_input()) {
+        match in_session(session, &app, &run, on_terminal).await {
+            Err(error) if lacks_terminals(&error) && on_terminal => {
+                output::note(&format!("{error}; running it without input"));
+            }
+            // Its input would be lost.
+            Err(error) if lacks_terminals(&error) => {
+                return Err(anyhow!("{error}, or add --no-input to run it without input"));
+            }
+            ended => return ended,
+        }
+    }
+    let servo = client.run_one_off(&app, &run).await?;
+    let id = servo.id;
+    let ended = tokio::select! {
+        ended = until_ended(client, &app, servo, session.format) => ended?,
+        signal = tokio::signal::ctrl_c() => {
+            signal.context("cannot listen for Ctrl-C")?;
+            return Err(stop(client, &app, id).await.into());
+        }
+    };
+    if session.format == Format::Json {
+        output::print(Format::Json, &ended, |_| String::new())?;
+    }
+    let exit = ended.exit.ok_or_else(|| anyhow!("{} ended without an exit code", ended.id))?;
+    if exit.code != 0 {
+        output::note(&format!("{} on {}: {}", ended.id, ended.host, exit.reason));
+    }
+    Ok(u8::try_from(exit.code).unwrap_or(1))
+}
+
+/// Runs the command with our terminal, or with our standard input.
+async fn in_session(session: &Session, app: &AppName, run: &RunOneOff, on_terminal: bool) -> anyhow::Result<u8> {
+    let client = &session.client;
+    let run = RunOneOff { terminal: true, ..run.clone() };
+    let started = client.run_one_off(app, &run).await.map_err(|error| match error {
+        // Older controllers do not know the field.
+        ClientError::Refused { code: ErrorCode::Invalid, message } if message.contains("unknown field `terminal`") => {
+            Client::no_terminals()
+        }
+        error => error,
+    })?;
+    let servo = started.id;
+    let entry = Entry {
+        app: app.clone(),
+        servo,
+        command: run.command,
+        on_terminal,
+        ends_servo: true,
+        quiet_stdout: session.format == Format::Json,
+    };
+    let session_ended = async {
+        let started =
+            wait::unless_interrupted(until_started(client, app, started), "the command was not started").await?;
+        match (terminal::run(client, &entry).await, started.exit) {
+            (Err(error), Some(exit)) if !lacks_terminals(&error) => {
+                Err(anyhow!("{servo} on {} could not run the command: {}", started.host, exit.reason))
+            }
+            (ended, _) => ended,
+        }
+    };
+    let code = match session_ended.await {
+        Ok(code) => code,
+        Err(error) => {
+            // It would wait for its session for a minute. If it cannot be ended now, it ends by itself.
+            let _ = client.end_one_off(app, servo).await;
+            return Err(error);
+        }
+    };
+    if session.format == Format::Json {
+        let ended = until_ended(client, app, client.servo(app, servo).await?, session.format).await?;
+        output::print(Format::Json, &ended, |_| String::new())?;
+    }
+    Ok(code)
+}
+
+/// Whether the cluster, or the host that was chosen, has no terminal sessions.
+fn lacks_terminals(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(ClientError::Refused { message, .. }) if message.contains(WITHOUT_TERMINALS))
+}
+
+/// Waits until the servo of a session runs, or has ended early.
+async fn until_started(client: &Client, app: &AppName, mut servo: Servo) -> anyhow::Result<Servo> {
+    let progress = Progress::start();
+    progress.now(&format!("starting {} on {}", servo.id, servo.host));
+    while servo.state != "ready" && servo.exit.is_none() {
+        if servo.state == "lost" {
+            bail!("{} was lost with its host {} before it began; run it again", servo.id, servo.host);
+        }
+        tokio::time::sleep(wait::POLL).await;
+        servo = wait::appeared(async || client.servo(app, servo.id).await).await?;
+    }
+    Ok(servo)
+}
+
+/// Stops the servo after Ctrl-C, like a command in a terminal.
+async fn stop(client: &Client, app: &AppName, servo: ServoId) -> Interrupted {
+    Interrupted(match client.end_one_off(app, servo).await {
+        Ok(_) => format!("stopping {servo}"),
+        Err(error) => {
+            format!("{servo} is still running, as it could not be stopped ({error}); see `pontoon ps --app {app}`")
+        }
+    })
+}
+
+async fn until_ended(client: &Client, app: &AppName, mut servo: Servo, format: Format) -> anyhow::Result<Servo> {
+    let progress = Progress::start();
+    progress.now(&format!("starting {} on {}", servo.id, servo.host));
+    let id = servo.id;
+    let mut log = Follower::default();
+    // Dropped when the first line is printed.
+    let mut progress = Some(progress);
+    loop {
+        let running = !matches!(servo.state.as_str(), "placed");
+        if running {
+            let each = |line: LogLine| {
+                progress = None;
+                show(&line, format)
+            };
+            match log.follow(async || client.servo_log(app, id).await, each).await {
+                Err(FollowError::Out(error)) => return Err(error.into()),
+                Err(FollowError::Log(error)) => tracing::debug!(%error, "cannot read the servo's log"),
+                Ok(()) => {}
+            }
+        }
+        match servo.state.as_str() {
+            _ if servo.exit.is_some() => return Ok(servo),
+            "lost" => bail!("{} was lost with its host {} before it ended; run it again", servo.id, servo.host),
+            _ => tokio::time::sleep(wait::POLL).await,
+        }
+        servo = wait::appeared(async || client.servo(app, id).await).await?;
+    }
+}
+
+/// Prints a line to the same stream that the command wrote it to; with `-o json` always to stderr, as stdout has the
+/// result.
+fn show(line: &LogLine, format: Format) -> io::Result<()> {
+    if line.stderr || format == Format::Json {
+        output::verbatim(io::stderr().lock(), &line.text)
+    } else {
+        output::verbatim(io::stdout().lock(), &line.text)
+    }
+}

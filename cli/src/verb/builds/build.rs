@@ -1,0 +1,122 @@
+//! `pontoon builds`: the builds that wait, run or have ended.
+
+use anyhow::anyhow;
+use clap::{Args, Subcommand};
+use pontoon_api::Build;
+use pontoon_model::{AppName, BuildId};
+
+use super::releases::runtime;
+use crate::args::AppArg;
+use crate::follow::print_line;
+use crate::output::{self, age, table};
+use crate::session::Session;
+
+/// Arguments of `builds`.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+#[command(mut_arg("app", |app| app.help("List only the builds of this app")))]
+pub struct BuildsArgs {
+    #[command(subcommand)]
+    pub verb: Option<Verb>,
+    #[command(flatten)]
+    pub app: AppArg,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Cancel a build that waits or runs
+    Cancel {
+        /// Build to cancel, e.g. b12
+        build: BuildId,
+    },
+    /// Show the output of a build, until it ends
+    Log {
+        /// Build to show, e.g. b12
+        build: BuildId,
+    },
+}
+
+pub async fn run(session: &Session, args: BuildsArgs) -> anyhow::Result<()> {
+    match args.verb {
+        None => {
+            let builds = session.client.builds(args.app.app.as_ref()).await?;
+            Ok(output::print(session.format, &builds, |builds| list(builds))?)
+        }
+        Some(Verb::Cancel { build }) => {
+            let app = app_of(session, build).await?;
+            let changed = session.client.cancel_build(&app, build).await?;
+            Ok(output::print(session.format, &changed, |_| format!("build {build} of {app} is cancelled"))?)
+        }
+        Some(Verb::Log { build }) => {
+            let app = app_of(session, build).await?;
+            let mut log = session.client.build_log(&app, build).await?;
+            while let Some(line) = log.next().await {
+                print_line(&line?, session.format)?;
+            }
+            Ok(())
+        }
+    }
+}
+
+async fn app_of(session: &Session, id: BuildId) -> anyhow::Result<AppName> {
+    let builds = session.client.builds(None).await?;
+    let build = builds.into_iter().find(|build| build.id == id);
+    build
+        .map(|build| build.app)
+        .ok_or_else(|| anyhow!("there is no build {id}; `pontoon builds` shows all that are kept"))
+}
+
+fn list(builds: &[Build]) -> String {
+    let row = |build: &Build| {
+        let release = build.release.map(|release| release.to_string());
+        let what = build.architecture.as_ref().map(|architecture| format!("for {architecture}"));
+        [
+            build.id.to_string(),
+            build.app.to_string(),
+            build.state.clone(),
+            age(build.created_at),
+            runtime(&build.runtime, build.language),
+            build.host.as_ref().map(ToString::to_string).unwrap_or_default(),
+            release.or(what).or_else(|| build.reason.clone()).unwrap_or_default(),
+        ]
+    };
+    table(["BUILD", "APP", "STATE", "AGE", "RUNTIME", "HOST", "RESULT"], builds.iter().map(row))
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+    use pontoon_kit::clock;
+    use pontoon_model::{Language, ReleaseNumber};
+
+    use super::*;
+
+    #[test]
+    fn the_list_shows_what_came_of_a_build_or_what_it_waits_for() {
+        let ended = Build {
+            id: BuildId(3),
+            app: "shop".parse().unwrap(),
+            state: "succeeded".into(),
+            host: Some("east-1".parse().unwrap()),
+            language: Language::Python,
+            runtime: "python-3.13".into(),
+            reason: None,
+            last_lines: Vec::new(),
+            release: Some(ReleaseNumber(2)),
+            deployment: None,
+            created_at: clock::unix_millis() - 600_000,
+            architecture: None,
+        };
+        let other =
+            Build { id: BuildId(4), release: None, architecture: Some("arm64".parse().unwrap()), ..ended.clone() };
+        let reason = Some("build b5 waits for a host: 0 of 1 host fits: 1 is building another app".into());
+        let waits =
+            Build { id: BuildId(5), state: "queued".into(), host: None, release: None, reason, ..ended.clone() };
+        expect![[r#"
+            BUILD   APP    STATE       AGE   RUNTIME       HOST     RESULT
+            b5      shop   queued      10m   python-3.13   -        build b5 waits for a host: 0 of 1 host fits: 1 is building another app
+            b4      shop   succeeded   10m   python-3.13   east-1   for arm64
+            b3      shop   succeeded   10m   python-3.13   east-1   v2"#]]
+        .assert_eq(&list(&[waits, other, ended]));
+    }
+}

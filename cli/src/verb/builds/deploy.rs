@@ -1,0 +1,536 @@
+//! `pontoon deploy`: pack, upload, build, wait until it is live.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail};
+use clap::Args;
+use pontoon_api::side_release::SetSideRelease;
+use pontoon_api::source::MAX_PACKED;
+use pontoon_api::{App, AppScale, Build, ErrorCode, PreviewSettings, Source, StartBuild};
+use pontoon_model::{AppName, DeploymentId, ProcessName, check_version_name};
+
+use super::canary::CanaryShare;
+use super::staged::Staged;
+use super::{canary, dry_run, releases, secrets, which_app};
+use crate::args::{AppArg, Format};
+use crate::client::Client;
+use crate::error::{Interrupted, Usage};
+use crate::follow::{FollowError, Follower};
+use crate::manifest::Manifest;
+use crate::pack::{self, Limits, PackError, Packed};
+use crate::progress::{Progress, size};
+use crate::scale::total;
+use crate::session::Session;
+use crate::verb::apps::app::inherited_data;
+use crate::verb::apps::env::parse_pair;
+use crate::{output, wait};
+
+/// The process type whose command runs before a release starts; it never has running servos.
+const RELEASE: &str = "release";
+
+#[derive(Debug, Args)]
+#[command(mut_arg("app", |app| app.help("Name of the app [default: the name in the source's pontoon.toml]")))]
+pub struct DeployArgs {
+    /// Directory with the app's source, a .zip or .tar.gz of it, or a compose file
+    #[arg(default_value = ".")]
+    pub path: PathBuf,
+    #[command(flatten)]
+    pub app: AppArg,
+    /// Deploy the archive at this URL, which a controller downloads
+    #[arg(long, value_name = "URL", conflicts_with_all = ["path", "image", "dry_run"])]
+    pub archive_url: Option<String>,
+    /// Deploy an image instead of the source: a file that `docker save` wrote, or a name in a registry that the hosts reach
+    #[arg(long, value_name = "FILE|NAME")]
+    pub image: Option<String>,
+    /// Deploy as a preview, at its own host name; `pontoon promote` makes it live
+    #[arg(long, group = "beside")]
+    pub preview: bool,
+    /// Deploy as a canary that gets a share of the requests, e.g. 10%; `pontoon canary promote` makes it live. With `auto`,
+    /// or steps such as 5%,25%,50%,
+    /// the share grows and the release goes live by itself, unless it does worse than the live one
+    #[arg(long, value_name = "SHARE", group = "beside")]
+    pub canary: Option<CanaryShare>,
+    /// Name this version, e.g. 1.1.0-rc1
+    #[arg(long, value_name = "VERSION", conflicts_with = "dry_run")]
+    pub version: Option<String>,
+    /// Set a variable of the preview only, besides those of the app; can be repeated
+    #[arg(long, value_name = "NAME=VALUE", requires = "preview", value_parser = parse_pair)]
+    pub env: Vec<(String, String)>,
+    /// Also run this process type in the preview, e.g. worker or worker=2; can be repeated
+    #[arg(long, value_name = "TYPE", requires = "preview", value_parser = parse_process)]
+    pub with: Vec<(ProcessName, u32)>,
+    /// Number of servos of the preview or canary [default: its share of the live release's servos, rounded up]
+    #[arg(long, value_name = "N", requires = "beside", value_parser = clap::value_parser!(u32).range(1..))]
+    pub servos: Option<u32>,
+    /// Also wait until the new release has stayed up for the watch time (30 s, or `watch` under [deploy] in
+    /// pontoon.toml)
+    #[arg(long, conflicts_with = "beside")]
+    pub watch: bool,
+    /// Only show how the source would be built and started, and which files would be uploaded
+    #[arg(long, conflicts_with_all = ["beside", "watch"])]
+    pub dry_run: bool,
+    /// Print each file that is left out because of an ignore file
+    #[arg(short, long)]
+    pub verbose: bool,
+    /// If pontoon.toml has no name, use the folder's without asking.
+    #[arg(skip)]
+    pub take_folder_name: bool,
+    /// Deployed instead of `path`.
+    #[arg(skip)]
+    pub packed: Option<Packed>,
+}
+
+impl DeployArgs {
+    /// For `pontoon dev --deploy`: deploys `path` without asking anything.
+    #[cfg(feature = "server")]
+    pub fn for_dev(path: PathBuf) -> Self {
+        Self {
+            path,
+            app: AppArg::default(),
+            archive_url: None,
+            image: None,
+            preview: false,
+            canary: None,
+            version: None,
+            env: Vec::new(),
+            with: Vec::new(),
+            servos: None,
+            watch: false,
+            dry_run: false,
+            verbose: false,
+            take_folder_name: true,
+            packed: None,
+        }
+    }
+
+    /// Whether the source comes in an archive, into which only the controllers look.
+    fn is_archive(&self) -> bool {
+        let is_file = self.path.is_file() && self.image.is_none() && !self.dry_run;
+        self.packed.is_some() || self.archive_url.is_some() || is_file
+    }
+
+    /// The settings of the side release, with `--preview` or `--canary`.
+    fn beside(&self) -> Option<SetSideRelease> {
+        let share = match &self.canary {
+            Some(share) => share.first()?,
+            None => self.preview.then_some(0)?,
+        };
+        Some(SetSideRelease { share, servos: self.servos })
+    }
+
+    fn preview_settings(&self) -> Option<PreviewSettings> {
+        let (env, processes) = (self.env.iter().cloned().collect(), self.with.iter().cloned().collect());
+        Some(PreviewSettings { env, processes }).filter(|own| *own != PreviewSettings::default())
+    }
+}
+
+/// Parses `TYPE` or `TYPE=COUNT`.
+fn parse_process(text: &str) -> Result<(ProcessName, u32), String> {
+    let (name, count) = text.split_once('=').unwrap_or((text, "1"));
+    let count = count.parse().ok().filter(|count| *count > 0);
+    let count = count.ok_or_else(|| format!("{text:?} has no number of servos; write worker or worker=2"))?;
+    Ok((ProcessName::new(name).map_err(|error| error.to_string())?, count))
+}
+
+/// Where the source comes from.
+enum Origin {
+    Packed(Packed),
+    /// An archive and its size.
+    File(PathBuf, u64),
+    Url(String),
+}
+
+/// Deploys, prints the URL, and returns the app's name.
+pub async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<AppName> {
+    // The message after Ctrl-C; it changes once the build has started, which then continues on its own.
+    let on_interrupt = RefCell::new("nothing was deployed".to_owned());
+    tokio::select! {
+        result = deploy(session, args, &on_interrupt) => result,
+        signal = tokio::signal::ctrl_c() => {
+            signal.context("cannot listen for Ctrl-C")?;
+            Err(Interrupted(on_interrupt.borrow().clone()).into())
+        }
+    }
+}
+
+async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<String>) -> anyhow::Result<AppName> {
+    let client = &session.client;
+    if let Some((version, Err(why))) = args.version.as_deref().map(|version| (version, check_version_name(version))) {
+        return Err(Usage(format!("{version:?} {why}")).into());
+    }
+    let is_archive = args.is_archive();
+    if is_archive && args.app.app.is_none() {
+        return Err(Usage("name the app to which the archive belongs: add --app NAME".into()).into());
+    }
+    let manifest = if is_archive { Manifest::default() } else { manifest_of(&args.path)? };
+    if let Some(file) = crate::compose::find_in(&args.path).filter(|_| !args.path.join(crate::manifest::FILE).exists())
+    {
+        output::note(&format!(
+            "this deploys the folder as one app; for its services, run `pontoon deploy {}`",
+            file.display()
+        ));
+    }
+    if args.dry_run {
+        return dry_run::run(session, &args, &manifest).await;
+    }
+    let chosen = which_app::choose(client, &args, &manifest).await?;
+    let app = chosen.name.clone();
+    let secrets = secrets::read(&manifest.secrets, &args.path).await?;
+    let progress = Arc::new(Progress::start());
+
+    let mut before = match client.app(&app).await {
+        Err(error) if error.is_not_found() => None,
+        found => Some(found?),
+    };
+    if args.canary.is_some() && before.as_ref().is_none_or(|app| app.live.is_none()) {
+        bail!("{app} has no live release, which a canary needs; deploy it once without --canary");
+    }
+    if before.is_none() && !chosen.may_create {
+        bail!("there is no app {app}: check the name, or create it with `pontoon app create {app}`");
+    }
+    let origin = match (args.packed.take(), args.archive_url.take()) {
+        (Some(packed), _) => Origin::Packed(packed),
+        (None, Some(url)) => Origin::Url(url),
+        (None, None) if is_archive => Origin::File(args.path.clone(), length_of(&args.path)?),
+        (None, None) => {
+            progress.now(if args.image.is_some() { "packing the image" } else { "packing the source" });
+            Origin::Packed(pack_on_thread(&args).await?)
+        }
+    };
+    if let Origin::Packed(packed) = &origin {
+        report(packed, args.verbose, &progress);
+    }
+    if before.is_none() {
+        before = create_app(client, &app, &progress).await?;
+    }
+
+    let source = match send(client, &app, &origin, &progress).await {
+        Ok(source) => source,
+        Err(error) => return Err(undo(client, &app, before.is_none(), error, &progress).await),
+    };
+    progress.line(&describe(&source, &origin, args.image.as_deref()));
+    drop(origin);
+    which_app::remember(&chosen, |line| progress.line(line))?;
+    let mut staged = Staged::new(client, &app);
+    secrets::stage(client, &app, &mut staged, secrets, &progress).await?;
+
+    *on_interrupt.borrow_mut() =
+        format!("the deployment continues in the cluster; `pontoon ps --app {app}` shows its progress");
+    let wanted = StartBuild {
+        source: source.digest,
+        beside: args.beside(),
+        version: args.version.clone(),
+        canary: args.canary.as_ref().and_then(CanaryShare::plan),
+        preview: args.preview_settings(),
+    };
+    let rolling_out = async {
+        let build = client.start_build(&app, &wanted).await?;
+        let deployment = follow_build(client, &app, build, &progress).await?;
+        wait::deployment(client, &app, deployment, &progress).await
+    };
+    let deployment = staged.undo_if_failed(rolling_out.await).await?;
+    if deployment.wanted > 0 {
+        progress.step(&format!("{0} of {0} {1} ready", deployment.wanted, wait::servos(deployment.wanted)));
+    }
+    let progress = Arc::into_inner(progress).context("the upload still reports progress")?;
+    if wanted.beside.is_some() {
+        canary::print_running(session, &app, &deployment, progress).await?;
+        return Ok(app);
+    }
+    let deployment = match args.watch {
+        true => staged.undo_if_failed(wait::watched(client, &app, deployment, &progress).await).await?,
+        false => deployment,
+    };
+    wait::live(session, &app, &deployment, progress).await?;
+    if session.format == Format::Table {
+        let now = client.app(&app).await?;
+        idle_hints(&now, &scaled_on_purpose(before.as_ref(), &manifest)).iter().for_each(|line| output::note(line));
+    }
+    Ok(app)
+}
+
+/// Names the files that were left out, and those that look like secrets.
+fn report(packed: &Packed, verbose: bool, progress: &Progress) {
+    for path in &packed.left_out {
+        progress.line(&format!("left out, as it is not a file, folder or link: {}", path.display()));
+    }
+    for path in &packed.installed {
+        progress.line(&format!("left out, as the build installs packages anew: {}", path.display()));
+    }
+    for path in packed.ignored.iter().filter(|_| verbose) {
+        progress.line(&format!("ignored: {}", path.display()));
+    }
+    for path in &packed.secrets {
+        progress.line(&secret_warning(path));
+    }
+}
+
+/// The length of an archive, which the controllers must accept.
+fn length_of(archive: &Path) -> anyhow::Result<u64> {
+    let length = fs::metadata(archive).with_context(|| format!("cannot read {}", archive.display()))?.len();
+    if length > MAX_PACKED.0 {
+        bail!("{} has {}, and a source may have {MAX_PACKED}", archive.display(), size(length));
+    }
+    Ok(length)
+}
+
+/// Only a warning, as the app may need the file.
+fn secret_warning(path: &Path) -> String {
+    let is_env = path.file_name().is_some_and(|name| name.to_string_lossy().to_ascii_lowercase().starts_with(".env"));
+    let path = path.display();
+    let instead = if is_env { format!(", and set its values with `pontoon env import {path}`") } else { String::new() };
+    format!(
+        "warning: {path} looks like a secret and is uploaded with the source, where an app that serves its folder makes it public; \
+         unless the app needs it, add it to .pontoonignore{instead}"
+    )
+}
+
+/// Process types that somebody has scaled, or seen at their scale, before this deploy: 0 servos of them are no
+/// surprise.
+fn scaled_on_purpose<'a>(before: Option<&'a App>, manifest: &'a Manifest) -> BTreeSet<&'a ProcessName> {
+    let live = before.filter(|app| app.live.is_some());
+    let known = live.into_iter().flat_map(|app| app.scale.keys());
+    known
+        .chain(
+            manifest
+                .scale
+                .iter()
+                .filter(|scale| scale.count.is_some() || scale.sites.is_some())
+                .filter_map(|scale| scale.process.as_ref()),
+        )
+        .collect()
+}
+
+/// A line for each process type that is new in this release and has no servos. Not for `web`: the summary covers it.
+fn idle_hints(app: &App, scaled: &BTreeSet<&ProcessName>) -> Vec<String> {
+    let is_idle = |(name, count): &(&ProcessName, &AppScale)| {
+        total(count) == 0 && !scaled.contains(name) && !matches!(name.as_str(), "web" | RELEASE)
+    };
+    let line = |(name, _)| format!("{name}: 0 servos; start one with: pontoon scale {name}=1 --app {}", app.name);
+    app.scale.iter().filter(is_idle).map(line).collect()
+}
+
+/// Checks that the directory exists and its pontoon.toml is valid, before `pontoon dev` starts a cluster to deploy it.
+#[cfg(feature = "server")]
+pub(crate) fn check(path: &Path) -> anyhow::Result<()> {
+    manifest_of(path).map(|_| ())
+}
+
+fn manifest_of(path: &Path) -> anyhow::Result<Manifest> {
+    // First, so that a missing directory is not reported as a missing pontoon.toml.
+    if !path.is_dir() {
+        return Err(PackError::NotADirectory { path: path.to_owned() }.into());
+    }
+    Ok(Manifest::load_whole(path)?.unwrap_or_default())
+}
+
+/// Packs on another thread, so that Ctrl-C works meanwhile.
+pub(super) async fn pack_on_thread(args: &DeployArgs) -> anyhow::Result<Packed> {
+    let (path, image) = (args.path.clone(), args.image.clone());
+    let packed = tokio::task::spawn_blocking(move || match image {
+        Some(image) => pack::pack_image(&path, &image),
+        None => pack::pack(&path, Limits::default()),
+    })
+    .await;
+    Ok(packed.context("packing ended without a result")??)
+}
+
+/// Destroys the app again if this command created it and its source was refused. Returns the error to report.
+async fn undo(
+    client: &Client,
+    app: &AppName,
+    created: bool,
+    error: anyhow::Error,
+    progress: &Progress,
+) -> anyhow::Error {
+    if !created {
+        return error;
+    }
+    match client.destroy_app(app).await {
+        Ok(_) => {
+            progress.line(&format!("removed the app {app} again"));
+            error
+        }
+        Err(failure) => error.context(format!("app {app} was created and could not be removed again ({failure})")),
+    }
+}
+
+/// Creates the app. Returns the one that somebody else has created meanwhile, if there is one.
+async fn create_app(client: &Client, app: &AppName, progress: &Progress) -> anyhow::Result<Option<App>> {
+    match client.create_app(app).await {
+        Ok(_) => progress.line(&format!("created the app {app}")),
+        Err(error) if error.code() == Some(ErrorCode::Conflict) => return Ok(Some(client.app(app).await?)),
+        Err(error) => return Err(error.into()),
+    }
+    if let Some(note) = inherited_data(client, app).await {
+        progress.line(&note);
+    }
+    Ok(None)
+}
+
+/// Gives the source to a controller.
+async fn send(client: &Client, app: &AppName, origin: &Origin, progress: &Arc<Progress>) -> anyhow::Result<Source> {
+    match origin {
+        Origin::Packed(packed) => upload(client, app, packed.file.path(), packed.size, progress).await,
+        Origin::File(path, size) => upload(client, app, path, *size, progress).await,
+        Origin::Url(url) => {
+            progress.now("a controller is downloading the archive");
+            Ok(client.download(app, url).await?)
+        }
+    }
+}
+
+async fn upload(
+    client: &Client,
+    app: &AppName,
+    archive: &Path,
+    total: u64,
+    progress: &Arc<Progress>,
+) -> anyhow::Result<Source> {
+    progress.now(&format!("uploading {}", size(total)));
+    let progress = Arc::downgrade(progress);
+    let on_sent = Arc::new(move |done| {
+        if let Some(progress) = progress.upgrade() {
+            progress.bytes(done, total);
+        }
+    });
+    Ok(client.upload(app, archive, total, on_sent).await?)
+}
+
+fn describe(source: &Source, origin: &Origin, image: Option<&str>) -> String {
+    let what = match image {
+        Some(image) => format!("image {image}"),
+        None => format!("{}, detected by {}", releases::runtime(&source.runtime, source.language), source.because),
+    };
+    let from = source.top_folder.as_ref().map(|folder| format!(" in the folder {folder}")).unwrap_or_default();
+    let files = output::counted(source.files, "file");
+    let processes: Vec<String> = processes(source).collect();
+    let (done, bytes) = match origin {
+        Origin::Packed(packed) => ("uploaded", packed.size),
+        Origin::File(_, size) => ("uploaded", *size),
+        Origin::Url(_) => ("downloaded", source.size),
+    };
+    format!("{done} {files}{from} ({}): {what}; {}", size(bytes), processes.join("; "))
+}
+
+/// The app's processes, each with its command.
+pub(super) fn processes(source: &Source) -> impl Iterator<Item = String> {
+    source.processes.iter().map(|(name, command)| match command.as_str() {
+        "" => format!("{name}: the image's own command"),
+        command => format!("{name}: {command}"),
+    })
+}
+
+/// Uploads a source that the client has made, and starts its build.
+pub(crate) async fn start_build(client: &Client, app: &AppName, packed: &Packed) -> anyhow::Result<Build> {
+    let progress = Arc::new(Progress::start());
+    report(packed, false, &progress);
+    let source = upload(client, app, packed.file.path(), packed.size, &progress).await?.digest;
+    Ok(client
+        .start_build(app, &StartBuild { source, beside: None, version: None, canary: None, preview: None })
+        .await?)
+}
+
+/// Follows a build and its deployment.
+pub(crate) async fn until_live(
+    client: &Client,
+    app: &AppName,
+    build: Build,
+) -> anyhow::Result<pontoon_api::Deployment> {
+    let progress = Progress::start();
+    let deployment = follow_build(client, app, build, &progress).await?;
+    wait::deployment(client, app, deployment, &progress).await
+}
+
+/// Prints the build's log until it ends, and returns the deployment that it started.
+async fn follow_build(
+    client: &Client,
+    app: &AppName,
+    mut build: Build,
+    progress: &Progress,
+) -> anyhow::Result<DeploymentId> {
+    let id = build.id;
+    let mut log = Follower::default();
+    loop {
+        match build.state.as_str() {
+            "failed" => {
+                if !log.has_seen_any() {
+                    wait::last_lines(progress, &build.last_lines);
+                }
+                let reason = build.reason.as_deref().unwrap_or("no reason is known");
+                bail!("the build of {app} failed: {reason}");
+            }
+            "succeeded" => {
+                if let Some(deployment) = build.deployment {
+                    return Ok(deployment);
+                }
+            }
+            "queued" => match &build.reason {
+                Some(reason) => progress.now(&format!("the build is waiting: {reason}")),
+                None => progress.now("the build is waiting for a host"),
+            },
+            _ => {
+                progress.now("building");
+                let shown = log
+                    .follow(
+                        async || client.build_log(app, id).await,
+                        |line| {
+                            progress.line(&line.text);
+                            Ok(())
+                        },
+                    )
+                    .await;
+                // Not fatal: only the build's state counts, and the log is unavailable while its host or a controller
+                // is down.
+                if let Err(FollowError::Log(error)) = shown {
+                    tracing::debug!(%error, "cannot read the build log");
+                }
+            }
+        }
+        tokio::time::sleep(wait::POLL).await;
+        build = wait::appeared(async || client.build(app, id).await).await?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+
+    fn app(live: Option<u32>, scale: &[(&str, u32)]) -> App {
+        let scale: serde_json::Map<_, _> = scale
+            .iter()
+            .map(|(name, count)| {
+                (name.to_string(), serde_json::json!({ "count": count, "sites": {}, "memory": 1_048_576, "cpu": 500 }))
+            })
+            .collect();
+        serde_json::from_value(serde_json::json!({
+            "name": "shop", "created_at": 0, "domains": [], "urls": [], "live": live, "deployment": null, "ready": 0,
+            "labels": {}, "scale": scale, "waiting": [],
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn new_process_types_without_servos_are_hinted_at_once() {
+        let now = app(Some(1), &[("web", 1), ("worker", 0), ("tcp", 0), ("clock", 1), ("release", 0)]);
+        let hints =
+            |before: Option<&App>| idle_hints(&now, &scaled_on_purpose(before, &Manifest::default())).join("\n");
+        expect![[r#"
+            tcp: 0 servos; start one with: pontoon scale tcp=1 --app shop
+            worker: 0 servos; start one with: pontoon scale worker=1 --app shop"#]]
+        .assert_eq(&hints(None));
+        // The first deploy failed before it could print the hints.
+        assert_eq!(hints(Some(&app(None, &[("web", 1), ("worker", 0), ("tcp", 0)]))).lines().count(), 2);
+        let before = app(Some(1), &[("web", 1), ("worker", 0)]);
+        assert_eq!(hints(Some(&before)), "tcp: 0 servos; start one with: pontoon scale tcp=1 --app shop");
+        let worker = pontoon_api::SetScale { process: "worker".parse().ok(), count: Some(0), ..Default::default() };
+        let manifest = Manifest { scale: vec![worker], ..Manifest::default() };
+        assert_eq!(idle_hints(&now, &scaled_on_purpose(None, &manifest)).len(), 1);
+    }
+}

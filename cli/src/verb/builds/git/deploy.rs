@@ -1,0 +1,57 @@
+//! Deploys a commit on a controller. The current folder is the app's repository, and the environment has the address and token for
+//! [`Session`].
+
+use std::fs::{self, File};
+
+use anyhow::Context as _;
+use pontoon_model::AppName;
+
+use super::commit;
+use crate::args::AppArg;
+use crate::output;
+use crate::pack::Packed;
+use crate::session::Session;
+use crate::verb::builds::deploy::{self, DeployArgs};
+
+/// Locked while a commit is deployed.
+const LOCK_FILE: &str = "push.lock";
+/// Tells the controller which bundle this repository's branch has made live.
+const BUNDLE_FILE: &str = "deployed";
+
+pub(super) fn lock_file() -> anyhow::Result<File> {
+    File::create(LOCK_FILE).context("cannot open the repository's lock")
+}
+
+/// Packs the commit `id`, and warns of files that it lacks.
+pub(super) fn packed(id: &str) -> anyhow::Result<Packed> {
+    let commit = commit::pack(id)?;
+    for name in commit::submodules(id)? {
+        output::note(&format!(
+            "warning: {name} is a submodule, whose files are not pushed; if the app needs them, commit them here, or use `pontoon deploy`"
+        ));
+    }
+    for path in &commit.pointers {
+        output::note(&format!(
+            "warning: {} is in Git LFS, and only a pointer to it was pushed; `pontoon deploy` uploads the file itself",
+            path.display()
+        ));
+    }
+    Ok(commit.packed)
+}
+
+pub(super) async fn run(session: &Session, app: &AppName, packed: Packed) -> anyhow::Result<()> {
+    let named = AppArg { app: Some(app.clone()) };
+    deploy::run(session, DeployArgs { app: named, packed: Some(packed), ..DeployArgs::for_dev(".".into()) }).await?;
+    // Without it, the next push only sends the branch as a new one.
+    let _ = note_bundle(session, app).await;
+    Ok(())
+}
+
+async fn note_bundle(session: &Session, app: &AppName) -> anyhow::Result<()> {
+    let live = session.client.app(app).await?.live;
+    let releases = session.client.releases(app).await?;
+    if let Some(release) = releases.iter().find(|release| Some(release.number) == live) {
+        fs::write(BUNDLE_FILE, release.bundle.to_string()).context("cannot write to the repository")?;
+    }
+    Ok(())
+}

@@ -1,0 +1,76 @@
+//! From source to a live release: builds, deployments, rollbacks, previews and canaries.
+
+mod build;
+mod canary;
+mod compose;
+pub(crate) mod deploy;
+mod deployments;
+mod dry_run;
+mod git;
+#[cfg(feature = "server")]
+mod images;
+mod registry;
+mod releases;
+mod rollback;
+mod secrets;
+mod staged;
+mod which_app;
+
+use clap::Subcommand;
+
+use crate::args::{AppArg, GlobalArgs};
+use crate::session::Session;
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Build an app from a directory and deploy it
+    Deploy(Box<deploy::DeployArgs>),
+    /// Deploy with `git push`
+    #[command(subcommand)]
+    Git(git::Verb),
+    /// Log in to registries with private images
+    #[command(subcommand)]
+    Registry(registry::Verb),
+    /// List builds, cancel one, or show its log
+    Builds(build::BuildsArgs),
+    /// List an app's deployments, or cancel one
+    Deployments(deployments::DeploymentsArgs),
+    /// List an app's releases, newest first
+    Releases(AppArg),
+    /// Roll back to an earlier release
+    Rollback(rollback::RollbackArgs),
+    /// Run a release beside the live one, at its own host name
+    #[command(subcommand)]
+    Preview(canary::Preview),
+    /// Send a share of an app's requests to another release
+    #[command(subcommand)]
+    Canary(canary::Canary),
+    /// Make a preview or canary the live release
+    Promote(canary::PromoteArgs),
+    /// Build the base images for builds and servos
+    #[cfg(feature = "server")]
+    #[command(subcommand)]
+    Images(images::Verb),
+}
+
+/// Returns the exit code.
+pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
+    match command {
+        Command::Deploy(args) if crate::compose::is_compose_file(&args.path) => {
+            Session::run(global, async |session| compose::run(session, *args).await)
+        }
+        Command::Deploy(args) => Session::run(global, async |session| deploy::run(session, *args).await.map(drop)),
+        Command::Git(verb) => Session::run(global, async |session| git::run(session, verb).await),
+        Command::Registry(verb) => Session::run(global, async |session| registry::run(session, verb).await),
+        Command::Builds(args) => Session::run(global, async |session| build::run(session, args).await),
+        Command::Deployments(args) => Session::run(global, async |session| deployments::run(session, args).await),
+        Command::Releases(app) => Session::run(global, async |session| releases::run(session, &app).await),
+        Command::Rollback(args) => Session::run(global, async |session| rollback::run(session, args).await),
+        Command::Preview(verb) => Session::run(global, async |session| canary::preview(session, verb).await),
+        Command::Canary(verb) => Session::run(global, async |session| canary::canary(session, verb).await),
+        Command::Promote(args) => Session::run(global, async |session| canary::promote(session, args).await),
+        #[cfg(feature = "server")]
+        Command::Images(verb) => images::run(&verb),
+    }
+    .map(|()| 0)
+}

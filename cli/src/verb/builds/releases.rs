@@ -1,0 +1,73 @@
+//! `pontoon releases`: an app's releases, newest first.
+
+use pontoon_api::Release;
+use pontoon_model::Language;
+
+use crate::args::AppArg;
+use crate::output::{self, age, table};
+use crate::progress::size;
+use crate::session::{Session, app_of};
+
+pub async fn run(session: &Session, app: &AppArg) -> anyhow::Result<()> {
+    let releases = session.client.releases(&app_of(app)?).await?;
+    Ok(output::print(session.format, &releases, |releases| list(releases))?)
+}
+
+fn list(releases: &[Release]) -> String {
+    let row = |release: &Release| {
+        // Older controllers only say which one is live.
+        let state = if release.live { "live" } else { &release.state };
+        [
+            release.number.to_string(),
+            release.version.clone().unwrap_or_default(),
+            state.to_owned(),
+            age(release.created_at),
+            runtime(&release.runtime, release.language),
+            release.bundle.short(),
+            size(release.bundle_size),
+            match &release.failure {
+                Some(failure) => format!("{}; {failure}", release.reason),
+                None => release.reason.clone(),
+            },
+        ]
+    };
+    let columns = ["RELEASE", "VERSION", "STATE", "AGE", "RUNTIME", "BUNDLE", "SIZE", "REASON"];
+    table(columns, releases.iter().map(row))
+}
+
+/// What an app was built with. Controllers of the first release only say the language.
+pub(super) fn runtime(name: &str, language: Language) -> String {
+    if name.is_empty() { language.to_string() } else { name.to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+    use pontoon_kit::clock;
+    use pontoon_model::{Digest, ReleaseNumber};
+
+    use super::*;
+
+    #[test]
+    fn each_release_has_its_outcome() {
+        let release = |number, live: bool| Release {
+            number: ReleaseNumber(number),
+            version: live.then(|| "1.1.0".to_owned()),
+            created_at: clock::unix_millis() - 600_000,
+            live,
+            state: if live { "live" } else { "failed" }.into(),
+            deployment: None,
+            failure: (!live).then(|| "it was cancelled".into()),
+            reason: "build b1".into(),
+            language: Language::Python,
+            runtime: "python-3.13".into(),
+            bundle: Digest::of(b"x"),
+            bundle_size: 3_400_000,
+        };
+        expect![[r#"
+            RELEASE   VERSION   STATE    AGE   RUNTIME       BUNDLE         SIZE     REASON
+            v2        1.1.0     live     10m   python-3.13   2d711642b726   3.4 MB   build b1
+            v1        -         failed   10m   python-3.13   2d711642b726   3.4 MB   build b1; it was cancelled"#]]
+        .assert_eq(&list(&[release(2, true), release(1, false)]));
+    }
+}

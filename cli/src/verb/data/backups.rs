@@ -1,0 +1,190 @@
+//! `pontoon backups`: where the cluster stores backups of itself, and how that goes.
+
+use std::time::Duration;
+
+use anyhow::bail;
+use clap::{Args, Subcommand};
+use pontoon_api::backups::{Backups, SetBackups};
+use pontoon_api::volumes::AppData;
+use pontoon_model::{AppName, MemoryBytes, Place, StoredBackup};
+use tokio::time::{Instant, sleep};
+
+use crate::args::{Format, parse_duration};
+use crate::aws::{AccessArgs, session_token};
+use crate::output::{self, age, exactly, pairs, short, table};
+use crate::session::Session;
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Say where to store backups, and print the passphrase that opens them
+    Set(SetArgs),
+    /// Show the settings, and how the last backup went
+    Show,
+    /// List the stored backups
+    List,
+    /// Make a backup now
+    Now(NowArgs),
+    /// Make no more backups; the stored ones stay
+    Off {
+        /// Also if the target has snapshots of volumes, which the cluster can then no longer restore
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+/// Arguments of `backups set`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "The cluster reads each backup back, and removes old ones: it keeps all of the last day, one for each day of the last week, \
+                  one for each week of the last month and one for each month of the last year.\n\n\
+                  pontoon restore URL takes the newest one."
+)]
+pub struct SetArgs {
+    /// s3://BUCKET/FOLDER, or the full path of a folder that every controller has, such as a network drive
+    pub url: String,
+    #[command(flatten)]
+    pub access: AccessArgs,
+    /// Time from one backup to the next, such as 12h
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "1d")]
+    pub every: Duration,
+    /// Include the built apps, so that they run again without a new deploy
+    #[arg(long)]
+    pub bundles: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct NowArgs {
+    /// How long to wait until it is stored
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "30m")]
+    pub timeout: Duration,
+}
+
+pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
+    let (client, format) = (&session.client, session.format);
+    match verb {
+        Verb::Set(args) => set(session, args).await?,
+        Verb::Show => output::print(format, &client.backups().await?, |row| row.as_ref().map_or_else(none, summary))?,
+        Verb::List => output::print(format, &client.stored_backups().await?, |all| list(all))?,
+        Verb::Now(args) => {
+            let stored = make(session, args.timeout).await?;
+            output::print(format, &stored, |stored| {
+                format!("stored {} ({}), read back and whole", stored.name, MemoryBytes(stored.size))
+            })?;
+        }
+        Verb::Off { force } => {
+            if !force && let Some((app, _)) = snapshot_in_target(session, |_| true).await? {
+                anyhow::bail!(
+                    "the target has snapshots of {app}, and the cluster would forget their passphrase; add --force to go ahead"
+                );
+            }
+            let changed = client.end_backups().await?;
+            output::print(format, &changed, |_| "the cluster makes no more backups; the stored ones stay".to_owned())?;
+        }
+    }
+    Ok(())
+}
+
+async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
+    let (client, format) = (&session.client, session.format);
+    let is_folder = args.url.starts_with('/');
+    let SetArgs { url, access, every, bundles } = args;
+    let secret_key = if is_folder { None } else { access.secret_key()? };
+    let session_token = secret_key.as_ref().and_then(|_| session_token());
+    let AccessArgs { endpoint, region, access_key } = access;
+    let (endpoint, region, access_key) = if is_folder { (None, None, None) } else { (endpoint, region, access_key) };
+    let every_s = every.as_secs();
+    let settings = SetBackups { url, endpoint, region, access_key, secret_key, session_token, every_s, bundles };
+    let set = client.set_backups(&settings).await?;
+    if format == Format::Table {
+        // On stderr, so that stdout has only the passphrase.
+        output::note(&format!(
+            "the cluster stores a backup in {} every {}. Keep this passphrase in a safe place elsewhere: without it, nobody can open \
+             them",
+            settings.url,
+            exactly(every)
+        ));
+    }
+    if settings.session_token.is_some() {
+        output::note(
+            "warning: these keys are temporary (AWS_SESSION_TOKEN). Backups and snapshots fail once they expire; run this \
+             command again with new ones before that, or use permanent keys",
+        );
+    }
+    if set.versioned {
+        output::note(
+            "warning: this bucket has versioning, so backups and snapshots that Pontoon deletes stay stored. Give it a \
+             lifecycle rule that expires noncurrent versions, unless it has one",
+        );
+    }
+    if let Some((app, url)) = snapshot_in_target(session, |url| url != settings.url.trim_end_matches('/')).await? {
+        output::note(&format!(
+            "warning: snapshots of {app} are in {url}, and can only be restored while that is the target"
+        ));
+    }
+    Ok(output::print(format, &set, |set| set.passphrase.clone())?)
+}
+
+/// An app with a snapshot in a backup target whose URL `is_wanted`, and that URL.
+async fn snapshot_in_target(
+    session: &Session,
+    is_wanted: impl Fn(&str) -> bool,
+) -> anyhow::Result<Option<(AppName, String)>> {
+    Ok(session.client.all_data().await?.into_iter().find_map(|AppData { app, snapshots, .. }| {
+        snapshots.into_iter().find_map(|snapshot| match snapshot.location.place {
+            Place::Storage(url) if is_wanted(url.trim_end_matches('/')) => Some((app.clone(), url)),
+            _ => None,
+        })
+    }))
+}
+
+/// Asks for a backup, and waits until it is stored or has failed.
+async fn make(session: &Session, timeout: Duration) -> anyhow::Result<StoredBackup> {
+    let client = &session.client;
+    client.make_backup().await?;
+    let Some(asked) = client.backups().await?.and_then(|row| row.asked) else { bail!("{}", none()) };
+    let deadline = Instant::now() + timeout;
+    loop {
+        let Some(row) = client.backups().await? else { bail!("{}", none()) };
+        if let (Some(failed), Some(error)) = (row.failed_at, row.error)
+            && failed >= asked
+        {
+            bail!("no backup was stored, and the cluster tries again: {error}");
+        }
+        if let Some(last) = row.last.filter(|last| last.at.0 >= asked) {
+            return Ok(last);
+        }
+        if Instant::now() > deadline {
+            bail!("the backup is not stored after {}; `pontoon backups show` tells how it goes", short(timeout));
+        }
+        sleep(CHECK_EVERY).await;
+    }
+}
+
+fn none() -> String {
+    "the cluster makes no backups of itself; `pontoon backups set` starts that".to_owned()
+}
+
+fn summary(row: &Backups) -> String {
+    let last = |last: &StoredBackup| format!("{} ago: {} ({})", age(last.at.0), last.name, MemoryBytes(last.size));
+    let failed = row.failed_at.zip(row.error.as_ref());
+    let lines = [
+        ("target", Some(row.url.clone())),
+        ("endpoint", row.endpoint.clone()),
+        ("region", row.region.clone()),
+        ("access key", row.access_key.clone()),
+        ("every", Some(exactly(Duration::from_secs(row.every_s)))),
+        ("bundles", Some(if row.bundles { "included" } else { "not included" }.to_owned())),
+        ("last", Some(row.last.as_ref().map_or("none yet".to_owned(), last))),
+        ("failed", failed.map(|(at, error)| format!("{} ago: {error}", age(at)))),
+    ];
+    pairs(lines.into_iter().filter_map(|(name, value)| Some((name, value?))))
+}
+
+fn list(all: &[StoredBackup]) -> String {
+    table(
+        ["NAME", "AGE", "SIZE"],
+        all.iter().map(|row| [row.name.clone(), age(row.at.0), MemoryBytes(row.size).to_string()]),
+    )
+}

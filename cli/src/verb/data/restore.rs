@@ -1,0 +1,180 @@
+//! `pontoon restore`: sets up the first controller of a cluster from a backup, with the same apps, tokens and machines.
+
+use std::io::{self, IsTerminal, Read};
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use clap::Args;
+use pontoon_backup::seal::open_from;
+use pontoon_controller::backup::{Access, Place, Restored, SUFFIX, Target, restore};
+use pontoon_kit::{Role, file};
+use pontoon_model::{ControllerName, SiteName};
+use serde_json::json;
+use tokio::runtime::Builder;
+
+use super::passphrase::PassphraseArgs;
+use crate::args::Format;
+use crate::aws::{AccessArgs, session_token};
+use crate::error::Usage;
+use crate::output::{self, counted};
+use crate::role::files::{Member, toml_of};
+use crate::verb::machines::fingerprint::authorities;
+use crate::verb::machines::init::{ListenArgs, controller_file, new_id, own_address};
+use crate::verb::machines::join::{folder_of, name_or_host};
+use crate::verb::machines::start;
+
+#[derive(Debug, Args)]
+pub struct RestoreArgs {
+    /// Backup file, or - for standard input; of a folder or s3://BUCKET/FOLDER, the newest backup
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Name of the controller [default: this machine's host name]
+    #[arg(long)]
+    name: Option<String>,
+    /// Site of this machine; machines that can fail together belong to one site
+    #[arg(long, default_value = "main")]
+    site: SiteName,
+    /// Folder for keys, configuration and data; it must be empty or missing [default: /var/lib/pontoon/controller]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    #[command(flatten)]
+    listen: ListenArgs,
+    #[command(flatten)]
+    passphrase: PassphraseArgs,
+    #[command(flatten)]
+    access: AccessArgs,
+}
+
+pub fn run(args: &RestoreArgs, format: Format) -> anyhow::Result<()> {
+    let name: ControllerName = name_or_host(args.name.as_deref())?;
+    let folder = folder_of(args.data_dir.as_deref(), Role::Controller)?;
+    let ip = args.listen.advertise.unwrap_or_else(own_address);
+    let own = Member { id: new_id(), name, grpc: SocketAddr::new(ip, args.listen.grpc_port) };
+    // Open the file before asking for the passphrase.
+    // Reads a store's answers as long as the backup is read.
+    let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    let runtime = runtime.context("cannot start the asynchronous runtime")?;
+    let source: Box<dyn Read> = if args.file == Path::new("-") {
+        if io::stdin().is_terminal() {
+            return Err(Usage("a backup is binary data: name a file, or pipe it in".into()).into());
+        }
+        Box::new(io::stdin().lock())
+    } else if let Some(url) = args.file.to_str().filter(|url| url.starts_with("s3://") || args.file.is_dir()) {
+        runtime.block_on(from_store(url, &args.access))?
+    } else {
+        let file = std::fs::File::open(&args.file);
+        Box::new(file.with_context(|| format!("cannot read {}", args.file.display()))?)
+    };
+    let input = open_from(source, args.passphrase.for_existing_file()?)?;
+    let config = toml_of(&controller_file(&own, &args.site, &args.listen, ip, std::slice::from_ref(&own)));
+    let member = pontoon_consensus::Member { id: own.id, name: own.name.clone(), grpc: own.grpc };
+    let restored = restore(input, &Place { folder: &folder, own: member }, |made| {
+        let path = made.join("config.toml");
+        file::replace(&path, config.as_bytes(), 0o600).map_err(|error| format!("cannot write config.toml: {error}"))?;
+        pontoon_controller::Config::load(&path).map(drop).map_err(|error| error.to_string())
+    })?;
+    let login = login(&args.listen, ip, &folder.join("tls/ca.pem"));
+    let config = folder.join("config.toml");
+    let made = json!({
+        "cluster": restored.manifest.cluster, "index": restored.manifest.index, "epoch": restored.epoch, "apps": restored.apps,
+        "bundles": restored.bundles, "missing": restored.missing, "name": own.name, "grpc": own.grpc, "config": config,
+        "login": login,
+    });
+    Ok(output::print(format, &made, |_| summary(&config, &own, &restored, &login))?)
+}
+
+/// The backup that `url` names, or the newest of that folder.
+async fn from_store(url: &str, access: &AccessArgs) -> anyhow::Result<Box<dyn Read>> {
+    let (folder, name) = match url.rsplit_once('/').filter(|(_, name)| name.ends_with(SUFFIX)) {
+        Some((folder, name)) => (folder.to_owned(), Some(name.to_owned())),
+        None if url.starts_with("s3://") => (url.to_owned(), None),
+        None => (std::path::absolute(url)?.to_string_lossy().into_owned(), None),
+    };
+    let AccessArgs { endpoint, region, access_key } = access.clone();
+    let access =
+        Access { endpoint, region, access_key, secret_key: access.secret_key()?, session_token: session_token() };
+    let target = Target::open(&folder, &access).map_err(anyhow::Error::msg)?;
+    let name = match name {
+        Some(name) => name,
+        None => target.newest().await.map_err(anyhow::Error::msg)?,
+    };
+    output::note(&format!("restoring {name}"));
+    Ok(Box::new(target.read(&name).await.map_err(anyhow::Error::msg)?))
+}
+
+/// The command to log in. With a single authority its fingerprint is enough, on any machine; after or during a rotation
+/// the file is needed, which has all trusted ones.
+fn login(listen: &ListenArgs, ip: IpAddr, ca: &Path) -> String {
+    if listen.plain_http {
+        return format!("pontoon login http://{}", listen.rest(ip));
+    }
+    match authorities(ca).unwrap_or_default().as_slice() {
+        [one] => format!("pontoon login https://{} --fingerprint {one}", listen.rest(ip)),
+        _ => format!("pontoon login https://{} --ca {}", listen.rest(ip), ca.display()),
+    }
+}
+
+fn summary(config: &Path, own: &Member, restored: &Restored, login: &str) -> String {
+    let Restored { manifest, bundles, missing, former, epoch, apps } = restored;
+    let files = match missing {
+        0 => format!("{} here", counted(*bundles, "bundle")),
+        _ => format!(
+            "{} here and {missing} missing: running apps are not affected, but a release with a missing bundle starts no new servos \
+             until a new deploy, or until a controller that has the bundle joins",
+            counted(*bundles, "bundle")
+        ),
+    };
+    let known: Vec<String> = former.iter().map(|(name, grpc)| format!("{name} {grpc}")).collect();
+    let others = if former.iter().any(|(_, grpc)| *grpc == own.grpc) {
+        format!("existing agents and balancers reconnect automatically: they know {}", own.grpc)
+    } else {
+        format!(
+            "existing agents and balancers look for the controllers at {}: give this machine one of those addresses, or set \
+             `controllers` in their configuration to {} and restart them",
+            known.join(", "),
+            own.grpc
+        )
+    };
+    format!(
+        "restored cluster {} at index {} with {apps} apps, on controller {} at {} (epoch {epoch})\n\n  \
+         {files}\n  {others}\n  the former controllers no longer belong to the cluster: their certificates are revoked\n\n\
+         start it with\n\n    {}\n\nand then log in with an existing token:\n\n    {login}",
+        manifest.cluster,
+        manifest.index,
+        own.name,
+        own.grpc,
+        start::command(Role::Controller, config)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use pontoon_kit::Authority;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Listen {
+        #[command(flatten)]
+        listen: ListenArgs,
+    }
+
+    #[test]
+    fn the_login_command_names_the_trusted_authority() {
+        let folder = tempfile::tempdir().unwrap();
+        let ca = folder.path().join("ca.pem");
+        let line = |args: &[&str]| {
+            let listen = Listen::parse_from([&["x"], args].concat()).listen;
+            login(&listen, "10.0.0.5".parse().unwrap(), &ca)
+        };
+        let (one, other) = (Authority::create().unwrap(), Authority::create().unwrap());
+        std::fs::write(&ca, one.certificate()).unwrap();
+        let fingerprint = one.fingerprint().unwrap();
+        assert_eq!(line(&[]), format!("pontoon login https://10.0.0.5:7700 --fingerprint {fingerprint}"));
+        std::fs::write(&ca, one.certificate().to_owned() + other.certificate()).unwrap();
+        assert_eq!(line(&[]), format!("pontoon login https://10.0.0.5:7700 --ca {}", ca.display()));
+        assert_eq!(line(&["--plain-http", "--rest-port", "80"]), "pontoon login http://10.0.0.5:80");
+    }
+}

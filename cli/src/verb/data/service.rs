@@ -1,0 +1,230 @@
+//! `pontoon service`: databases and other apps that apps attach.
+
+mod create;
+
+use anyhow::{Context, bail};
+use clap::{Args, Subcommand};
+use pontoon_api::services::{ChangeLinks, Service};
+use pontoon_model::{AppName, ServiceSettings, VolumeAction};
+
+use super::link;
+use super::volume::{self, task};
+use crate::args::{AppArg, WaitArg};
+use crate::confirm::YesArg;
+use crate::output::{self, or_none, table};
+use crate::session::{Session, app_of};
+use crate::shell::quoted;
+use crate::verb::apps::exec::{self, ExecArgs};
+
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Create a service: postgres, mariadb, valkey (redis), mongodb, or your own
+    Create(create::CreateArgs),
+    /// List the services
+    List,
+    /// Show a service with its backups
+    Show(NameArg),
+    /// Give an app access to a service and a variable with its URL, and restart the app
+    Attach {
+        #[command(flatten)]
+        service: NameArg,
+        #[command(flatten)]
+        app: AppArg,
+        #[command(flatten)]
+        how: AttachArgs,
+        #[command(flatten)]
+        wait: WaitArg,
+    },
+    /// Take the access and the variable away from an app
+    Detach {
+        #[command(flatten)]
+        service: NameArg,
+        #[command(flatten)]
+        app: AppArg,
+        #[command(flatten)]
+        wait: WaitArg,
+    },
+    /// Print the URL of a service, with its password
+    Url(NameArg),
+    /// Open the shell of a service, such as psql; it also reads piped input
+    Connect {
+        #[command(flatten)]
+        service: NameArg,
+        /// Arguments for the shell
+        #[arg(last = true)]
+        arguments: Vec<String>,
+    },
+    /// Store a dump, and test it by restoring it
+    Backup(NameArg),
+    /// Replace the data with that of a backup, on another host if the current one is lost
+    Restore {
+        #[command(flatten)]
+        service: NameArg,
+        #[command(flatten)]
+        restore: task::RestoreArgs,
+    },
+    /// Add a standby that follows a PostgreSQL service from another site
+    Standby(create::StandbyArgs),
+    /// Make a standby the primary, and send all attached apps to it
+    Promote {
+        #[command(flatten)]
+        service: NameArg,
+        #[command(flatten)]
+        yes: YesArg,
+    },
+    /// Make a final backup, and destroy the service
+    Destroy {
+        #[command(flatten)]
+        service: NameArg,
+        /// Skip the final backup, for example if the host is lost
+        #[arg(long)]
+        no_backup: bool,
+        #[command(flatten)]
+        yes: YesArg,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct NameArg {
+    /// Name of the service
+    #[arg(value_name = "SERVICE")]
+    pub name: AppName,
+}
+
+#[derive(Debug, Args)]
+pub struct AttachArgs {
+    /// The variable for the URL [default: DATABASE_URL, REDIS_URL or MONGODB_URI]
+    #[arg(long = "as", value_name = "NAME")]
+    pub variable: Option<String>,
+    /// Overwrite the variable if the app already has it
+    #[arg(long)]
+    pub replace: bool,
+}
+
+/// Returns the exit code.
+pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<u8> {
+    let (client, format) = (&session.client, session.format);
+    match verb {
+        Verb::Create(args) => create::run(session, args).await?,
+        Verb::Standby(args) => create::standby(session, args).await?,
+        Verb::List => output::print(format, &client.services().await?[..], list)?,
+        Verb::Show(NameArg { name }) => {
+            let (service, data) = (find(session, &name).await?, client.data(&name).await?);
+            let both = serde_json::json!({ "service": service, "data": data });
+            output::print(format, &both, |_| format!("{}\n\n{}", list(&[service]), volume::show(&data)))?;
+        }
+        Verb::Attach { service, app, how, wait } => attach(session, &service.name, &app_of(&app)?, how, &wait).await?,
+        Verb::Detach { service, app, wait } => detach(session, &service.name, &app_of(&app)?, &wait).await?,
+        Verb::Url(service) => {
+            output::print(format, &client.service_url(&service.name).await?, |found| found.url.clone())?
+        }
+        Verb::Connect { service: NameArg { name }, arguments } => {
+            let command = find(session, &name).await?.connect;
+            let command =
+                command.with_context(|| format!("{name} has no connect command; use `pontoon exec --app {name}`"))?;
+            let line = arguments.iter().fold(command, |line, argument| format!("{line} {}", quoted(argument)));
+            return exec::run(session, ExecArgs { app: AppArg { app: Some(name) }, words: vec![line] }).await;
+        }
+        Verb::Backup(service) => task::snapshot(session, &find(session, &service.name).await?.name).await?,
+        Verb::Restore { service, restore } => task::restore(session, &service.name, restore).await?,
+        Verb::Promote { service, yes } => promote(session, &service.name, &yes).await?,
+        Verb::Destroy { service, no_backup, yes } => destroy(session, &service.name, no_backup, &yes).await?,
+    }
+    Ok(0)
+}
+
+async fn find(session: &Session, name: &AppName) -> anyhow::Result<Service> {
+    let found = session.client.services().await?.into_iter().find(|service| service.name == *name);
+    found.with_context(|| format!("there is no service {name}; see `pontoon service list`"))
+}
+
+async fn attach(
+    session: &Session,
+    name: &AppName,
+    app: &AppName,
+    how: AttachArgs,
+    wait: &WaitArg,
+) -> anyhow::Result<()> {
+    let variable = how.variable.unwrap_or(find(session, name).await?.variable);
+    let done = format!("attached {name} to {app} as {variable}");
+    link::change(
+        session,
+        app,
+        &ChangeLinks { replace: how.replace, ..ChangeLinks::attach(name, variable) },
+        wait,
+        &done,
+    )
+    .await
+}
+
+async fn detach(session: &Session, name: &AppName, app: &AppName, wait: &WaitArg) -> anyhow::Result<()> {
+    let links = session.client.links(app).await?.into_iter().filter(|(_, link)| link.app == *name);
+    let unset: Vec<String> = links.map(|(name, _)| name).collect();
+    if unset.is_empty() {
+        bail!("{name} is not attached to {app}; see `pontoon service list`");
+    }
+    link::change(
+        session,
+        app,
+        &ChangeLinks { unset, ..ChangeLinks::default() },
+        wait,
+        &format!("detached {name} from {app}"),
+    )
+    .await
+}
+
+async fn promote(session: &Session, name: &AppName, yes: &YesArg) -> anyhow::Result<()> {
+    let standby = find(session, name).await?;
+    let primary = standby.standby_of.with_context(|| format!("{name} is not a standby; see `pontoon service list`"))?;
+    let running = find(session, &primary).await?;
+    let lossless = matches!(running.state.as_str(), "ready" | "unhealthy") && running.kind == ServiceSettings::POSTGRES;
+    let loss = |lossless| match lossless {
+        true => String::new(),
+        false => format!(", without the writes that {name} has not received"),
+    };
+    yes.confirm(name, &format!("stops {primary} and sends its apps to {name}{}", loss(lossless)))?;
+    let ended = task::run(session, &primary, VolumeAction::Failover { lossless }).await?.ended;
+    let loss = loss(ended.last().is_some_and(|task| task.action == VolumeAction::Failover { lossless: true }));
+    let done = format!(
+        "{name} is now the primary{loss}. {primary} stays stopped with its old data; `pontoon service destroy {primary}` removes it"
+    );
+    Ok(output::print(session.format, &find(session, name).await?, |_| done)?)
+}
+
+async fn destroy(session: &Session, name: &AppName, no_backup: bool, yes: &YesArg) -> anyhow::Result<()> {
+    let service = find(session, name).await?;
+    let has_data = service.standby_of.is_none() && !session.client.data(name).await?.volumes.is_empty();
+    let backs_up = has_data && !no_backup;
+    yes.confirm(name, &format!("destroys {name} {} a final backup", if backs_up { "after" } else { "without" }))?;
+    let mut done = format!("destroyed {name}");
+    if backs_up {
+        let ended = task::run(session, name, VolumeAction::Destroy).await;
+        let is_in_use = !service.attached.is_empty() || service.standby.is_some();
+        let data = ended.context(if is_in_use {
+            "nothing was destroyed"
+        } else {
+            "nothing was destroyed (--no-backup skips the backup)"
+        })?;
+        done.extend(data.snapshots.last().map(|last| format!(" after snapshot {} ({})", last.number, last.describe())));
+    } else {
+        session.client.destroy_app(name).await?;
+    }
+    let done = format!("{done}. Its files and snapshots stay until `pontoon volume prune --snapshots --app {name}`");
+    Ok(output::print(session.format, &service, |_| done)?)
+}
+
+fn list(services: &[Service]) -> String {
+    let row = |service: &Service| {
+        let apps: Vec<&str> = service.attached.iter().map(|attachment| attachment.app.as_str()).collect();
+        let role = service.standby_of.as_ref().map(|primary| format!(" (standby of {primary})")).unwrap_or_default();
+        [
+            service.name.to_string(),
+            format!("{}{role}", service.kind),
+            service.state.clone(),
+            or_none(service.host.as_ref()),
+            volume::ago(service.last_backup),
+            apps.join(", "),
+        ]
+    };
+    table(["NAME", "KIND", "STATE", "HOST", "LAST BACKUP", "ATTACHED TO"], services.iter().map(row))
+}

@@ -1,0 +1,135 @@
+//! `pontoon service create` and `pontoon service standby`.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail};
+use clap::Args;
+use pontoon_api::manifest::Manifest;
+use pontoon_api::services::{CreateService, Kind};
+use pontoon_api::source::MAX_TEXT;
+use pontoon_model::{AppName, HostName, MemoryBytes};
+
+use super::{AttachArgs, NameArg, attach, find};
+use crate::args::WaitArg;
+use crate::error::Usage;
+use crate::output::{self, or_none};
+use crate::pack::{self, Limits, Packed};
+use crate::session::Session;
+use crate::verb::builds::deploy;
+use crate::{manifest, small_file, wait};
+
+#[derive(Debug, Args)]
+pub struct CreateArgs {
+    /// postgres, mariadb, valkey or mongodb; or the path of a folder with your own service, such as ./search
+    pub kind: String,
+    #[command(flatten)]
+    pub service: NameArg,
+    /// Attach it to this app once it is ready
+    #[arg(long, value_name = "APP")]
+    pub attach: Option<AppName>,
+    #[command(flatten)]
+    pub how: AttachArgs,
+    /// Its memory, e.g. 1G; `pontoon scale` changes it later
+    #[arg(long, value_name = "SIZE")]
+    pub memory: Option<MemoryBytes>,
+    /// The host for its data
+    #[arg(long)]
+    pub host: Option<HostName>,
+    /// Read its password from this file, or with - from standard input [default: a random password]
+    #[arg(long, value_name = "FILE")]
+    pub password_file: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub struct StandbyArgs {
+    /// The service to follow
+    pub primary: AppName,
+    /// Name of the standby [default: PRIMARY-standby]
+    pub name: Option<AppName>,
+    /// Its host [default: one in another site, if possible]
+    #[arg(long)]
+    pub host: Option<HostName>,
+}
+
+pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<()> {
+    let CreateArgs { kind, service: NameArg { name }, attach: app, how, memory, host, password_file } = args;
+    if app.is_none() && (how.variable.is_some() || how.replace) {
+        return Err(Usage("--as and --replace need --attach APP".into()).into());
+    }
+    let (kind, variable, packed) = if kind.contains(['/', '\\', '.']) {
+        let folder = Path::new(&kind);
+        (None, variable_in(folder)?, Some(pack::pack(folder, Limits::default())?))
+    } else {
+        let known = Kind::named(&kind).map_err(Usage)?;
+        (Some(kind), known.variable.to_owned(), None)
+    };
+    let variable = how.variable.clone().unwrap_or(variable);
+    if let Some(app) = &app
+        && session.client.env(app).await?.contains_key(&variable)
+        && !how.replace
+    {
+        bail!(
+            "{app} already has the variable {variable}; choose another name (--as NAME), or overwrite it (--replace). Nothing was created"
+        );
+    }
+    let password = password_file.as_deref().map(read_password).transpose()?;
+    create(session, &CreateService { kind, password, memory, host, ..CreateService::named(name.clone()) }, packed)
+        .await?;
+    if let Some(app) = app {
+        return attach(session, &name, &app, how, &WaitArg { no_wait: false }).await;
+    }
+    let done = format!("{name} is ready; attach it with `pontoon service attach {name} --app APP`");
+    Ok(output::print(session.format, &find(session, &name).await?, |_| done)?)
+}
+
+pub(super) async fn standby(session: &Session, StandbyArgs { primary, name, host }: StandbyArgs) -> anyhow::Result<()> {
+    let name = name.map_or_else(|| format!("{primary}-standby").parse(), Ok).context("give the standby a name")?;
+    create(
+        session,
+        &CreateService { standby_of: Some(primary.clone()), host, ..CreateService::named(name.clone()) },
+        None,
+    )
+    .await?;
+    let standby = find(session, &name).await?;
+    let done = format!(
+        "{name} on {} follows {primary}; `pontoon service promote {name}` makes it the primary",
+        or_none(standby.host.as_ref())
+    );
+    Ok(output::print(session.format, &standby, |_| done)?)
+}
+
+/// The variable of the service that a folder defines.
+fn variable_in(folder: &Path) -> anyhow::Result<String> {
+    let path = folder.join(manifest::FILE);
+    let text = small_file::read(&path, MAX_TEXT.0).with_context(|| format!("cannot read {}", path.display()))?;
+    let service = Manifest::parse(text.trim_start_matches('\u{feff}')).map_err(anyhow::Error::msg)?.service;
+    Ok(service
+        .with_context(|| format!("{} has no [service]; add that section (docs/data.md)", path.display()))?
+        .variable)
+}
+
+fn read_password(path: &Path) -> anyhow::Result<String> {
+    let text =
+        small_file::read_or_stdin(path, MAX_TEXT.0).with_context(|| format!("cannot read {}", path.display()))?;
+    Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned())
+}
+
+/// Returns when the service is ready.
+async fn create(session: &Session, service: &CreateService, own: Option<Packed>) -> anyhow::Result<()> {
+    let (client, name) = (&session.client, &service.name);
+    let created = client.create_service(service).await?;
+    let starting = async {
+        let build = match (created.build, own) {
+            (Some(id), _) => wait::appeared(async || client.build(name, id).await).await?,
+            (None, own) => deploy::start_build(client, name, &own.context("the cluster has started no build")?).await?,
+        };
+        deploy::until_live(client, name, build).await.map(drop)
+    };
+    let starting = async {
+        starting
+            .await
+            .with_context(|| format!("{name} did not start; run `pontoon app destroy {name}` before you try again"))
+    };
+    wait::unless_interrupted(starting, &format!("the cluster continues to create {name}; see `pontoon service list`"))
+        .await
+}

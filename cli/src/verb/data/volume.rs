@@ -1,0 +1,160 @@
+//! `pontoon volume`: folders of apps that outlive their servos.
+
+pub(super) mod task;
+
+use anyhow::{Context, bail};
+use clap::Subcommand;
+use pontoon_api::volumes::{AppData, Prune, Volume};
+use pontoon_model::{AppName, HostName, Leftover, Timestamp, VolumeAction, VolumeSnapshot};
+
+use crate::args::AppArg;
+use crate::confirm::YesArg;
+use crate::output::{self, age, counted, table};
+use crate::progress::size;
+use crate::session::{Session, app_of};
+
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// List the volumes of all apps, with their hosts and sizes
+    List,
+    /// Show the volumes of an app, its snapshots, and the files that were set aside
+    Show(AppArg),
+    /// Copy the volumes of an app to the backup target, or else to another host
+    Snapshot(AppArg),
+    /// Replace the volumes of an app with a snapshot, on another host if theirs is lost
+    Restore {
+        #[command(flatten)]
+        restore: task::RestoreArgs,
+        #[command(flatten)]
+        app: AppArg,
+    },
+    /// Stop an app, copy its volumes to another host, and start it there
+    Move {
+        /// The new host [default: one with room, in the same site if possible]
+        #[arg(long, value_name = "HOST")]
+        to: Option<HostName>,
+        #[command(flatten)]
+        app: AppArg,
+    },
+    /// Cancel a snapshot, move or restore; the volumes stay as they were
+    Cancel(AppArg),
+    /// Set aside a volume that no servo uses; the next one of this name is empty
+    Remove {
+        /// Name of the volume, as in pontoon.toml
+        name: String,
+        #[command(flatten)]
+        app: AppArg,
+        #[command(flatten)]
+        yes: YesArg,
+    },
+    /// Permanently delete the files that were set aside
+    Prune {
+        /// Also delete all snapshots of the app
+        #[arg(long)]
+        snapshots: bool,
+        #[command(flatten)]
+        app: AppArg,
+        #[command(flatten)]
+        yes: YesArg,
+    },
+}
+
+pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
+    let (client, format) = (&session.client, session.format);
+    match verb {
+        Verb::List => {
+            let all = client.all_data().await?;
+            let volumes: Vec<Volume> = all.iter().flat_map(|data| data.volumes.clone()).collect();
+            output::print(format, &volumes[..], list)?;
+            for AppData { app, .. } in all.iter().filter(|data| data.volumes.is_empty()) {
+                output::note(&format!(
+                    "{app} has no volumes, but copies of earlier ones: pontoon volume show --app {app}"
+                ));
+            }
+        }
+        Verb::Show(app) => output::print(format, &client.data(&app_of(&app)?).await?, show)?,
+        Verb::Snapshot(app) => task::snapshot(session, &app_of(&app)?).await?,
+        Verb::Restore { restore, app } => task::restore(session, &app_of(&app)?, restore).await?,
+        Verb::Move { to, app } => {
+            let app = app_of(&app)?;
+            let data = task::run(session, &app, VolumeAction::Move { to }).await?;
+            output::print(format, &data, |data| format!("the volumes of {app} are now on {}", task::host(data)))?;
+        }
+        Verb::Cancel(app) => {
+            let changed = client.cancel_volume_task(&app_of(&app)?).await?;
+            output::print(format, &changed, |_| "cancelled; the volumes are as they were".to_owned())?;
+        }
+        Verb::Remove { name, app, yes } => remove(session, &app_of(&app)?, &name, &yes).await?,
+        Verb::Prune { snapshots, app, yes } => prune(session, &app_of(&app)?, snapshots, &yes).await?,
+    }
+    Ok(())
+}
+
+async fn remove(session: &Session, app: &AppName, name: &str, yes: &YesArg) -> anyhow::Result<()> {
+    let volume = session.client.data(app).await?.volumes.into_iter().find(|volume| volume.name == name);
+    let volume = volume.with_context(|| format!("{app} has no volume {name}; see `pontoon volume list`"))?;
+    yes.confirm(app, &format!("removes the volume {name}, so that {app} starts with an empty one"))?;
+    let changed = session.client.remove_volume(app, name).await?;
+    let done = format!(
+        "removed the volume {name}; its files stay on {} until `pontoon volume prune --app {app}`",
+        volume.host
+    );
+    Ok(output::print(session.format, &changed, |_| done)?)
+}
+
+async fn prune(session: &Session, app: &AppName, snapshots: bool, yes: &YesArg) -> anyhow::Result<()> {
+    let data = session.client.data(app).await?;
+    let (folders, copies) = (data.leftovers.len() as u64, if snapshots { data.snapshots.len() as u64 } else { 0 });
+    if folders + copies == 0 {
+        bail!("{app} has nothing to prune; see `pontoon volume show --app {app}`");
+    }
+    let what = format!("{} and {} of {app}", counted(folders, "unused folder"), counted(copies, "snapshot"));
+    yes.confirm(app, &format!("permanently deletes {what}"))?;
+    let changed = session.client.prune_volumes(app, &Prune { snapshots }).await?;
+    Ok(output::print(session.format, &changed, |_| format!("deleting {what}"))?)
+}
+
+pub(super) fn ago(at: Option<Timestamp>) -> String {
+    at.map_or_else(|| "never".to_owned(), |at| format!("{} ago", age(at.0)))
+}
+
+fn list(volumes: &[Volume]) -> String {
+    let row = |volume: &Volume| {
+        let in_use = if volume.in_use { "yes" } else { "no" }.to_owned();
+        [
+            volume.app.to_string(),
+            volume.name.clone(),
+            volume.host.to_string(),
+            volume.usage(),
+            ago(volume.last_snapshot),
+            in_use,
+        ]
+    };
+    table(["APP", "VOLUME", "HOST", "USED", "LAST SNAPSHOT", "IN USE"], volumes.iter().map(row))
+}
+
+pub(super) fn show(data: &AppData) -> String {
+    let snapshot = |snapshot: &VolumeSnapshot| {
+        let VolumeSnapshot { number, at, location, .. } = snapshot;
+        [number.to_string(), ago(Some(*at)), size(snapshot.size), location.place.to_string(), snapshot.describe()]
+    };
+    let leftover = |Leftover { location, since, why, delete_at }: &Leftover| {
+        let deleted = if delete_at.is_some() { "automatically" } else { "by `pontoon volume prune`" };
+        [location.path.clone(), location.place.to_string(), ago(Some(*since)), why.clone(), deleted.to_owned()]
+    };
+    let mut parts =
+        vec![if data.volumes.is_empty() { format!("{} has no volumes", data.app) } else { list(&data.volumes) }];
+    if !data.snapshots.is_empty() {
+        parts.push(table(["SNAPSHOT", "TAKEN", "SIZE", "WHERE", "CONTENT"], data.snapshots.iter().map(snapshot)));
+    }
+    if !data.leftovers.is_empty() {
+        parts.push(table(["SET ASIDE", "WHERE", "WHEN", "WHY", "DELETED"], data.leftovers.iter().map(leftover)));
+    }
+    parts.extend(data.task.as_ref().map(|task| format!("{} for {}", task.action, age(task.started_at.0))));
+    parts.extend(
+        data.ended
+            .last()
+            .and_then(|task| Some(format!("{} failed {}: {}", task.action, ago(Some(task.at)), task.error.as_ref()?))),
+    );
+    parts.join("\n\n")
+}

@@ -1,0 +1,148 @@
+//! Starts a snapshot, move, restore or failover, and waits for it.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use clap::Args;
+use pontoon_api::volumes::AppData;
+use pontoon_kit::clock;
+use pontoon_model::{AppName, HostName, Place, VolumeAction};
+
+use crate::confirm::YesArg;
+use crate::output::{self, or_none};
+use crate::progress::{Progress, size};
+use crate::session::Session;
+use crate::{scale, wait};
+
+const POLL: Duration = Duration::from_millis(300);
+/// The new host may have to build the image first.
+const START_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// How long the task may be unknown to a controller that lags behind.
+const APPEAR_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Args)]
+pub struct RestoreArgs {
+    /// Number of the snapshot, as in `pontoon volume show` [default: the newest]
+    pub snapshot: Option<u32>,
+    /// The host to restore on [default: the current one, if it is up]
+    #[arg(long, value_name = "HOST")]
+    pub to: Option<HostName>,
+    #[command(flatten)]
+    pub yes: YesArg,
+}
+
+pub(crate) async fn snapshot(session: &Session, app: &AppName) -> anyhow::Result<()> {
+    let data = run(session, app, VolumeAction::Snapshot).await?;
+    let made = data.snapshots.last().context("the snapshot has already been deleted")?;
+    let done = format!(
+        "stored snapshot {} of {app} ({}) at {}: {}",
+        made.number,
+        size(made.size),
+        made.location.place,
+        made.describe()
+    );
+    if made.unverified.is_some() {
+        bail!("{done}");
+    }
+    output::print(session.format, made, |_| done)?;
+    if data.volumes.iter().any(|volume| made.location.place == Place::Host(volume.host.clone())) {
+        output::note(
+            "warning: that is the host of the volumes, so both can be lost together; add a host, or run `pontoon backups set`",
+        );
+    }
+    Ok(())
+}
+
+pub(crate) async fn restore(session: &Session, app: &AppName, args: RestoreArgs) -> anyhow::Result<()> {
+    let all = session.client.data(app).await?.snapshots;
+    let chosen = all.iter().rfind(|snapshot| args.snapshot.is_none_or(|number| number == snapshot.number));
+    let chosen =
+        chosen.with_context(|| format!("{app} has no such snapshot; see `pontoon volume show --app {app}`"))?;
+    let (snapshot, time) = (chosen.number, clock::rfc3339(chosen.at.0 / 1000));
+    let effect =
+        format!("takes {app} back to {time} ({}), without what was written since", super::ago(Some(chosen.at)));
+    args.yes.confirm(app, &effect)?;
+    let data = run(session, app, VolumeAction::Restore { snapshot, to: args.to }).await?;
+    let done = format!(
+        "restored snapshot {snapshot} of {app} on {}. Writes after {time} may be missing; the previous files were set aside \
+         (`pontoon volume show --app {app}`)",
+        host(&data)
+    );
+    output::print(session.format, &data, |_| done)?;
+    let service = session.client.services().await?.into_iter().find(|service| service.name == *app);
+    if let Some(standby) = service.and_then(|service| service.standby) {
+        output::note(&format!(
+            "warning: {standby} cannot follow the restored data; run `pontoon service destroy {standby}` and `pontoon service standby {app}`"
+        ));
+    }
+    Ok(())
+}
+
+pub(crate) fn host(data: &AppData) -> String {
+    or_none(data.volumes.first().map(|volume| &volume.host))
+}
+
+/// Returns when the task has succeeded, and the app runs again if it was stopped for it.
+pub(crate) async fn run(session: &Session, app: &AppName, action: VolumeAction) -> anyhow::Result<AppData> {
+    let id = session.client.start_volume_task(app, &action).await?.index;
+    let progress = Progress::start();
+    let waiting = async {
+        let data = until_ended(session, app, id, &progress).await?;
+        if matches!(action, VolumeAction::Move { .. } | VolumeAction::Restore { .. }) {
+            progress.now(&format!("starting {app} on {}", host(&data)));
+            until_running(session, app).await?;
+        }
+        Ok(data)
+    };
+    wait::unless_interrupted(
+        waiting,
+        &format!("the cluster continues {action}; `pontoon volume cancel --app {app}` stops that"),
+    )
+    .await
+}
+
+async fn until_ended(session: &Session, app: &AppName, id: u64, progress: &Progress) -> anyhow::Result<AppData> {
+    let mut seen = Instant::now();
+    while seen.elapsed() < APPEAR_TIMEOUT {
+        let data = session.client.data(app).await?;
+        if let Some(ended) = data.ended.iter().find(|task| task.id == id) {
+            let Some(error) = &ended.error else { return Ok(data) };
+            bail!("{} failed: {error}. The data of {app} is unchanged", ended.action);
+        }
+        if let Some(task) = data.task.filter(|task| task.id == id) {
+            progress.now(&format!(
+                "{}{}",
+                task.action,
+                if task.halted { format!("; {app} is stopped") } else { String::new() }
+            ));
+            seen = Instant::now();
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    bail!("the cluster no longer knows this task; see `pontoon volume show --app {app}`")
+}
+
+async fn until_running(session: &Session, name: &AppName) -> anyhow::Result<()> {
+    let started = Instant::now();
+    loop {
+        let app = match session.client.app(name).await {
+            Err(error) if error.is_not_found() => return Ok(()),
+            found => found?,
+        };
+        let servos = session.client.servos(name).await?;
+        let count = |states: &[&str]| {
+            servos.iter().filter(|servo| servo.one_off.is_none() && states.contains(&servo.state.as_str())).count()
+        };
+        if app.live.is_none()
+            || count(&["ready", "unhealthy"]) >= app.scale.values().map(scale::total).sum::<u32>() as usize
+        {
+            return Ok(());
+        }
+        if count(&["exited"]) > 0 || started.elapsed() > START_TIMEOUT {
+            bail!(
+                "the data is in place, but {name} does not start; `pontoon ps --app {name}` and `pontoon logs --app {name}` say why"
+            );
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}

@@ -1,0 +1,123 @@
+//! `pontoon host`: empties a machine before somebody works on it.
+
+use std::time::Duration;
+
+use anyhow::bail;
+use clap::{Args, Subcommand};
+use pontoon_api::Host;
+use pontoon_api::problems::ProblemKind;
+use pontoon_model::{HostName, MachineRole};
+use tokio::time::Instant;
+
+use super::machine::revoked_message;
+use super::{balance, reboot};
+use crate::args::parse_duration;
+use crate::progress::Progress;
+use crate::session::Session;
+use crate::{labels, output, wait};
+
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Move a host's servos and volumes to other hosts, and wait until it is empty
+    Drain(DrainArgs),
+    /// Let a drained host have servos again
+    Undrain {
+        /// Name of the host, as in `pontoon hosts`
+        host: HostName,
+    },
+    /// Set or remove labels, which apps can ask for in pontoon.toml
+    Label {
+        /// Name of the host, as in `pontoon hosts`
+        host: HostName,
+        /// Labels to set (KEY=VALUE) or remove (KEY-)
+        #[arg(required = true, value_name = "CHANGE", value_parser = labels::parse)]
+        changes: Vec<labels::Change>,
+    },
+    /// Spread servos over all hosts again, by restarting one app after the other
+    Balance,
+    /// Restart machines one after the other over SSH, each after it was drained
+    Reboot(reboot::RebootArgs),
+    /// Drain a host, then shut it out of the cluster
+    Remove(DrainArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct DrainArgs {
+    /// Name of the host, as in `pontoon hosts`
+    pub host: HostName,
+    /// How long to wait until it is empty. Requests in flight may take up to 15 minutes
+    #[arg(long, value_name = "TIME", default_value = "20m", value_parser = parse_duration)]
+    pub timeout: Duration,
+}
+
+pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
+    match verb {
+        Verb::Drain(args) => {
+            drain(session, &args).await?;
+            let host = args.host;
+            let done = format!("{host} is empty; after your work, run `pontoon host undrain {host}`");
+            output::print(session.format, &serde_json::json!({ "host": host, "state": "drained" }), |_| done)?;
+        }
+        Verb::Undrain { host } => {
+            let changed = session.client.drain_host(&host, false).await?;
+            output::print(session.format, &changed, |_| format!("{host} gets servos again"))?;
+        }
+        Verb::Label { host, changes } => {
+            let changed = session.client.label_host(&host, &labels::change(changes)?).await?;
+            output::print(session.format, &changed, |_| format!("labels of {host} changed"))?;
+        }
+        Verb::Balance => balance::run(session).await?,
+        Verb::Reboot(args) => reboot::run(session, args).await?,
+        Verb::Remove(args) => {
+            drain(session, &args).await?;
+            let changed = session.client.revoke(MachineRole::Agent, args.host.as_str()).await?;
+            output::print(session.format, &changed, |_| revoked_message(MachineRole::Agent, args.host.as_str()))?;
+        }
+    }
+    Ok(())
+}
+
+/// Drains a host and waits until nothing runs there.
+pub(super) async fn drain(session: &Session, args: &DrainArgs) -> anyhow::Result<()> {
+    let (client, name) = (&session.client, &args.host);
+    client.drain_host(name, true).await?;
+    let (progress, until) = (Progress::start(), Instant::now() + args.timeout);
+    let empty = async {
+        loop {
+            let hosts = client.hosts().await?;
+            let Some(host) = hosts.iter().find(|host| host.name == *name) else { return Ok(()) };
+            if matches!(host.state.as_str(), "drained" | "lost" | "revoked") {
+                return Ok(());
+            }
+            let waits = why_it_waits(session).await;
+            if Instant::now() >= until {
+                bail!(
+                    "{}; it stays drained and gets no new servos. `pontoon host undrain {name}` ends that",
+                    remains(host, waits.as_deref())
+                );
+            }
+            progress.now(&remains(host, waits.as_deref()));
+            tokio::time::sleep(wait::POLL * 5).await;
+        }
+    };
+    wait::unless_interrupted(empty, &format!("{name} is still being drained; `pontoon hosts` shows its servos")).await
+}
+
+/// Why the servos of some app find no other host.
+async fn why_it_waits(session: &Session) -> Option<String> {
+    let problems = session.client.status().await.ok()?.problem_details;
+    if let Some(stuck) = problems.into_iter().find(|problem| problem.kind == ProblemKind::VolumeBlocksDrain) {
+        return Some(stuck.to_string());
+    }
+    let apps = session.client.apps().await.ok()?;
+    apps.into_iter().find_map(|app| Some(format!("{}: {}", app.name, app.waiting.first()?)))
+}
+
+fn remains(host: &Host, waits: Option<&str>) -> String {
+    let left = match host.servos {
+        0 => "a build or volumes".to_owned(),
+        servos => output::counted(servos.into(), "servo"),
+    };
+    let waits = waits.map(|why| format!(" ({why})")).unwrap_or_default();
+    format!("{} still has {left}{waits}", host.name)
+}

@@ -1,0 +1,314 @@
+//! `pontoon controller init` and `pontoon controller join`: the first controller of a new cluster, and further ones.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use clap::Args;
+use pontoon_controller::leader::{FIRST_LINK_LIFE, first_link_file};
+use pontoon_enrol::Admitted;
+use pontoon_kit::pki::{LIFE, new_api_token};
+use pontoon_kit::{Authority, Identity, Role, file};
+use pontoon_model::{ControllerId, ControllerName, Digest, SiteName};
+use serde_json::json;
+
+use super::join::{JoinArgs, Kept, Place, check_text, folder_of, make_folder, name_or_host};
+use super::start;
+use crate::args::Format;
+use crate::client::{GRPC_PORT, REST_PORT};
+use crate::output;
+use crate::role::check_controller;
+use crate::role::files::{ControllerFile, FoundingFile, Member, toml_of};
+use crate::verb::observability::dashboard;
+
+/// An address reserved for documentation (RFC 5737). Connecting a UDP socket to it sends nothing, but tells which local
+/// address the machine would send from.
+const UNUSED_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9);
+
+/// The options for a controller's addresses.
+#[derive(Debug, Args)]
+pub struct ListenArgs {
+    /// Address at which other machines reach this one [default: the address it sends from]
+    #[arg(long, value_name = "IP", value_parser = parse_advertised)]
+    pub(crate) advertise: Option<IpAddr>,
+    /// gRPC port, for controllers, agents and balancers
+    #[arg(long, default_value_t = GRPC_PORT)]
+    pub(crate) grpc_port: u16,
+    /// Port of the REST API, for people and programs
+    #[arg(long, default_value_t = REST_PORT)]
+    rest_port: u16,
+    /// Serve the REST API without TLS; tokens are then sent unencrypted
+    #[arg(long)]
+    pub(crate) plain_http: bool,
+}
+
+impl ListenArgs {
+    /// Address of the REST API.
+    pub(crate) fn rest(&self, ip: IpAddr) -> SocketAddr {
+        SocketAddr::new(ip, self.rest_port)
+    }
+}
+
+/// Arguments of `controller init`.
+#[derive(Debug, Args)]
+pub struct InitArgs {
+    /// Name of the controller [default: this machine's host name]
+    #[arg(long)]
+    name: Option<String>,
+    /// Site of this machine; machines that can fail together belong to one site
+    #[arg(long, default_value = "main")]
+    site: SiteName,
+    /// Name of the cluster [default: a random one]
+    #[arg(long, value_parser = parse_cluster)]
+    cluster: Option<String>,
+    /// Base domain: each app is served at APP.DOMAIN
+    #[arg(long, value_name = "DOMAIN", default_value = "localhost")]
+    base_domain: String,
+    /// Folder for keys, configuration and data [default: /var/lib/pontoon/controller]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    #[command(flatten)]
+    listen: ListenArgs,
+}
+
+/// Arguments of `controller join`.
+#[derive(Debug, Args)]
+pub struct ControllerJoin {
+    #[command(flatten)]
+    join: JoinArgs,
+    /// Join as a learner, which does not vote until `pontoon controller promote`
+    #[arg(long)]
+    learner: bool,
+    #[command(flatten)]
+    listen: ListenArgs,
+}
+
+/// Longest name of a cluster that an agent's configuration accepts: agents put it into container labels.
+const MAX_CLUSTER: usize = 40;
+
+/// Parses a cluster's name by the rules of agents, so that an invalid one is not found only when the first agent joins.
+fn parse_cluster(text: &str) -> Result<String, String> {
+    let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    let begins = text.bytes().next().is_some_and(plain);
+    if begins && text.len() <= MAX_CLUSTER && text.bytes().all(|byte| plain(byte) || byte == b'-') {
+        return Ok(text.to_owned());
+    }
+    Err(format!(
+        "a cluster's name is 1 to {MAX_CLUSTER} of a-z, 0-9 and -, and begins with a letter or a digit, for example home or eu-1"
+    ))
+}
+
+/// Parses an address that other machines can connect to.
+pub(super) fn parse_advertised(text: &str) -> Result<IpAddr, String> {
+    let ip: IpAddr = text.parse().map_err(|_| "it is not an IP address; write for example 10.0.0.5".to_owned())?;
+    let kind = match ip.to_canonical() {
+        ip if ip.is_unspecified() => "stands for all addresses of a machine",
+        ip if ip.is_multicast() => "is a multicast address",
+        IpAddr::V4(ip) if ip.is_broadcast() => "is the broadcast address",
+        _ => return Ok(ip),
+    };
+    Err(format!("{ip} {kind}, so nobody can connect to it; use the address at which other machines reach this one"))
+}
+
+/// Creates a cluster with one controller.
+pub fn init(args: &InitArgs, format: Format) -> anyhow::Result<()> {
+    let folder = folder_of(args.data_dir.as_deref(), Role::Controller)?;
+    let path = folder.join("config.toml");
+    if let Some(kept) = Kept::at(&path)? {
+        kept.needs_certificate(Role::Controller, &folder)?;
+        return reissue_certificate(&kept, &folder, format);
+    }
+    let name: ControllerName = name_or_host(args.name.as_deref())?;
+    let ip = args.listen.advertise.unwrap_or_else(own_address);
+    let cluster = args.cluster.clone().unwrap_or_else(|| format!("pontoon-{:08x}", rand::random::<u32>()));
+    let own = Member { id: new_id(), name: name.clone(), grpc: SocketAddr::new(ip, args.listen.grpc_port) };
+    let text = toml_of(&ControllerFile {
+        founding: Some(FoundingFile { ca_dir: "ca".into(), cluster: &cluster }),
+        token_file: Some(Path::new("token")),
+        base_domain: Some(&args.base_domain),
+        ..controller_file(&own, &args.site, &args.listen, ip, std::slice::from_ref(&own))
+    });
+    // Before anything is written.
+    check_text(&text, check_controller)?;
+    make_folder(&folder)?;
+    make_folder(&folder.join("data"))?;
+    let authority = Authority::load_or_create(&folder.join("ca"))?;
+    let tls = folder.join("tls");
+    if Identity::load(&tls).is_err() {
+        authority.issue(Role::Controller, name.as_str())?.save(&tls)?;
+    }
+    let token_file = folder.join("token");
+    let (token, link) = (make_token(&token_file)?, make_token(&first_link_file(&token_file))?);
+    write(&path, &text)?;
+    let rest = args.listen.rest(ip);
+    let fingerprint = authority.fingerprint()?;
+    let (url, login) = match args.listen.plain_http {
+        true => (format!("http://{rest}"), format!("pontoon login http://{rest}")),
+        false => (format!("https://{rest}"), format!("pontoon login https://{rest} --fingerprint {fingerprint}")),
+    };
+    let link = dashboard::link(&url, &link);
+    let warning = match args.listen.plain_http {
+        true => "",
+        false => {
+            " The browser will warn that it does not know the cluster's authority; with `pontoon dashboard` it does not."
+        }
+    };
+    let made = json!({
+        "dashboard": link, "cluster": cluster, "name": name, "token": token, "url": url, "grpc": own.grpc, "fingerprint": fingerprint.to_string(),
+        "config": path, "authority_key": folder.join("ca/ca-key.pem"),
+    });
+    let text = format!(
+        "created cluster {cluster} with controller {name} at {}\n\n    admin token (shown only now): {token}\n\nstart it with\n\n    \
+         {}\n\nand then, here or on any machine that reaches it,\n\n    {login}\n    pontoon dashboard\n    pontoon token \
+         create --role controller\n\nThis link signs one browser in, within {} minutes of the start.{warning}\n\n    {link}\n\n\
+         Keep {} secret: with this key anybody can add machines to the cluster. Once the cluster runs, \
+         its controllers store the key sealed, so move the file to a safe place. You need it only if the cluster's single \
+         controller loses its certificate.",
+        own.grpc,
+        start::command(Role::Controller, &path),
+        FIRST_LINK_LIFE.as_secs() / 60,
+        folder.join("ca/ca-key.pem").display(),
+    );
+    Ok(output::print(format, &made, |_| text)?)
+}
+
+/// Only its hash is stored, so that nobody who reads the disk can use it.
+fn make_token(path: &Path) -> anyhow::Result<String> {
+    let token = new_api_token();
+    write(path, &format!("sha256:{}\n", Digest::of(token.as_bytes())))?;
+    Ok(token)
+}
+
+/// Issues a new certificate for a controller that has lost its own, signed by the cluster's first authority. If the
+/// authority was rotated since, the controller renews the certificate itself as soon as it runs.
+fn reissue_certificate(kept: &Kept, folder: &Path, format: Format) -> anyhow::Result<()> {
+    let authority = Authority::load(&folder.join("ca")).context(
+        "cannot issue a certificate here; get one from another controller with `pontoon controller join ADDR --token TOKEN` and \
+         the same --data-dir",
+    )?;
+    let key = Identity::load_or_make_key(&kept.tls)?;
+    let certificate = authority.certify(Role::Controller, &kept.name, &Identity::request(&key)?, LIFE)?;
+    Identity { ca: authority.certificate().to_owned(), certificate, key }.save(&kept.tls)?;
+    let config = folder.join("config.toml");
+    let made = json!({ "name": kept.name, "config": config });
+    Ok(output::print(format, &made, |_| {
+        format!(
+            "issued a new certificate for controller {}; start it with\n\n    {}",
+            kept.name,
+            start::command(Role::Controller, &config)
+        )
+    })?)
+}
+
+/// Joins this machine to a cluster as a controller.
+pub fn join(args: &ControllerJoin, format: Format) -> anyhow::Result<()> {
+    let place = Place::of(&args.join, Role::Controller)?;
+    let name: ControllerName = place.name(&args.join)?;
+    let ip = args.listen.advertise.unwrap_or(place.own_ip);
+    let own = Member { id: new_id(), name: name.clone(), grpc: SocketAddr::new(ip, args.listen.grpc_port) };
+    let file = |admitted: &Admitted| {
+        let known = admitted.controllers.iter().filter(|contact| contact.name != name);
+        let known = known.map(|contact| Member { id: contact.id, name: contact.name.clone(), grpc: contact.grpc });
+        let mut members: Vec<Member> = std::iter::once(own.clone()).chain(known).collect();
+        if members.len() == 1 {
+            // The dry run before joining: a placeholder for the controller that it joins through.
+            members.push(Member { id: new_id(), name: other_name(&name), grpc: place.address() });
+        }
+        toml_of(&ControllerFile {
+            join: true,
+            voter: !args.learner,
+            ..controller_file(&own, &args.join.site, &args.listen, ip, &members)
+        })
+    };
+    place.join(name.as_str(), &args.join.site, file, check_controller, format)
+}
+
+/// Any valid name but `name`.
+fn other_name(name: &ControllerName) -> ControllerName {
+    let other = if name.as_str() == "contact" { "another" } else { "contact" };
+    other.parse().unwrap_or_else(|_| name.clone())
+}
+
+pub(crate) fn controller_file<'a>(
+    own: &'a Member,
+    site: &'a SiteName,
+    listen: &ListenArgs,
+    ip: IpAddr,
+    members: &'a [Member],
+) -> ControllerFile<'a> {
+    // Listen on all addresses, unless the cluster is for this machine only.
+    let listen_ip = if ip.is_loopback() { ip } else { Ipv4Addr::UNSPECIFIED.into() };
+    ControllerFile {
+        name: &own.name,
+        id: own.id,
+        site,
+        data_dir: Path::new("data"),
+        rest: SocketAddr::new(listen_ip, listen.rest_port),
+        rest_advertised: (listen_ip != ip).then(|| SocketAddr::new(ip, listen.rest_port)),
+        rest_tls: (!listen.plain_http).then_some("cluster"),
+        grpc: SocketAddr::new(listen_ip, listen.grpc_port),
+        tls_dir: "tls".into(),
+        token_file: None,
+        base_domain: None,
+        join: false,
+        voter: true,
+        members,
+        founding: None,
+    }
+}
+
+/// A random id, so that a store that is created again never has the id of the old one. 63 bits, as TOML's integers are
+/// signed.
+pub(crate) fn new_id() -> ControllerId {
+    ControllerId(rand::random_range(1..=i64::MAX as u64))
+}
+
+/// The address this machine sends from; loopback if it has no other.
+pub(crate) fn own_address() -> IpAddr {
+    let address = UdpSocket::bind("0.0.0.0:0").and_then(|socket| {
+        socket.connect(UNUSED_ADDRESS)?;
+        socket.local_addr()
+    });
+    address.map_or(Ipv4Addr::LOCALHOST.into(), |address| address.ip())
+}
+
+fn write(path: &Path, text: &str) -> anyhow::Result<()> {
+    file::replace(path, text.as_bytes(), 0o600).with_context(|| format!("cannot write {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clusters_name_must_be_valid_for_agents() {
+        let longest = "a".repeat(MAX_CLUSTER);
+        for good in ["home", "eu-1", "7", longest.as_str()] {
+            assert_eq!(parse_cluster(good).unwrap(), good);
+        }
+        let longer = "a".repeat(MAX_CLUSTER + 1);
+        for bad in ["", "-a", "a b", "a\nb", "\x1b[31ma", "Home", "a_b", "a.b", "\u{e4}", longer.as_str()] {
+            let error = parse_cluster(bad).unwrap_err();
+            assert!(error.contains("1 to 40 of a-z, 0-9 and -"), "{bad:?}: {error}");
+        }
+    }
+
+    #[test]
+    fn an_advertised_address_must_be_of_one_machine() {
+        for good in ["10.0.0.5", "127.0.0.1", "::1", "2001:db8::5"] {
+            assert_eq!(parse_advertised(good).unwrap().to_string(), good);
+        }
+        for (bad, part) in [
+            ("0.0.0.0", "all addresses"),
+            ("::", "all addresses"),
+            ("::ffff:0.0.0.0", "all addresses"),
+            ("224.0.0.1", "multicast"),
+            ("ff02::1", "multicast"),
+            ("255.255.255.255", "broadcast"),
+            ("here", "not an IP address"),
+        ] {
+            let error = parse_advertised(bad).unwrap_err();
+            assert!(error.contains(part), "{bad}: {error}");
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! The machines of a cluster: setup, maintenance, upgrades and recovery.
+
+mod balance;
+mod balancers;
+mod ca;
+mod controller;
+mod controllers;
+#[cfg(feature = "server")]
+pub(crate) mod fingerprint;
+mod host;
+mod hosts;
+#[cfg(feature = "server")]
+pub(crate) mod init;
+#[cfg(feature = "server")]
+pub(crate) mod join;
+mod machine;
+mod reboot;
+#[cfg(feature = "server")]
+mod reconnect;
+#[cfg(feature = "server")]
+mod recover;
+#[cfg(feature = "server")]
+mod roles;
+mod ssh;
+#[cfg(feature = "server")]
+pub(crate) mod start;
+mod upgrade;
+
+use clap::Subcommand;
+
+use crate::args::GlobalArgs;
+use crate::session::Session;
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// List the hosts
+    Hosts,
+    /// Empty a host before you work on it, or remove it
+    #[command(subcommand)]
+    Host(host::Verb),
+    /// Run an agent, or join this machine to a cluster as a host
+    #[cfg(feature = "server")]
+    Agent(roles::AgentArgs),
+    /// List the controllers
+    Controllers(controllers::ControllersArgs),
+    #[cfg_attr(feature = "server", doc = "Run a controller, or add, remove and recover controllers")]
+    #[cfg_attr(not(feature = "server"), doc = "Remove or promote controllers, or transfer leadership")]
+    Controller(controller::ControllerArgs),
+    /// List the balancers
+    Balancers,
+    /// Run a balancer, or join this machine to a cluster as one
+    #[cfg(feature = "server")]
+    Balancer(roles::BalancerArgs),
+    /// List all machines of the cluster and their certificates
+    Machines,
+    /// Revoke a machine's certificate, which shuts it out of the cluster
+    Revoke(machine::RevokeArgs),
+    /// Show or rotate the cluster's certificate authority
+    #[command(subcommand)]
+    Ca(ca::Verb),
+    /// Install another version of Pontoon on all machines, or check whether that can be done
+    Upgrade(upgrade::UpgradeArgs),
+}
+
+/// Returns the exit code.
+pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
+    match command {
+        Command::Hosts => Session::run(global, async |session| hosts::run(session).await),
+        Command::Host(verb) => Session::run(global, async |session| host::run(session, verb).await),
+        #[cfg(feature = "server")]
+        Command::Agent(args) => roles::agent(args, global.output),
+        Command::Controllers(args) => Session::run(global, async |session| controllers::run(session, &args).await),
+        Command::Controller(args) => controller::run(args, global),
+        Command::Balancers => Session::run(global, async |session| balancers::run(session).await),
+        #[cfg(feature = "server")]
+        Command::Balancer(args) => roles::balancer(args, global.output),
+        Command::Machines => Session::run(global, async |session| machine::list(session).await),
+        Command::Revoke(args) => Session::run(global, async |session| machine::revoke(session, &args).await),
+        Command::Ca(verb) => Session::run(global, async |session| ca::run(session, verb).await),
+        Command::Upgrade(args) => return Session::run(global, async |session| upgrade::run(session, args).await),
+    }
+    .map(|()| 0)
+}

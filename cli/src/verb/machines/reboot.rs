@@ -1,0 +1,133 @@
+//! `pontoon host reboot`: restarts machines one after the other over SSH, for example for a new kernel, while their apps run elsewhere.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use clap::Args;
+use pontoon_api::Host;
+use pontoon_model::HostName;
+use tokio::time::{Instant, sleep};
+
+use super::host::{DrainArgs, drain};
+use super::ssh::{self, Ssh};
+use crate::args::parse_duration;
+use crate::client::Client;
+use crate::progress::Progress;
+use crate::session::Session;
+use crate::{output, wait};
+
+/// Interval between two attempts to reach a machine that restarts.
+const POLL: Duration = Duration::from_secs(2);
+/// Linux makes a new one with each start.
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+
+#[derive(Debug, Args)]
+pub struct RebootArgs {
+    /// Names of hosts, as in `pontoon hosts`; SSH must know them, too, for example from ~/.ssh/config
+    #[arg(required_unless_present = "all", conflicts_with = "all", value_name = "HOST")]
+    hosts: Vec<HostName>,
+    /// All hosts that are up
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    ssh: Ssh,
+    /// How long a host may take to become empty, and then to come back
+    #[arg(long, value_name = "TIME", default_value = "20m", value_parser = parse_duration)]
+    timeout: Duration,
+}
+
+/// A host and how its machine was started last.
+struct Machine {
+    host: HostName,
+    boot: String,
+    /// Whether somebody has drained it before, so that it stays drained.
+    stays_drained: bool,
+}
+
+pub async fn run(session: &Session, args: RebootArgs) -> anyhow::Result<()> {
+    let mut machines = Vec::new();
+    let here = std::fs::read_to_string(BOOT_ID).ok();
+    for host in chosen(&session.client.hosts().await?, &args)? {
+        let boot = args.ssh.run(host.name.as_str(), &format!("cat {BOOT_ID}")).await?;
+        if here.as_deref().map(str::trim) == Some(&boot) {
+            bail!(
+                "{} is this machine, so this command would end with it: run it elsewhere, or name the other hosts",
+                host.name
+            );
+        }
+        machines.push(Machine { host: host.name.clone(), boot, stays_drained: host.state != "up" });
+    }
+    for machine in &machines {
+        reboot(session, machine, &args).await?;
+    }
+    let names: Vec<_> = machines.iter().map(|machine| &machine.host).collect();
+    Ok(output::print(session.format, &names, |names| {
+        let count = output::counted(names.len() as u64, "host");
+        format!("restarted {count}; `pontoon host balance` spreads servos over all hosts again")
+    })?)
+}
+
+fn chosen<'a>(hosts: &'a [Host], args: &RebootArgs) -> anyhow::Result<Vec<&'a Host>> {
+    if args.all {
+        return Ok(hosts.iter().filter(|host| host.state == "up").collect());
+    }
+    let find = |name: &HostName| {
+        let host = hosts.iter().find(|host| host.name == *name);
+        let host = host.with_context(|| format!("there is no host {name}; `pontoon hosts` lists them"))?;
+        if !matches!(host.state.as_str(), "up" | "drained" | "draining") {
+            bail!("{name} is {} and not up, so nobody would know when it is back", host.state);
+        }
+        Ok(host)
+    };
+    args.hosts.iter().collect::<BTreeSet<_>>().into_iter().map(find).collect()
+}
+
+async fn reboot(session: &Session, machine: &Machine, args: &RebootArgs) -> anyhow::Result<()> {
+    let (client, host) = (&session.client, &machine.host);
+    let before = connected(client).await?;
+    drain(session, &DrainArgs { host: host.clone(), timeout: args.timeout }).await?;
+    let progress = Progress::start();
+    progress.now(&format!("restarting {host}"));
+    let back = async {
+        // An error may only mean that the machine went down before the command had ended.
+        let said = args.ssh.run(host.as_str(), &ssh::as_root("systemctl reboot", &[])).await.err();
+        let until = Instant::now() + args.timeout;
+        loop {
+            let restarted =
+                args.ssh.run(host.as_str(), &format!("cat {BOOT_ID}")).await.is_ok_and(|now| now != machine.boot);
+            if restarted && connected(client).await.is_ok_and(|now| before.is_subset(&now)) {
+                return Ok(());
+            }
+            if Instant::now() >= until {
+                bail!("{}", missing(host, restarted, said));
+            }
+            sleep(POLL).await;
+        }
+    };
+    let stays = format!("{host} may still restart, and stays drained until `pontoon host undrain {host}`");
+    wait::unless_interrupted(back, &stays).await?;
+    if !machine.stays_drained {
+        client.drain_host(host, false).await?;
+    }
+    progress.step(&format!("{host} is back"));
+    Ok(())
+}
+
+fn missing(host: &HostName, restarted: bool, said: Option<anyhow::Error>) -> String {
+    let what = if restarted {
+        format!(
+            "{host} has restarted, but not all that was connected before is connected again; `pontoon upgrade --check` shows what is missing"
+        )
+    } else {
+        let said = said.map(|error| format!(": {error:#}")).unwrap_or_default();
+        format!("{host} has not restarted{said}")
+    };
+    format!("{what}. It stays drained until `pontoon host undrain {host}`, and no other host was touched after it")
+}
+
+/// All controllers, balancers and agents that are connected: a machine may have several of them.
+async fn connected(client: &Client) -> anyhow::Result<BTreeSet<(String, String)>> {
+    let running = client.upgrade().await?.running;
+    Ok(running.into_iter().filter(|one| one.connected).map(|one| (one.role, one.name)).collect())
+}

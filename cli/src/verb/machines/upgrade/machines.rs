@@ -1,0 +1,207 @@
+//! Installs another version on one machine after the other: controllers first and their leader last of them, then
+//! balancers, then hosts. A machine that does not come back gets its previous version again, and ends the upgrade.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use pontoon_api::{RunningVersion, Upgrade};
+use tokio::time::{Instant, sleep};
+
+use super::UpgradeArgs;
+use super::files::{self, Kind, Release};
+use crate::client::Client;
+use crate::output::{self, counted};
+use crate::progress::Progress;
+use crate::session::Session;
+use crate::verb::machines::ssh::{self, Ssh};
+use crate::wait::unless_interrupted;
+
+const SCRIPT: &str = include_str!("machine.sh");
+/// Interval between two questions whether a machine is back.
+const POLL: Duration = Duration::from_secs(1);
+
+/// A role and its name, for example a controller `north`.
+type Role = (String, String);
+
+struct Machine<'a> {
+    /// Tells machines apart that have several roles with different names.
+    id: String,
+    /// The name of its first role, by which SSH knows it.
+    name: String,
+    roles: Vec<Role>,
+    /// Where its program is.
+    program: String,
+    /// What it gets; `None` for its previous version.
+    release: Option<&'a Release>,
+}
+
+pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
+    let client = &session.client;
+    let releases = args.files.iter().map(|path| files::open(path)).collect::<anyhow::Result<Vec<_>>>()?;
+    let before = client.upgrade().await?;
+    if !(before.obstacles.is_empty() || args.force) {
+        let found = before.obstacles.join("\nin the way: ");
+        bail!("nothing was changed.\nin the way: {found}\n--force upgrades nevertheless");
+    }
+    let machines = survey(&args.ssh, in_order(client, &before).await?, &releases).await?;
+    let progress = Progress::start();
+    for machine in &machines {
+        progress.now(&format!("upgrading {}", machine.name));
+        let upgrading = upgrade(client, args, &before, machine);
+        let stays = format!("{} may have either version; the same command upgrades the others", machine.name);
+        let version = unless_interrupted(upgrading, &stays).await?;
+        progress.step(&format!("{} runs {version}", machine.name));
+    }
+    drop(progress);
+    let names: Vec<_> = machines.iter().map(|machine| &machine.name).collect();
+    Ok(output::print(session.format, &names, |names| format!("upgraded {}", counted(names.len() as u64, "machine")))?)
+}
+
+/// The connected roles, in the order of their upgrade.
+async fn in_order(client: &Client, now: &Upgrade) -> anyhow::Result<Vec<Role>> {
+    let controllers = client.controllers().await?;
+    let leader = controllers.iter().find(|row| row.role == "leader").map(|row| row.name.as_str());
+    let rank = |one: &RunningVersion| match one.role.as_str() {
+        "controller" => usize::from(Some(one.name.as_str()) == leader),
+        "balancer" => 2,
+        _ => 3,
+    };
+    let (mut there, away): (Vec<_>, Vec<_>) = now.running.iter().partition(|one| one.connected);
+    for RunningVersion { role, name, .. } in away {
+        output::note(&format!("{role} {name} is not connected, and keeps its version"));
+    }
+    there.sort_by_key(|one| rank(one));
+    Ok(there.into_iter().map(|one| (one.role.clone(), one.name.clone())).collect())
+}
+
+/// Looks at every machine before anything is changed.
+async fn survey<'a>(ssh: &Ssh, roles: Vec<Role>, releases: &'a [Release]) -> anyhow::Result<Vec<Machine<'a>>> {
+    let mut machines: Vec<Machine<'_>> = Vec::new();
+    for role in roles {
+        let name = &role.1;
+        let said = ssh.run(name, &ssh::as_root(SCRIPT, &["about", &role.0])).await?;
+        let [architecture, kind, program, id] = said.split_whitespace().collect::<Vec<_>>()[..] else {
+            bail!("{name} said this about itself, which makes no sense: {said}");
+        };
+        if let Some(known) = machines.iter_mut().find(|machine| machine.id == id) {
+            known.roles.push(role);
+            continue;
+        }
+        let release = if releases.is_empty() { None } else { Some(choose(releases, name, architecture, kind)?) };
+        let (id, name, program) = (id.to_owned(), name.clone(), program.to_owned());
+        machines.push(Machine { id, name, roles: vec![role], program, release });
+    }
+    Ok(machines)
+}
+
+fn choose<'a>(releases: &'a [Release], name: &str, architecture: &str, kind: &str) -> anyhow::Result<&'a Release> {
+    let (wanted, what) = match kind {
+        "package" => (Kind::Package, "has Pontoon from the Debian package, and needs one"),
+        _ => (Kind::Program, "has Pontoon from the archive, and needs its bin/pontoon"),
+    };
+    let fits = |release: &&Release| release.kind == wanted && release.architecture == architecture;
+    releases.iter().find(fits).with_context(|| format!("{name} {what} for {architecture}; nothing was changed"))
+}
+
+/// Returns the machine's new version.
+async fn upgrade(
+    client: &Client,
+    args: &UpgradeArgs,
+    before: &Upgrade,
+    machine: &Machine<'_>,
+) -> anyhow::Result<String> {
+    let Machine { name, program, release, .. } = machine;
+    let swap = ssh::as_root(SCRIPT, &["swap", program]);
+    // What fails here leaves the program as it is.
+    match release {
+        Some(release) => {
+            let install = ssh::as_root(SCRIPT, &["install", release.kind.word(), program]);
+            args.ssh.feed(name, &install, Some(&release.path), args.timeout).await?;
+        }
+        None => drop(args.ssh.run(name, &swap).await?),
+    }
+    let Err(why) = restart(client, args, before, machine).await else {
+        return args.ssh.run(name, &format!("{program} --version")).await;
+    };
+    let again = async {
+        args.ssh.run(name, &swap).await?;
+        restart(client, args, before, machine).await
+    };
+    match again.await {
+        Ok(()) => bail!("{why:#}. {name} runs its former version again, and no machine after it was touched"),
+        Err(error) => bail!("{why:#}. Its former version does not come back either, so repair {name}: {error:#}"),
+    }
+}
+
+/// Restarts the machine's roles, and waits until the cluster has them again.
+async fn restart(client: &Client, args: &UpgradeArgs, before: &Upgrade, machine: &Machine<'_>) -> anyhow::Result<()> {
+    let (name, until) = (&machine.name, Instant::now() + args.timeout);
+    args.ssh.feed(name, &ssh::as_root(SCRIPT, &["restart", &machine.program]), None, args.timeout).await?;
+    loop {
+        let missing = match client.upgrade().await {
+            Ok(now) => missing(before, &now, &machine.roles),
+            Err(error) => Some(error.to_string()),
+        };
+        let Some(missing) = missing else { return Ok(()) };
+        if Instant::now() >= until {
+            bail!("{name} has not come back within {} s: {missing}", args.timeout.as_secs());
+        }
+        sleep(POLL).await;
+    }
+}
+
+/// Why the next machine must wait.
+fn missing(before: &Upgrade, now: &Upgrade, roles: &[Role]) -> Option<String> {
+    let is_back =
+        |(role, name): &&Role| now.running.iter().any(|one| one.connected && one.role == *role && one.name == *name);
+    let away = roles.iter().find(|role| !is_back(role)).map(|(role, name)| format!("{role} {name} is not connected"));
+    away.or_else(|| now.obstacles.iter().find(|obstacle| !before.obstacles.contains(obstacle)).cloned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn running(role: &str, name: &str, connected: bool) -> RunningVersion {
+        let (role, name) = (role.to_owned(), name.to_owned());
+        RunningVersion { role, name, version: None, connected, feature_level: None }
+    }
+
+    #[test]
+    fn the_next_machine_waits_for_all_roles_and_for_new_obstacles() {
+        let at = |connected, obstacles: &[&str]| Upgrade {
+            feature_level: 4,
+            running: vec![running("controller", "north", true), running("agent", "north", connected)],
+            obstacles: obstacles.iter().map(|&text| text.to_owned()).collect(),
+            warnings: Vec::new(),
+        };
+        let roles =
+            [("controller", "north"), ("agent", "north")].map(|(role, name)| (role.to_owned(), name.to_owned()));
+        let before = at(true, &["only 1 votes"]);
+        assert_eq!(missing(&before, &at(true, &["only 1 votes"]), &roles), None);
+        assert_eq!(missing(&before, &at(false, &[]), &roles).as_deref(), Some("agent north is not connected"));
+        assert_eq!(
+            missing(&before, &at(true, &["north lacks 7 entries"]), &roles).as_deref(),
+            Some("north lacks 7 entries")
+        );
+    }
+
+    #[test]
+    fn a_machine_gets_what_it_was_installed_from_and_can_run() {
+        let release = |path: &str, kind, architecture| Release { path: path.into(), kind, architecture };
+        let releases = [release("amd64.deb", Kind::Package, "x86_64"), release("pontoon", Kind::Program, "aarch64")];
+        let chosen = |architecture, kind| choose(&releases, "attic", architecture, kind).map(|one| one.path.clone());
+        assert_eq!(chosen("x86_64", "package").unwrap(), std::path::Path::new("amd64.deb"));
+        assert_eq!(chosen("aarch64", "program").unwrap(), std::path::Path::new("pontoon"));
+        let refused = chosen("x86_64", "program").unwrap_err().to_string();
+        assert_eq!(
+            refused,
+            "attic has Pontoon from the archive, and needs its bin/pontoon for x86_64; nothing was changed"
+        );
+    }
+
+    #[test]
+    fn the_script_fits_between_single_quotes() {
+        assert!(!SCRIPT.contains('\''));
+    }
+}

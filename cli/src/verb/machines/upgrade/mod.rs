@@ -1,0 +1,42 @@
+//! `pontoon upgrade`: installs another version of Pontoon on all machines over SSH, one after the other, or only checks
+//! whether that could be done.
+
+mod check;
+mod files;
+mod machines;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+use super::ssh::Ssh;
+use crate::args::parse_duration;
+use crate::session::Session;
+
+/// Arguments of `upgrade`.
+#[derive(Debug, Args)]
+pub struct UpgradeArgs {
+    /// The new version: the Debian package, or `bin/pontoon` from the archive; one file for each architecture
+    #[arg(required_unless_present_any = ["check", "back"], value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Only check, and change nothing; exit code 1 if something prevents the upgrade
+    #[arg(long, conflicts_with_all = ["files", "back", "force"])]
+    check: bool,
+    /// Go back to the version that each machine had before
+    #[arg(long, conflicts_with = "files")]
+    back: bool,
+    /// Go on whatever --check finds, as with a single controller
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    ssh: Ssh,
+    /// How long each machine may take
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
+    timeout: Duration,
+}
+
+/// Returns the exit code.
+pub async fn run(session: &Session, args: UpgradeArgs) -> anyhow::Result<u8> {
+    if args.check { check::run(session).await } else { machines::run(session, &args).await.map(|()| 0) }
+}

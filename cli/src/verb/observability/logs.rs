@@ -1,0 +1,172 @@
+//! `pontoon logs`: the output of an app's servos.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use pontoon_api::LogLine;
+use pontoon_api::query::LogQuery;
+use pontoon_kit::{Backoff, clock};
+use pontoon_model::ServoId;
+
+use crate::args::{AppArg, parse_duration};
+use crate::client::ClientError;
+use crate::follow::print_line;
+use crate::session::{Session, app_of};
+
+use std::time::Duration;
+
+/// Lines per servo that are fetched again after a broken connection, to fill the gap.
+const TAIL_AFTER_BREAK: u32 = 200;
+const DEFAULT_TAIL: u32 = 100;
+
+#[derive(Debug, Args)]
+pub struct LogsArgs {
+    #[command(flatten)]
+    pub app: AppArg,
+    /// Keep printing new lines
+    #[arg(short, long)]
+    pub follow: bool,
+    /// Print only the last N lines of each servo; 100, or all that are kept if you search with the options below
+    #[arg(long, value_name = "N")]
+    pub tail: Option<u32>,
+    #[command(flatten)]
+    pub search: Search,
+}
+
+/// Which lines to print.
+#[derive(Debug, Default, Args)]
+pub struct Search {
+    /// Only lines from this long ago on, e.g. 2h
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    since: Option<Duration>,
+    /// Only lines until this long ago
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, conflicts_with = "follow")]
+    until: Option<Duration>,
+    /// Only lines that contain this text, in capital or small letters
+    #[arg(long, value_name = "TEXT")]
+    grep: Option<String>,
+    /// Only lines of this servo, e.g. s12
+    #[arg(long, value_name = "SERVO")]
+    servo: Option<ServoId>,
+}
+
+impl Search {
+    fn is_empty(&self) -> bool {
+        self.since.is_none() && self.until.is_none() && self.grep.is_none() && self.servo.is_none()
+    }
+
+    /// `now` in Unix milliseconds.
+    fn finds(&self, line: &LogLine, now: u64) -> bool {
+        let ago = |time: Duration| now.saturating_sub(time.as_millis() as u64);
+        let is_in_time = self.since.is_none_or(|since| line.at.is_some_and(|at| at >= ago(since)))
+            && self.until.is_none_or(|until| line.at.is_some_and(|at| at <= ago(until)));
+        // Sources are called `web.s12`.
+        let is_of_servo = self.servo.is_none_or(|id| line.source.ends_with(&format!(".{id}")));
+        let has_text = self.grep.as_ref().is_none_or(|text| line.text.to_lowercase().contains(&text.to_lowercase()));
+        is_in_time && is_of_servo && has_text
+    }
+}
+
+pub async fn run(session: &Session, args: LogsArgs) -> anyhow::Result<()> {
+    let app = app_of(&args.app)?;
+    let now = clock::unix_millis();
+    let mut query = LogQuery {
+        follow: args.follow,
+        tail: args.tail.or(args.search.is_empty().then_some(DEFAULT_TAIL)),
+        // Who searches also looks for servos that are gone.
+        past: !args.search.is_empty(),
+        since: args.search.since.map(|since| now.saturating_sub(since.as_millis() as u64)),
+    };
+    let mut found = Vec::new();
+    let mut seen = Seen::default();
+    let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+    loop {
+        let mut log = session.client.logs(&app, &query).await?;
+        let end = loop {
+            match log.next().await {
+                Some(Ok(line)) if seen.is_new(&line) => {
+                    backoff.reset();
+                    if !args.search.finds(&line, now) {
+                        continue;
+                    }
+                    match args.follow {
+                        true => print_line(&line, session.format)?,
+                        false => found.push(line),
+                    }
+                }
+                Some(Ok(_)) => {}
+                Some(Err(error)) => break Some(error),
+                None => break None,
+            }
+        };
+        match end {
+            None if !args.follow => {
+                // Several servos have written them. Lines without a time stay where they are.
+                let mut last = 0;
+                found.sort_by_cached_key(|line| {
+                    last = line.at.unwrap_or(last);
+                    last
+                });
+                return found.iter().try_for_each(|line| print_line(line, session.format));
+            }
+            Some(error @ ClientError::Broken { .. }) if !args.follow => return Err(error.into()),
+            // The connection broke: continue with the next controller.
+            _ => {
+                seen.reconnected();
+                (query.tail, query.past) = (Some(TAIL_AFTER_BREAK), false);
+                tokio::time::sleep(backoff.wait()).await;
+            }
+        }
+    }
+}
+
+/// Recognizes lines that were printed before the connection broke.
+#[derive(Debug, Default)]
+struct Seen {
+    /// Time of the newest line of each source.
+    newest: BTreeMap<String, u64>,
+    /// The same at the time when the connection broke.
+    before: BTreeMap<String, u64>,
+}
+
+impl Seen {
+    fn is_new(&mut self, line: &LogLine) -> bool {
+        let Some(at) = line.at else { return true };
+        let newest = self.newest.entry(line.source.clone()).or_default();
+        *newest = at.max(*newest);
+        self.before.get(&line.source).is_none_or(|before| at > *before)
+    }
+
+    fn reconnected(&mut self) {
+        self.before = self.newest.clone();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_are_found_by_time_text_and_servo() {
+        let line =
+            LogLine { at: Some(100_000), source: "web.s12".into(), stderr: false, text: "Listening on 80".into() };
+        let found = |search: Search| search.finds(&line, 160_000);
+        let [minute, half] = [60, 30].map(Duration::from_secs);
+        assert!(found(Search::default()));
+        assert!(found(Search { since: Some(minute), until: Some(half), ..Search::default() }));
+        assert!(!found(Search { since: Some(half), ..Search::default() }));
+        assert!(!found(Search { until: Some(minute + half), ..Search::default() }));
+        assert!(found(Search { grep: Some("LISTEN".into()), servo: Some(ServoId(12)), ..Search::default() }));
+        assert!(!found(Search { servo: Some(ServoId(2)), ..Search::default() }));
+    }
+
+    #[test]
+    fn lines_printed_before_a_break_are_not_printed_again() {
+        let line = |source: &str, at| LogLine { at, source: source.into(), stderr: false, text: String::new() };
+        let mut seen = Seen::default();
+        assert!(seen.is_new(&line("web.s1", Some(5))) && seen.is_new(&line("web.s1", Some(5))));
+        seen.reconnected();
+        assert!(!seen.is_new(&line("web.s1", Some(5))) && seen.is_new(&line("web.s1", Some(6))));
+        assert!(seen.is_new(&line("web.s2", Some(1))) && seen.is_new(&line("web.s1", None)));
+    }
+}

@@ -1,0 +1,61 @@
+//! What the cluster is doing: status, logs, metrics, events and alerts.
+
+pub(crate) mod dashboard;
+mod events;
+mod history;
+mod log_drain;
+mod logs;
+mod requests;
+mod status;
+mod top;
+mod webhook;
+
+use clap::Subcommand;
+
+use crate::args::GlobalArgs;
+use crate::session::Session;
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Show the status of the cluster
+    Status,
+    /// Print a link that signs a browser in to the dashboard
+    Dashboard(dashboard::DashboardArgs),
+    /// Print the logs of an app's servos
+    Logs(logs::LogsArgs),
+    /// Show what hosts and servos use: CPU, memory, disk and network
+    Top(top::TopArgs),
+    /// Show what an app or a host did and used earlier
+    History(history::HistoryArgs),
+    /// Show an app's request rate, response statuses and latency
+    Requests(requests::RequestsArgs),
+    /// Print an app's requests as they are answered, until Ctrl-C
+    TailRequests(requests::TailArgs),
+    /// Print changes in the cluster as they happen
+    Events(events::EventsArgs),
+    /// Send deployments, lost hosts and other events to URLs
+    #[command(subcommand)]
+    Webhook(webhook::Verb),
+    /// Send the output of apps to log servers
+    #[command(subcommand)]
+    LogDrain(log_drain::Verb),
+}
+
+/// Returns the exit code.
+pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
+    Session::run(global, async |session| {
+        match command {
+            Command::Status => status::run(session).await,
+            Command::Dashboard(args) => dashboard::run(session, args).await,
+            Command::Logs(args) => logs::run(session, args).await,
+            Command::Top(args) => top::run(session, args).await,
+            Command::History(args) => history::run(session, args).await,
+            Command::Requests(args) => requests::show(session, &args).await,
+            Command::TailRequests(args) => requests::tail(session, &args).await,
+            Command::Events(args) => events::run(session, args).await,
+            Command::Webhook(verb) => webhook::run(session, verb).await,
+            Command::LogDrain(verb) => log_drain::run(session, verb).await,
+        }
+        .map(|()| 0)
+    })
+}

@@ -1,0 +1,34 @@
+//! How many servos and machines there are: manual scaling, autoscaling and cloud pools.
+
+mod autoscale;
+mod pool;
+mod scale;
+
+use clap::Subcommand;
+
+use crate::args::GlobalArgs;
+use crate::session::Session;
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Show or change the number, sites and size of an app's servos
+    Scale(scale::ScaleArgs),
+    /// Let the number of an app's servos follow its load
+    #[command(subcommand)]
+    Autoscale(autoscale::Verb),
+    /// Rent machines at EC2, DigitalOcean or Hetzner, and give them back
+    #[command(subcommand)]
+    Pool(pool::Verb),
+}
+
+/// Returns the exit code.
+pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
+    Session::run(global, async |session| {
+        match command {
+            Command::Scale(args) => scale::run(session, args).await,
+            Command::Autoscale(verb) => autoscale::run(session, verb).await,
+            Command::Pool(verb) => pool::run(session, verb).await,
+        }
+        .map(|()| 0)
+    })
+}

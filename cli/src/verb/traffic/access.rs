@@ -1,0 +1,113 @@
+//! `pontoon access`: redirects to or from `www.`, and a password in front of an app.
+
+use std::io::{self, IsTerminal};
+
+use anyhow::Context as _;
+use clap::{Args, Subcommand, ValueEnum};
+use pontoon_api::edge::{Access, ChangeAccess};
+use pontoon_model::Www;
+
+use crate::args::AppArg;
+use crate::error::Usage;
+use crate::output::{self, NONE, table};
+use crate::session::{Session, app_of};
+use crate::silent::ask_silently;
+
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Show the redirect and the user name, if set
+    Show(AppArg),
+    /// Redirect example.org to www.example.org or the other way round; the app needs both domains
+    Www(WwwArgs),
+    /// Protect the app with a user name and a password
+    Password(PasswordArgs),
+}
+
+/// Arguments of `access www`.
+#[derive(Debug, Args)]
+pub struct WwwArgs {
+    /// What to do with `www.`
+    pub what: WwwChange,
+    #[command(flatten)]
+    pub app: AppArg,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub enum WwwChange {
+    /// Redirect example.org to www.example.org
+    Add,
+    /// Redirect www.example.org to example.org
+    Remove,
+    /// Serve the app at both
+    Off,
+}
+
+/// Arguments of `access password`.
+#[derive(Debug, Args)]
+pub struct PasswordArgs {
+    /// The user name; the password is read from the terminal or from standard input
+    #[arg(required_unless_present = "off")]
+    pub user: Option<String>,
+    /// Remove the password
+    #[arg(long, conflicts_with = "user")]
+    pub off: bool,
+    #[command(flatten)]
+    pub app: AppArg,
+}
+
+pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
+    let (app, change, message) = match verb {
+        Verb::Show(app) => {
+            let access = session.client.access(&app_of(&app)?).await?;
+            return Ok(output::print(session.format, &access, show)?);
+        }
+        Verb::Www(WwwArgs { what, app }) => {
+            let (www, message) = match what {
+                WwwChange::Add => (Some(Www::Add), "example.org redirects to www.example.org, where the app has both"),
+                WwwChange::Remove => {
+                    (Some(Www::Remove), "www.example.org redirects to example.org, where the app has both")
+                }
+                WwwChange::Off => (None, "no redirect: example.org and www.example.org both serve the app"),
+            };
+            (app, ChangeAccess { www: Some(www), ..ChangeAccess::default() }, message)
+        }
+        Verb::Password(PasswordArgs { app, off: true, .. }) => (
+            app,
+            ChangeAccess { login: Some(None), ..ChangeAccess::default() },
+            "the app no longer asks for a password",
+        ),
+        Verb::Password(PasswordArgs { user, app, .. }) => {
+            let user = user.unwrap_or_default();
+            if user.is_empty() || user.contains(':') {
+                return Err(Usage("a user name must not be empty or contain a colon".into()).into());
+            }
+            let login = format!("{user}:{}", read_password(&user)?);
+            let message = "the app asks for this user name and password from now on";
+            (app, ChangeAccess { login: Some(Some(login)), ..ChangeAccess::default() }, message)
+        }
+    };
+    let changed = session.client.change_access(&app_of(&app)?, &change).await?;
+    Ok(output::print(session.format, &changed, |_| message.to_owned())?)
+}
+
+fn read_password(user: &str) -> anyhow::Result<String> {
+    let line = match io::stdin().is_terminal() {
+        true => ask_silently(&format!("password of {user}")),
+        false => io::read_to_string(io::stdin()),
+    };
+    let password = line.context("cannot read the password")?.trim_end_matches(['\r', '\n']).to_owned();
+    if password.is_empty() {
+        return Err(Usage("the password is empty; type one, or pipe it in".into()).into());
+    }
+    Ok(password)
+}
+
+fn show(access: &Access) -> String {
+    let www = match access.www {
+        Some(Www::Add) => "example.org → www.example.org",
+        Some(Www::Remove) => "www.example.org → example.org",
+        None => NONE,
+    };
+    let user = access.user.clone().unwrap_or_else(|| NONE.to_owned());
+    table(["REDIRECT", "USER"], [[www.to_owned(), user]])
+}

@@ -1,0 +1,196 @@
+//! `pontoon domain`: the domains that apps are served at.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use anyhow::bail;
+use clap::{Args, Subcommand};
+use pontoon_api::Balancer;
+use pontoon_api::edge::Domain;
+
+use crate::args::{AppArg, Format};
+use crate::error::Usage;
+use crate::output::{self, age, table};
+use crate::session::{Session, app_of};
+
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// Add a domain to an app, and print the DNS records to create
+    Add(DomainArgs),
+    /// Remove a domain from an app
+    Remove(DomainArgs),
+    /// Check whether the DNS record of a domain leads to the cluster
+    Check { domain: String },
+    /// List the domains of all apps, or of one
+    #[command(mut_arg("app", |app| app.help("List only the domains of this app")))]
+    List {
+        #[command(flatten)]
+        app: AppArg,
+    },
+}
+
+/// Arguments of `domain add` and `domain remove`.
+#[derive(Debug, Args)]
+pub struct DomainArgs {
+    /// Domain such as shop.example.org or *.example.org, with a path to serve only that, as in example.org/shop
+    pub domain: String,
+    #[command(flatten)]
+    pub app: AppArg,
+}
+
+pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
+    match verb {
+        Verb::Add(args) => add(session, &args).await,
+        Verb::Remove(args) => {
+            let (domain, app) = (parse(&args.domain)?, app_of(&args.app)?);
+            let changed = session.client.remove_domain(&app, &domain.to_string()).await?;
+            Ok(output::print(session.format, &changed, |_| format!("removed {domain} from {app}"))?)
+        }
+        Verb::Check { domain } => {
+            let check = session.client.check_dns(parse(&domain)?.host()).await?;
+            output::print(session.format, &check, |check| check.text.clone())?;
+            if check.leads_here { Ok(()) } else { bail!("the DNS does not lead to a known balancer") }
+        }
+        Verb::List { app } => {
+            let domains = session.client.domains(app.app.as_ref()).await?;
+            Ok(output::print(session.format, &domains, |all| list(all))?)
+        }
+    }
+}
+
+async fn add(session: &Session, args: &DomainArgs) -> anyhow::Result<()> {
+    let (domain, app) = (parse(&args.domain)?, app_of(&args.app)?);
+    domain.check_reachable().map_err(|error| Usage(error.to_string()))?;
+    let added = session.client.add_domain(&app, &domain.to_string()).await?;
+    output::print(session.format, &added, |added| match added.already {
+        true => format!("{app} already has the domain {domain}; nothing changed"),
+        false => format!("{app} is now served at {domain}"),
+    })?;
+    if session.format == Format::Table {
+        // A token for one app may not list the balancers; the records are then described in general.
+        let balancers = session.client.balancers().await.unwrap_or_default();
+        output::note(&records(domain.host(), &balancers));
+    }
+    Ok(())
+}
+
+/// Parses a domain here, so that an invalid one is wrong usage (exit code 2).
+fn parse(text: &str) -> anyhow::Result<pontoon_model::Domain> {
+    let text = normalize(text).map_err(Usage)?;
+    text.parse().map_err(|error: pontoon_model::InvalidDomain| Usage(error.to_string()).into())
+}
+
+/// Converts a domain as people type or paste it to the form that DNS and browsers use: removes a URL's scheme, and
+/// makes `xn--bcher-kva.example` of `bücher.example`. The error says what to type instead.
+fn normalize(given: &str) -> Result<String, String> {
+    let text = given.trim();
+    let url = ["https://", "http://"].iter().find_map(|scheme| text.strip_prefix(scheme));
+    let rest = url.unwrap_or(text);
+    let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    let host = authority.strip_suffix(":443").or_else(|| authority.strip_suffix(":80")).unwrap_or(authority);
+    if url.is_some() && (host.contains(':') || path.len() > 1) {
+        let host = host.split(':').next().unwrap_or(host);
+        return Err(format!("{given:?} is the URL of a page or a port; give the host name alone: {host}"));
+    }
+    if text.contains([',', ';', ' ']) {
+        return Err(format!("{given:?} is more than one domain; add them one by one"));
+    }
+    let host = match host.is_ascii() {
+        true => host.to_owned(),
+        false => {
+            let (wildcard, name) = host.strip_prefix("*.").map_or(("", host), |name| ("*.", name));
+            let name =
+                idna::domain_to_ascii(name).map_err(|_| format!("{given:?} has letters that no host name may have"))?;
+            format!("{wildcard}{name}")
+        }
+    };
+    // Percent-encoded, as browsers send it.
+    let path: String = path
+        .chars()
+        .map(|c| match c.is_ascii() {
+            true => c.to_string(),
+            false => c.encode_utf8(&mut [0; 4]).bytes().map(|byte| format!("%{byte:02X}")).collect(),
+        })
+        .collect();
+    Ok(host + &path)
+}
+
+/// The DNS records that point `host` to the balancers.
+fn records(host: &str, balancers: &[Balancer]) -> String {
+    let addresses: BTreeSet<_> =
+        balancers.iter().filter_map(|one| one.listen.parse::<SocketAddr>().ok()).map(|address| address.ip()).collect();
+    if addresses.is_empty() {
+        return format!("create DNS records that point {host} to the balancers; `pontoon balancers` shows them");
+    }
+    let record = |ip: &std::net::IpAddr| format!("    {host}. {} {ip}", if ip.is_ipv4() { "A" } else { "AAAA" });
+    let lines: Vec<String> = addresses.iter().map(record).collect();
+    format!(
+        "create these DNS records (with the balancers' public addresses, if they have others):\n\n{}\n",
+        lines.join("\n")
+    )
+}
+
+fn list(domains: &[Domain]) -> String {
+    let row = |one: &Domain| {
+        let failed = one.certificate.error.as_ref().map(|error| format!(" ({error})")).unwrap_or_default();
+        let certificate = format!("{}{failed}", super::acme::state(&one.certificate));
+        [one.domain.clone(), one.app.to_string(), age(one.added_at), certificate]
+    };
+    table(["DOMAIN", "APP", "AGE", "CERTIFICATE"], domains.iter().map(row))
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+
+    #[test]
+    fn domains_are_accepted_as_people_type_and_paste_them() {
+        for (given, expected) in [
+            ("shop.example.test", "shop.example.test"),
+            ("SHOP.Example.TEST.", "shop.example.test"),
+            (" https://shop.example.test/ ", "shop.example.test"),
+            ("shop.example.test:443", "shop.example.test"),
+            ("bücher.example.test", "xn--bcher-kva.example.test"),
+            ("*.Bücher.example.test", "*.xn--bcher-kva.example.test"),
+            ("straße.example.test", "xn--strae-oqa.example.test"),
+            ("подработка.рф", "xn--80aack6auddlx.xn--p1ai"),
+            ("example.test/Shop/", "example.test/Shop"),
+            ("example.test/café", "example.test/caf%C3%A9"),
+        ] {
+            assert_eq!(parse(given).unwrap().to_string(), expected, "{given}");
+        }
+        for (given, expected) in [
+            ("http://shop.example.test:8080/cart?x=1", "give the host name alone: shop.example.test"),
+            ("https://shop.example.test/cart", "give the host name alone: shop.example.test"),
+            ("a.example.test,b.example.test", "one by one"),
+            ("*shop.example.test", "whole first label"),
+            ("a..example.test", "has labels"),
+            ("ü..example.test", "host name"),
+        ] {
+            let error = parse(given).unwrap_err().to_string();
+            assert!(error.contains(expected), "{given}: {error}");
+        }
+    }
+
+    #[test]
+    fn the_records_name_each_address_once() {
+        let balancer = |listen: &str| Balancer {
+            name: "lb".parse().unwrap(),
+            site: "east".parse().unwrap(),
+            listen: listen.into(),
+            applied: None,
+            peer: None,
+        };
+        let all = [balancer("192.0.2.1:80"), balancer("192.0.2.1:8080"), balancer("[2001:db8::1]:80")];
+        expect![[r#"
+            create these DNS records (with the balancers' public addresses, if they have others):
+
+                a.example. A 192.0.2.1
+                a.example. AAAA 2001:db8::1
+        "#]]
+        .assert_eq(&records("a.example", &all));
+        assert!(records("a.example", &[]).contains("`pontoon balancers` shows them"));
+    }
+}

@@ -1,0 +1,57 @@
+//! How requests reach apps: domains, certificates, traffic settings, basic auth and TCP ports.
+
+mod access;
+mod acme;
+mod cert;
+mod domain;
+mod http;
+mod port;
+mod routes;
+
+use clap::Subcommand;
+
+use crate::args::GlobalArgs;
+use crate::session::Session;
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Add, remove or list the domains of apps
+    #[command(subcommand)]
+    Domain(domain::Verb),
+    /// Upload, list or remove certificates for HTTPS
+    #[command(subcommand)]
+    Cert(cert::Verb),
+    /// Order and renew certificates automatically (ACME, e.g. Let's Encrypt)
+    #[command(subcommand)]
+    Acme(acme::Verb),
+    /// Show or change an app's traffic settings, such as timeouts, retries and limits
+    #[command(subcommand)]
+    Http(http::Verb),
+    /// Redirect between example.org and www.example.org, or protect an app with a password
+    #[command(subcommand)]
+    Access(access::Verb),
+    /// Turn an app's maintenance page on or off
+    Maintenance(http::MaintenanceArgs),
+    /// Expose TCP processes on balancer ports
+    #[command(subcommand)]
+    Port(port::Verb),
+    /// List all routes: host names, the servos behind them, and their load
+    Routes,
+}
+
+/// Returns the exit code.
+pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
+    Session::run(global, async |session| {
+        match command {
+            Command::Domain(verb) => domain::run(session, verb).await,
+            Command::Cert(verb) => cert::run(session, verb).await,
+            Command::Acme(verb) => acme::run(session, verb).await,
+            Command::Http(verb) => http::run(session, verb).await,
+            Command::Access(verb) => access::run(session, verb).await,
+            Command::Maintenance(args) => http::maintenance(session, args).await,
+            Command::Port(verb) => port::run(session, verb).await,
+            Command::Routes => routes::run(session).await,
+        }
+        .map(|()| 0)
+    })
+}

@@ -1,0 +1,293 @@
+//! Waits for the deployment that a change started, and shows its progress.
+
+use std::future::Future;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use pontoon_api::{App, Changed, Deployment, LogLine};
+use pontoon_model::{AppName, DeploymentId, ProcessName, ReleaseNumber};
+
+use crate::args::{Format, WaitArg};
+use crate::client::{Client, ClientError};
+use crate::error::Interrupted;
+use crate::follow::{FollowError, Follower};
+use crate::progress::Progress;
+use crate::session::Session;
+use crate::{output, scale};
+
+/// Interval between two requests: short compared with the start of a container, long compared with a request.
+pub(crate) const POLL: Duration = Duration::from_millis(100);
+/// How long a new object may be unknown to a controller that lags behind.
+const APPEAR_TIMEOUT: Duration = Duration::from_secs(5);
+/// The beginning of the reason if a newer deployment replaced this one: the API reports that as `failed` too.
+const SUPERSEDED: &str = "a newer deployment";
+
+/// Waits until a deployment is live; if it fails, the error has its reason.
+pub(crate) async fn deployment(
+    client: &Client,
+    app: &AppName,
+    id: DeploymentId,
+    progress: &Progress,
+) -> anyhow::Result<Deployment> {
+    let (mut log, mut followed) = (Follower::default(), None);
+    loop {
+        let deployment = appeared(async || client.deployment(app, id).await).await?;
+        if let Some(servo) = deployment.release_servo {
+            // The postdeploy command comes after the release command.
+            if followed.replace(servo).is_some_and(|before| before != servo) {
+                log = Follower::default();
+            }
+            let command = if deployment.state == "checking" { "postdeploy" } else { "release" };
+            progress.now(&format!("running the {command} command"));
+            let each = |line: LogLine| {
+                progress.line(&line.text);
+                Ok(())
+            };
+            // Not fatal: only the result counts, and the log is unavailable while its host or a controller is down.
+            if let Err(FollowError::Log(error)) = log.follow(async || client.servo_log(app, servo).await, each).await {
+                tracing::debug!(%error, "cannot read the log of a deployment's command");
+            }
+            tokio::time::sleep(POLL).await;
+            continue;
+        }
+        match deployment.state.as_str() {
+            "done" => return Ok(deployment),
+            "failed" => {
+                let is_live = client.app(app).await.is_ok_and(|app| app.live.is_some());
+                return Err(failure(&deployment, is_live, progress));
+            }
+            _ => progress.now(&step(&deployment)),
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// Waits until the watch time of a live release is over; if it was rolled back, the error has the reason.
+pub(crate) async fn watched(
+    client: &Client,
+    app: &AppName,
+    mut deployment: Deployment,
+    progress: &Progress,
+) -> anyhow::Result<Deployment> {
+    while deployment.watched {
+        progress.now(&format!("{} is live; watching whether it stays up", deployment.release));
+        tokio::time::sleep(POLL).await;
+        deployment = appeared(async || client.deployment(app, deployment.id).await).await?;
+    }
+    if deployment.state == "failed" {
+        last_lines(progress, &deployment.last_lines);
+        let reason = deployment.reason.as_deref().unwrap_or("no reason is known");
+        return Err(anyhow!("{} did not stay up: {reason}", deployment.release));
+    }
+    Ok(deployment)
+}
+
+/// Retries while the answer is "not found", as the controller may not have applied the change yet.
+pub(crate) async fn appeared<T>(request: impl AsyncFn() -> Result<T, ClientError>) -> Result<T, ClientError> {
+    let started = std::time::Instant::now();
+    loop {
+        match request().await {
+            Err(error) if error.is_not_found() && started.elapsed() < APPEAR_TIMEOUT => {
+                tokio::time::sleep(POLL).await;
+            }
+            answer => return answer,
+        }
+    }
+}
+
+/// Describes what a deployment is doing.
+fn step(deployment: &Deployment) -> String {
+    let Deployment { ready, wanted, .. } = deployment;
+    let step = match deployment.state.as_str() {
+        "switching" => "switching traffic".to_owned(),
+        "releasing" => "waiting to run the release command".to_owned(),
+        _ if *wanted == 0 => "nothing to start".to_owned(),
+        _ if *ready == 0 => format!("placing and starting {wanted} {}", servos(*wanted)),
+        "replacing" => format!("{ready} of {wanted} servos ready, replacing the others"),
+        _ => format!("{ready} of {wanted} {} ready", servos(*wanted)),
+    };
+    match &deployment.reason {
+        Some(reason) => format!("{step}; waiting: {reason}"),
+        None => step,
+    }
+}
+
+pub(crate) fn servos(count: u32) -> &'static str {
+    if count == 1 { "servo" } else { "servos" }
+}
+
+/// `is_live` says whether the app has a live release.
+fn failure(deployment: &Deployment, is_live: bool, progress: &Progress) -> anyhow::Error {
+    last_lines(progress, &deployment.last_lines);
+    let reason = deployment.reason.as_deref().unwrap_or("no reason is known");
+    if reason.starts_with(SUPERSEDED) {
+        return anyhow!("the deployment of {} was superseded: {reason}", deployment.release);
+    }
+    let live = if is_live { "and the previous release stays live" } else { "and nothing is live yet" };
+    anyhow!("the deployment of {} failed, {live}: {reason}", deployment.release)
+}
+
+/// Prints the last lines of output before a failure.
+pub(crate) fn last_lines(progress: &Progress, lines: &[String]) {
+    if !lines.is_empty() {
+        progress.line("last lines of output:");
+        lines.iter().for_each(|line| progress.line(&format!("  {line}")));
+    }
+}
+
+/// After a change: waits for the deployment that it started, if any, and prints the result. `done` is the message if
+/// there is nothing to wait for.
+pub(crate) async fn change(
+    session: &Session,
+    app: &AppName,
+    changed: Changed,
+    wait: &WaitArg,
+    done: &str,
+) -> anyhow::Result<()> {
+    let Some(id) = changed.deployment.filter(|_| !wait.no_wait) else {
+        return Ok(output::print(session.format, &changed, |_| done.to_owned())?);
+    };
+    let progress = Progress::start();
+    let on_interrupt = format!("the deployment continues in the cluster; `pontoon ps --app {app}` shows its progress");
+    let deployment = unless_interrupted(deployment(&session.client, app, id, &progress), &on_interrupt).await?;
+    live(session, app, &deployment, progress).await
+}
+
+/// Prints that a release is live, and its URL.
+pub(crate) async fn live(
+    session: &Session,
+    app: &AppName,
+    deployment: &Deployment,
+    progress: Progress,
+) -> anyhow::Result<()> {
+    let summary = match session.format {
+        Format::Json => String::new(),
+        Format::Table => live_summary(deployment.release, &session.client.app(app).await?),
+    };
+    drop(progress);
+    output::print(session.format, deployment, |_| summary)?;
+    deployment.warnings.iter().for_each(|warning| output::note(&format!("warning: {warning}")));
+    Ok(())
+}
+
+/// Names the URL only if the app has web servos.
+fn live_summary(release: ReleaseNumber, app: &App) -> String {
+    let web = ProcessName::web();
+    let wanted = |process: &ProcessName| app.scale.get(process).map_or(0, scale::total);
+    if wanted(&web) > 0 {
+        return match app.urls.first() {
+            Some(url) => format!("{release} is live: {url}"),
+            None => format!("{release} is live; it has no URL yet, as the cluster has no balancer"),
+        };
+    }
+    let running: Vec<_> = app.scale.keys().filter(|process| wanted(process) > 0).map(ToString::to_string).collect();
+    // Preferably the process type that serves requests.
+    let to_start =
+        app.scale.keys().filter(|process| **process != ProcessName::release()).min_by_key(|process| **process != web);
+    match (to_start, running.as_slice()) {
+        (None, []) => format!("{release} is live, but runs nothing, as it has only a release command"),
+        (Some(process), []) => format!(
+            "{release} is live, but has no servos, as the app is scaled to 0; \
+             `pontoon scale {process}=1 --app {}` starts one",
+            app.name
+        ),
+        (Some(process), running) if *process == web => format!(
+            "{release} is live and runs {}; it has no URL, as web is scaled to 0; \
+             `pontoon scale web=1 --app {}` starts a servo",
+            running.join(", "),
+            app.name
+        ),
+        (_, running) => {
+            format!("{release} is live and runs {}; it has no URL, as it has no web process", running.join(", "))
+        }
+    }
+}
+
+/// Runs `work` until Ctrl-C; the error is then [`Interrupted`] with the message `on_interrupt`, which says what
+/// continues in the cluster.
+pub(crate) async fn unless_interrupted<T>(
+    work: impl Future<Output = anyhow::Result<T>>,
+    on_interrupt: &str,
+) -> anyhow::Result<T> {
+    tokio::select! {
+        result = work => result,
+        signal = tokio::signal::ctrl_c() => match signal {
+            Ok(()) => Err(Interrupted(on_interrupt.to_owned()).into()),
+            Err(error) => Err(error.into()),
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use expect_test::expect;
+    use pontoon_api::AppScale;
+    use pontoon_model::{CpuMillis, MemoryBytes};
+
+    use super::*;
+
+    #[test]
+    fn each_state_of_a_deployment_is_described() {
+        let mut deployment = Deployment {
+            id: DeploymentId(1),
+            app: "guestbook".parse().unwrap(),
+            release: "v3".parse().unwrap(),
+            state: "starting".into(),
+            ready: 0,
+            wanted: 2,
+            reason: None,
+            last_lines: Vec::new(),
+            release_servo: None,
+            watched: false,
+            warnings: Vec::new(),
+            started_at: 0,
+            ended_at: None,
+        };
+        assert_eq!(step(&deployment), "placing and starting 2 servos");
+        deployment.reason = Some("0 of 2 hosts fit".into());
+        assert_eq!(step(&deployment), "placing and starting 2 servos; waiting: 0 of 2 hosts fit");
+        deployment.reason = None;
+        deployment.ready = 2;
+        assert_eq!(step(&deployment), "2 of 2 servos ready");
+        deployment.state = "switching".into();
+        assert_eq!(step(&deployment), "switching traffic");
+    }
+
+    #[test]
+    fn the_url_is_printed_only_if_there_are_web_servos() {
+        let mut app = App {
+            name: "queue".parse().unwrap(),
+            created_at: 0,
+            domains: vec!["queue.localhost".into()],
+            urls: vec!["http://queue.localhost:8000/".into()],
+            live: None,
+            deployment: None,
+            labels: Default::default(),
+            scale: BTreeMap::new(),
+            ready: 0,
+            waiting: Vec::new(),
+        };
+        let mut summary = |scale: &[(&str, u32)]| {
+            let one = |(process, count): &(&str, u32)| {
+                let (memory, cpu) = (MemoryBytes::mib(256), CpuMillis(500));
+                (process.parse().unwrap(), AppScale { count: *count, sites: BTreeMap::new(), memory, cpu })
+            };
+            app.scale = scale.iter().map(one).collect();
+            live_summary("v1".parse().unwrap(), &app)
+        };
+        assert_eq!(summary(&[("web", 1), ("worker", 0)]), "v1 is live: http://queue.localhost:8000/");
+        expect![
+            "v1 is live, but has no servos, as the app is scaled to 0; `pontoon scale worker=1 --app queue` starts one"
+        ]
+        .assert_eq(&summary(&[("worker", 0)]));
+        expect![
+            "v1 is live, but has no servos, as the app is scaled to 0; `pontoon scale web=1 --app queue` starts one"
+        ]
+        .assert_eq(&summary(&[("web", 0), ("worker", 0)]));
+        expect!["v1 is live and runs worker; it has no URL, as web is scaled to 0; `pontoon scale web=1 --app queue` starts a servo"].assert_eq(&summary(&[("web", 0), ("worker", 2)]));
+        expect!["v1 is live and runs worker; it has no URL, as it has no web process"]
+            .assert_eq(&summary(&[("worker", 2)]));
+    }
+}
