@@ -142,7 +142,7 @@ main() {
     request_on >"$work/requests" &
     if upgrade "$work"/broken_*.deb; then fail "a version that cannot run was installed"; fi
     grep -q 'this cannot run' "$work/log" || fail "it does not say why the new version does not run"
-    grep -q 'one runs its former version again' "$work/log" || fail "it does not say that it has stepped back"
+    grep -q 'one was rolled back to its previous version' "$work/log" || fail "it does not say that it has stepped back"
     until_true "the controller answers" on pontoon status
     upgrade "$work"/pontoon_*.deb || fail "pontoon upgrade"
     on touch /tmp/stop

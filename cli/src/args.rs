@@ -19,9 +19,9 @@ pub struct GlobalArgs {
 /// Output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people
+    /// Human-readable tables and text
     Table,
-    /// For programs: the response of the REST API
+    /// The JSON response of the REST API, for scripts
     Json,
 }
 
@@ -43,7 +43,7 @@ pub struct WaitArg {
 
 /// Parses a duration: `90s`, `45m`, `12h`, `30d`, `2w`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let invalid = || format!("{text:?} is not a time; write for example 12h or 30d");
+    let invalid = || format!("{text:?} is not a duration; write for example 12h or 30d");
     let (number, unit) = text.split_at_checked(text.len().saturating_sub(1)).ok_or_else(invalid)?;
     let seconds = match unit {
         "s" => 1,

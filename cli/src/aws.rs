@@ -10,7 +10,7 @@ use crate::silent::ask_silently;
 /// How to reach an S3-compatible store.
 #[derive(Debug, Clone, Args)]
 pub struct AccessArgs {
-    /// URL of the S3-compatible store [default: that of AWS]
+    /// URL of the S3-compatible store [default: AWS S3]
     #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL", hide_env_values = true)]
     pub endpoint: Option<String>,
     /// Region of the bucket [default: us-east-1]

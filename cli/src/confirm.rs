@@ -23,7 +23,7 @@ impl YesArg {
             return Ok(());
         }
         if !io::stdin().is_terminal() {
-            return Err(Usage(format!("this {effect}; add --yes to do it without a terminal")).into());
+            return Err(Usage(format!("this {effect}; add --yes to confirm without a terminal")).into());
         }
         if !types_name(app, &format!("This {effect}.\nType {app} to confirm: "))? {
             bail!("the name does not match {app}; nothing was changed");

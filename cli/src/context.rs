@@ -75,15 +75,15 @@ pub enum ContextError {
         "no context is selected: select one of {known} with `pontoon context use NAME`, or name one with --context"
     )]
     NoneSelected { known: String },
-    #[error("there is no context {name:?}; there are: {known}")]
+    #[error("there is no context {name:?}; saved contexts: {known}")]
     Unknown { name: String, known: String },
-    #[error("{name:?} is not a valid name of a context: use 1 to {MAX_NAME} of a-z, A-Z, 0-9, -, _ and .")]
+    #[error("{name:?} is not a valid context name: use 1 to {MAX_NAME} of a-z, A-Z, 0-9, -, _ and .")]
     Name { name: String },
-    #[error("--context {name} and {URL_VARIABLE} name two clusters: leave out one of them")]
+    #[error("--context {name} and {URL_VARIABLE} both select a cluster: use only one of them")]
     Both { name: String },
     /// A token without a URL, and no context that has one.
     #[error(
-        "{TOKEN_VARIABLE} is set, but there is no address of a cluster: set {URL_VARIABLE} too, or `unset {TOKEN_VARIABLE}` and log \
+        "{TOKEN_VARIABLE} is set, but no cluster URL is configured: set {URL_VARIABLE} too, or `unset {TOKEN_VARIABLE}` and log \
          in with `pontoon login URL`"
     )]
     NoUrl,

@@ -91,7 +91,7 @@ fn quoted<'a>(text: &'a str, quote: char, dollar: &str) -> Result<(String, &'a s
                     "" => Ok((value, after)),
                     behind if behind.starts_with('#') => Ok((value, after)),
                     _ => Err(format!(
-                        "goes on after its closing {quote}; write \\{quote} within \", or use the other kind of quotes"
+                        "continues after its closing {quote}; write \\{quote} within \", or use the other kind of quotes"
                     )),
                 };
             }
@@ -203,7 +203,7 @@ mod tests {
             ("A=#secret", "begins with #"),
             ("A=`secret`", "begins with `"),
             ("\nA='secret\n\n", "line 2: the value of A has no closing '"),
-            ("A=\"secret\"secret", "goes on after its closing \""),
+            ("A=\"secret\"secret", "continues after its closing \""),
             ("A=\"sec\\ret\\q\"", "unknown escape"),
             ("A=\"secret\\u{zz}\"", "\\u{e4}"),
             ("A=\"secret\\", "unknown escape"),

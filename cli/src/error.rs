@@ -15,7 +15,7 @@ impl Usage {
         let mut seen = BTreeSet::new();
         for name in names {
             if seen.contains(&name) {
-                return Err(Self(format!("{name} is there twice; leave one of them out")));
+                return Err(Self(format!("{name} is given twice; remove one")));
             }
             seen.insert(name);
         }

@@ -38,8 +38,8 @@ pub enum PackError {
     #[error("{image} is neither a file nor the name of an image, as in registry.example.org/shop:1.2")]
     NoImage { image: String },
     #[error(
-        "the image in {} has more than the {} that are allowed: make it smaller, or push it to a registry that the hosts reach \
-         and give its name", path.display(), pontoon_api::source::MAX_IMAGE_PACKED
+        "the image in {} exceeds the size limit of {}: make it smaller, or push it to a registry that the hosts can \
+         reach and give its name", path.display(), pontoon_api::source::MAX_IMAGE_PACKED
     )]
     ImageTooLarge { path: PathBuf },
     /// The length of a file has changed meanwhile.
@@ -110,7 +110,7 @@ pub fn pack(folder: &Path, limits: Limits) -> Result<Packed, PackError> {
     let packed = append_all(GzEncoder::new(limited, Compression::default()), folder, &entries);
     let size = written.get();
     if size > limits.packed {
-        let problem = format!("the archive has more than the {} bytes that are allowed", limits.packed);
+        let problem = format!("the archive exceeds the limit of {} bytes", limits.packed);
         return Err(too_large(folder, &entries, problem));
     }
     let (files, left_out) = packed?;
@@ -169,12 +169,12 @@ impl<W: Write> Write for Limited<W> {
 fn check(folder: &Path, entries: &[PathBuf], limits: Limits) -> Result<(), PackError> {
     let count = entries.len() as u64;
     if count > limits.entries {
-        let problem = format!("it has {count} files, {} are allowed", limits.entries);
+        let problem = format!("it has {count} files, but the limit is {}", limits.entries);
         return Err(too_large(folder, entries, problem));
     }
     let total: u64 = entries.iter().map(|entry| length(entry)).sum();
     if total > limits.unpacked {
-        let problem = format!("its files have {total} bytes, {} are allowed", limits.unpacked);
+        let problem = format!("its files total {total} bytes, but the limit is {}", limits.unpacked);
         return Err(too_large(folder, entries, problem));
     }
     Ok(())

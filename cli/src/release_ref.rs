@@ -38,8 +38,8 @@ impl ReleaseRef {
         };
         let releases = session.client.releases(app).await?;
         let found = releases.iter().find(|release| release.version.as_ref() == Some(&version));
-        found.map(|release| release.number).ok_or_else(|| {
-            anyhow!("{app} has no version {version}; `pontoon releases --app {app}` shows those that it has")
-        })
+        found
+            .map(|release| release.number)
+            .ok_or_else(|| anyhow!("{app} has no version {version}; `pontoon releases --app {app}` lists its versions"))
     }
 }

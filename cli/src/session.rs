@@ -42,7 +42,7 @@ impl Session {
         })?;
         if stored.is_some() && variables_set().contains(&CA_VARIABLE) {
             output::note(&format!(
-                "warning: {CA_VARIABLE} is ignored, as {URL_VARIABLE} is not set: the context has its own authority"
+                "warning: {CA_VARIABLE} is ignored, as {URL_VARIABLE} is not set: the context has its own CA certificate"
             ));
         }
         Ok(Self { client: Client::new(&context)?, format, stored })
@@ -71,11 +71,11 @@ impl Session {
         match &self.stored {
             Some(stored) => {
                 if let Err(error) = stored.save_ca(&ca) {
-                    output::note(&format!("warning: cannot save the cluster's new authority: {error}"));
+                    output::note(&format!("warning: cannot save the cluster's new CA certificate: {error}"));
                 }
             }
             None => output::note(&format!(
-                "warning: the cluster's authority was rotated; put the new certificate, from `pontoon ca status -o json`, into the file \
+                "warning: the cluster's CA was rotated; put the new certificate, from `pontoon ca status -o json`, into the file \
                  that {CA_VARIABLE} names before the next rotation"
             )),
         }

@@ -21,7 +21,7 @@ pub(crate) const MOST_ENV: u64 = 1024 * 1024;
 pub(crate) fn read(path: &Path, most: u64) -> io::Result<String> {
     let file = File::open(path)?;
     let too_long =
-        |length: String| io::Error::other(format!("it has {length} bytes; the most is {most}: is it the right file?"));
+        |length: String| io::Error::other(format!("it has {length} bytes; the limit is {most}: is it the right file?"));
     let metadata = file.metadata()?;
     if metadata.is_file() && metadata.len() > most {
         return Err(too_long(metadata.len().to_string()));
@@ -63,9 +63,9 @@ mod tests {
         // A sparse file of 1 TiB, which no machine reads whole.
         has(1 << 40);
         let error = read(&path, 10).unwrap_err().to_string();
-        assert!(error.starts_with("it has 1099511627776 bytes; the most is 10"), "{error}");
+        assert!(error.starts_with("it has 1099511627776 bytes; the limit is 10"), "{error}");
         let error = read(Path::new("/dev/zero"), 10).unwrap_err().to_string();
-        assert!(error.starts_with("it has more than 10 bytes; the most is 10"), "{error}");
+        assert!(error.starts_with("it has more than 10 bytes; the limit is 10"), "{error}");
         std::fs::write(&path, b"\xff").unwrap();
         assert_eq!(read(&path, 10).unwrap_err().kind(), io::ErrorKind::InvalidData);
         assert_eq!(read(&folder.path().join("none"), 10).unwrap_err().kind(), io::ErrorKind::NotFound);

@@ -76,7 +76,7 @@ pub(crate) async fn watched(
     }
     if deployment.state == "failed" {
         last_lines(progress, &deployment.last_lines);
-        let reason = deployment.reason.as_deref().unwrap_or("no reason is known");
+        let reason = deployment.reason.as_deref().unwrap_or("unknown reason");
         return Err(anyhow!("{} did not stay up: {reason}", deployment.release));
     }
     Ok(deployment)
@@ -119,7 +119,7 @@ pub(crate) fn servos(count: u32) -> &'static str {
 /// `is_live` says whether the app has a live release.
 fn failure(deployment: &Deployment, is_live: bool, progress: &Progress) -> anyhow::Error {
     last_lines(progress, &deployment.last_lines);
-    let reason = deployment.reason.as_deref().unwrap_or("no reason is known");
+    let reason = deployment.reason.as_deref().unwrap_or("unknown reason");
     if reason.starts_with(SUPERSEDED) {
         return anyhow!("the deployment of {} was superseded: {reason}", deployment.release);
     }

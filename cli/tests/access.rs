@@ -144,7 +144,7 @@ fn tokens_are_saved_after_a_login_and_only_sent_to_their_cluster() {
     let output = failed(pontoon(home.path(), &["app", "list"], "", &elsewhere), 1);
     assert!(output.contains("PONTOON_TOKEN"), "{output}");
     let output = failed(pontoon(home.path(), &["app", "list", "--context", "one"], "", &elsewhere), 2);
-    assert!(output.contains("two clusters"), "{output}");
+    assert!(output.contains("both select a cluster"), "{output}");
     assert_eq!(two.sent().len(), before.1 + 1);
     // An existing context is not changed to another cluster.
     let output = failed(run(&["login", &two.url(), "--token-stdin", "--name", "one"], "secret"), 2);
@@ -183,11 +183,11 @@ fn new_tokens_are_printed_alone_and_the_audit_log_names_missing_controllers() {
     assert_eq!((&json["token"], &json["id"]), (&"pontoon_abc".into(), &7.into()));
     assert_eq!(
         ok(run(&["token", "revoke", "t7"])),
-        "token t7 is revoked; it was the one in use here: log in with another one with `pontoon login URL`\n"
+        "token t7 is revoked; this client was using it: log in with another token, using `pontoon login URL`\n"
     );
 
     let audit = run(&["audit", "--since", "1h", "-n", "5"]);
-    assert!(text(&audit.stderr).contains("without the records of b"), "{}", text(&audit.stderr));
+    assert!(text(&audit.stderr).contains("lacks the records of b"), "{}", text(&audit.stderr));
     let lines = ok(audit);
     assert!(
         lines.contains("1970-01-01T00:00:00Z   t7 mine   10.0.0.7   Restart   shop   200      3       a"),
@@ -253,7 +253,7 @@ fn contradictory_and_useless_options_are_refused() {
     let output = failed(run(&[&login[..], &["--name", "work"]].concat(), &[]), 2);
     assert!(output.contains("--name work and --context home"), "{output}");
     let made = run(&login, &[("PONTOON_TOKEN", "other")]);
-    assert!(text(&made.stderr).contains("PONTOON_TOKEN, set in this environment"), "{}", text(&made.stderr));
+    assert!(text(&made.stderr).contains("unset PONTOON_TOKEN to use this one"), "{}", text(&made.stderr));
     assert!(ok(made).contains("context home"));
     for line in [
         &["token", "create", "--role", "agent", "--uses", "0"][..],
@@ -276,7 +276,7 @@ fn revoking_the_token_in_use_prints_a_warning() {
     let revoke = |id: &str| ok(pontoon(home.path(), &["token", "revoke", id], "", &variables));
     assert_eq!(
         revoke("t7").trim(),
-        "token t7 is revoked; it was the one in use here: log in with another one with `pontoon login URL`"
+        "token t7 is revoked; this client was using it: log in with another token, using `pontoon login URL`"
     );
     assert_eq!(revoke("t8").trim(), "token t8 is revoked");
 }

@@ -276,7 +276,7 @@ fn a_new_app_is_deleted_if_its_source_is_refused() {
     let output = controller.pontoon(source("name = \"guestbook\"").path(), &["deploy"]);
     assert_ended(&output, 1);
     let stderr = text(&output.stderr);
-    assert!(stderr.contains("removed the app guestbook again\nerror: a link leaves the tree: data\n"), "{stderr}");
+    assert!(stderr.contains("removed the newly created app guestbook\nerror: a link leaves the tree: data\n"), "{stderr}");
     assert_eq!(controller.requests().last().unwrap(), "DELETE /v1/apps/guestbook");
 }
 
@@ -365,7 +365,7 @@ fn secrets_come_from_files_and_standard_input() {
     for (args, code, expected) in [
         (&["env", "import", "bad"][..], 1, "line 2: it is not of the form NAME=VALUE"),
         (&["env", "import", "none"], 1, "cannot read none"),
-        (&["env", "import", "-"], 2, "standard input sets no variable"),
+        (&["env", "import", "-"], 2, "standard input contains no variables"),
     ] {
         let output = controller.pontoon(folder.path(), args);
         assert_ended(&output, code);
@@ -426,7 +426,7 @@ fn events_continue_after_a_reconnect() {
     let ended = Controller::start(script()).pontoon(folder.path(), &["events"]);
     assert_ended(&ended, 1);
     assert_eq!(text(&ended.stdout), "1970-01-01T00:00:00Z 7        apps         guestbook                gone\n");
-    assert!(text(&ended.stderr).contains("no longer held"), "{}", text(&ended.stderr));
+    assert!(text(&ended.stderr).contains("were compacted"), "{}", text(&ended.stderr));
     let json = Controller::start(script()).pontoon(folder.path(), &["events", "--from", "5", "-o", "json"]);
     assert_eq!(text(&json.stdout), format!("{event}\n"));
 }
@@ -448,19 +448,19 @@ fn usage_errors_exit_with_2_and_a_hint() {
     for (args, part) in [
         (&["ps"][..], "--app NAME"),
         (&["deploy"], "--app NAME"),
-        (&["app", "destroy", "guestbook", "--app", "other"], "two apps"),
+        (&["app", "destroy", "guestbook", "--app", "other"], "name different apps"),
         (&["scale", "many", "--app", "guestbook"], "not a number"),
         (&["frobnicate"], "Usage"),
-        (&["scale", "web=1", "worker=1", "web=2", "-a", "x"], "web is there twice"),
-        (&["scale", "1", "web=2", "-a", "x"], "web is there twice"),
-        (&["scale", "1", "--site", "a.b=1", "--site", "a.b=2", "-a", "x"], "a.b is there twice"),
-        (&["env", "set", "A=1", "A=2", "-a", "x"], "A is there twice"),
-        (&["label", "x", "a=1", "a=2"], "a is there twice"),
-        (&["http", "set", "x", "hold=1s", "hold=2s"], "hold is there twice"),
+        (&["scale", "web=1", "worker=1", "web=2", "-a", "x"], "web is given twice"),
+        (&["scale", "1", "web=2", "-a", "x"], "web is given twice"),
+        (&["scale", "1", "--site", "a.b=1", "--site", "a.b=2", "-a", "x"], "a.b is given twice"),
+        (&["env", "set", "A=1", "A=2", "-a", "x"], "A is given twice"),
+        (&["label", "x", "a=1", "a=2"], "a is given twice"),
+        (&["http", "set", "x", "hold=1s", "hold=2s"], "hold is given twice"),
         (&["run", "-a", "x", "--", ""], "no command"),
         (&["cert", "remove", ""], "FINGERPRINT"),
         (&["audit", "-n", "0"], "1..=1000"),
-        (&["images", "build", "--runtime", "cobol"], "there are procfile"),
+        (&["images", "build", "--runtime", "cobol"], "valid runtimes: procfile"),
         (&["deploy", "--preview", "--servos", "0"], "1.."),
         (&["login", "http://"], "is not a URL"),
         (&["login", "http://a b"], "is not a URL"),

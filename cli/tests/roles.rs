@@ -137,7 +137,7 @@ fn a_configuration_can_be_checked_without_running_anything() {
             let printed = [output.stdout, output.stderr].concat();
             (output.status.code(), String::from_utf8_lossy(&printed).into_owned())
         };
-        assert_eq!(check(), (Some(0), format!("{} can be used\n", config.display())), "{role}");
+        assert_eq!(check(), (Some(0), format!("{} is valid\n", config.display())), "{role}");
         let (tls, aside) = (config.with_file_name("tls"), config.with_file_name("aside"));
         fs::rename(&tls, &aside).unwrap();
         // A running role may log something before it exits.
@@ -207,7 +207,7 @@ fn the_first_controller_can_restore_its_certificate() {
     let (key, config, token) = (read("tls/key.pem"), read("config.toml"), read("token"));
     let again = run(&[]);
     let stderr = String::from_utf8_lossy(&again.stderr).into_owned();
-    assert!(again.status.code() == Some(1) && stderr.contains("there already"), "{stderr}");
+    assert!(again.status.code() == Some(1) && stderr.contains("already exists"), "{stderr}");
     let mut command = Command::new(env!("CARGO_BIN_EXE_pontoon"));
     let shown = command.args(["controller", "fingerprint", "--data-dir"]).arg(folder.path()).output().unwrap();
     let authority = pontoon_kit::Authority::load(&folder.path().join("ca")).unwrap().fingerprint().unwrap();
@@ -262,9 +262,9 @@ fn init_can_print_the_new_cluster_as_json() {
 #[test]
 fn a_role_without_a_subcommand_prints_its_help() {
     for (role, sentence) in [
-        ("controller", "`pontoon controller init` begins a cluster, `pontoon controller join` makes this machine one"),
-        ("agent", "error: `pontoon agent join` makes this machine one"),
-        ("balancer", "error: `pontoon balancer join` makes this machine one"),
+        ("controller", "`pontoon controller init` creates a cluster, `pontoon controller join` adds this machine to"),
+        ("agent", "error: `pontoon agent join` adds this machine to"),
+        ("balancer", "error: `pontoon balancer join` adds this machine to"),
     ] {
         let output = Command::new(env!("CARGO_BIN_EXE_pontoon")).arg(role).output().unwrap();
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();

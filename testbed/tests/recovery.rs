@@ -44,7 +44,7 @@ fn a_controller_that_was_removed_does_not_begin_a_cluster_of_its_own() -> Result
     // More than once: whether it hears the reason for the refusal must not depend on timing.
     for _ in 0..5 {
         let refused = cluster.recover(2)?.failed(1)?;
-        ensure!(refused.contains("has shut this controller out"), "{refused}");
+        ensure!(refused.contains("has removed this controller"), "{refused}");
         ensure!(refused.contains("nothing was changed"), "{refused}");
     }
     Ok(())
@@ -70,13 +70,13 @@ fn recovered(cluster: &mut Cluster) -> Result<()> {
     // The other two controllers still work, and would be shut out.
     cluster.controllers[0].kill()?;
     let refused = cluster.recover(0)?.failed(1)?;
-    ensure!(refused.contains("the cluster lives") && refused.contains("nothing was changed"), "{refused}");
+    ensure!(refused.contains("the cluster is still running") && refused.contains("nothing was changed"), "{refused}");
     for controller in &mut cluster.controllers[1..] {
         controller.kill()?;
     }
     // It asks for confirmation, but there is no terminal.
     let asked = cluster.recover_asking(0)?.failed(2)?;
-    ensure!(asked.contains("say --yes") && asked.contains("nothing was changed"), "{asked}");
+    ensure!(asked.contains("add --yes") && asked.contains("nothing was changed"), "{asked}");
     let said = cluster.recover(0)?;
     ensure!(said.stderr.contains("last entry known to be committed"), "{}", said.stderr);
     ensure!(said.ok()?.contains("epoch 1"), "what became of it is said");
@@ -124,9 +124,9 @@ fn restored(cluster: &mut Cluster) -> Result<()> {
     let backup = folder.path().join("backup.age");
     let backup = backup.to_str().context("path")?;
     let said = cluster.with_passphrase(&["backup", backup, "--bundles"])?.ok()?;
-    ensure!(said.contains("read back and whole"), "{said}");
+    ensure!(said.contains("bytes, verified"), "{said}");
     let again = cluster.with_passphrase(&["backup", backup])?.failed(1)?;
-    ensure!(again.contains("is there already"), "{again}");
+    ensure!(again.contains("already exists"), "{again}");
     // What is written after the backup is lost with the controllers.
     cluster.run(&["scale", "3", "--app", APP])?.ok()?;
     cluster.until_routed(APP, 3)?;

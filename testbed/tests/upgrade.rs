@@ -112,7 +112,7 @@ fn a_newer_controller_works_with_older_ones_and_what_is_new_is_used_once_all_hav
 /// The output of `pontoon upgrade --check` of one version; an error while something is in the way.
 fn nothing_in_the_way(cluster: &Cluster, binary: &Path) -> Result<String> {
     let said = cluster.run_with(binary, &["upgrade", "--check"])?.ok()?;
-    ensure!(said.contains("nothing is in the way"), "{said}");
+    ensure!(said.contains("the cluster can be upgraded"), "{said}");
     Ok(said)
 }
 
@@ -192,7 +192,7 @@ impl Upgrading {
         let name = self.cluster.controller_name(first).to_owned();
         let said = self.cluster.run(&["upgrade", "--check"])?;
         ensure!(
-            said.code == 1 && said.stdout.contains(&format!("in the way: controller {name} does not answer")),
+            said.code == 1 && said.stdout.contains(&format!("blocker: controller {name} does not answer")),
             "{said:?}"
         );
         self.cluster.controllers[first].restart()?;
@@ -229,7 +229,10 @@ impl Upgrading {
         let held_back = format!("is {LEVEL} and not {}: it is held back by", LEVEL + 1);
         let held = said.lines().find(|line| line.contains(&held_back)).context("no warning")?;
         ensure!(older.iter().all(|at| held.contains(&name(*at))) && !held.contains(&name(newer)), "{said}");
-        ensure!(said.contains("the level rises by itself, and from then on no controller can go back"), "{said}");
+        ensure!(
+            said.contains("the level rises automatically, and after that no controller can be downgraded"),
+            "{said}"
+        );
         Ok(())
     }
 
@@ -291,7 +294,7 @@ fn upgraded(upgrading: &mut Upgrading) -> Result<()> {
     let rises = format!("the cluster is at {LEVEL}. Once all controllers run it, the level rises");
     ensure!(before.contains(&rises), "{before}");
     let before = nothing_in_the_way(&upgrading.cluster, &upgrading.older)?;
-    ensure!(before.contains("every controller can go back"), "{before}");
+    ensure!(before.contains("every controller can still be downgraded"), "{before}");
 
     upgrading.controllers()?;
     upgrading.agents()?;
@@ -302,8 +305,8 @@ fn upgraded(upgrading: &mut Upgrading) -> Result<()> {
     let after = nothing_in_the_way(&upgrading.cluster, &upgrading.newer)?;
     ensure!(!after.contains("held back") && after.matches("-next").count() == 8, "seven roles and the asker: {after}");
     let too_old = upgrading.cluster.run_with(&upgrading.older, &["upgrade", "--check"])?;
-    let level = format!("in the way: the cluster is at feature level {}", LEVEL + 1);
-    let named = ["cannot take part: a newer version is needed", level.as_str()];
+    let level = format!("blocker: the cluster is at feature level {}", LEVEL + 1);
+    let named = ["cannot join it: use a newer one", level.as_str()];
     ensure!(too_old.code == 1 && named.iter().all(|part| too_old.stdout.contains(part)), "{too_old:?}");
     Ok(())
 }

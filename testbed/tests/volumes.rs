@@ -79,7 +79,7 @@ fn what_an_app_writes_to_a_volume_outlives_deploys_and_restarts() -> Result<()> 
     let volumes = cluster.json(&["volume", "list"])?;
     ensure!(volumes[0]["in_use"] == false, "{volumes}");
     let created = cluster.run(&["app", "create", "diary"])?;
-    ensure!(created.stderr.contains("diary takes over 1 volume"), "{created:?}");
+    ensure!(created.stderr.contains("diary inherits 1 volume"), "{created:?}");
     cluster.run(&["app", "destroy", "diary", "--yes"])?.ok()?;
     until("the volume to be removed", PATIENCE, || {
         cluster.run(&["volume", "remove", "kept", "--yes", "--app", "diary"])?.ok()
@@ -136,7 +136,7 @@ fn volumes_are_watched_moved_and_restored() -> Result<()> {
     })?;
 
     let asked = volume(&cluster, &["restore"])?.failed(2)?;
-    ensure!(asked.contains("without what was written since") && asked.contains("--yes"), "{asked}");
+    ensure!(asked.contains("discards later writes") && asked.contains("--yes"), "{asked}");
     volume(&cluster, &["restore", "1", "--yes"])?.ok()?;
     has(&cluster, "/first\n")?;
 

@@ -47,8 +47,6 @@ pub(super) fn public(
         return Ok(Some((ProcessName::web(), port)));
     }
     // Files for development often publish a database, which on a server would open it to everybody.
-    notes.push(format!(
-        "{path}: port {port} is not HTTP and stays private until you run `pontoon port add --app {app}`"
-    ));
+    notes.push(format!("{path}: port {port} is not HTTP and stays private until you run `pontoon port add {app}`"));
     Ok(Some((ProcessName::tcp(), port)))
 }

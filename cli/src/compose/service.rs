@@ -140,8 +140,9 @@ impl Service {
         }
         notes.extend(check.ignored());
         if shared.one_shots.contains(&self.name) {
-            let command = command
-                .with_context(|| format!("others wait for {} to complete, so it needs a `command`", node.path))?;
+            let command = command.with_context(|| {
+                format!("other services wait for {} to complete, so it needs a `command`", node.path)
+            })?;
             (settings["deploy"]["release"], self.scale.count) = (shell_line(&command).into(), Some(0));
         }
         for mut secret in node.take("secrets").items() {

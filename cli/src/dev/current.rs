@@ -69,9 +69,9 @@ impl fmt::Display for Current {
         let Self { path, name, previous } = self;
         match previous {
             Some(previous) => {
-                write!(f, "{name}: the current one until this ends, in place of {previous} ({})", path.display())
+                write!(f, "{name}: the current context while this runs, in place of {previous} ({})", path.display())
             }
-            None => write!(f, "{name}: the current one from now on ({})", path.display()),
+            None => write!(f, "{name}: the current context from now on ({})", path.display()),
         }
     }
 }

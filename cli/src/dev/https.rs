@@ -46,7 +46,7 @@ impl Https {
         fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let (certificate, key, current) = (folder.join("ca.pem"), folder.join("ca-key.pem"), folder.join("shown"));
         if !key.exists() {
-            let (pem, new_key) = make_authority().context("cannot create an authority for HTTPS")?;
+            let (pem, new_key) = make_authority().context("cannot create a CA for HTTPS")?;
             // Write the key last: if it is missing, the authority is created again.
             write(&certificate, pem.as_bytes(), 0o644)?;
             write(&key, new_key.serialize_pem().as_bytes(), 0o600)?;

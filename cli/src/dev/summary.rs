@@ -47,7 +47,7 @@ fn describe(cluster: &Cluster, files: &ClusterFiles, places: &Places<'_>, dashbo
             files.balancers.len(),
             listen.join(", ")
         ),
-        format!("  dashboard {dashboard} (for one browser, within ten minutes; then `pontoon dashboard`)"),
+        format!("  dashboard {dashboard} (works once, for ten minutes; `pontoon dashboard` prints a new link)"),
         format!("  REST      {}", files.context.url.join(", ")),
         format!("  context   {}", places.context),
         format!("  data      {}", places.data_dir.display()),

@@ -27,15 +27,12 @@ pub(crate) fn pack_generated(
     let mut archive = Builder::new(GzEncoder::new(limited, Compression::default()));
     archive.mode(HeaderMode::Deterministic);
     archive.follow_symlinks(false);
-    let within_limit =
-        |folder: &Path, entries: &[PathBuf], appended: Result<(), PackError>| match written.get() > limits.packed {
-            true => Err(too_large(
-                folder,
-                entries,
-                format!("the archive has more than the {} bytes that are allowed", limits.packed),
-            )),
-            false => appended,
-        };
+    let within_limit = |folder: &Path, entries: &[PathBuf], appended: Result<(), PackError>| match written.get()
+        > limits.packed
+    {
+        true => Err(too_large(folder, entries, format!("the archive exceeds the limit of {} bytes", limits.packed))),
+        false => appended,
+    };
     let (mut secrets, mut installed) = (Vec::new(), Vec::new());
     if let Some(folder) = folder {
         let mut entries;

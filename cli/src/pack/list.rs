@@ -97,7 +97,7 @@ fn check_rules(folder: &Path) -> Result<(), ignore::Error> {
         };
         if len > MAX_RULES {
             let why = format!(
-                "it has {len} bytes, and {MAX_RULES} are allowed: write patterns such as *.log, not every name"
+                "it has {len} bytes, but the limit is {MAX_RULES}: use patterns such as *.log instead of listing every file"
             );
             return Err(ignore::Error::WithPath { path, err: Box::new(io::Error::other(why).into()) });
         }

@@ -88,7 +88,7 @@ fn a_very_long_ignore_file_is_refused_in_any_folder() {
     for file in [".gitignore", "a/b/.gitignore", IGNORE_FILE, DOCKER_IGNORE_FILE] {
         let folder = tree(&[("a/b/app.py", ""), (file, &long)]);
         let error = format!("{:#}", anyhow::Error::from(pack(folder.path(), Limits::default()).unwrap_err()));
-        assert!(error.contains(file) && error.contains("300000 bytes, and 262144 are allowed"), "{error}");
+        assert!(error.contains(file) && error.contains("300000 bytes, but the limit is 262144"), "{error}");
     }
 }
 
@@ -272,9 +272,9 @@ fn sockets_are_left_out_and_listed() {
 fn a_source_that_is_too_large_is_refused_with_its_largest_files() {
     let folder = tree(&[("model.bin", &"x".repeat(5_000)), ("app.py", "")]);
     for (limits, part) in [
-        (Limits { unpacked: 4_000, ..Limits::default() }, "5000 bytes, 4000 are allowed"),
-        (Limits { entries: 1, ..Limits::default() }, "2 files, 1 are allowed"),
-        (Limits { packed: 50, ..Limits::default() }, "more than the 50 bytes that are allowed"),
+        (Limits { unpacked: 4_000, ..Limits::default() }, "5000 bytes, but the limit is 4000"),
+        (Limits { entries: 1, ..Limits::default() }, "2 files, but the limit is 1"),
+        (Limits { packed: 50, ..Limits::default() }, "exceeds the limit of 50 bytes"),
     ] {
         let error = pack(folder.path(), limits).unwrap_err().to_string();
         assert!(error.contains(part) && error.contains("model.bin") && error.contains(IGNORE_FILE), "{error}");

@@ -36,7 +36,7 @@ pub struct RoleArgs {
     /// Run with this configuration file (TOML), which `init` and `join` write
     #[arg(long, value_name = "FILE", value_parser = parse_config)]
     pub config: Option<PathBuf>,
-    /// Only check the configuration; exit code 1 if it cannot be used
+    /// Only check the configuration; exit code 1 if it is not valid
     #[arg(long, requires = "config")]
     pub check: bool,
 }
@@ -103,7 +103,7 @@ pub(crate) fn cancelled_by_signals() -> anyhow::Result<CancellationToken> {
             let mut requests = StopRequests::default();
             for signal in signals.forever() {
                 if requests.is_second(signal, Instant::now()) {
-                    output::note("a second signal ended this process immediately; servos or other roles may still run");
+                    output::note("received a second signal, exiting immediately; servos or other roles may still run");
                     std::process::exit(128 + signal);
                 }
                 cancel.cancel();

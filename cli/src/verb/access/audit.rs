@@ -21,7 +21,7 @@ pub struct AuditArgs {
     /// Show only records older than TIME, e.g. 1h or 7d
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub until: Option<Duration>,
-    /// Show at most N records, the newest ones; at most 1000
+    /// Show only the newest N records, up to 1000
     #[arg(short = 'n', long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=i64::from(Audit::MOST)))]
     pub limit: u32,
     /// Show all records, or all between --since and --until
@@ -35,7 +35,7 @@ pub async fn run(session: &Session, args: AuditArgs) -> anyhow::Result<()> {
     let ago = |time: Duration| now.saturating_sub(time.as_millis() as u64);
     let (since, until) = (args.since.map(ago), args.until.map(ago));
     if since.zip(until).is_some_and(|(since, until)| since > until) {
-        let why = "--since is later than --until; both say how long ago, so --since must be the longer time";
+        let why = "--since is later than --until; both count back from now, so --since must be the longer duration";
         return Err(Usage(why.to_owned()).into());
     }
     let mut span = AuditSpan { since, until, limit: args.limit, oldest: false };
@@ -64,7 +64,7 @@ pub async fn run(session: &Session, args: AuditArgs) -> anyhow::Result<()> {
         output::line(&list(&rows))?;
     }
     for missing in missing {
-        output::note(&format!("warning: this is without the records of {missing}"));
+        output::note(&format!("warning: the list lacks the records of {missing}"));
     }
     Ok(())
 }

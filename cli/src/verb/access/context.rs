@@ -9,7 +9,7 @@ use crate::output::{self, table};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// List all contexts; the current one has a star
+    /// List all contexts; the current one is marked with *
     List,
     /// Make a context the current one
     Use {

@@ -16,7 +16,7 @@ use crate::silent::read_secret;
 
 #[derive(Debug, Args)]
 pub struct LoginArgs {
-    /// REST URL of a controller, e.g. https://10.0.0.5:7700; several are separated by commas
+    /// REST URL of a controller, e.g. https://10.0.0.5:7700; separate several with commas
     #[arg(value_name = "URL")]
     pub url: String,
     /// Read the token from standard input instead of asking for it
@@ -25,10 +25,10 @@ pub struct LoginArgs {
     /// Name for the context, like --context [default: the controller's address]
     #[arg(long, value_name = "CONTEXT")]
     pub name: Option<String>,
-    /// PEM file with the certificate of the cluster's authority, for https
+    /// PEM file with the cluster's CA certificate, for HTTPS
     #[arg(long, value_name = "FILE", conflicts_with = "fingerprint")]
     pub ca: Option<PathBuf>,
-    /// SHA-256 fingerprint of the cluster's authority; its certificate is then fetched from the controller
+    /// SHA-256 fingerprint of the cluster's CA; its certificate is then fetched from the controller
     #[arg(long, value_name = "SHA256", value_parser = tls::parse_fingerprint)]
     pub fingerprint: Option<Digest>,
 }
@@ -48,7 +48,7 @@ pub async fn run(args: LoginArgs, global: Option<&str>, format: Format) -> anyho
     let host = first.as_ref().and_then(reqwest::Url::host_str).unwrap_or_default();
     let given_name = match (args.name.as_deref(), global) {
         (Some(name), Some(other)) if name != other => {
-            return Err(Usage(format!("--name {name} and --context {other} are two names; leave out one")).into());
+            return Err(Usage(format!("--name {name} and --context {other} conflict; give only one")).into());
         }
         (name, global) => name.or(global),
     };
@@ -97,7 +97,7 @@ pub async fn run(args: LoginArgs, global: Option<&str>, format: Format) -> anyho
     if !set.is_empty() {
         let set = set.join(" and ");
         output::note(&format!(
-            "warning: {set}, set in this environment, take precedence over every context; unset them to use this one"
+            "warning: environment variables take precedence over every context; unset {set} to use this one"
         ));
     }
     Ok(output::print(format, &token, |token| done(&name, token))?)

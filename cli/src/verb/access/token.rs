@@ -52,7 +52,7 @@ impl FromStr for AnyId {
         match text.len() == 12 && text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
             true => Ok(Self::Join(text.to_owned())),
             false => {
-                Err("it is not a token's id; `pontoon token list` and `pontoon token list --join` show them".to_owned())
+                Err("it is not a token id; `pontoon token list` and `pontoon token list --join` show them".to_owned())
             }
         }
     }
@@ -121,7 +121,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
                     session.client.revoke_join_token(&id).await?,
                     format!(
                         "join token {id} is revoked; machines that have joined with it stay in the cluster: `pontoon machines` lists \
-                         them, `pontoon revoke ROLE NAME` shuts one out"
+                         them, `pontoon revoke ROLE NAME` removes one"
                     ),
                 ),
             };
@@ -131,7 +131,8 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 }
 
 fn revoked_message(id: TokenId, own: bool) -> String {
-    let next = if own { "; it was the one in use here: log in with another one with `pontoon login URL`" } else { "" };
+    let next =
+        if own { "; this client was using it: log in with another token, using `pontoon login URL`" } else { "" };
     format!("token {id} is revoked{next}")
 }
 
@@ -175,8 +176,8 @@ fn describe_join_token(made: &JoinToken, address: Option<&str>, token: Option<&s
         (None, _) => " (ADDR is an address that `pontoon controllers` shows as GRPC)",
     };
     format!(
-        "token {} lets {} join as {role}, for {}; it is shown only now. On that machine, run{placeholder}:\n\n    pontoon {role} join {} \
-         --token {}{site}\n",
+        "token {} lets {} join as {role}, for {}; it is shown only once. On that machine, run{placeholder}:\n\n    \
+         pontoon {role} join {} --token {}{site}\n",
         made.id,
         if made.uses_left == 1 { "one machine".to_owned() } else { format!("{} machines", made.uses_left) },
         life(made.made_at, made.expires_at),
@@ -204,7 +205,7 @@ fn describe(made: &CreatedToken) -> String {
     let row = &made.row;
     let end = row.expires_at.map(|at| format!("expires in {}", life(row.created_at, at)));
     let end = end.unwrap_or_else(|| ends(row));
-    format!("token {} ({}): {}, {}; it is shown only now", row.id, row.name, scopes(row), end)
+    format!("token {} ({}): {}, {}; it is shown only once", row.id, row.name, scopes(row), end)
 }
 
 fn scopes(token: &Token) -> String {
@@ -264,7 +265,7 @@ mod tests {
             token: None,
         };
         expect![[r#"
-            token j1 lets 2 machines join as agent, for 1h; it is shown only now. On that machine, run:
+            token j1 lets 2 machines join as agent, for 1h; it is shown only once. On that machine, run:
 
                 pontoon agent join 10.0.0.5:7710 --token abc --site home.attic
         "#]]

@@ -25,7 +25,7 @@ pub enum Verb {
     List,
     /// Show an app
     Show(Which),
-    /// Show or limit what an app may take of the cluster
+    /// Show or set an app's quota of servos and memory
     Limit(LimitArgs),
     /// Destroy an app with its releases, environment and servos
     Destroy {
@@ -41,13 +41,13 @@ pub enum Verb {
 pub struct LimitArgs {
     #[command(flatten)]
     pub which: Which,
-    /// Most servos, with previews and one-off commands
+    /// Maximum number of servos, including previews and one-off commands
     #[arg(long, value_name = "N", conflicts_with = "none")]
     pub servos: Option<u32>,
-    /// Most memory of all servos together, e.g. 4G
+    /// Maximum total memory of all servos, e.g. 4G
     #[arg(long, conflicts_with = "none")]
     pub memory: Option<MemoryBytes>,
-    /// Remove the limits
+    /// Remove the quota
     #[arg(long)]
     pub none: bool,
 }
@@ -65,7 +65,7 @@ impl Which {
     fn name(self) -> anyhow::Result<AppName> {
         match (self.name, &self.app.app) {
             (Some(name), Some(other)) if name != *other => {
-                Err(Usage(format!("two apps are named, {name} and {other}; name only one")).into())
+                Err(Usage(format!("the argument {name} and --app {other} name different apps; give only one")).into())
             }
             (Some(name), _) => Ok(name),
             (None, _) => app_of(&self.app),
@@ -110,7 +110,7 @@ pub(crate) async fn inherited_data(client: &Client, app: &AppName) -> Option<Str
     // Not fatal: the app exists already.
     let data = client.data(app).await.ok().filter(|data| !data.volumes.is_empty() || !data.snapshots.is_empty())?;
     Some(format!(
-        "note: {app} takes over {} and {} of a destroyed app with this name, and whoever may deploy it can read them. To \
+        "note: {app} inherits {} and {} from a destroyed app with the same name, and anyone who can deploy it can read them. To \
          start empty, run `pontoon volume remove NAME --app {app}` and `pontoon volume prune --snapshots --app {app}`",
         output::counted(data.volumes.len() as u64, "volume"),
         output::counted(data.snapshots.len() as u64, "snapshot"),
@@ -120,7 +120,9 @@ pub(crate) async fn inherited_data(client: &Client, app: &AppName) -> Option<Str
 /// Fails unless the user types the app's name.
 fn confirm(name: &AppName) -> anyhow::Result<()> {
     if !io::stdin().is_terminal() {
-        return Err(Usage(format!("destroying {name} cannot be undone; add --yes to do it without a terminal")).into());
+        return Err(
+            Usage(format!("destroying {name} cannot be undone; add --yes to confirm without a terminal")).into()
+        );
     }
     let prompt = format!(
         "This permanently destroys {name} with its releases, environment and servos.\nType its name to confirm: "

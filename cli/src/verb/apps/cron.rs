@@ -11,9 +11,9 @@ use crate::session::{Session, app_of};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// List the jobs of the live release, and how they last ran
+    /// List the cron jobs of the live release, with their last results
     List(AppArg),
-    /// Run a job now
+    /// Run a cron job now
     Run {
         /// Job to run: NAME of [cron.NAME] in pontoon.toml
         job: ProcessName,

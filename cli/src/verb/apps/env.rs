@@ -23,7 +23,7 @@ pub enum Verb {
     Import(ImportArgs),
     /// Remove variables; deploys a new release if the app is live
     Unset(UnsetArgs),
-    /// List the variables, with hidden values
+    /// List the variables; values are hidden by default
     List(ListArgs),
     /// Print one variable's value
     Get(GetArgs),
@@ -142,10 +142,10 @@ fn imported(args: &ImportArgs) -> anyhow::Result<BTreeMap<String, String>> {
     }
     let mut set = dotenv::parse(&text).with_context(|| format!("cannot parse {what}; nothing was set"))?;
     if set.remove("PORT").is_some() {
-        output::note("left out PORT: every servo gets its own");
+        output::note("skipped PORT: Pontoon sets it for each servo");
     }
     if set.is_empty() {
-        return Err(Usage(format!("{what} sets no variable; write lines like NAME=VALUE into it")).into());
+        return Err(Usage(format!("{what} contains no variables; use one NAME=VALUE per line")).into());
     }
     Ok(set)
 }

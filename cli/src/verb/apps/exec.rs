@@ -46,7 +46,7 @@ fn split(words: &[String]) -> Result<(Option<ServoId>, String), Usage> {
     let command = if named.is_some() { &words[1..] } else { words };
     let command = command.strip_prefix(&["--".to_owned()]).unwrap_or(command);
     if command.iter().all(|word| word.trim().is_empty()) {
-        return Err(Usage("there is no command; write one, as in pontoon exec s12 bash".into()));
+        return Err(Usage("no command given; add one, as in pontoon exec s12 bash".into()));
     }
     Ok((named, shell_command(command)))
 }

@@ -31,7 +31,7 @@ pub enum Command {
     Run(run::RunArgs),
     /// Run a command in a running servo, for example a shell
     Exec(exec::ExecArgs),
-    /// List or run commands that run on a schedule
+    /// List or run an app's cron jobs
     #[command(subcommand)]
     Cron(cron::Verb),
     /// List or change an app's labels

@@ -11,7 +11,7 @@ use crate::session::{Session, app_of};
 
 #[derive(Debug, Args)]
 pub struct PsArgs {
-    /// Show only this servo, e.g. s12, with its last output if it has ended
+    /// Show only this servo, e.g. s12, with its last output if it has exited
     pub servo: Option<ServoId>,
     #[command(flatten)]
     pub app: AppArg,

@@ -21,7 +21,7 @@ pub async fn run(session: &Session, args: RestartArgs) -> anyhow::Result<()> {
     let app = app_of(&args.app)?;
     if let Some(servo) = args.servo {
         let changed = session.client.restart_servo(&app, servo).await?;
-        return Ok(output::print(session.format, &changed, |_| format!("another servo takes the place of {servo}"))?);
+        return Ok(output::print(session.format, &changed, |_| format!("replacing {servo} with a new servo"))?);
     }
     let changed = session.client.restart(&app).await?;
     wait::change(session, &app, changed, &args.wait, "restarting").await

@@ -22,13 +22,13 @@ use crate::{output, wait};
 pub struct RunArgs {
     #[command(flatten)]
     pub app: AppArg,
-    /// Print the servo's id and return at once; `pontoon ps` shows how it ended
+    /// Print the servo's id and return immediately; `pontoon ps` shows its exit code
     #[arg(short, long, conflicts_with = "no_input")]
     pub detach: bool,
     /// Run it in this preview or canary, e.g. v7 or 1.1.0-rc1 [default: the live release]
     #[arg(long)]
     pub release: Option<ReleaseRef>,
-    /// Do not pass on standard input, and do not use a terminal
+    /// Do not forward standard input, and do not allocate a terminal
     #[arg(long)]
     pub no_input: bool,
     /// Command and arguments; a single argument is run as a shell command line
@@ -39,7 +39,7 @@ pub struct RunArgs {
 /// Runs the command, prints its output, and returns its exit code.
 pub async fn run(session: &Session, args: RunArgs) -> anyhow::Result<u8> {
     if args.command.iter().all(|argument| argument.trim().is_empty()) {
-        return Err(Usage("there is no command; write one, as in pontoon run -- ls -l".into()).into());
+        return Err(Usage("no command given; add one, as in pontoon run -- ls -l".into()).into());
     }
     let app = app_of(&args.app)?;
     let client = &session.client;
@@ -78,7 +78,7 @@ pub async fn run(session: &Session, args: RunArgs) -> anyhow::Result<u8> {
     if session.format == Format::Json {
         output::print(Format::Json, &ended, |_| String::new())?;
     }
-    let exit = ended.exit.ok_or_else(|| anyhow!("{} ended without an exit code", ended.id))?;
+    let exit = ended.exit.ok_or_else(|| anyhow!("{} stopped without an exit code", ended.id))?;
     if exit.code != 0 {
         output::note(&format!("{} on {}: {}", ended.id, ended.host, exit.reason));
     }
@@ -141,7 +141,7 @@ async fn until_started(client: &Client, app: &AppName, mut servo: Servo) -> anyh
     progress.now(&format!("starting {} on {}", servo.id, servo.host));
     while servo.state != "ready" && servo.exit.is_none() {
         if servo.state == "lost" {
-            bail!("{} was lost with its host {} before it began; run it again", servo.id, servo.host);
+            bail!("{} was lost with its host {} before it started; run it again", servo.id, servo.host);
         }
         tokio::time::sleep(wait::POLL).await;
         servo = wait::appeared(async || client.servo(app, servo.id).await).await?;
@@ -181,7 +181,7 @@ async fn until_ended(client: &Client, app: &AppName, mut servo: Servo, format: F
         }
         match servo.state.as_str() {
             _ if servo.exit.is_some() => return Ok(servo),
-            "lost" => bail!("{} was lost with its host {} before it ended; run it again", servo.id, servo.host),
+            "lost" => bail!("{} was lost with its host {} before it finished; run it again", servo.id, servo.host),
             _ => tokio::time::sleep(wait::POLL).await,
         }
         servo = wait::appeared(async || client.servo(app, id).await).await?;

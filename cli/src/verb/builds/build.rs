@@ -24,12 +24,12 @@ pub struct BuildsArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Cancel a build that waits or runs
+    /// Cancel a queued or running build
     Cancel {
         /// Build to cancel, e.g. b12
         build: BuildId,
     },
-    /// Show the output of a build, until it ends
+    /// Print the log of a build, and follow it until the build finishes
     Log {
         /// Build to show, e.g. b12
         build: BuildId,
@@ -63,7 +63,7 @@ async fn app_of(session: &Session, id: BuildId) -> anyhow::Result<AppName> {
     let build = builds.into_iter().find(|build| build.id == id);
     build
         .map(|build| build.app)
-        .ok_or_else(|| anyhow!("there is no build {id}; `pontoon builds` shows all that are kept"))
+        .ok_or_else(|| anyhow!("there is no build {id}; `pontoon builds` lists the recent ones"))
 }
 
 fn list(builds: &[Build]) -> String {

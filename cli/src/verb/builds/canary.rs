@@ -44,7 +44,7 @@ pub enum Preview {
 pub struct StartArgs {
     /// Release to start, e.g. v2
     pub release: ReleaseNumber,
-    /// Share of the requests it gets, e.g. 10%
+    /// Percentage of requests that the canary gets, e.g. 10%
     #[arg(long, value_name = "SHARE", value_parser = parse_share)]
     pub share: u8,
     /// Number of servos [default: the same share of the live release's servos, rounded up]
@@ -59,7 +59,7 @@ pub struct StartArgs {
 /// Arguments of `canary set`.
 #[derive(Debug, Args)]
 pub struct SetArgs {
-    /// Share of the requests it gets, e.g. 50%
+    /// Percentage of requests that the canary gets, e.g. 50%
     #[arg(value_parser = parse_share)]
     pub share: u8,
     /// Number of servos [default: the same share of the live release's servos, rounded up]
@@ -95,7 +95,7 @@ pub struct PreviewArgs {
 /// Arguments of `preview stop`.
 #[derive(Debug, Args)]
 pub struct WhichArgs {
-    /// Release to stop; required if several run beside the live one
+    /// Release to stop; required if there are several previews or canaries
     pub release: Option<ReleaseNumber>,
     #[command(flatten)]
     pub app: AppArg,
@@ -103,7 +103,7 @@ pub struct WhichArgs {
 
 #[derive(Debug, Args)]
 pub struct PromoteArgs {
-    /// Release to promote, e.g. v3 or 1.1.0-rc1; required if several run beside the live one
+    /// Release to promote, e.g. v3 or 1.1.0-rc1; required if there are several previews or canaries
     pub release: Option<ReleaseRef>,
     /// Give the release this version, e.g. 1.1.0
     #[arg(long = "as", value_name = "VERSION")]
@@ -240,7 +240,7 @@ async fn start(
         return Ok(output::print(session.format, &changed, |_| format!("starting {release}"))?);
     }
     let progress = Progress::start();
-    let on_interrupt = format!("the release still starts; `pontoon preview list --app {app}` shows its progress");
+    let on_interrupt = format!("the release is still starting; `pontoon preview list --app {app}` shows its progress");
     let deployment =
         wait::unless_interrupted(wait::deployment(&session.client, app, id, &progress), &on_interrupt).await?;
     print_running(session, app, &deployment, progress).await
@@ -256,7 +256,8 @@ pub(super) async fn print_running(
     let all = session.client.beside(app).await?;
     drop(progress);
     let beside = all.into_iter().find(|beside| beside.release == Some(deployment.release));
-    let beside = beside.ok_or_else(|| anyhow!("{} of {app} was stopped or promoted meanwhile", deployment.release))?;
+    let beside =
+        beside.ok_or_else(|| anyhow!("{} of {app} was stopped or promoted in the meantime", deployment.release))?;
     Ok(output::print(session.format, &beside, |beside| summary(deployment.release, beside))?)
 }
 

@@ -23,7 +23,7 @@ const DEPLOYED: &str = "compose.deployed";
 
 pub(super) async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<()> {
     if args.image.is_some() || args.preview || args.canary.is_some() || args.version.is_some() || args.watch {
-        return Err(Usage("a compose file takes only --app, which names the project, and --dry-run".into()).into());
+        return Err(Usage("a compose file supports only --app (the project name) and --dry-run".into()).into());
     }
     let environment =
         std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
@@ -129,7 +129,7 @@ async fn deploy_one(client: &Client, project: &Project, service: &Service, sourc
     };
     match restoring.await {
         Ok(()) => Err(error),
-        Err(why) => bail!("{error:#}. {name} may keep the scale of the file, which could not be undone: {why:#}"),
+        Err(why) => bail!("{error:#}. The previous scale of {name} could not be restored: {why:#}"),
     }
 }
 
@@ -148,7 +148,7 @@ async fn scale_and_deploy(
     }
     for volume in client.data(name).await?.volumes.iter().filter(|volume| !service.volumes.contains_key(&volume.name)) {
         output::note(&format!(
-            "note: the file does not mount the volume {} of {name}; its files stay, unused",
+            "note: the file does not mount the volume {} of {name}; its files are kept but not used",
             volume.name
         ));
     }

@@ -43,21 +43,22 @@ pub struct DeployArgs {
     /// Deploy the archive at this URL, which a controller downloads
     #[arg(long, value_name = "URL", conflicts_with_all = ["path", "image", "dry_run"])]
     pub archive_url: Option<String>,
-    /// Deploy an image instead of the source: a file that `docker save` wrote, or a name in a registry that the hosts reach
+    /// Deploy an image instead of the source: a `docker save` archive, or an image in a registry that the hosts can
+    /// reach
     #[arg(long, value_name = "FILE|NAME")]
     pub image: Option<String>,
     /// Deploy as a preview, at its own host name; `pontoon promote` makes it live
     #[arg(long, group = "beside")]
     pub preview: bool,
-    /// Deploy as a canary that gets a share of the requests, e.g. 10%; `pontoon canary promote` makes it live. With `auto`,
-    /// or steps such as 5%,25%,50%,
-    /// the share grows and the release goes live by itself, unless it does worse than the live one
+    /// Deploy as a canary that gets a share of the requests, e.g. 10%; `pontoon canary promote` makes it live. With
+    /// `auto`, or steps such as 5%,25%,50%, automatic canary analysis raises the share and promotes the release, unless
+    /// it performs worse than the live one
     #[arg(long, value_name = "SHARE", group = "beside")]
     pub canary: Option<CanaryShare>,
     /// Name this version, e.g. 1.1.0-rc1
     #[arg(long, value_name = "VERSION", conflicts_with = "dry_run")]
     pub version: Option<String>,
-    /// Set a variable of the preview only, besides those of the app; can be repeated
+    /// Set an environment variable for the preview only; can be repeated
     #[arg(long, value_name = "NAME=VALUE", requires = "preview", value_parser = parse_pair)]
     pub env: Vec<(String, String)>,
     /// Also run this process type in the preview, e.g. worker or worker=2; can be repeated
@@ -73,7 +74,7 @@ pub struct DeployArgs {
     /// Only show how the source would be built and started, and which files would be uploaded
     #[arg(long, conflicts_with_all = ["beside", "watch"])]
     pub dry_run: bool,
-    /// Print each file that is left out because of an ignore file
+    /// Print each file that an ignore file excludes
     #[arg(short, long)]
     pub verbose: bool,
     /// If pontoon.toml has no name, use the folder's without asking.
@@ -164,7 +165,7 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
     }
     let is_archive = args.is_archive();
     if is_archive && args.app.app.is_none() {
-        return Err(Usage("name the app to which the archive belongs: add --app NAME".into()).into());
+        return Err(Usage("deploying an archive needs an app name: add --app NAME".into()).into());
     }
     let manifest = if is_archive { Manifest::default() } else { manifest_of(&args.path)? };
     if let Some(file) = crate::compose::find_in(&args.path).filter(|_| !args.path.join(crate::manifest::FILE).exists())
@@ -256,10 +257,10 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
 /// Names the files that were left out, and those that look like secrets.
 fn report(packed: &Packed, verbose: bool, progress: &Progress) {
     for path in &packed.left_out {
-        progress.line(&format!("left out, as it is not a file, folder or link: {}", path.display()));
+        progress.line(&format!("skipped (not a file, folder or link): {}", path.display()));
     }
     for path in &packed.installed {
-        progress.line(&format!("left out, as the build installs packages anew: {}", path.display()));
+        progress.line(&format!("skipped (the build installs the packages itself): {}", path.display()));
     }
     for path in packed.ignored.iter().filter(|_| verbose) {
         progress.line(&format!("ignored: {}", path.display()));
@@ -273,7 +274,7 @@ fn report(packed: &Packed, verbose: bool, progress: &Progress) {
 fn length_of(archive: &Path) -> anyhow::Result<u64> {
     let length = fs::metadata(archive).with_context(|| format!("cannot read {}", archive.display()))?.len();
     if length > MAX_PACKED.0 {
-        bail!("{} has {}, and a source may have {MAX_PACKED}", archive.display(), size(length));
+        bail!("{} is {}, but the size limit of a source is {MAX_PACKED}", archive.display(), size(length));
     }
     Ok(length)
 }
@@ -284,7 +285,7 @@ fn secret_warning(path: &Path) -> String {
     let path = path.display();
     let instead = if is_env { format!(", and set its values with `pontoon env import {path}`") } else { String::new() };
     format!(
-        "warning: {path} looks like a secret and is uploaded with the source, where an app that serves its folder makes it public; \
+        "warning: {path} looks like a secret and is uploaded with the source, so an app that serves its folder would expose it; \
          unless the app needs it, add it to .pontoonignore{instead}"
     )
 }
@@ -336,7 +337,7 @@ pub(super) async fn pack_on_thread(args: &DeployArgs) -> anyhow::Result<Packed> 
         None => pack::pack(&path, Limits::default()),
     })
     .await;
-    Ok(packed.context("packing ended without a result")??)
+    Ok(packed.context("packing failed unexpectedly")??)
 }
 
 /// Destroys the app again if this command created it and its source was refused. Returns the error to report.
@@ -352,10 +353,10 @@ async fn undo(
     }
     match client.destroy_app(app).await {
         Ok(_) => {
-            progress.line(&format!("removed the app {app} again"));
+            progress.line(&format!("removed the newly created app {app}"));
             error
         }
-        Err(failure) => error.context(format!("app {app} was created and could not be removed again ({failure})")),
+        Err(failure) => error.context(format!("app {app} was created and could not be removed ({failure})")),
     }
 }
 
@@ -461,7 +462,7 @@ async fn follow_build(
                 if !log.has_seen_any() {
                     wait::last_lines(progress, &build.last_lines);
                 }
-                let reason = build.reason.as_deref().unwrap_or("no reason is known");
+                let reason = build.reason.as_deref().unwrap_or("unknown reason");
                 bail!("the build of {app} failed: {reason}");
             }
             "succeeded" => {

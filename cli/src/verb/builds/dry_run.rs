@@ -16,9 +16,9 @@ use crate::session::Session;
 pub(super) async fn run(session: &Session, args: &DeployArgs, manifest: &Manifest) -> anyhow::Result<AppName> {
     let named = args.app.app.clone().or_else(|| manifest.name.clone());
     // Only an existing app's name matters: the app stays in the version of its last release.
-    let app = named
-        .or_else(|| which_app::name_from_folder(&args.path))
-        .context("the name of this folder is no app name: use --app NAME, or write name = \"...\" to pontoon.toml")?;
+    let app = named.or_else(|| which_app::name_from_folder(&args.path)).context(
+        "the name of this folder is not a valid app name: use --app NAME, or write name = \"...\" to pontoon.toml",
+    )?;
     let packed = pack_on_thread(args).await?;
     let source = session.client.inspect(&app, packed.file.path(), packed.size, Arc::new(|_| {})).await?;
     let runtime = releases::runtime(&source.runtime, source.language);

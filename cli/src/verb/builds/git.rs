@@ -52,7 +52,7 @@ fn git(arguments: &[&str], input: &str) -> anyhow::Result<String> {
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().context("cannot run git: is it installed?")?;
     if let Some(mut stdin) = child.stdin.take() {
-        stdin.write_all(input.as_bytes()).context("git does not read its input")?;
+        stdin.write_all(input.as_bytes()).context("cannot write to git's input")?;
     }
     let output = child.wait_with_output().context("cannot read git's output")?;
     if !output.status.success() {

@@ -22,7 +22,7 @@ pub enum Verb {
 #[derive(Debug, Args)]
 pub struct BuildArgs {
     /// Build only the images of this runtime, e.g. python-3.13, or python-3.13,ffmpeg with a Debian package; can be
-    /// repeated [default: those that new apps get most often]
+    /// repeated [default: the most common runtimes]
     #[arg(long, value_name = "NAME", value_parser = parse_runtime)]
     pub runtime: Vec<String>,
     /// Rebuild images even if their recipe has not changed
@@ -39,7 +39,7 @@ fn parse_runtime(text: &str) -> Result<String, String> {
         return Ok(text.to_owned());
     }
     let names: Vec<&str> = runtimes::all().map(|known| known.name).collect();
-    Err(format!("there are {}", names.join(", ")))
+    Err(format!("valid runtimes: {}", names.join(", ")))
 }
 
 /// Unpacks the recipes and runs their build script.
@@ -48,7 +48,7 @@ pub fn run(verb: &Verb) -> anyhow::Result<()> {
     let folder = tempfile::Builder::new()
         .prefix("pontoon-images-")
         .tempdir()
-        .context("cannot make a temporary directory for the image recipes")?;
+        .context("cannot create a temporary directory for the image recipes")?;
     tar::Archive::new(RECIPES).unpack(folder.path()).map_err(|error| cannot_unpack(error, &std::env::temp_dir()))?;
     let mut script = Command::new("bash");
     script.arg(folder.path().join("build.sh"));
@@ -85,7 +85,7 @@ fn cannot_unpack(error: io::Error, folder: &Path) -> anyhow::Error {
     match error.kind() {
         io::ErrorKind::StorageFull => {
             anyhow!(
-                "the disk of {} is full: free some space, or set TMPDIR to a folder with more room",
+                "the disk of {} is full: free some space, or set TMPDIR to a folder with more free space",
                 folder.display()
             )
         }

@@ -39,7 +39,7 @@ pub enum Command {
     Releases(AppArg),
     /// Roll back to an earlier release
     Rollback(rollback::RollbackArgs),
-    /// Run a release beside the live one, at its own host name
+    /// Run a release as a preview, at its own host name
     #[command(subcommand)]
     Preview(canary::Preview),
     /// Send a share of an app's requests to another release

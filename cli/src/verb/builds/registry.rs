@@ -22,14 +22,13 @@ pub enum Verb {
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "The login is stored in the app's variable DOCKER_AUTH_CONFIG, which the app can read, too. So use a token that may only \
-                  read images."
+    after_help = "The login is stored in the app's variable DOCKER_AUTH_CONFIG, which the app can read, too. Use a read-only token."
 )]
 pub struct LoginArgs {
-    /// The registry, e.g. registry.example.org or ghcr.io
+    /// Host name of the registry, e.g. registry.example.org or ghcr.io
     #[arg(default_value = "docker.io")]
     pub registry: String,
-    /// User name there
+    /// User name at the registry
     #[arg(short, long, value_name = "NAME")]
     pub username: String,
     /// Read the password from standard input instead of asking for it
@@ -55,7 +54,7 @@ pub async fn run(session: &Session, Verb::Login(args): Verb) -> anyhow::Result<(
 /// Adds a login to the settings `before`, which have the form of Docker's `config.json`.
 fn with_login(before: &str, registry: &str, user: &str, password: &str) -> anyhow::Result<String> {
     let mut config: Value = serde_json::from_str(before)
-        .with_context(|| format!("the variable {} is no JSON; remove it first", BuildSpec::REGISTRY_LOGINS))?;
+        .with_context(|| format!("the variable {} is not valid JSON; remove it first", BuildSpec::REGISTRY_LOGINS))?;
     let host = registry.trim_start_matches("https://").trim_end_matches('/');
     let host = if matches!(host, "docker.io" | "index.docker.io" | "hub.docker.com") { DOCKER_HUB } else { host };
     config["auths"][host] = json!({ "auth": BASE64.encode(format!("{user}:{password}").as_bytes()) });

@@ -46,13 +46,13 @@ async fn output_of(line: &str, folder: &Path) -> anyhow::Result<String> {
         let mut bytes = Vec::new();
         stdout.take(MOST + 1).read_to_end(&mut bytes).await?;
         if bytes.len() as u64 > MOST {
-            bail!("`{line}` prints more than {MOST} bytes, which is more than a variable can have");
+            bail!("`{line}` prints more than {MOST} bytes, which is the limit for a variable");
         }
         Ok((bytes, child.wait().await?))
     };
     let (bytes, status) = timeout(PATIENCE, ended)
         .await
-        .with_context(|| format!("`{line}` has not ended within {} s", PATIENCE.as_secs()))??;
+        .with_context(|| format!("`{line}` did not finish within {} s", PATIENCE.as_secs()))??;
     if !status.success() {
         bail!("`{line}` failed with {status}; its messages are above");
     }

@@ -26,7 +26,7 @@ pub struct BackupArgs {
     /// File to create, or - for standard output
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Include the bundles, so that apps run again without a new deploy
+    /// Include the built apps (bundles), so that they run after a restore without a new deploy
     #[arg(long)]
     bundles: bool,
     #[command(flatten)]
@@ -40,7 +40,7 @@ pub async fn run(session: &Session, args: &BackupArgs) -> anyhow::Result<()> {
     }
     let file = &args.file;
     if file.exists() {
-        bail!("{} is there already; choose another name, or move it away", file.display());
+        bail!("{} already exists; choose another name, or move the file", file.display());
     }
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let cannot_write = || format!("cannot write {}", file.display());
@@ -110,9 +110,9 @@ fn cannot_create(file: &Path, folder: &Path, error: &io::Error) -> anyhow::Error
     let why = match error.kind() {
         io::ErrorKind::NotFound => "does not exist; create it first".to_owned(),
         io::ErrorKind::NotADirectory => "is not a folder".to_owned(),
-        io::ErrorKind::PermissionDenied => "is not writable for you".to_owned(),
+        io::ErrorKind::PermissionDenied => "is not writable by your user".to_owned(),
         io::ErrorKind::ReadOnlyFilesystem => "is on a read-only disk".to_owned(),
-        _ => format!("accepts no new file ({error})"),
+        _ => format!("does not allow creating a file ({error})"),
     };
     anyhow::anyhow!("cannot write {}: {} {why}", file.display(), folder.display())
 }
@@ -129,8 +129,8 @@ fn summary(file: &Path, size: u64, with_bundles: bool, contents: &Contents) -> S
         false => format!("without its {} (--bundles includes them)", counted(listed.len() as u64, "bundle")),
     };
     format!(
-        "{}: cluster {} at index {}, {bundles}; {size} bytes, read back and whole\nkeep the file and its passphrase secret: the key of the \
-         cluster's authority and all environment variables are in it",
+        "{}: cluster {} at index {}, {bundles}; {size} bytes, verified\nkeep the file and its passphrase secret: the \
+         backup contains the cluster's CA key and all environment variables",
         file.display(),
         manifest.cluster,
         manifest.index

@@ -1,4 +1,4 @@
-//! `pontoon backups`: where the cluster stores backups of itself, and how that goes.
+//! `pontoon backups`: scheduled backups of the cluster.
 
 use std::time::Duration;
 
@@ -18,17 +18,17 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Say where to store backups, and print the passphrase that opens them
+    /// Turn scheduled backups on, and print the passphrase that decrypts them
     Set(SetArgs),
-    /// Show the settings, and how the last backup went
+    /// Show the settings and the result of the last backup
     Show,
     /// List the stored backups
     List,
     /// Make a backup now
     Now(NowArgs),
-    /// Make no more backups; the stored ones stay
+    /// Turn scheduled backups off; existing backups are kept
     Off {
-        /// Also if the target has snapshots of volumes, which the cluster can then no longer restore
+        /// Proceed even if the target holds volume snapshots, which can then no longer be restored
         #[arg(long)]
         force: bool,
     },
@@ -37,26 +37,26 @@ pub enum Verb {
 /// Arguments of `backups set`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "The cluster reads each backup back, and removes old ones: it keeps all of the last day, one for each day of the last week, \
-                  one for each week of the last month and one for each month of the last year.\n\n\
-                  pontoon restore URL takes the newest one."
+    after_help = "Each backup is verified. Retention: all backups for a day, one per day for a week, one per week for \
+        a month, and one per month for a year.\n\n\
+        `pontoon restore URL` restores the newest backup."
 )]
 pub struct SetArgs {
-    /// s3://BUCKET/FOLDER, or the full path of a folder that every controller has, such as a network drive
+    /// s3://BUCKET/FOLDER, or the absolute path of a folder that all controllers share, such as a network drive
     pub url: String,
     #[command(flatten)]
     pub access: AccessArgs,
-    /// Time from one backup to the next, such as 12h
+    /// Interval between backups, e.g. 12h
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "1d")]
     pub every: Duration,
-    /// Include the built apps, so that they run again without a new deploy
+    /// Include the built apps (bundles), so that they run after a restore without a new deploy
     #[arg(long)]
     pub bundles: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct NowArgs {
-    /// How long to wait until it is stored
+    /// How long to wait for the backup to finish
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "30m")]
     pub timeout: Duration,
 }
@@ -70,17 +70,18 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Now(args) => {
             let stored = make(session, args.timeout).await?;
             output::print(format, &stored, |stored| {
-                format!("stored {} ({}), read back and whole", stored.name, MemoryBytes(stored.size))
+                format!("stored and verified {} ({})", stored.name, MemoryBytes(stored.size))
             })?;
         }
         Verb::Off { force } => {
             if !force && let Some((app, _)) = snapshot_in_target(session, |_| true).await? {
                 anyhow::bail!(
-                    "the target has snapshots of {app}, and the cluster would forget their passphrase; add --force to go ahead"
+                    "the target has snapshots of {app}, and the cluster would forget their passphrase; add --force to \
+                     turn backups off anyway"
                 );
             }
             let changed = client.end_backups().await?;
-            output::print(format, &changed, |_| "the cluster makes no more backups; the stored ones stay".to_owned())?;
+            output::print(format, &changed, |_| "scheduled backups are off; existing backups are kept".to_owned())?;
         }
     }
     Ok(())
@@ -100,8 +101,8 @@ async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
     if format == Format::Table {
         // On stderr, so that stdout has only the passphrase.
         output::note(&format!(
-            "the cluster stores a backup in {} every {}. Keep this passphrase in a safe place elsewhere: without it, nobody can open \
-             them",
+            "the cluster stores a backup in {} every {}. Keep this passphrase in a safe place outside the cluster: the \
+             backups cannot be decrypted without it",
             settings.url,
             exactly(every)
         ));
@@ -150,20 +151,20 @@ async fn make(session: &Session, timeout: Duration) -> anyhow::Result<StoredBack
         if let (Some(failed), Some(error)) = (row.failed_at, row.error)
             && failed >= asked
         {
-            bail!("no backup was stored, and the cluster tries again: {error}");
+            bail!("the backup failed, and the cluster tries again: {error}");
         }
         if let Some(last) = row.last.filter(|last| last.at.0 >= asked) {
             return Ok(last);
         }
         if Instant::now() > deadline {
-            bail!("the backup is not stored after {}; `pontoon backups show` tells how it goes", short(timeout));
+            bail!("the backup did not finish within {}; `pontoon backups show` shows its status", short(timeout));
         }
         sleep(CHECK_EVERY).await;
     }
 }
 
 fn none() -> String {
-    "the cluster makes no backups of itself; `pontoon backups set` starts that".to_owned()
+    "scheduled backups are off; `pontoon backups set` turns them on".to_owned()
 }
 
 fn summary(row: &Backups) -> String {

@@ -17,12 +17,12 @@ pub enum Verb {
     List(AppArg),
     /// Let the app connect to TARGET.internal, and restart it
     Add {
-        /// The app to reach
+        /// App to connect to
         target: AppName,
-        /// The internal name [default: that of the target]
+        /// Internal host name [default: the target's name]
         #[arg(long = "as", value_name = "NAME")]
         name: Option<String>,
-        /// The target's process type [default: web, or else its first one]
+        /// Process type of the target [default: web, or else its first one]
         #[arg(long, value_name = "TYPE")]
         process: Option<ProcessName>,
         #[command(flatten)]
@@ -32,7 +32,7 @@ pub enum Verb {
     },
     /// Remove a link, and close its connections
     Remove {
-        /// The internal name
+        /// Internal host name of the link
         name: String,
         #[command(flatten)]
         app: AppArg,

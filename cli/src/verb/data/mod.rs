@@ -19,7 +19,7 @@ pub enum Command {
     /// Create databases, attach them to apps, back them up and restore them
     #[command(subcommand)]
     Service(service::Verb),
-    /// Let an app reach another one at an internal name
+    /// Connect apps to each other by internal host names
     #[command(subcommand)]
     Link(link::Verb),
     /// List, snapshot, restore, move or remove the volumes of apps
@@ -27,7 +27,7 @@ pub enum Command {
     Volume(volume::Verb),
     /// Back up the cluster's state to an encrypted file
     Backup(backup::BackupArgs),
-    /// Let the cluster make backups of itself, in a folder or an S3-compatible store
+    /// Schedule cluster backups to a folder or an S3-compatible store
     #[command(subcommand)]
     Backups(backups::Verb),
     /// Restore a cluster from a backup, on a new first controller

@@ -26,13 +26,13 @@ use crate::verb::machines::start;
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// Backup file, or - for standard input; of a folder or s3://BUCKET/FOLDER, the newest backup
+    /// Backup file, or - for standard input; a folder or s3://BUCKET/FOLDER restores its newest backup
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Name of the controller [default: this machine's host name]
     #[arg(long)]
     name: Option<String>,
-    /// Site of this machine; machines that can fail together belong to one site
+    /// Site of this machine; a site is a failure domain, such as a data centre
     #[arg(long, default_value = "main")]
     site: SiteName,
     /// Folder for keys, configuration and data; it must be empty or missing [default: /var/lib/pontoon/controller]

@@ -35,7 +35,7 @@ pub enum Verb {
         #[command(flatten)]
         wait: WaitArg,
     },
-    /// Take the access and the variable away from an app
+    /// Remove an app's access to a service, and its variable
     Detach {
         #[command(flatten)]
         service: NameArg,
@@ -54,18 +54,18 @@ pub enum Verb {
         #[arg(last = true)]
         arguments: Vec<String>,
     },
-    /// Store a dump, and test it by restoring it
+    /// Back up a service, and verify the backup with a test restore
     Backup(NameArg),
-    /// Replace the data with that of a backup, on another host if the current one is lost
+    /// Restore a service from a backup, on another host if the current one is lost
     Restore {
         #[command(flatten)]
         service: NameArg,
         #[command(flatten)]
         restore: task::RestoreArgs,
     },
-    /// Add a standby that follows a PostgreSQL service from another site
+    /// Add a standby replica of a PostgreSQL service in another site
     Standby(create::StandbyArgs),
-    /// Make a standby the primary, and send all attached apps to it
+    /// Fail over: promote a standby to primary, and switch all attached apps to it
     Promote {
         #[command(flatten)]
         service: NameArg,
@@ -93,7 +93,7 @@ pub struct NameArg {
 
 #[derive(Debug, Args)]
 pub struct AttachArgs {
-    /// The variable for the URL [default: DATABASE_URL, REDIS_URL or MONGODB_URI]
+    /// Environment variable for the URL [default: DATABASE_URL, REDIS_URL or MONGODB_URI]
     #[arg(long = "as", value_name = "NAME")]
     pub variable: Option<String>,
     /// Overwrite the variable if the app already has it
@@ -182,7 +182,7 @@ async fn promote(session: &Session, name: &AppName, yes: &YesArg) -> anyhow::Res
         true => String::new(),
         false => format!(", without the writes that {name} has not received"),
     };
-    yes.confirm(name, &format!("stops {primary} and sends its apps to {name}{}", loss(lossless)))?;
+    yes.confirm(name, &format!("stops {primary} and switches its apps to {name}{}", loss(lossless)))?;
     let ended = task::run(session, &primary, VolumeAction::Failover { lossless }).await?.ended;
     let loss = loss(ended.last().is_some_and(|task| task.action == VolumeAction::Failover { lossless: true }));
     let done = format!(

@@ -30,7 +30,7 @@ pub enum Verb {
     },
     /// Stop an app, copy its volumes to another host, and start it there
     Move {
-        /// The new host [default: one with room, in the same site if possible]
+        /// Destination host [default: one with enough capacity, in the same site if possible]
         #[arg(long, value_name = "HOST")]
         to: Option<HostName>,
         #[command(flatten)]
@@ -38,7 +38,7 @@ pub enum Verb {
     },
     /// Cancel a snapshot, move or restore; the volumes stay as they were
     Cancel(AppArg),
-    /// Set aside a volume that no servo uses; the next one of this name is empty
+    /// Remove an unused volume; its files are set aside until `pontoon volume prune`
     Remove {
         /// Name of the volume, as in pontoon.toml
         name: String,
@@ -68,7 +68,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             output::print(format, &volumes[..], list)?;
             for AppData { app, .. } in all.iter().filter(|data| data.volumes.is_empty()) {
                 output::note(&format!(
-                    "{app} has no volumes, but copies of earlier ones: pontoon volume show --app {app}"
+                    "{app} has no volumes, but snapshots or files of earlier ones: pontoon volume show --app {app}"
                 ));
             }
         }

@@ -27,7 +27,7 @@ pub async fn run(session: &Session) -> anyhow::Result<()> {
     };
     wait::unless_interrupted(work, "the current app is still being moved; the others stay where they are").await?;
     Ok(output::print(session.format, &moved, |moved| match moved.len() {
-        0 => "the hosts are balanced already".to_owned(),
+        0 => "the hosts are already balanced".to_owned(),
         count => format!("moved {}", output::counted(count as u64, "app")),
     })?)
 }

@@ -8,13 +8,13 @@ use crate::session::Session;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Show the current authority, and the machines that still have a certificate of the previous one
+    /// Show the current CA, and the machines that still have a certificate from the previous one
     Status,
-    /// Create a new authority; the old one is trusted until every machine has a new certificate
+    /// Create a new CA; the old one is trusted until every machine has a new certificate
     Rotate,
-    /// Stop trusting the previous authority now
+    /// Stop trusting the previous CA now
     Retire {
-        /// Do it even if that shuts out machines that have no certificate of the new authority yet
+        /// Proceed even if this locks out machines that have no certificate from the new CA yet
         #[arg(long)]
         force: bool,
     },
@@ -26,18 +26,18 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Rotate => {
             let changed = session.client.rotate_ca().await?;
             output::print(session.format, &changed, |_| {
-                "a new authority signs from now on; `pontoon ca status` shows which machines still have a certificate of the old \
-                 one.\nExisting join tokens name the old authority: create new ones. Clients that are logged in learn of the new \
-                 authority with their next command, even after up to five rotations."
+                "the new CA signs certificates from now on; `pontoon ca status` shows which machines still have a \
+                 certificate from the old one.\nExisting join tokens are tied to the old CA: create new ones. \
+                 Logged-in clients pick up the new CA with their next command, even after up to five rotations."
                     .into()
             })?;
         }
         Verb::Retire { force } => {
             let changed = session.client.retire_ca(force).await?;
             output::print(session.format, &changed, |_| {
-                "the previous authority is no longer trusted. A machine that was off gets a new certificate automatically when it \
-                 is back, and clients that are logged in learn of the new authority with their next command. Join tokens that \
-                 name the old authority must be created again."
+                "the previous CA is no longer trusted. A machine that was offline gets a new certificate automatically \
+                 when it reconnects, and logged-in clients pick up the new CA with their next command. Join tokens \
+                 that are tied to the old CA must be created again."
                     .into()
             })?;
         }
@@ -47,13 +47,13 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 
 fn show(ca: &Ca) -> String {
     let row = |authority: &pontoon_api::trust::Authority| {
-        let signs = if authority.signs { "signs" } else { "trusted until no machine has a certificate of it" };
+        let signs = if authority.signs { "signs" } else { "trusted until no machine uses it" };
         [authority.fingerprint.to_string(), age(authority.made_at), signs.to_owned()]
     };
     let mut text = table(["FINGERPRINT", "AGE", "STATE"], ca.authorities.iter().map(row));
     if !ca.behind.is_empty() {
         let names: Vec<_> = ca.behind.iter().map(|machine| format!("{} {}", machine.role, machine.name)).collect();
-        text += &format!("\n\nstill with a certificate of the previous authority: {}", names.join(", "));
+        text += &format!("\n\nmachines with a certificate from the previous CA: {}", names.join(", "));
     }
     text
 }

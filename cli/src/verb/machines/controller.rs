@@ -54,14 +54,14 @@ pub enum MembershipVerb {
     Remove {
         /// Name of the controller
         name: ControllerName,
-        /// Remove it even if the remaining controllers have no majority; data that only this one has is lost
+        /// Remove it even if the remaining controllers have no quorum; data that only this one has is lost
         #[arg(long)]
         force: bool,
         /// Do not revoke its certificate, so that the machine can join again with it
         #[arg(long)]
         keep_trust: bool,
     },
-    /// Make a learner a voter
+    /// Promote a learner to a voter
     Promote {
         /// Name of the controller
         name: ControllerName,
@@ -81,11 +81,11 @@ pub enum ServerVerb {
     Init(init::InitArgs),
     /// Join this machine to a cluster as a controller
     Join(init::ControllerJoin),
-    /// Tell the other controllers this one's new address, after all of them have moved
+    /// Announce this controller's new address to the others, after all their addresses have changed
     Reconnect(reconnect::ReconnectArgs),
-    /// Recover the cluster from this controller's copy, after a majority was permanently lost
+    /// Recover the cluster from this controller's data, after permanent loss of quorum
     Recover(recover::RecoverArgs),
-    /// Print the fingerprint for `pontoon login`, from the files of this controller
+    /// Print the CA fingerprint for `pontoon login`, from this controller's files
     Fingerprint(fingerprint::FingerprintArgs),
     /// Create a new admin token if yours is lost; run it as root on any running controller
     AdminToken(admin_token::AdminTokenArgs),
@@ -142,12 +142,16 @@ async fn change_membership(session: &Session, verb: MembershipVerb) -> anyhow::R
         }
         MembershipVerb::Promote { name } => {
             let done = until_done(false, async || client.promote_controller(&name).await).await?;
-            print(session.format, &done, &format!("{name} is a voter now"))
+            print(session.format, &done, &format!("{name} is now a voter"))
         }
         MembershipVerb::TransferLeader { name } => {
             let done = until_done(false, async || client.transfer_leader(name.as_ref()).await).await?;
             let leader = client.status().await?.leader;
-            print(session.format, &done, &format!("{} leads now", leader.as_deref().unwrap_or("another controller")))
+            print(
+                session.format,
+                &done,
+                &format!("{} is now the leader", leader.as_deref().unwrap_or("another controller")),
+            )
         }
     }
 }
@@ -178,12 +182,12 @@ async fn until_done(
         let how_far = changed.how_far.unwrap_or_default();
         if started.elapsed() > MEMBERSHIP_TIMEOUT {
             bail!(
-                "not done after {} s: {how_far}. The controllers continue; run the same command again to see the progress",
+                "timed out after {} s: {how_far}. The change continues in the cluster; run the same command again to see the progress",
                 MEMBERSHIP_TIMEOUT.as_secs()
             );
         }
         if last_printed.as_ref() != Some(&how_far) {
-            output::note(&format!("not yet: {how_far}"));
+            output::note(&format!("waiting: {how_far}"));
             last_printed = Some(how_far);
         }
     }

@@ -29,12 +29,12 @@ pub fn run(args: &FingerprintArgs, format: Format) -> anyhow::Result<()> {
     let ca = folder_of(args.data_dir.as_deref(), Role::Controller)?.join("tls/ca.pem");
     let all = authorities(&ca).with_context(|| {
         format!(
-            "cannot read {}; run this on a controller's machine, and name its folder with --data-dir if it is another one",
+            "cannot read {}; run this on a controller's machine, with --data-dir if it does not use the default folder",
             ca.display()
         )
     })?;
     // During a rotation there are two, the newer one last.
-    let current = all.last().with_context(|| format!("{} holds no certificate", ca.display()))?;
+    let current = all.last().with_context(|| format!("{} contains no certificate", ca.display()))?;
     Ok(output::print(format, &json!({ "fingerprint": current }), |_| current.to_string())?)
 }
 

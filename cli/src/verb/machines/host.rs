@@ -20,12 +20,12 @@ use crate::{labels, output, wait};
 pub enum Verb {
     /// Move a host's servos and volumes to other hosts, and wait until it is empty
     Drain(DrainArgs),
-    /// Let a drained host have servos again
+    /// Allow servos on a drained host again
     Undrain {
         /// Name of the host, as in `pontoon hosts`
         host: HostName,
     },
-    /// Set or remove labels, which apps can ask for in pontoon.toml
+    /// Set or remove host labels, for placement constraints in pontoon.toml
     Label {
         /// Name of the host, as in `pontoon hosts`
         host: HostName,
@@ -33,11 +33,11 @@ pub enum Verb {
         #[arg(required = true, value_name = "CHANGE", value_parser = labels::parse)]
         changes: Vec<labels::Change>,
     },
-    /// Spread servos over all hosts again, by restarting one app after the other
+    /// Rebalance servos across all hosts, by restarting one app at a time
     Balance,
-    /// Restart machines one after the other over SSH, each after it was drained
+    /// Drain and reboot hosts one at a time, over SSH
     Reboot(reboot::RebootArgs),
-    /// Drain a host, then shut it out of the cluster
+    /// Drain a host, then remove it from the cluster
     Remove(DrainArgs),
 }
 
@@ -45,7 +45,7 @@ pub enum Verb {
 pub struct DrainArgs {
     /// Name of the host, as in `pontoon hosts`
     pub host: HostName,
-    /// How long to wait until it is empty. Requests in flight may take up to 15 minutes
+    /// How long to wait for the drain; in-flight requests may take up to 15 minutes
     #[arg(long, value_name = "TIME", default_value = "20m", value_parser = parse_duration)]
     pub timeout: Duration,
 }
@@ -55,12 +55,12 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Drain(args) => {
             drain(session, &args).await?;
             let host = args.host;
-            let done = format!("{host} is empty; after your work, run `pontoon host undrain {host}`");
+            let done = format!("{host} is drained; to use it again, run `pontoon host undrain {host}`");
             output::print(session.format, &serde_json::json!({ "host": host, "state": "drained" }), |_| done)?;
         }
         Verb::Undrain { host } => {
             let changed = session.client.drain_host(&host, false).await?;
-            output::print(session.format, &changed, |_| format!("{host} gets servos again"))?;
+            output::print(session.format, &changed, |_| format!("{host} accepts servos again"))?;
         }
         Verb::Label { host, changes } => {
             let changed = session.client.label_host(&host, &labels::change(changes)?).await?;
@@ -92,7 +92,7 @@ pub(super) async fn drain(session: &Session, args: &DrainArgs) -> anyhow::Result
             let waits = why_it_waits(session).await;
             if Instant::now() >= until {
                 bail!(
-                    "{}; it stays drained and gets no new servos. `pontoon host undrain {name}` ends that",
+                    "{}; it stays drained and gets no new servos until you run `pontoon host undrain {name}`",
                     remains(host, waits.as_deref())
                 );
             }

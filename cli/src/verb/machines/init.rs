@@ -28,13 +28,13 @@ const UNUSED_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192,
 /// The options for a controller's addresses.
 #[derive(Debug, Args)]
 pub struct ListenArgs {
-    /// Address at which other machines reach this one [default: the address it sends from]
+    /// Address at which other machines reach this one [default: its outbound address]
     #[arg(long, value_name = "IP", value_parser = parse_advertised)]
     pub(crate) advertise: Option<IpAddr>,
     /// gRPC port, for controllers, agents and balancers
     #[arg(long, default_value_t = GRPC_PORT)]
     pub(crate) grpc_port: u16,
-    /// Port of the REST API, for people and programs
+    /// Port of the REST API and the dashboard
     #[arg(long, default_value_t = REST_PORT)]
     rest_port: u16,
     /// Serve the REST API without TLS; tokens are then sent unencrypted
@@ -55,7 +55,7 @@ pub struct InitArgs {
     /// Name of the controller [default: this machine's host name]
     #[arg(long)]
     name: Option<String>,
-    /// Site of this machine; machines that can fail together belong to one site
+    /// Site of this machine; a site is a failure domain, such as a data centre
     #[arg(long, default_value = "main")]
     site: SiteName,
     /// Name of the cluster [default: a random one]
@@ -76,7 +76,7 @@ pub struct InitArgs {
 pub struct ControllerJoin {
     #[command(flatten)]
     join: JoinArgs,
-    /// Join as a learner, which does not vote until `pontoon controller promote`
+    /// Join as a learner, which does not vote until you run `pontoon controller promote`
     #[arg(long)]
     learner: bool,
     #[command(flatten)]
@@ -107,7 +107,9 @@ pub(super) fn parse_advertised(text: &str) -> Result<IpAddr, String> {
         IpAddr::V4(ip) if ip.is_broadcast() => "is the broadcast address",
         _ => return Ok(ip),
     };
-    Err(format!("{ip} {kind}, so nobody can connect to it; use the address at which other machines reach this one"))
+    Err(format!(
+        "{ip} {kind}, so other machines cannot connect to it; use the address at which other machines reach this one"
+    ))
 }
 
 /// Creates a cluster with one controller.
@@ -149,9 +151,7 @@ pub fn init(args: &InitArgs, format: Format) -> anyhow::Result<()> {
     let link = dashboard::link(&url, &link);
     let warning = match args.listen.plain_http {
         true => "",
-        false => {
-            " The browser will warn that it does not know the cluster's authority; with `pontoon dashboard` it does not."
-        }
+        false => " The browser will warn about the cluster's private CA; `pontoon dashboard` avoids the warning.",
     };
     let made = json!({
         "dashboard": link, "cluster": cluster, "name": name, "token": token, "url": url, "grpc": own.grpc, "fingerprint": fingerprint.to_string(),
@@ -160,9 +160,10 @@ pub fn init(args: &InitArgs, format: Format) -> anyhow::Result<()> {
     let text = format!(
         "created cluster {cluster} with controller {name} at {}\n\n    admin token (shown only now): {token}\n\nstart it with\n\n    \
          {}\n\nand then, here or on any machine that reaches it,\n\n    {login}\n    pontoon dashboard\n    pontoon token \
-         create --role controller\n\nThis link signs one browser in, within {} minutes of the start.{warning}\n\n    {link}\n\n\
+         create --role controller\n\nThis sign-in link for the dashboard works once, within {} minutes of the \
+         start.{warning}\n\n    {link}\n\n\
          Keep {} secret: with this key anybody can add machines to the cluster. Once the cluster runs, \
-         its controllers store the key sealed, so move the file to a safe place. You need it only if the cluster's single \
+         its controllers store the key encrypted, so move the file to a safe place. You need it only if the cluster's single \
          controller loses its certificate.",
         own.grpc,
         start::command(Role::Controller, &path),

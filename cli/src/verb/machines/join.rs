@@ -40,7 +40,7 @@ pub struct JoinArgs {
     /// Name of this machine in the cluster [default: its host name]
     #[arg(long)]
     pub name: Option<String>,
-    /// Site of this machine; machines that can fail together belong to one site
+    /// Site of this machine; a site is a failure domain, such as a data centre
     #[arg(long, default_value = "main")]
     pub site: SiteName,
     /// Folder for key, certificate, configuration and data [default: /var/lib/pontoon/ROLE]
@@ -86,8 +86,8 @@ pub struct BalancerJoin {
     /// controller]
     #[arg(long, value_name = "ADDR", requires = "peer_listen")]
     peer_advertised: Option<SocketAddr>,
-    /// Connect to the balancers of other sites, for a machine that they cannot reach (behind NAT); with `false`,
-    /// exchange no requests with other sites
+    /// Open outbound connections to the balancers of other sites, for a machine behind NAT; `false` disables forwarding
+    /// between sites
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     dial_out: Option<bool>,
 }
@@ -116,7 +116,7 @@ pub fn agent(args: &AgentJoin, format: Format) -> anyhow::Result<()> {
     if place.kept.is_none() && is_public(listen_ip) {
         output::note(&format!(
             "\nwarning: apps on this host will listen on the public address {listen_ip}, ports {}, without TLS. The agent's firewall lets only \
-             your balancers connect (`pontoon hosts` warns if it cannot), but the traffic itself can be read on its way. If there is a \
+             your balancers connect (`pontoon hosts` warns if it cannot), but the traffic can be read in transit. If there is a \
              private network or VPN, set --listen-ip to an address in it",
             args.ports
         ));
@@ -219,7 +219,7 @@ impl Kept {
                 Role::Agent | Role::Balancer => "",
             };
             anyhow::bail!(
-                "{0} is there already: start this {role} with `pontoon {role} --config {0}`, or, to set it up again, move its folder \
+                "{0} already exists: start this {role} with `pontoon {role} --config {0}`, or, to set it up again, move its folder \
                  away with `mv {folder} {folder}.old` and repeat this command{login}",
                 config.display()
             );
@@ -465,7 +465,7 @@ fn host_of(address: &SocketAddr) -> String {
 /// Checks a configuration before it is written.
 pub(super) fn check_text(text: &str, check: impl Fn(&Path) -> anyhow::Result<()>) -> anyhow::Result<()> {
     match problem_in(text, check)? {
-        Some(problem) => Err(Usage(format!("these options do not work, and nothing was done: {problem}")).into()),
+        Some(problem) => Err(Usage(format!("these options are not valid, and nothing was done: {problem}")).into()),
         None => Ok(()),
     }
 }

@@ -40,7 +40,7 @@ fn rows(machines: &[Machine]) -> String {
     let row = |machine: &Machine| {
         let left = machine.certificate_ends.saturating_sub(clock::unix_millis()) / 86_400_000;
         let certificate =
-            if machine.certificate_ends <= clock::unix_millis() { "ended".into() } else { format!("{left}d left") };
+            if machine.certificate_ends <= clock::unix_millis() { "expired".into() } else { format!("{left}d left") };
         let site = or_none(machine.site.as_ref());
         [machine.role.to_string(), machine.name.clone(), site, age(machine.joined_at), certificate, machine.key.short()]
     };
@@ -80,7 +80,7 @@ mod tests {
         expect![[r#"
             ROLE    NAME      SITE         AGE   CERTIFICATE   KEY
             agent   attic-1   home.attic   3h    90d left      abababababab
-            agent   new       -            3h    ended         abababababab"#]]
+            agent   new       -            3h    expired       abababababab"#]]
         .assert_eq(&rows(&[agent, new]));
     }
 }

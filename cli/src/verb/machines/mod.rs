@@ -35,7 +35,7 @@ use crate::session::Session;
 pub enum Command {
     /// List the hosts
     Hosts,
-    /// Empty a host before you work on it, or remove it
+    /// Drain, reboot, label, rebalance or remove hosts
     #[command(subcommand)]
     Host(host::Verb),
     /// Run an agent, or join this machine to a cluster as a host
@@ -48,17 +48,17 @@ pub enum Command {
     Controller(controller::ControllerArgs),
     /// List the balancers
     Balancers,
-    /// Run a balancer, or join this machine to a cluster as one
+    /// Run a balancer, or join this machine to a cluster as a balancer
     #[cfg(feature = "server")]
     Balancer(roles::BalancerArgs),
     /// List all machines of the cluster and their certificates
     Machines,
-    /// Revoke a machine's certificate, which shuts it out of the cluster
+    /// Revoke a machine's certificate, which removes it from the cluster
     Revoke(machine::RevokeArgs),
-    /// Show or rotate the cluster's certificate authority
+    /// Show or rotate the cluster's certificate authority (CA)
     #[command(subcommand)]
     Ca(ca::Verb),
-    /// Install another version of Pontoon on all machines, or check whether that can be done
+    /// Upgrade Pontoon on all machines, or check whether the cluster can be upgraded
     Upgrade(upgrade::UpgradeArgs),
 }
 

@@ -24,15 +24,15 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 #[derive(Debug, Args)]
 pub struct RebootArgs {
-    /// Names of hosts, as in `pontoon hosts`; SSH must know them, too, for example from ~/.ssh/config
+    /// Names of hosts, as in `pontoon hosts`; they must also be SSH host names, for example from ~/.ssh/config
     #[arg(required_unless_present = "all", conflicts_with = "all", value_name = "HOST")]
     hosts: Vec<HostName>,
-    /// All hosts that are up
+    /// Reboot all hosts that are up
     #[arg(long)]
     all: bool,
     #[command(flatten)]
     ssh: Ssh,
-    /// How long a host may take to become empty, and then to come back
+    /// Timeout for draining a host, and again for its reboot
     #[arg(long, value_name = "TIME", default_value = "20m", value_parser = parse_duration)]
     timeout: Duration,
 }
@@ -52,7 +52,7 @@ pub async fn run(session: &Session, args: RebootArgs) -> anyhow::Result<()> {
         let boot = args.ssh.run(host.name.as_str(), &format!("cat {BOOT_ID}")).await?;
         if here.as_deref().map(str::trim) == Some(&boot) {
             bail!(
-                "{} is this machine, so this command would end with it: run it elsewhere, or name the other hosts",
+                "{} is this machine, so rebooting it would kill this command: run it elsewhere, or name the other hosts",
                 host.name
             );
         }
@@ -64,7 +64,7 @@ pub async fn run(session: &Session, args: RebootArgs) -> anyhow::Result<()> {
     let names: Vec<_> = machines.iter().map(|machine| &machine.host).collect();
     Ok(output::print(session.format, &names, |names| {
         let count = output::counted(names.len() as u64, "host");
-        format!("restarted {count}; `pontoon host balance` spreads servos over all hosts again")
+        format!("restarted {count}; `pontoon host balance` rebalances the servos")
     })?)
 }
 
@@ -76,7 +76,7 @@ fn chosen<'a>(hosts: &'a [Host], args: &RebootArgs) -> anyhow::Result<Vec<&'a Ho
         let host = hosts.iter().find(|host| host.name == *name);
         let host = host.with_context(|| format!("there is no host {name}; `pontoon hosts` lists them"))?;
         if !matches!(host.state.as_str(), "up" | "drained" | "draining") {
-            bail!("{name} is {} and not up, so nobody would know when it is back", host.state);
+            bail!("{name} is {} and not up, so its return after a reboot cannot be detected", host.state);
         }
         Ok(host)
     };
@@ -117,13 +117,14 @@ async fn reboot(session: &Session, machine: &Machine, args: &RebootArgs) -> anyh
 fn missing(host: &HostName, restarted: bool, said: Option<anyhow::Error>) -> String {
     let what = if restarted {
         format!(
-            "{host} has restarted, but not all that was connected before is connected again; `pontoon upgrade --check` shows what is missing"
+            "{host} has restarted, but some controllers, agents or balancers have not reconnected; `pontoon upgrade \
+             --check` shows what is missing"
         )
     } else {
         let said = said.map(|error| format!(": {error:#}")).unwrap_or_default();
         format!("{host} has not restarted{said}")
     };
-    format!("{what}. It stays drained until `pontoon host undrain {host}`, and no other host was touched after it")
+    format!("{what}. It stays drained until `pontoon host undrain {host}`, and the remaining hosts were not rebooted")
 }
 
 /// All controllers, balancers and agents that are connected: a machine may have several of them.

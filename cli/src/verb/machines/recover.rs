@@ -24,7 +24,7 @@ use crate::small_file::{self, MOST_TOML};
 /// Arguments of `controller recover`.
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
-    /// Confirm that this controller's copy of the state shall become the cluster
+    /// Confirm that the cluster is rebuilt from this controller's copy of the state
     #[arg(long, required = true)]
     from_this_copy: bool,
     /// This controller's configuration file (TOML)
@@ -33,7 +33,7 @@ pub struct RecoverArgs {
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
-    /// Do it even if the cluster still works without this controller, or has revoked it
+    /// Proceed even if the cluster still works without this controller, or has revoked it
     #[arg(long)]
     force: bool,
 }
@@ -83,7 +83,7 @@ pub async fn run(args: &RecoverArgs) -> anyhow::Result<()> {
         }
     };
     Ok(output::line(&format!(
-        "controller {} is now the only one of the cluster (id {id}, epoch {epoch}; before: {former})\n\n  the old store is in \
+        "controller {} is now the only controller of the cluster (id {id}, epoch {epoch}; before: {former})\n\n  the old store is in \
          {}, the old configuration in {}\n  {others}\n\nstart it with\n\n    {}",
         config.name,
         aside.display(),
@@ -116,8 +116,9 @@ async fn refuse_if_cluster_is_alive(config: &Config, copy: &StoreContents, path:
     match find_survivors(&credentials, copy.id, &others).await {
         Survivors::Nobody => Ok(()),
         Survivors::Leads(address) => bail!(
-            "the cluster lives: {} at {address} leads it and has a majority. A recovery would destroy it, with everything that was \
-             acknowledged since this copy. Start this controller instead (`pontoon controller --config {}`); if it was removed, \
+            "the cluster is still running: {} at {address} is its leader and has a quorum. A recovery would destroy \
+             it, with everything that was acknowledged since this copy. Start this controller instead \
+             (`pontoon controller --config {}`); if it was removed, \
              move its folder away and join again with a new token. To recover anyway, add --force; nothing was changed",
             name_of(address).unwrap_or_else(|| "the controller".to_owned()),
             path.display()
@@ -128,8 +129,9 @@ async fn refuse_if_cluster_is_alive(config: &Config, copy: &StoreContents, path:
             name_of(address).unwrap_or_else(|| "the controller".to_owned()),
         ),
         Survivors::ShutOut => bail!(
-            "the cluster lives, and has shut this controller out: another controller reports that its certificate is revoked, so its \
-             copy is outdated. To make a cluster of it anyway, add --force; nothing was changed"
+            "the cluster is still running, and has removed this controller: another controller reports that its \
+             certificate is revoked, so its copy is outdated. To recover from it anyway, add --force; \
+             nothing was changed"
         ),
     }
 }
@@ -163,8 +165,8 @@ fn warning(config: &Config, copy: &StoreContents) -> String {
     let members: Vec<_> = copy.members.iter().map(|member| member.name.as_str()).collect();
     format!(
         "controller {} of the members {}\n\n  last entry known to be committed:  {}\n  last entry:                        {}\n\n\
-         This makes a new cluster of this controller alone, from its copy of the state. Changes that were acknowledged after the \
-         last entry are lost for good. Entries after the last committed one are kept, although they may never have been \
+         This creates a new cluster with only this controller, from its copy of the state. Changes that were acknowledged after the \
+         last entry are permanently lost. Entries after the last committed one are kept, although they may never have been \
          acknowledged.\n\n\
          If a majority of the controllers can still be started, start them instead. If they cannot find each other at new \
          addresses, use `pontoon controller reconnect`. If other controllers have a copy too, recover from the one with the highest \
@@ -179,7 +181,7 @@ fn warning(config: &Config, copy: &StoreContents) -> String {
 fn confirmed() -> anyhow::Result<bool> {
     if !io::stdin().is_terminal() {
         return Err(Usage(
-            "there is no terminal to ask for confirmation; say --yes to skip the question; nothing was changed".into(),
+            "there is no terminal to ask for confirmation; add --yes to skip the question; nothing was changed".into(),
         )
         .into());
     }

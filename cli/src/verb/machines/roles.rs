@@ -48,7 +48,7 @@ pub struct BalancerArgs {
 pub enum BalancerVerb {
     /// Join this machine to a cluster as a balancer, which receives requests
     Join(Box<BalancerJoin>),
-    /// Restart the running balancer with the current binary and configuration, without refusing a connection
+    /// Reload the balancer with the current binary and configuration, without downtime
     Reload(ReloadArgs),
 }
 
@@ -65,7 +65,7 @@ pub(super) fn balancer(args: BalancerArgs, format: Format) -> anyhow::Result<()>
         Some(BalancerVerb::Reload(reload)) => {
             let process = role::reload_balancer(&reload.config)?;
             Ok(output::print(format, &serde_json::json!({ "process": process }), |_| {
-                format!("process {process} serves now; the old one finishes its in-flight requests and exits")
+                format!("process {process} has taken over; the old one finishes its in-flight requests and exits")
             })?)
         }
         None => run_or_check("balancer", &args.role, role::balancer, role::check_balancer_with_files),
@@ -84,17 +84,17 @@ fn run_or_check(
     check: fn(&Path) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let Some(config) = config else {
-        let init = if role == "controller" { "`pontoon controller init` begins a cluster, " } else { "" };
+        let init = if role == "controller" { "`pontoon controller init` creates a cluster, " } else { "" };
         return Err(Usage(format!(
-            "{init}`pontoon {role} join` makes this machine one of a cluster, and `pontoon {role} --config FILE` runs what they \
-             wrote; --help lists the rest"
+            "{init}`pontoon {role} join` adds this machine to a cluster, and `pontoon {role} --config FILE` starts the \
+             {role}; see --help"
         ))
         .into());
     };
     match only_check {
         true => {
             check(config)?;
-            output::line(&format!("{} can be used", config.display()))?;
+            output::line(&format!("{} is valid", config.display()))?;
         }
         false => run(config)?,
     }

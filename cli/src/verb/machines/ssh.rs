@@ -14,7 +14,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Args)]
 pub struct Ssh {
-    /// How to connect to machines, with options such as `ssh -l admin`
+    /// SSH command with its options, e.g. `ssh -l admin`
     #[arg(long = "ssh", value_name = "COMMAND", default_value = "ssh")]
     command: String,
 }

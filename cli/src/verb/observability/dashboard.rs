@@ -23,7 +23,7 @@ const MOST: usize = 100;
 
 #[derive(Debug, Args)]
 pub struct DashboardArgs {
-    /// The port of this machine where the dashboard is, while this command runs
+    /// Local port that is forwarded to the dashboard while this command runs
     #[arg(long, default_value_t = 7780)]
     port: u16,
 }
@@ -38,7 +38,7 @@ pub async fn run(session: &Session, args: DashboardArgs) -> anyhow::Result<()> {
     let listener = TcpListener::bind(("127.0.0.1", args.port)).await;
     let listener = listener.with_context(|| format!("cannot use port {}; choose another with --port", args.port))?;
     show(session, &format!("http://127.0.0.1:{}", listener.local_addr()?.port()), &token)?;
-    output::note("the dashboard can be reached until Ctrl-C");
+    output::note("forwarding to the dashboard; press Ctrl-C to stop");
     let browsers = unfold(&listener, async |listener| Some((listener.accept().await, listener)));
     let carrying = browsers.for_each_concurrent(MOST, async |browser| {
         if let Err(error) = carry(client, browser).await {
@@ -65,7 +65,7 @@ pub fn link(url: &str, token: &str) -> String {
 fn show(session: &Session, url: &str, token: &str) -> anyhow::Result<()> {
     let link = link(url, token);
     Ok(output::print(session.format, &json!({ "url": link }), |_| {
-        format!("{link}\n\nThe link signs one browser in, within {} minutes.", LINK_LIFE / 60)
+        format!("{link}\n\nThe sign-in link works once, and expires in {} minutes.", LINK_LIFE / 60)
     })?)
 }
 

@@ -37,13 +37,13 @@ pub async fn run(session: &Session, args: EventsArgs) -> anyhow::Result<()> {
                 Some(Err(error)) => return Err(error.into()),
             }
         }
-        output::note("the connection ended; reconnecting");
+        output::note("the connection closed; reconnecting");
     }
 }
 
 fn print(format: Format, event: &Event) -> anyhow::Result<()> {
     if event.event == "compacted" {
-        bail!("too far behind: the next events are no longer held ({}); start again without --from", event.data);
+        bail!("too far behind: the next events were compacted ({}); start again without --from", event.data);
     }
     if event.event != "change" {
         return Ok(());

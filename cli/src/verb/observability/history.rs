@@ -1,4 +1,4 @@
-//! `pontoon history`: what an app or a host did and used earlier.
+//! `pontoon history`: past metrics of an app or a host.
 
 use std::time::Duration;
 
@@ -21,10 +21,10 @@ pub struct HistoryArgs {
     /// Show this host instead of an app
     #[arg(long, value_name = "NAME", conflicts_with = "app")]
     pub host: Option<HostName>,
-    /// How far to go back, e.g. 2h or 30d; hours are kept for 13 months
+    /// How far to go back, e.g. 2h or 30d; hourly data is kept for 13 months
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_duration)]
     pub since: Duration,
-    /// Most lines; each sums up the same time
+    /// Maximum number of rows; each covers an equal interval
     #[arg(long, value_name = "N", default_value_t = 24, value_parser = clap::value_parser!(u32).range(1..=1_500))]
     pub lines: u32,
 }

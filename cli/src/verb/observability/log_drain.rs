@@ -13,34 +13,39 @@ use crate::small_file::{self, MOST_SECRET};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Send the output of apps to a log server
+    /// Forward app logs to a log server
     Add(AddArgs),
-    /// List the log drains, and how far they are
+    /// List the log drains and their delivery status
     List,
     /// Remove a log drain
-    Remove { name: String },
+    Remove {
+        /// Name of the log drain
+        name: String,
+    },
 }
 
 /// Arguments of `log-drain add`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "URLs: syslog+tls://HOST:PORT and syslog://HOST:PORT send by syslog (RFC 5424) over TCP. https://… gets a POST with one JSON \
+    after_help = "URLs: syslog+tls://HOST:PORT and syslog://HOST:PORT use syslog (RFC 5424) over TCP. https://… \
+        receives POST requests with one JSON \
                   object per line."
 )]
 pub struct AddArgs {
-    /// Name of the log drain, e.g. papertrail; replaces the one of this name
+    /// Name of the log drain, e.g. papertrail; replaces an existing one with this name
     pub name: String,
+    /// URL of the log server
     pub url: String,
-    /// For https://: read a bearer token from this file, or with - from standard input
+    /// For https://: read a bearer token from this file, or - for standard input
     #[arg(long, value_name = "FILE", conflicts_with = "structured_data_file")]
     pub bearer_token_file: Option<PathBuf>,
-    /// For syslog: read structured data such as `[TOKEN@41058]` from this file, or with - from standard input
+    /// For syslog: read structured data such as `[TOKEN@41058]` from this file, or - for standard input
     #[arg(long, value_name = "FILE")]
     pub structured_data_file: Option<PathBuf>,
-    /// Only the output of this app
+    /// Forward only the logs of this app
     #[arg(short, long)]
     pub app: Option<AppName>,
-    /// Also send the requests that balancers answer
+    /// Also forward the balancers' access logs
     #[arg(long)]
     pub requests: bool,
 }
@@ -53,7 +58,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             let drain = PutLogDrain { url, bearer_token, structured_data, app, requests };
             let changed = client.put_log_drain(&name, &drain).await?;
             output::print(format, &changed, |_| {
-                format!("{name} gets what is written from now on; `pontoon log-drain list` shows whether it arrives")
+                format!("new log lines are forwarded to {name}; `pontoon log-drain list` shows the delivery status")
             })?;
         }
         Verb::List => output::print(format, &client.log_drains().await?, |all| list(all))?,

@@ -26,7 +26,7 @@ pub struct LogsArgs {
     /// Keep printing new lines
     #[arg(short, long)]
     pub follow: bool,
-    /// Print only the last N lines of each servo; 100, or all that are kept if you search with the options below
+    /// Print only the last N lines of each servo [default: 100, or all lines with a filter]
     #[arg(long, value_name = "N")]
     pub tail: Option<u32>,
     #[command(flatten)]
@@ -36,13 +36,13 @@ pub struct LogsArgs {
 /// Which lines to print.
 #[derive(Debug, Default, Args)]
 pub struct Search {
-    /// Only lines from this long ago on, e.g. 2h
+    /// Only lines from the last TIME, e.g. 2h
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     since: Option<Duration>,
-    /// Only lines until this long ago
+    /// Only lines older than TIME, e.g. 30m
     #[arg(long, value_name = "TIME", value_parser = parse_duration, conflicts_with = "follow")]
     until: Option<Duration>,
-    /// Only lines that contain this text, in capital or small letters
+    /// Only lines that contain this text (case-insensitive)
     #[arg(long, value_name = "TEXT")]
     grep: Option<String>,
     /// Only lines of this servo, e.g. s12

@@ -19,24 +19,24 @@ use crate::session::Session;
 pub enum Command {
     /// Show the status of the cluster
     Status,
-    /// Print a link that signs a browser in to the dashboard
+    /// Print a sign-in link for the dashboard
     Dashboard(dashboard::DashboardArgs),
     /// Print the logs of an app's servos
     Logs(logs::LogsArgs),
-    /// Show what hosts and servos use: CPU, memory, disk and network
+    /// Show the CPU, memory, disk and network usage of hosts and servos
     Top(top::TopArgs),
-    /// Show what an app or a host did and used earlier
+    /// Show past metrics of an app or a host
     History(history::HistoryArgs),
     /// Show an app's request rate, response statuses and latency
     Requests(requests::RequestsArgs),
-    /// Print an app's requests as they are answered, until Ctrl-C
+    /// Stream an app's access log, until Ctrl-C
     TailRequests(requests::TailArgs),
-    /// Print changes in the cluster as they happen
+    /// Stream changes in the cluster as they happen
     Events(events::EventsArgs),
-    /// Send deployments, lost hosts and other events to URLs
+    /// Send alerts and events to webhooks, chat or e-mail
     #[command(subcommand)]
     Webhook(webhook::Verb),
-    /// Send the output of apps to log servers
+    /// Forward app logs to syslog or HTTPS endpoints
     #[command(subcommand)]
     LogDrain(log_drain::Verb),
 }

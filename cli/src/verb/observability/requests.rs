@@ -96,7 +96,9 @@ fn print(line: &TailLine, format: Format) -> anyhow::Result<()> {
     }
     match line {
         TailLine::LeftOut { balancer, left_out } => {
-            output::note(&format!("{left_out} requests at {balancer} were skipped, as they came too fast"));
+            output::note(&format!(
+                "{left_out} requests at {balancer} were skipped because the request rate is too high"
+            ));
             Ok(())
         }
         request => Ok(output::line(&text(request))?),

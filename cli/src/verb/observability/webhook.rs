@@ -1,4 +1,4 @@
-//! `pontoon webhook`: URLs and e-mail addresses that hear of deployments, problems and certificates that end soon.
+//! `pontoon webhook`: alerts and events, sent to URLs and e-mail addresses.
 
 use clap::{Args, Subcommand};
 use pontoon_api::webhooks::{PutWebhook, Webhook};
@@ -10,14 +10,20 @@ use crate::session::Session;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Send events to a URL, and print the key that they are signed with
+    /// Send events to a URL, and print the signing key
     Add(AddArgs),
-    /// List the webhooks, and why the last event did not arrive
+    /// List the webhooks and their delivery errors
     List,
     /// Send a test event
-    Test { name: String },
+    Test {
+        /// Name of the webhook
+        name: String,
+    },
     /// Remove a webhook
-    Remove { name: String },
+    Remove {
+        /// Name of the webhook
+        name: String,
+    },
 }
 
 /// Arguments of `webhook add`.
@@ -25,12 +31,13 @@ pub enum Verb {
 #[command(
     after_help = "Events: deployment.live, deployment.failed, build.failed, host.lost, host.back, certificate.expiring, problem, \
                   problem.solved\n\n\
-                  The URL of an incoming webhook of Slack, Mattermost, Discord or Teams Workflows works as it is. That of an SMTP server sends e-mails: \
+                  Incoming webhook URLs of Slack, Mattermost, Discord and Teams Workflows work unchanged. An SMTP URL sends e-mail: \
                   smtps://USER:PASSWORD@HOST?to=ADDRESS"
 )]
 pub struct AddArgs {
-    /// Name of the webhook, e.g. ops; replaces the one of this name
+    /// Name of the webhook, e.g. ops; replaces an existing one with this name
     pub name: String,
+    /// URL that receives the events
     pub url: String,
     /// Send only this event; can be repeated [default: all]
     #[arg(long = "event", value_name = "EVENT")]
@@ -49,7 +56,8 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             if session.format == Format::Table {
                 // On stderr, so that stdout has only the key.
                 output::note(&format!(
-                    "added {0}; try it with `pontoon webhook test {0}`. Its requests are signed with this key, which is shown only now:",
+                    "added {0}; try it with `pontoon webhook test {0}`. Its requests are signed with this key, which \
+                     is shown only once:",
                     args.name
                 ));
             }

@@ -1,4 +1,4 @@
-//! `pontoon autoscale`: rules by which the number of an app's servos follows its load.
+//! `pontoon autoscale`: autoscaling rules, including scale to zero.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,21 +14,21 @@ use crate::session::{Session, app_of};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Set the rules of a process type
+    /// Set the autoscaling rules of a process type
     Set(SetArgs),
     /// Show the rules, the current load, why the app is or is not being scaled, and the forecast
     Show {
         #[command(flatten)]
         app: AppArg,
     },
-    /// Print what was changed, and why
+    /// Show past scaling decisions and their reasons
     Log {
         #[command(flatten)]
         app: AppArg,
     },
-    /// Report numbers of the app, such as queue=120, for rules with a metric
+    /// Report custom metrics such as queue=120, for rules with --metric
     Report(ReportArgs),
-    /// Remove the rules; the number of servos stays as it is
+    /// Turn autoscaling off; the app keeps its current number of servos
     Off {
         #[command(flatten)]
         app: AppArg,
@@ -38,7 +38,8 @@ pub enum Verb {
 /// Arguments of `autoscale set`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Each target is what one servo may have. The one that needs most servos decides: up after a minute, down after five. \
+    after_help = "Targets are per servo, and the target that needs the most servos wins. The app scales up after one \
+        minute, and down after five. \
                   pontoon.toml takes the same rules in [autoscale.web]."
 )]
 pub struct SetArgs {
@@ -47,38 +48,41 @@ pub struct SetArgs {
     /// Process type
     #[arg(long, default_value = "web")]
     pub process: ProcessName,
+    /// Minimum number of servos
     #[arg(long, default_value_t = 1)]
     pub min: u32,
+    /// Maximum number of servos
     #[arg(long)]
     pub max: u32,
-    /// Requests in flight
+    /// Target number of in-flight requests per servo
     #[arg(long, value_name = "N")]
     pub requests: Option<u32>,
-    /// CPU, in percent of the servo's own
+    /// Target CPU usage, in percent of the servo's CPU
     #[arg(long, value_name = "PERCENT")]
     pub cpu: Option<u32>,
-    /// Memory, in percent of the servo's own
+    /// Target memory usage, in percent of the servo's memory
     #[arg(long, value_name = "PERCENT")]
     pub memory: Option<u32>,
-    /// Milliseconds within which 95 % of the answers begin; starts servos only while the load grows
+    /// Target p95 time to first byte, in milliseconds; scales up only while the load grows
     #[arg(long, value_name = "MS")]
     pub response: Option<u32>,
-    /// A number that the app reports, as in queue=100; can be repeated
+    /// Target per servo for a custom metric, e.g. queue=100; can be repeated
     #[arg(long = "metric", value_name = "NAME=N", value_parser = named)]
     pub metrics: Vec<(String, u64)>,
-    /// A command that prints a metric, as in "queue=python queue_length.py"; a servo runs it each minute; can be repeated
+    /// Command that prints a custom metric, e.g. "queue=python queue_length.py"; runs in a servo every minute; can be
+    /// repeated
     #[arg(long = "command", value_name = "NAME=COMMAND", value_parser = command)]
     pub commands: Vec<(String, String)>,
-    /// At least so many servos at some times, as in "mon-fri 07:00-19:00=6"; can be repeated
+    /// Scheduled minimum number of servos, e.g. "mon-fri 07:00-19:00=6"; can be repeated
     #[arg(long = "at-least", value_name = "TIMES=N", value_parser = named)]
     pub at_least: Vec<(String, u64)>,
     /// Time zone of --at-least, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "ZONE")]
     pub timezone: Option<String>,
-    /// Have no web servos after this time without a request, such as 15m; the next request waits for one
+    /// Scale to zero after this long without a request, e.g. 15m; the next request waits for a servo to start
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub sleep_after: Option<Duration>,
-    /// Start servos before the load comes, as in the last weeks
+    /// Predictive scaling: start servos ahead of the load, based on the last weeks
     #[arg(long)]
     pub forecast: bool,
 }
@@ -88,6 +92,7 @@ pub struct SetArgs {
 pub struct ReportArgs {
     #[command(flatten)]
     pub app: AppArg,
+    /// Metrics and their current values
     #[arg(value_name = "NAME=N", value_parser = named, required = true)]
     pub values: Vec<(String, u64)>,
 }
@@ -116,7 +121,7 @@ impl SetArgs {
             response_ms: self.response,
             metrics: self.metrics.into_iter().collect(),
             commands: self.commands.into_iter().collect(),
-            at_least: at_least.ok_or_else(|| Usage("--at-least has too many servos".into()))?,
+            at_least: at_least.ok_or_else(|| Usage("the number of servos in --at-least is too large".into()))?,
             timezone: self.timezone,
             forecast: if self.forecast { ForecastMode::On } else { ForecastMode::Watch },
             sleep_after_s: self.sleep_after.map(|after| u32::try_from(after.as_secs()).unwrap_or(u32::MAX)),
@@ -136,7 +141,9 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             rules.insert(process.clone(), new);
             let changed = client.set_autoscale(&app, &rules).await?;
             output::print(format, &changed, |_| {
-                format!("{process} of {app} follows its load; `pontoon autoscale log --app {app}` shows each change")
+                format!(
+                    "autoscaling is on for {process} of {app}; `pontoon autoscale log --app {app}` shows each change"
+                )
             })?;
         }
         Verb::Show { app } => {
@@ -156,13 +163,15 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             let values: BTreeMap<String, u64> = values.into_iter().collect();
             let changed = client.report_metrics(&app_of(&app)?, &values).await?;
             output::print(format, &changed, |_| {
-                format!("reported {}", output::counted(values.len() as u64, "number"))
+                format!("reported {}", output::counted(values.len() as u64, "metric"))
             })?;
         }
         Verb::Off { app } => {
             let app = app_of(&app)?;
             let changed = client.set_autoscale(&app, &BTreeMap::new()).await?;
-            output::print(format, &changed, |_| format!("{app} keeps its number of servos from now on"))?;
+            output::print(format, &changed, |_| {
+                format!("autoscaling is off; {app} keeps its current number of servos")
+            })?;
         }
     }
     Ok(())
@@ -170,7 +179,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 
 fn show(all: &Autoscale) -> String {
     if all.rules.is_empty() {
-        return "the app has no rules; `pontoon autoscale set` makes some".to_owned();
+        return "autoscaling is off; `pontoon autoscale set` turns it on".to_owned();
     }
     let mut lines: Vec<(&str, String)> = Vec::new();
     for (process, rules) in &all.rules {
@@ -192,12 +201,12 @@ fn words(rules: &AutoscaleRules) -> String {
         rules.requests.map(|target| format!("{target} requests in flight")),
         rules.cpu.map(|target| format!("{target} % of CPU")),
         rules.memory.map(|target| format!("{target} % of memory")),
-        rules.response_ms.map(|target| format!("answers within {target} ms")),
+        rules.response_ms.map(|target| format!("p95 response time of {target} ms")),
     ];
     let metrics = rules.metrics.iter().map(|(name, target)| format!("{name} of {target}"));
     let sleeps = rules
         .sleep_after_s
-        .map(|seconds| format!("none after {} without a request", short(Duration::from_secs(seconds.into()))));
+        .map(|seconds| format!("scale to zero after {} without a request", short(Duration::from_secs(seconds.into()))));
     let times = rules.at_least.iter().map(|(times, count)| format!("at least {count} {times}"));
     for part in targets.into_iter().flatten().chain(metrics).chain(times).chain(sleeps) {
         text += "; ";
@@ -210,8 +219,8 @@ fn forecast_words(forecast: &Forecast) -> String {
     let most = forecast.hours.iter().skip(24).filter_map(|hour| hour.expected).fold(0.0, f64::max);
     let percent = |part: Option<f64>| part.map_or("unknown".to_owned(), |part| format!("{:.0} %", part * 100.0));
     format!(
-        "up to {most:.1} servos in the next two days; {}; its error was {} (\"as a week before\": {})",
-        if forecast.acts { "it acts" } else { "it only watches" },
+        "up to {most:.1} servos in the next two days; {}; forecast error {} (repeating last week: {})",
+        if forecast.acts { "used for scaling" } else { "not used for scaling" },
         percent(forecast.error),
         percent(forecast.error_of_last_week)
     )

@@ -13,10 +13,10 @@ use crate::session::Session;
 pub enum Command {
     /// Show or change the number, sites and size of an app's servos
     Scale(scale::ScaleArgs),
-    /// Let the number of an app's servos follow its load
+    /// Set up autoscaling and scale to zero for an app
     #[command(subcommand)]
     Autoscale(autoscale::Verb),
-    /// Rent machines at EC2, DigitalOcean or Hetzner, and give them back
+    /// Autoscale hosts with cloud pools at EC2, DigitalOcean or Hetzner
     #[command(subcommand)]
     Pool(pool::Verb),
 }

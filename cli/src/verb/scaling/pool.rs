@@ -1,4 +1,4 @@
-//! `pontoon pool`: machines that the cluster rents and gives back by itself.
+//! `pontoon pool`: cloud pools, whose machines the cluster launches and terminates.
 
 use clap::{Args, Subcommand, ValueEnum};
 use pontoon_api::pools::{Pool, PutPool};
@@ -12,22 +12,31 @@ use crate::silent::read_secret;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Rent machines when apps lack room, and give them back when they are superfluous
+    /// Create a pool that launches machines when apps need capacity, and terminates unneeded ones
     Create(Box<CreateArgs>),
-    /// Change how many machines a pool may have
+    /// Change the minimum or maximum size of a pool
     Resize {
+        /// Name of the pool
         name: String,
+        /// Minimum number of machines
         #[arg(long)]
         min: Option<u32>,
+        /// Maximum number of machines
         #[arg(long)]
         max: Option<u32>,
     },
     /// List the pools with their machines
     List,
-    /// Print what was done with the machines of a pool, and why
-    Log { name: String },
-    /// Remove a pool that has no machines any more
-    Remove { name: String },
+    /// Show a pool's scaling events and their reasons
+    Log {
+        /// Name of the pool
+        name: String,
+    },
+    /// Remove an empty pool
+    Remove {
+        /// Name of the pool
+        name: String,
+    },
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -39,39 +48,41 @@ pub enum ProviderArg {
 
 /// Arguments of `pool create`.
 #[derive(Debug, Args)]
-#[command(
-    after_help = "The same name again changes the pool; with another type, image or region, its machines are replaced one by one.\n\n\
+#[command(after_help = "Run it again with the same name to update the pool. A new type, image or region replaces its \
+        machines one at a time.\n\n\
                   For EC2, the keys come from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, if set, AWS_SESSION_TOKEN. For the others, the API \
-                  token is asked for, or read from standard input with --token-stdin."
-)]
+                  token is asked for, or read from standard input with --token-stdin.")]
 pub struct CreateArgs {
     /// Name of the pool; its machines are called NAME-1, NAME-2 …
     pub name: String,
+    /// Cloud provider
     #[arg(long, value_enum)]
     pub provider: ProviderArg,
     /// Site of the machines
     #[arg(long)]
     pub site: SiteName,
-    /// Region as the provider calls it, such as eu-central-1, fra1 or fsn1
+    /// Region of the provider, e.g. eu-central-1, fra1 or fsn1
     #[arg(long)]
     pub region: String,
-    /// Type as the provider calls it, such as t3.small, s-2vcpu-4gb or cx22
+    /// Instance type, e.g. t3.small, s-2vcpu-4gb or cx22
     #[arg(long = "type", value_name = "TYPE")]
     pub kind: String,
-    /// Image with Debian 12 or Ubuntu 22.04, or newer: an AMI, or the provider's name
+    /// Image with Debian 12 or Ubuntu 22.04, or newer: an AMI, or the provider's image name
     #[arg(long)]
     pub image: String,
+    /// Minimum number of machines
     #[arg(long, default_value_t = 0)]
     pub min: u32,
+    /// Maximum number of machines
     #[arg(long)]
     pub max: u32,
-    /// Setting of the provider: subnet, security_group and key (EC2), ssh_key (others); can be repeated
+    /// Provider-specific option: subnet, security_group and key (EC2), ssh_key (others); can be repeated
     #[arg(long = "option", value_name = "NAME=VALUE")]
     pub options: Vec<String>,
-    /// Another URL of the provider's API
+    /// Custom URL of the provider's API
     #[arg(long, value_name = "URL")]
     pub endpoint: Option<String>,
-    /// Rent and give back nothing; `pontoon pool log NAME` tells what would be done
+    /// Do not launch or terminate machines; `pontoon pool log NAME` shows what would happen
     #[arg(long)]
     pub dry_run: bool,
     /// Read the provider's API token from standard input
@@ -93,8 +104,9 @@ impl CreateArgs {
         let options = self.options.iter().map(pair).collect::<Result<_, Usage>>()?;
         let (account, secret) = match provider {
             Provider::Ec2 => {
-                let variable =
-                    |name: &str| std::env::var(name).map_err(|_| Usage(format!("set {name} to your key at EC2")));
+                let variable = |name: &str| {
+                    std::env::var(name).map_err(|_| Usage(format!("an EC2 pool needs AWS credentials: set {name}")))
+                };
                 (Some(variable("AWS_ACCESS_KEY_ID")?), variable("AWS_SECRET_ACCESS_KEY")?)
             }
             _ => (None, read_secret("Token", self.token_stdin)?.trim().to_owned()),
@@ -119,7 +131,9 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
                      terminate machines; run this command again with new ones before that, or use permanent keys",
                 );
             }
-            output::print(format, &changed, |_| format!("`pontoon pool list` shows the machines of {name}"))?;
+            output::print(format, &changed, |_| {
+                format!("saved the pool {name}; `pontoon pool list` shows its machines")
+            })?;
         }
         Verb::Resize { name, min, max } => {
             let pool = find(session, &name).await?;
@@ -149,7 +163,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 
 async fn find(session: &Session, name: &str) -> anyhow::Result<Pool> {
     let pool = session.client.pools().await?.into_iter().find(|pool| pool.name == name);
-    pool.ok_or_else(|| anyhow::anyhow!("there is no pool {name}; `pontoon pool list` shows those that there are"))
+    pool.ok_or_else(|| anyhow::anyhow!("there is no pool {name}; `pontoon pool list` lists the pools"))
 }
 
 fn list(pools: &[Pool]) -> String {

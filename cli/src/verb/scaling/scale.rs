@@ -24,7 +24,7 @@ const CRASH_LOOP: u32 = 2;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  pontoon scale 3\n  pontoon scale web=2 worker=1 --memory 256M\n  \
-                        pontoon scale 0 --site home.attic=1 --site do.nyc3=2\n  pontoon scale        (shows the current scale)")]
+                        pontoon scale 0 --site home.attic=1 --site do.nyc3=2\n  pontoon scale        # shows the current scale")]
 pub struct ScaleArgs {
     /// Number of servos, of `web` or of the named process type, on any site
     #[arg(value_name = "N | PROCESS=N")]
@@ -163,7 +163,7 @@ async fn until_scaled(client: &Client, app: &AppName, processes: &[ProcessName])
             text = format!("{text}; waiting: {}", now.waiting.join("; "));
         }
         if started.elapsed() > SCALE_TIMEOUT {
-            bail!("not done after {} s: {text}. The cluster keeps trying", SCALE_TIMEOUT.as_secs());
+            bail!("timed out after {} s: {text}. The cluster keeps trying", SCALE_TIMEOUT.as_secs());
         }
         progress.now(&text);
         tokio::time::sleep(wait::POLL).await;

@@ -1,4 +1,4 @@
-//! `pontoon access`: redirects to or from `www.`, and a password in front of an app.
+//! `pontoon access`: redirects to or from `www.`, and basic auth.
 
 use std::io::{self, IsTerminal};
 
@@ -15,18 +15,18 @@ use crate::silent::ask_silently;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Show the redirect and the user name, if set
+    /// Show the www redirect and the basic auth user
     Show(AppArg),
-    /// Redirect example.org to www.example.org or the other way round; the app needs both domains
+    /// Redirect example.org to www.example.org or vice versa; the app needs both domains
     Www(WwwArgs),
-    /// Protect the app with a user name and a password
+    /// Protect the app with HTTP basic auth
     Password(PasswordArgs),
 }
 
 /// Arguments of `access www`.
 #[derive(Debug, Args)]
 pub struct WwwArgs {
-    /// What to do with `www.`
+    /// Direction of the redirect
     pub what: WwwChange,
     #[command(flatten)]
     pub app: AppArg,
@@ -38,17 +38,17 @@ pub enum WwwChange {
     Add,
     /// Redirect www.example.org to example.org
     Remove,
-    /// Serve the app at both
+    /// Serve the app at both names, without a redirect
     Off,
 }
 
 /// Arguments of `access password`.
 #[derive(Debug, Args)]
 pub struct PasswordArgs {
-    /// The user name; the password is read from the terminal or from standard input
+    /// User name; the password is read from the terminal or from standard input
     #[arg(required_unless_present = "off")]
     pub user: Option<String>,
-    /// Remove the password
+    /// Turn basic auth off
     #[arg(long, conflicts_with = "user")]
     pub off: bool,
     #[command(flatten)]
@@ -63,26 +63,28 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Www(WwwArgs { what, app }) => {
             let (www, message) = match what {
-                WwwChange::Add => (Some(Www::Add), "example.org redirects to www.example.org, where the app has both"),
-                WwwChange::Remove => {
-                    (Some(Www::Remove), "www.example.org redirects to example.org, where the app has both")
-                }
+                WwwChange::Add => (
+                    Some(Www::Add),
+                    "example.org redirects to www.example.org, for each domain that the app has in both forms",
+                ),
+                WwwChange::Remove => (
+                    Some(Www::Remove),
+                    "www.example.org redirects to example.org, for each domain that the app has in both forms",
+                ),
                 WwwChange::Off => (None, "no redirect: example.org and www.example.org both serve the app"),
             };
             (app, ChangeAccess { www: Some(www), ..ChangeAccess::default() }, message)
         }
-        Verb::Password(PasswordArgs { app, off: true, .. }) => (
-            app,
-            ChangeAccess { login: Some(None), ..ChangeAccess::default() },
-            "the app no longer asks for a password",
-        ),
+        Verb::Password(PasswordArgs { app, off: true, .. }) => {
+            (app, ChangeAccess { login: Some(None), ..ChangeAccess::default() }, "basic auth is off")
+        }
         Verb::Password(PasswordArgs { user, app, .. }) => {
             let user = user.unwrap_or_default();
             if user.is_empty() || user.contains(':') {
                 return Err(Usage("a user name must not be empty or contain a colon".into()).into());
             }
             let login = format!("{user}:{}", read_password(&user)?);
-            let message = "the app asks for this user name and password from now on";
+            let message = "basic auth is on: the app now requires this user name and password";
             (app, ChangeAccess { login: Some(Some(login)), ..ChangeAccess::default() }, message)
         }
     };

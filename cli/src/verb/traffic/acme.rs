@@ -1,4 +1,4 @@
-//! `pontoon acme`: certificates that the cluster orders by itself.
+//! `pontoon acme`: automatic certificates.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -51,7 +51,7 @@ pub struct SetArgs {
     /// HMAC key for external account binding, or @FILE
     #[arg(long, value_name = "KEY", requires = "eab_kid")]
     pub eab_hmac: Option<String>,
-    /// Host name to order no certificate for; can be repeated
+    /// Do not order a certificate for this host name; can be repeated
     #[arg(long, value_name = "HOST")]
     pub except: Vec<String>,
     /// Agree to the authority's terms of service
@@ -110,7 +110,7 @@ async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
 
 fn show(acme: &Acme) -> String {
     let head = match acme.on {
-        false => "no certificates are ordered; `pontoon acme set` turns it on".to_owned(),
+        false => "automatic certificates are off; `pontoon acme set` turns them on".to_owned(),
         true => {
             let account = match (&acme.account, &acme.error) {
                 (_, Some(error)) => error.clone(),
@@ -139,7 +139,7 @@ fn show(acme: &Acme) -> String {
 /// The certificate of a host name, in a few words.
 pub(super) fn state(one: &NamedCertificate) -> String {
     let ends = || match one.ends.map(|ends| ends.checked_sub(clock::unix_millis())) {
-        Some(Some(left)) => format!(", ends in {}", short(Duration::from_millis(left))),
+        Some(Some(left)) => format!(", expires in {}", short(Duration::from_millis(left))),
         _ => String::new(),
     };
     match one.certificate {
@@ -205,14 +205,14 @@ mod tests {
             except:     x.a.b
 
             HOST    CERTIFICATE                             NEXT ORDER   LAST ERROR
-            a.b     ordered, ends in 60d                    in 10m       -
+            a.b     ordered, expires in 60d                 in 10m       -
             b.b     none yet: order failed                  in 10m       port 80 cannot be reached
             *.c.b   none: upload one (`pontoon cert add`)   -            -
-            d.b     uploaded, ends in 9d                    -            -
+            d.b     uploaded, expires in 9d                 -            -
             x.a.b   -                                       -            -"#]]
         .assert_eq(&show(&acme));
         acme.names.clear();
         acme.on = false;
-        assert!(show(&acme).starts_with("no certificates are ordered; `pontoon acme set`"), "{}", show(&acme));
+        assert!(show(&acme).starts_with("automatic certificates are off; `pontoon acme set`"), "{}", show(&acme));
     }
 }

@@ -24,7 +24,7 @@ pub enum Verb {
     List,
     /// Remove a certificate
     Remove {
-        /// Its fingerprint, or the first digits of it, as in `pontoon cert list`
+        /// Fingerprint of the certificate, or a prefix of it, from `pontoon cert list`
         #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
         fingerprint: String,
     },

@@ -19,8 +19,11 @@ pub enum Verb {
     Add(DomainArgs),
     /// Remove a domain from an app
     Remove(DomainArgs),
-    /// Check whether the DNS record of a domain leads to the cluster
-    Check { domain: String },
+    /// Check whether a domain's DNS records point to the cluster
+    Check {
+        /// Domain to check, e.g. shop.example.org
+        domain: String,
+    },
     /// List the domains of all apps, or of one
     #[command(mut_arg("app", |app| app.help("List only the domains of this app")))]
     List {
@@ -32,7 +35,7 @@ pub enum Verb {
 /// Arguments of `domain add` and `domain remove`.
 #[derive(Debug, Args)]
 pub struct DomainArgs {
-    /// Domain such as shop.example.org or *.example.org, with a path to serve only that, as in example.org/shop
+    /// Domain such as shop.example.org or *.example.org, optionally with a path prefix, as in example.org/shop
     pub domain: String,
     #[command(flatten)]
     pub app: AppArg,
@@ -49,7 +52,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Check { domain } => {
             let check = session.client.check_dns(parse(&domain)?.host()).await?;
             output::print(session.format, &check, |check| check.text.clone())?;
-            if check.leads_here { Ok(()) } else { bail!("the DNS does not lead to a known balancer") }
+            if check.leads_here { Ok(()) } else { bail!("the DNS records do not point to a known balancer") }
         }
         Verb::List { app } => {
             let domains = session.client.domains(app.app.as_ref()).await?;
@@ -90,7 +93,7 @@ fn normalize(given: &str) -> Result<String, String> {
     let host = authority.strip_suffix(":443").or_else(|| authority.strip_suffix(":80")).unwrap_or(authority);
     if url.is_some() && (host.contains(':') || path.len() > 1) {
         let host = host.split(':').next().unwrap_or(host);
-        return Err(format!("{given:?} is the URL of a page or a port; give the host name alone: {host}"));
+        return Err(format!("{given:?} includes a path or a port; give the host name alone: {host}"));
     }
     if text.contains([',', ';', ' ']) {
         return Err(format!("{given:?} is more than one domain; add them one by one"));
@@ -99,8 +102,8 @@ fn normalize(given: &str) -> Result<String, String> {
         true => host.to_owned(),
         false => {
             let (wildcard, name) = host.strip_prefix("*.").map_or(("", host), |name| ("*.", name));
-            let name =
-                idna::domain_to_ascii(name).map_err(|_| format!("{given:?} has letters that no host name may have"))?;
+            let name = idna::domain_to_ascii(name)
+                .map_err(|_| format!("{given:?} contains characters that are not allowed in a host name"))?;
             format!("{wildcard}{name}")
         }
     };
@@ -124,10 +127,7 @@ fn records(host: &str, balancers: &[Balancer]) -> String {
     }
     let record = |ip: &std::net::IpAddr| format!("    {host}. {} {ip}", if ip.is_ipv4() { "A" } else { "AAAA" });
     let lines: Vec<String> = addresses.iter().map(record).collect();
-    format!(
-        "create these DNS records (with the balancers' public addresses, if they have others):\n\n{}\n",
-        lines.join("\n")
-    )
+    format!("create these DNS records (use the balancers' public addresses if they differ):\n\n{}\n", lines.join("\n"))
 }
 
 fn list(domains: &[Domain]) -> String {
@@ -185,7 +185,7 @@ mod tests {
         };
         let all = [balancer("192.0.2.1:80"), balancer("192.0.2.1:8080"), balancer("[2001:db8::1]:80")];
         expect![[r#"
-            create these DNS records (with the balancers' public addresses, if they have others):
+            create these DNS records (use the balancers' public addresses if they differ):
 
                 a.example. A 192.0.2.1
                 a.example. AAAA 2001:db8::1

@@ -42,7 +42,7 @@ pub struct SetArgs {
 
 #[derive(Debug, Args)]
 pub struct MaintenanceArgs {
-    /// With `on`, every request is answered with the maintenance page
+    /// With `on`, every request gets the maintenance page
     pub state: Switch,
     #[command(flatten)]
     pub app: AppArg,
@@ -140,8 +140,8 @@ pub async fn maintenance(session: &Session, args: MaintenanceArgs) -> anyhow::Re
     let change = ChangeTraffic::from([("maintenance".to_owned(), json!(on))]);
     let changed = session.client.change_traffic(&app, &change).await?;
     let message = match on {
-        true => format!("{app} is in maintenance; `pontoon maintenance off --app {app}` ends it"),
-        false => format!("{app} is not in maintenance"),
+        true => format!("{app} is in maintenance mode; `pontoon maintenance off --app {app}` turns it off"),
+        false => format!("{app} is not in maintenance mode"),
     };
     Ok(output::print(session.format, &changed, |_| message)?)
 }
@@ -153,7 +153,7 @@ fn parse(text: &str) -> anyhow::Result<(String, Value)> {
         .ok_or_else(|| usage(format!("{text:?} is not a setting; write NAME=VALUE, for example affinity=on")))?;
     let Some((_, field, kind)) = SETTINGS.iter().find(|setting| setting.0 == name) else {
         let known: Vec<_> = SETTINGS.iter().map(|setting| setting.0).collect();
-        return Err(usage(format!("{name:?} is not a setting; there are: {}", known.join(", "))));
+        return Err(usage(format!("{name:?} is not a setting; valid settings: {}", known.join(", "))));
     };
     if value.is_empty() {
         return Ok(((*field).to_owned(), Value::Null));
@@ -171,7 +171,7 @@ fn page(name: &str, path: &str) -> anyhow::Result<String> {
     let cannot_read = || format!("cannot read {path} for {name}");
     let most = pontoon_model::Traffic::MOST_PAGE_BYTES as u64;
     // The same message as the API's, without uploading the whole file first.
-    let too_long = |length: String| Usage(format!("{name} has {length} bytes; the most is {most}"));
+    let too_long = |length: String| Usage(format!("{name} has {length} bytes; the limit is {most}"));
     let file = File::open(path).with_context(cannot_read)?;
     let metadata = file.metadata().with_context(cannot_read)?;
     if metadata.is_file() && metadata.len() > most {
@@ -244,11 +244,11 @@ fn millis(text: &str) -> Result<u64, String> {
         return Ok(0);
     }
     match text.strip_suffix("ms").filter(|number| digits(number)) {
-        Some(number) => number.parse().map_err(|_| format!("{text:?} is too long a time")),
+        Some(number) => number.parse().map_err(|_| format!("{text:?} is too long a duration")),
         None => {
-            let time =
-                parse_duration(text).map_err(|_| format!("{text:?} is not a time; write for example 500ms or 10s"))?;
-            u64::try_from(time.as_millis()).map_err(|_| format!("{text:?} is too long a time"))
+            let time = parse_duration(text)
+                .map_err(|_| format!("{text:?} is not a duration; write for example 500ms or 10s"))?;
+            u64::try_from(time.as_millis()).map_err(|_| format!("{text:?} is too long a duration"))
         }
     }
 }
@@ -296,13 +296,13 @@ mod tests {
         for (name, bytes) in [("maintenance_page", 70_000_u64), ("error_page", 1 << 40)] {
             File::create(&path).unwrap().set_len(bytes).unwrap();
             let error = typed(name).unwrap_err();
-            assert_eq!(error.to_string(), format!("{name} has {bytes} bytes; the most is 65536"));
+            assert_eq!(error.to_string(), format!("{name} has {bytes} bytes; the limit is 65536"));
             assert!(error.is::<Usage>());
         }
         File::create(&path).unwrap().set_len(65_536).unwrap();
         assert_eq!(typed("error_page").unwrap().1, json!("\0".repeat(65_536)));
         let error = parse("error_page=@/dev/zero").unwrap_err().to_string();
-        assert_eq!(error, "error_page has more than 65536 bytes; the most is 65536");
+        assert_eq!(error, "error_page has more than 65536 bytes; the limit is 65536");
     }
 
     #[test]
@@ -336,9 +336,9 @@ mod tests {
         }
         for (bad, part) in [
             ("affinity", "write NAME=VALUE"),
-            ("colour=red", "there are: affinity"),
+            ("colour=red", "valid settings: affinity"),
             ("affinity=maybe", "neither on nor off"),
-            ("hold=long", "not a time"),
+            ("hold=long", "not a duration"),
             ("body=big", "not a size"),
             ("rate=-1", "not a number"),
         ] {

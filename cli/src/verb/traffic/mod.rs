@@ -27,7 +27,7 @@ pub enum Command {
     /// Show or change an app's traffic settings, such as timeouts, retries and limits
     #[command(subcommand)]
     Http(http::Verb),
-    /// Redirect between example.org and www.example.org, or protect an app with a password
+    /// Set up basic auth or a www redirect for an app
     #[command(subcommand)]
     Access(access::Verb),
     /// Turn an app's maintenance page on or off

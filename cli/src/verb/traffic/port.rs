@@ -47,7 +47,7 @@ pub struct AddArgs {
     /// Close connections that were idle for this long, e.g. 10m [default: never]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub idle: Option<Duration>,
-    /// Maximum of simultaneous connections per balancer
+    /// Maximum number of concurrent connections per balancer
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(connections()))]
     pub connections: u32,
 }
@@ -66,7 +66,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             let row =
                 row.ok_or_else(|| anyhow::anyhow!("no app has port {port}; `pontoon port list` shows all ports"))?;
             let changed = session.client.remove_port(&row.app, port).await?;
-            let message = format!("port {port} no longer leads to {} of {}", row.process, row.app);
+            let message = format!("port {port} no longer forwards to {} of {}", row.process, row.app);
             Ok(output::print(session.format, &changed, |_| message)?)
         }
         Verb::List { app } => {

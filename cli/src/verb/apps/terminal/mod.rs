@@ -118,7 +118,7 @@ impl Session<'_> {
         output.finish().await?;
         match ended? {
             End::Exit(code) => Ok(code),
-            End::GivenUp => Err(Interrupted("the command was told to end".to_owned()).into()),
+            End::GivenUp => Err(Interrupted("asked the command to stop".to_owned()).into()),
         }
     }
 
@@ -192,7 +192,7 @@ impl Session<'_> {
                 }
                 *socket = None;
                 self.forget_unprocessed();
-                local::note(&format!("{error}; trying to reconnect, Ctrl-C gives up"));
+                local::note(&format!("{error}; trying to reconnect (Ctrl-C to quit)"));
                 connecting = Some(reconnect(client, self.entry.clone(), self.opening.clone()));
             }
         }

@@ -54,7 +54,9 @@ fn rules(id: &str) -> anyhow::Result<Option<Gitignore>> {
         let name = format!("{id}:{file}");
         let Ok(size) = git(&["cat-file", "-s", &name], "") else { continue };
         if size.parse::<u64>()? > MAX_RULES {
-            bail!("{file} has {size} bytes, and {MAX_RULES} are allowed: write patterns such as *.log, not every name");
+            bail!(
+                "{file} has {size} bytes, but the limit is {MAX_RULES}: use patterns such as *.log instead of listing every file"
+            );
         }
         let rules = rules_of(&git(&["cat-file", "blob", &name], "")?, is_dockers);
         return rules.map(Some).with_context(|| format!("cannot use {file}"));
@@ -75,7 +77,7 @@ fn repack(tar: impl Read, rules: Option<&Gitignore>) -> anyhow::Result<Commit> {
             continue;
         }
         unpacked += entry.size();
-        ensure!(unpacked <= MAX_UNPACKED.0, "the files of the commit have more than {MAX_UNPACKED}");
+        ensure!(unpacked <= MAX_UNPACKED.0, "the files of the commit exceed the size limit of {MAX_UNPACKED}");
         if rules.is_some_and(|rules| leave_out(rules, &path, kind.is_dir())) {
             ignored.push(path);
             continue;

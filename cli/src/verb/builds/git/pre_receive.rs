@@ -40,12 +40,12 @@ pub(super) async fn run(session: &Session, args: HookArgs) -> anyhow::Result<()>
     };
     let lock = deploy::lock_file()?;
     if lock.try_lock().is_err() {
-        bail!("another push to {app} is being deployed; push again when it has ended");
+        bail!("another push to {app} is being deployed; push again when it has finished");
     }
     let packed = deploy::packed(update.new)?;
     // Otherwise git would refuse the push after the deploy.
     let current = git(&["rev-parse", "--quiet", "--verify", update.name], "").unwrap_or_default();
-    ensure!(current == existing(update.old), "somebody else has pushed to {app} meanwhile; push again");
+    ensure!(current == existing(update.old), "someone else pushed to {app} in the meantime; push again");
     deploy::run(session, &app, packed).await
 }
 

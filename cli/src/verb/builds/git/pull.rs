@@ -33,7 +33,7 @@ pub(super) async fn run(session: &Session, PullArgs { app, url, branch }: PullAr
     git(&["fetch", "--quiet", "--depth=1", "--no-tags", "--", &url, &format!("+refs/heads/{branch}:{FETCHED}")], "")?;
     let new = git(&["rev-parse", FETCHED], "")?;
     if git(&["rev-parse", "--quiet", "--verify", DEPLOYED], "").is_ok_and(|old| old == new) {
-        output::note(&format!("{branch} is deployed already"));
+        output::note(&format!("{branch} is already deployed"));
         return Ok(());
     }
     deploy::run(session, &app, deploy::packed(&new)?).await?;

@@ -49,7 +49,8 @@ pub async fn add(session: &Session, args: &RemoteArgs) -> anyhow::Result<()> {
     if let Ok(other) = git(&["config", "--local", "--get", &format!("remote.{name}.url")], "")
         && !other.contains(&format!("://{USER}@"))
     {
-        let message = format!("the remote {name} leads to {other}; choose another name: `pontoon git remote NAME`");
+        let message =
+            format!("the remote {name} already points to {other}; choose another name: `pontoon git remote NAME`");
         return Err(Usage(message).into());
     }
     let ca = client.authorities().filter(|_| route.scheme == "https").map(|ca| save_ca(&ca)).transpose()?;
@@ -79,7 +80,7 @@ pub async fn add(session: &Session, args: &RemoteArgs) -> anyhow::Result<()> {
 /// The way to the controllers at `urls`, the first of which has answered.
 fn route(urls: &[String], lacks_address: bool) -> anyhow::Result<Route> {
     let urls: Vec<Url> = urls.iter().filter_map(|url| Url::parse(url).ok()).collect();
-    let first = urls.first().context("the controllers have not told their addresses")?;
+    let first = urls.first().context("the controllers did not report their addresses")?;
     let (scheme, port) = (first.scheme().to_owned(), first.port_or_known_default().unwrap_or(443));
     if !lacks_address {
         return Ok(Route { scheme, host: format!("{}:{port}", first.host_str().unwrap_or_default()), resolve: None });

@@ -25,7 +25,8 @@ pub struct WebhookArgs {
 pub async fn create(session: &Session, args: &WebhookArgs) -> anyhow::Result<()> {
     let (client, app) = (&session.client, app_of(&args.app)?);
     client.app(&app).await?;
-    let controller = client.known_urls().into_iter().next().context("the controllers have not told their addresses")?;
+    let controller =
+        client.known_urls().into_iter().next().context("the controllers did not report their addresses")?;
     let controller = Url::parse(&controller)?;
     let request = CreateToken {
         name: Some(format!("webhook of {app}")),
@@ -37,7 +38,7 @@ pub async fn create(session: &Session, args: &WebhookArgs) -> anyhow::Result<()>
     let done = serde_json::json!({ "url": url.as_str(), "token": made.row.id });
     output::print(session.format, &done, |_| url.to_string())?;
     output::note(&format!(
-        "add this URL as a webhook for pushes, in the repository's settings; it is shown only now, and ends with \
+        "add this URL as a webhook for pushes, in the repository's settings; it is shown only once. To disable it, run \
          `pontoon token revoke {}`",
         made.row.id
     ));

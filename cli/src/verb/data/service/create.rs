@@ -29,24 +29,24 @@ pub struct CreateArgs {
     pub attach: Option<AppName>,
     #[command(flatten)]
     pub how: AttachArgs,
-    /// Its memory, e.g. 1G; `pontoon scale` changes it later
+    /// Memory of the service, e.g. 1G; `pontoon scale` changes it later
     #[arg(long, value_name = "SIZE")]
     pub memory: Option<MemoryBytes>,
-    /// The host for its data
+    /// Host that stores its data
     #[arg(long)]
     pub host: Option<HostName>,
-    /// Read its password from this file, or with - from standard input [default: a random password]
+    /// Read its password from this file, or - for standard input [default: a random password]
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 pub struct StandbyArgs {
-    /// The service to follow
+    /// Service to replicate
     pub primary: AppName,
     /// Name of the standby [default: PRIMARY-standby]
     pub name: Option<AppName>,
-    /// Its host [default: one in another site, if possible]
+    /// Host of the standby [default: one in another site, if possible]
     #[arg(long)]
     pub host: Option<HostName>,
 }
@@ -121,7 +121,9 @@ async fn create(session: &Session, service: &CreateService, own: Option<Packed>)
     let starting = async {
         let build = match (created.build, own) {
             (Some(id), _) => wait::appeared(async || client.build(name, id).await).await?,
-            (None, own) => deploy::start_build(client, name, &own.context("the cluster has started no build")?).await?,
+            (None, own) => {
+                deploy::start_build(client, name, &own.context("the cluster did not start a build")?).await?
+            }
         };
         deploy::until_live(client, name, build).await.map(drop)
     };

@@ -24,7 +24,7 @@ const APPEAR_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct RestoreArgs {
     /// Number of the snapshot, as in `pontoon volume show` [default: the newest]
     pub snapshot: Option<u32>,
-    /// The host to restore on [default: the current one, if it is up]
+    /// Host to restore on [default: the current one, if it is up]
     #[arg(long, value_name = "HOST")]
     pub to: Option<HostName>,
     #[command(flatten)]
@@ -47,7 +47,8 @@ pub(crate) async fn snapshot(session: &Session, app: &AppName) -> anyhow::Result
     output::print(session.format, made, |_| done)?;
     if data.volumes.iter().any(|volume| made.location.place == Place::Host(volume.host.clone())) {
         output::note(
-            "warning: that is the host of the volumes, so both can be lost together; add a host, or run `pontoon backups set`",
+            "warning: the snapshot is on the same host as the volumes, so both can be lost together; add a host, or \
+             run `pontoon backups set`",
         );
     }
     Ok(())
@@ -59,8 +60,7 @@ pub(crate) async fn restore(session: &Session, app: &AppName, args: RestoreArgs)
     let chosen =
         chosen.with_context(|| format!("{app} has no such snapshot; see `pontoon volume show --app {app}`"))?;
     let (snapshot, time) = (chosen.number, clock::rfc3339(chosen.at.0 / 1000));
-    let effect =
-        format!("takes {app} back to {time} ({}), without what was written since", super::ago(Some(chosen.at)));
+    let effect = format!("restores {app} to {time} ({}) and discards later writes", super::ago(Some(chosen.at)));
     args.yes.confirm(app, &effect)?;
     let data = run(session, app, VolumeAction::Restore { snapshot, to: args.to }).await?;
     let done = format!(
@@ -119,7 +119,7 @@ async fn until_ended(session: &Session, app: &AppName, id: u64, progress: &Progr
         }
         tokio::time::sleep(POLL).await;
     }
-    bail!("the cluster no longer knows this task; see `pontoon volume show --app {app}`")
+    bail!("the cluster has no record of this task; see `pontoon volume show --app {app}`")
 }
 
 async fn until_running(session: &Session, name: &AppName) -> anyhow::Result<()> {

@@ -26,7 +26,7 @@ pub async fn run(args: &AdminTokenArgs, format: Format) -> anyhow::Result<()> {
     let id = create_admin_token(&Config::load(&args.config)?, &token).await?;
     if format == Format::Table {
         output::note(&format!(
-            "created admin token {id}, which is shown only now; log in with `pontoon login URL`\n\
+            "created admin token {id}, which is shown only once; log in with `pontoon login URL`\n\
              the lost token is still valid: find it with `pontoon token list`, then run `pontoon token revoke ID`"
         ));
     }

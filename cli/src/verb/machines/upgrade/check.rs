@@ -34,14 +34,14 @@ fn show(upgrade: &Upgrade, version: &str, level: u32) -> String {
     let mut text = table(["ROLE", "NAME", "VERSION", "READS"], upgrade.running.iter().map(row));
     text.push_str(&format!("\n\n{}\n", effect(upgrade.feature_level, version, level)));
     for obstacle in &upgrade.obstacles {
-        text.push_str(&format!("in the way: {obstacle}\n"));
+        text.push_str(&format!("blocker: {obstacle}\n"));
     }
     for warning in &upgrade.warnings {
         text.push_str(&format!("warning: {warning}\n"));
     }
     if upgrade.obstacles.is_empty() {
         text.push_str(
-            "nothing is in the way: `pontoon upgrade FILE` installs another version on one machine after the other\n",
+            "the cluster can be upgraded: `pontoon upgrade FILE` installs another version, one machine at a time\n",
         );
     }
     text
@@ -52,14 +52,15 @@ fn effect(now: u32, version: &str, level: u32) -> String {
     match level.cmp(&now) {
         std::cmp::Ordering::Greater => format!(
             "this is version {version}, which reads feature levels up to {level}; the cluster is at {now}. Once all controllers \
-             run it, the level rises by itself, and from then on no controller can go back to an older version"
+             run it, the level rises automatically, and after that no controller can be downgraded"
         ),
         std::cmp::Ordering::Equal => format!(
-            "this is version {version}, which reads feature levels up to {level}, as the cluster has: every controller can go back"
+            "this is version {version}, which reads feature levels up to {level}, the cluster's current level: every \
+             controller can still be downgraded"
         ),
         std::cmp::Ordering::Less => format!(
-            "this is version {version}, which reads feature levels up to {level} only. The cluster is at {now}, so it cannot take \
-             part: a newer version is needed"
+            "this is version {version}, which reads feature levels up to {level} only. The cluster is at {now}, so \
+             this version cannot join it: use a newer one"
         ),
     }
 }
@@ -100,8 +101,8 @@ mod tests {
             agent                     attic   0.1.0     -
             balancer                  lb      unknown   -
 
-            this is version 0.2.0, which reads feature levels up to 4; the cluster is at 3. Once all controllers run it, the level rises by itself, and from then on no controller can go back to an older version
-            in the way: controller east does not answer
+            this is version 0.2.0, which reads feature levels up to 4; the cluster is at 3. Once all controllers run it, the level rises automatically, and after that no controller can be downgraded
+            blocker: controller east does not answer
             warning: the feature level is 3
         "#]].assert_eq(&show(&upgrade(), "0.2.0", 4));
     }
@@ -110,7 +111,7 @@ mod tests {
     fn a_version_that_is_too_old_is_an_obstacle() {
         assert!(too_old(3, 2).is_some_and(|why| why.contains("is at feature level 3")));
         assert_eq!((too_old(3, 3), too_old(3, 4)), (None, None));
-        assert!(effect(3, "0.1.0", 2).contains("cannot take part"));
-        assert!(effect(3, "0.1.0", 3).contains("can go back"));
+        assert!(effect(3, "0.1.0", 2).contains("cannot join"));
+        assert!(effect(3, "0.1.0", 3).contains("can still be downgraded"));
     }
 }

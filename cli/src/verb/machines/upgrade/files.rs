@@ -45,15 +45,15 @@ fn recognize(head: &[u8], name: &str) -> anyhow::Result<(Kind, &'static str)> {
         [0x7f, b'E', b'L', b'F', .., low, high] if head.len() == 20 => match u16::from_le_bytes([*low, *high]) {
             62 => Ok((Kind::Program, "x86_64")),
             183 => Ok((Kind::Program, "aarch64")),
-            _ => bail!("it is a program for another architecture than amd64 and arm64"),
+            _ => bail!("it is a binary for another architecture; only amd64 and arm64 are supported"),
         },
         [b'!', b'<', b'a', b'r', b'c', b'h', b'>', ..] => match name.trim_end_matches(".deb").rsplit_once('_') {
             Some((_, "amd64")) => Ok((Kind::Package, "x86_64")),
             Some((_, "arm64")) => Ok((Kind::Package, "aarch64")),
             _ => bail!("the name of a package must end with _amd64.deb or _arm64.deb"),
         },
-        [0x1f, 0x8b, ..] => bail!("it is an archive: unpack it, and name bin/pontoon from it"),
-        _ => bail!("it is neither a Debian package nor a program for Linux"),
+        [0x1f, 0x8b, ..] => bail!("it is an archive: unpack it, and pass its bin/pontoon"),
+        _ => bail!("it is neither a Debian package nor a Linux binary"),
     }
 }
 

@@ -40,8 +40,8 @@ pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
     let releases = args.files.iter().map(|path| files::open(path)).collect::<anyhow::Result<Vec<_>>>()?;
     let before = client.upgrade().await?;
     if !(before.obstacles.is_empty() || args.force) {
-        let found = before.obstacles.join("\nin the way: ");
-        bail!("nothing was changed.\nin the way: {found}\n--force upgrades nevertheless");
+        let found = before.obstacles.join("\nblocker: ");
+        bail!("nothing was changed.\nblocker: {found}\nadd --force to upgrade anyway");
     }
     let machines = survey(&args.ssh, in_order(client, &before).await?, &releases).await?;
     let progress = Progress::start();
@@ -81,7 +81,7 @@ async fn survey<'a>(ssh: &Ssh, roles: Vec<Role>, releases: &'a [Release]) -> any
         let name = &role.1;
         let said = ssh.run(name, &ssh::as_root(SCRIPT, &["about", &role.0])).await?;
         let [architecture, kind, program, id] = said.split_whitespace().collect::<Vec<_>>()[..] else {
-            bail!("{name} said this about itself, which makes no sense: {said}");
+            bail!("{name} sent an unexpected description of itself: {said}");
         };
         if let Some(known) = machines.iter_mut().find(|machine| machine.id == id) {
             known.roles.push(role);
@@ -96,8 +96,8 @@ async fn survey<'a>(ssh: &Ssh, roles: Vec<Role>, releases: &'a [Release]) -> any
 
 fn choose<'a>(releases: &'a [Release], name: &str, architecture: &str, kind: &str) -> anyhow::Result<&'a Release> {
     let (wanted, what) = match kind {
-        "package" => (Kind::Package, "has Pontoon from the Debian package, and needs one"),
-        _ => (Kind::Program, "has Pontoon from the archive, and needs its bin/pontoon"),
+        "package" => (Kind::Package, "was installed from the Debian package, and needs a package"),
+        _ => (Kind::Program, "was installed from the archive, and needs its bin/pontoon"),
     };
     let fits = |release: &&Release| release.kind == wanted && release.architecture == architecture;
     releases.iter().find(fits).with_context(|| format!("{name} {what} for {architecture}; nothing was changed"))
@@ -128,8 +128,12 @@ async fn upgrade(
         restart(client, args, before, machine).await
     };
     match again.await {
-        Ok(()) => bail!("{why:#}. {name} runs its former version again, and no machine after it was touched"),
-        Err(error) => bail!("{why:#}. Its former version does not come back either, so repair {name}: {error:#}"),
+        Ok(()) => bail!(
+            "{why:#}. {name} was rolled back to its previous version, and the remaining machines were not changed"
+        ),
+        Err(error) => {
+            bail!("{why:#}. The rollback to its previous version failed too, so repair {name} by hand: {error:#}")
+        }
     }
 }
 
@@ -196,7 +200,7 @@ mod tests {
         let refused = chosen("x86_64", "program").unwrap_err().to_string();
         assert_eq!(
             refused,
-            "attic has Pontoon from the archive, and needs its bin/pontoon for x86_64; nothing was changed"
+            "attic was installed from the archive, and needs its bin/pontoon for x86_64; nothing was changed"
         );
     }
 

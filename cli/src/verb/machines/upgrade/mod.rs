@@ -23,15 +23,15 @@ pub struct UpgradeArgs {
     /// Only check, and change nothing; exit code 1 if something prevents the upgrade
     #[arg(long, conflicts_with_all = ["files", "back", "force"])]
     check: bool,
-    /// Go back to the version that each machine had before
+    /// Roll back each machine to its previous version
     #[arg(long, conflicts_with = "files")]
     back: bool,
-    /// Go on whatever --check finds, as with a single controller
+    /// Upgrade even if --check finds blockers, such as a single controller
     #[arg(long)]
     force: bool,
     #[command(flatten)]
     ssh: Ssh,
-    /// How long each machine may take
+    /// Timeout for each machine
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
     timeout: Duration,
 }
