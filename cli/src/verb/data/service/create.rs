@@ -104,7 +104,9 @@ fn variable_in(folder: &Path) -> anyhow::Result<String> {
     let text = small_file::read(&path, MAX_TEXT.0).with_context(|| format!("cannot read {}", path.display()))?;
     let service = Manifest::parse(text.trim_start_matches('\u{feff}')).map_err(anyhow::Error::msg)?.service;
     Ok(service
-        .with_context(|| format!("{} has no [service]; add that section (docs/data.md)", path.display()))?
+        .with_context(|| {
+            format!("{} has no [service]; add that section (docs/data/custom-services.md)", path.display())
+        })?
         .variable)
 }
 
