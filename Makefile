@@ -58,6 +58,7 @@ package: ## Debian packages and archives for amd64 and arm64, into target/packag
 	packaging/build.sh
 
 check: ## formatting, clippy, docs, dependencies, ansible; writes nothing
+	@hack/setup.sh --checks
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets --features pontoon-balancer/fuzzing -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace --no-deps --document-private-items

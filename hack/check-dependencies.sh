@@ -1,12 +1,8 @@
 #!/usr/bin/env bash
 # The lock file of balancer/fuzz; cargo deny: bans, licences and sources always; advisories where the database is reached.
+# `hack/setup.sh --checks` installs cargo-deny.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-if ! command -v cargo-deny >/dev/null; then
-    echo "installing cargo-deny (once; some minutes)"
-    # It runs for a second, so it is built soon rather than fast.
-    CARGO_PROFILE_DEV_DEBUG=none env -u CARGO_TARGET_DIR cargo install cargo-deny --locked --debug --quiet
-fi
 # The fuzz targets have a lock file of their own, which nobody else's build would miss.
 cargo metadata --locked --format-version 1 --manifest-path balancer/fuzz/Cargo.toml >/dev/null
 cargo deny --locked check bans licenses sources

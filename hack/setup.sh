@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Puts in place what `make demo` and `make test` need on a Debian with Rust and Docker. Installs only what is missing,
+# Puts in place what `make demo`, `make test` and `make check` need on a Debian with Rust and Docker. Installs only what is missing,
 # says what it does, starts nothing.
 #
-# usage: hack/setup.sh [--tests]     --tests also installs what only the tests need
+# usage: hack/setup.sh [--tests] [--checks]     each option adds what only the tests, or only the checks, need
 set -euo pipefail
+cd "$(dirname "$0")/.."
 
 # How each package is recognized: a command of it, so that one installed in another way counts too.
 readonly -a packages=(
@@ -23,6 +24,16 @@ readonly -a packages_of_tests=(
     "openssh-client ssh" # for Ansible
     "python3-venv -module=ensurepip" # for ansible-core and Playwright
 )
+
+# What only `make check` needs.
+readonly -a packages_of_checks=(
+    "git git"
+    "shellcheck shellcheck"
+    "python3-venv -module=ensurepip" # for ansible-core and ruff
+)
+
+# Where `cargo install` puts programs.
+readonly cargo_bin=${CARGO_INSTALL_ROOT:-${CARGO_HOME:-${HOME:-/root}/.cargo}}/bin
 
 say() { printf 'setup: %s\n' "$*"; }
 die() { printf 'setup: %s\n' "$*" >&2; exit 1; }
@@ -65,18 +76,42 @@ need_rust() {
     command -v cargo >/dev/null || die "cargo is missing; install Rust from https://rustup.rs, then run this again"
 }
 
-install_nextest() {
-    command -v cargo-nextest >/dev/null && return
-    say "installing cargo-nextest (some minutes, once)"
-    cargo install cargo-nextest --locked
+# Only the program is kept, so it must run with the system's libraries.
+install_from_conda_forge() { # NAME
+    command -v micromamba >/dev/null || return 1
+    say "installing $1 from conda-forge"
+    local work status=0
+    work=$(mktemp -d)
+    timeout 300 micromamba create --yes --quiet --no-deps --prefix "$work/env" --channel conda-forge "$1" >/dev/null &&
+        "$work/env/bin/$1" --version >/dev/null &&
+        install -D "$work/env/bin/$1" "$cargo_bin/$1" || status=$?
+    rm -rf "$work"
+    return $status
 }
 
-# A hundred cases of HTTP/2 for the balancer. Its own code is all there is to wait for, so it is built without optimizing it.
-install_httpwg() {
-    command -v httpwg >/dev/null && return
-    say "installing httpwg (a minute, once)"
-    CARGO_PROFILE_DEV_DEBUG=none env -u CARGO_TARGET_DIR cargo install httpwg-cli --version 0.2.5 --locked --debug --quiet ||
-        say "there is no httpwg: the test that asks with it is skipped"
+# These tools run for seconds or mostly wait, so optimizing them would take longer than it saves.
+compile() { # CRATE [OPTION]…
+    say "compiling $1 (some minutes, once)"
+    CARGO_PROFILE_DEV_DEBUG=none env -u CARGO_TARGET_DIR cargo install "$@" --locked --debug --quiet
+}
+
+install_cargo_tool() { # NAME
+    is_there "$1" || install_from_conda_forge "$1" || compile "$1"
+}
+
+set_up_tests() {
+    install_cargo_tool cargo-nextest
+    # A hundred cases of HTTP/2 for the balancer. No distribution packages it.
+    is_there httpwg || compile httpwg-cli --version 0.2.5 || say "there is no httpwg: the test that asks with it is skipped"
+    hack/browser.sh >/dev/null || say "there is no Playwright: the test of the dashboard is skipped"
+    hack/python-tools.sh >/dev/null || say "there is no moto: the tests of backups in S3 and of pools are skipped"
+    hack/postfix.sh || say "there is no Postfix: the test of e-mail alerts is skipped"
+    hack/rsyslog.sh || say "there is no rsyslog: the test of log drains is skipped"
+}
+
+set_up_checks() {
+    install_cargo_tool cargo-deny
+    hack/ansible.sh >/dev/null
 }
 
 mention_docker() {
@@ -85,21 +120,22 @@ mention_docker() {
 }
 
 main() {
-    local tests=false
-    case ${1:-} in
-        '') ;;
-        --tests) tests=true ;;
-        *) die "unknown argument: $1 (usage: hack/setup.sh [--tests])" ;;
-    esac
-    install_packages "${packages[@]}"
-    ! $tests || install_packages "${packages_of_tests[@]}"
+    local argument tests=false checks=false
+    local -a wanted=("${packages[@]}")
+    for argument; do
+        case $argument in
+            --tests) tests=true wanted+=("${packages_of_tests[@]}") ;;
+            --checks) checks=true wanted+=("${packages_of_checks[@]}") ;;
+            *) die "unknown argument: $argument (usage: hack/setup.sh [--tests] [--checks])" ;;
+        esac
+    done
+    # CI runs this in the background; a step that needs the result runs it again and waits here.
+    exec 8<hack/setup.sh
+    flock --wait 1800 8 || die "another hack/setup.sh is still running after 30 minutes; stop it and try again"
+    install_packages "${wanted[@]}"
     need_rust
-    ! $tests || install_nextest
-    ! $tests || install_httpwg
-    ! $tests || "$(dirname "$0")/browser.sh" >/dev/null || say "there is no Playwright: the test of the dashboard is skipped"
-    ! $tests || "$(dirname "$0")/python-tools.sh" >/dev/null || say "there is no moto: the tests of backups in S3 and of pools are skipped"
-    ! $tests || "$(dirname "$0")/postfix.sh" || say "there is no Postfix: the test of e-mail alerts is skipped"
-    ! $tests || "$(dirname "$0")/rsyslog.sh" || say "there is no rsyslog: the test of log drains is skipped"
+    ! $tests || set_up_tests
+    ! $checks || set_up_checks
     mention_docker
     say "everything is in place"
 }
