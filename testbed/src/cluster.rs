@@ -1,7 +1,7 @@
 //! A cluster of separate processes on loopback: three controllers, two agents, two balancers.
 
 use std::collections::BTreeSet;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -17,6 +17,7 @@ use tempfile::TempDir;
 use crate::binary;
 use crate::docker;
 use crate::http;
+use crate::ports::{self, Block, free_ports};
 use crate::process::{self, Process};
 use crate::until::until;
 
@@ -59,6 +60,7 @@ pub struct Cluster {
     pub(crate) files: ClusterFiles,
     runtime: &'static str,
     pub(crate) folder: TempDir,
+    _servo_ports: [Block; 2],
 }
 
 /// Output and exit code of a `pontoon` command.
@@ -93,7 +95,8 @@ impl Cluster {
     /// Starts a cluster and waits until it has a leader, two hosts and two balancers.
     pub fn start(options: Options) -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        let layout = layout(folder.path(), options)?;
+        let servo_ports = [ports::for_servos()?, ports::for_servos()?];
+        let layout = layout(folder.path(), options, &servo_ports)?;
         let files = provision::provision(&layout)?;
         let start = |role: &str, file: &RoleFile| {
             let config = file.config.to_str().context("a path that is not UTF-8")?;
@@ -111,6 +114,7 @@ impl Cluster {
             runtime: options.runtime,
             files,
             folder,
+            _servo_ports: servo_ports,
         };
         cluster.until_whole().inspect_err(|_| cluster.print_logs())?;
         Ok(cluster)
@@ -354,19 +358,7 @@ impl Drop for Cluster {
     }
 }
 
-/// Finds `n` free ports, below the range that the kernel uses for outgoing connections: one of these could take a port
-/// before the process that it is for has started.
-pub fn free_ports(n: usize) -> Result<Vec<SocketAddr>> {
-    let nanos = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.subsec_nanos();
-    let first = 10_000 + (nanos / 1000 % 900) as u16 * 10;
-    // All are held until the last is found, so that none is returned twice.
-    let listeners: Vec<_> =
-        (first..20_000).filter_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()).take(n).collect();
-    ensure!(listeners.len() == n, "no {n} free ports from {first} on");
-    Ok(listeners.iter().map(TcpListener::local_addr).collect::<std::io::Result<_>>()?)
-}
-
-fn layout(folder: &Path, options: Options) -> Result<Layout> {
+fn layout(folder: &Path, options: Options, [servos_east, servos_west]: &[Block; 2]) -> Result<Layout> {
     let ports = free_ports(10)?;
     let [north, east, west, rest @ ..] = ports.as_slice() else { bail!("too few ports") };
     let [rest_north, rest_east, rest_west, http @ ..] = rest else { bail!("too few ports") };
@@ -375,9 +367,9 @@ fn layout(folder: &Path, options: Options) -> Result<Layout> {
         let site = format!("test.{name}").parse()?;
         Ok(ControllerLayout { name: name.parse()?, site, rest: *rest, grpc: *grpc })
     };
-    let agent = |site: &str, ports: &str| -> Result<AgentLayout> {
+    let agent = |site: &str, ports: &Block| -> Result<AgentLayout> {
         let (name, site) = (format!("host-{site}").parse()?, format!("test.{site}").parse()?);
-        Ok(AgentLayout { name, site, ports: ports.into(), memory: Some(options.memory) })
+        Ok(AgentLayout { name, site, ports: ports.to_string(), memory: Some(options.memory) })
     };
     let balancer = |site: &str, listen: &SocketAddr, tls: &SocketAddr| -> Result<BalancerLayout> {
         let (name, site) = (format!("balancer-{site}").parse()?, format!("test.{site}").parse()?);
@@ -392,7 +384,7 @@ fn layout(folder: &Path, options: Options) -> Result<Layout> {
             controller("east", rest_east, east)?,
             controller("west", rest_west, west)?,
         ],
-        agents: vec![agent("east", "21000-21999")?, agent("west", "22000-22999")?],
+        agents: vec![agent("east", servos_east)?, agent("west", servos_west)?],
         balancers: vec![balancer("east", http_east, tls_east)?, balancer("west", http_west, tls_west)?],
         runtime: options.runtime.into(),
         base_domain: "localhost".into(),

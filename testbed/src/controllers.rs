@@ -12,8 +12,9 @@ use pontoon_cli::dev::provision::{self, ControllerLayout, Layout, RoleFile};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::cluster::{PATIENCE, free_ports};
+use crate::cluster::PATIENCE;
 use crate::disk::Disk;
+use crate::ports::free_ports;
 use crate::process::Process;
 use crate::proxy::{Link, Proxy};
 use crate::until::until;

@@ -15,6 +15,7 @@ pub mod http;
 pub mod load;
 mod newcomer;
 pub mod pebble;
+pub mod ports;
 pub mod process;
 pub mod proxy;
 mod recovery;

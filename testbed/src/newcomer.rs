@@ -8,7 +8,8 @@ use pontoon_cli::dev::provision::RoleFile;
 use pontoon_kit::{Authority, Role};
 
 use crate::Cluster;
-use crate::cluster::{PATIENCE, free_ports};
+use crate::cluster::PATIENCE;
+use crate::ports::free_ports;
 use crate::process::Process;
 use crate::until::until;
 

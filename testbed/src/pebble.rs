@@ -13,7 +13,7 @@ use nix::unistd::Pid;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use serde_json::{Value, json};
 
-use crate::cluster::free_ports;
+use crate::ports::free_ports;
 use crate::until::until;
 
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -7,7 +7,8 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
-use crate::cluster::{PATIENCE, free_ports};
+use crate::cluster::PATIENCE;
+use crate::ports::free_ports;
 use crate::until;
 
 pub struct Rsyslog {

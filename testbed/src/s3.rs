@@ -7,8 +7,9 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::cluster::{PATIENCE, free_ports};
+use crate::cluster::PATIENCE;
 use crate::http;
+use crate::ports::free_ports;
 use crate::until;
 
 pub struct S3 {

@@ -1,7 +1,7 @@
 //! `pontoon dev` as a person uses it: start, deploy, Ctrl-C, nothing left running, and everything back after the next
 //! start.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use pontoon_testbed::{app, binary, docker, http, process, skip::docker_or_skip, until};
+use pontoon_testbed::{app, binary, docker, http, ports::free_ports, process, skip::docker_or_skip, until};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const HOST: &str = "procfile-hello.localhost";
@@ -21,12 +21,6 @@ struct Dev {
     https: SocketAddr,
     /// The authority that a browser would have to trust.
     authority: PathBuf,
-}
-
-/// The first of `n` consecutive free ports.
-fn free_run(n: u16) -> Result<u16> {
-    let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    (30_000..32_000).step_by(usize::from(n)).find(|first| (*first..first + n).all(free)).context("no free ports")
 }
 
 impl Dev {
@@ -85,7 +79,7 @@ impl Drop for Dev {
 /// Deploys, stops and starts again; `left` counts the servos that are left after a stop.
 fn lives_twice(runtime: &str, left: impl Fn(&Path) -> Result<usize>) -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let ports = free_run(10)?;
+    let ports = free_ports(10)?[0].port();
     let log = || std::fs::read_to_string(folder.path().join("dev.log")).unwrap_or_default();
     for deploy in [true, false] {
         let mut dev = Dev::start(folder.path(), ports, runtime, deploy)?;
@@ -127,7 +121,7 @@ fn dev_in_docker_leaves_no_container_and_comes_back_without_a_deploy() -> Result
 #[test]
 fn a_second_dev_on_the_same_data_or_ports_is_refused() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let ports = free_run(10)?;
+    let ports = free_ports(10)?[0].port();
     let mut first = Dev::start(folder.path(), ports, "process", true)?;
     let served = first.until_serves();
     let refused = |folder: &Path| -> Result<String> {

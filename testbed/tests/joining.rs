@@ -2,13 +2,14 @@
 //! start after everything was killed at once.
 
 use std::io::Write;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 use pontoon_enrol::ControllersFile;
 use pontoon_testbed::cluster::PATIENCE;
+use pontoon_testbed::ports::free_ports;
 use pontoon_testbed::process::{self, Process, servos_below};
 use pontoon_testbed::skip::wrong_clock_or_skip;
 use pontoon_testbed::{Cluster, Load, Options, Writer, app, binary, http, until};
@@ -30,9 +31,7 @@ struct Made {
 
 /// `N` free ports.
 fn ports<const N: usize>() -> Result<[u16; N]> {
-    // Bound at the same time, so that all are different.
-    let held = (0..N).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<std::io::Result<Vec<_>>>()?;
-    let ports = held.iter().map(|one| Ok(one.local_addr()?.port())).collect::<Result<Vec<_>>>()?;
+    let ports: Vec<u16> = free_ports(N)?.iter().map(SocketAddr::port).collect();
     ports.try_into().ok().context("as many as were asked for")
 }
 
@@ -68,7 +67,7 @@ fn word_after<'a>(text: &'a str, before: &str) -> Result<&'a str> {
 impl Made {
     fn new() -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        let listen = SocketAddr::from(([127, 0, 0, 1], ports::<1>()?[0]));
+        let listen = free_ports(1)?[0];
         let mut made = Self { machines: Vec::new(), listen, folder };
         let [g1, r1, g2, r2, g3, r3] = ports::<6>()?.map(|port| port.to_string());
         let at = made.folder.path().to_owned();

@@ -5,7 +5,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use pontoon_testbed::cluster::{PATIENCE, free_ports};
+use pontoon_testbed::cluster::PATIENCE;
+use pontoon_testbed::ports::free_ports;
 use pontoon_testbed::s3::{S3, python_tools};
 use pontoon_testbed::{Cluster, Options, http, skip, until};
 use serde_json::Value;

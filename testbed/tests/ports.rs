@@ -1,13 +1,13 @@
 //! A TCP process on a port of the balancers, which keeps its connections through deployments.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, ensure};
-use pontoon_testbed::{Cluster, Options, app, cluster::PATIENCE, http::TIMEOUT, until};
+use pontoon_testbed::{Cluster, Options, app, cluster::PATIENCE, http::TIMEOUT, ports::free_ports, until};
 use serde_json::Value;
 
 const SERVER: &str = r#"
@@ -67,7 +67,7 @@ fn a_process_that_does_not_speak_http_keeps_its_port_and_loses_no_connection() -
     let source = source(folder.path())?;
     let path = source.to_str().context("UTF-8")?;
     cluster.run(&["deploy", path])?.ok()?;
-    let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+    let address = free_ports(1)?[0];
     let added = cluster.run(&["port", "add", "lines", "--port", &address.port().to_string()])?;
     ensure!(added.stderr.contains("`pontoon scale tcp=1 --app lines`"), "{added:?}");
     added.ok()?;
