@@ -4,19 +4,22 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// Interval between checks: short compared to the wait, long compared to a check.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The pause between two checks is twice as long as the last check took, within these limits. Many checks start a
+/// process, and would otherwise take a core from the clusters that they wait for.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
+const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 
 /// Calls `check` until it succeeds. After `limit` fails with the last reason that it returned.
 pub fn until<T>(what: &str, limit: Duration, mut check: impl FnMut() -> Result<T>) -> Result<T> {
     let begun = Instant::now();
     loop {
+        let checking = Instant::now();
         match check() {
             Ok(value) => return Ok(value),
             Err(reason) if begun.elapsed() >= limit => {
                 bail!("waited {:.0?} for: {what}; not yet, because {reason:#}", begun.elapsed())
             }
-            Err(_) => std::thread::sleep(POLL_INTERVAL),
+            Err(_) => std::thread::sleep((2 * checking.elapsed()).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)),
         }
     }
 }
