@@ -7,6 +7,8 @@ use anyhow::{Context, Result};
 use crate::disk::Disk;
 use crate::docker;
 use crate::pebble::Pebble;
+use crate::rsyslog::Rsyslog;
+use crate::s3::python_tools;
 
 /// Set in CI, so that a test that needs Docker fails instead of being skipped.
 pub const REQUIRE_DOCKER: &str = "PONTOON_REQUIRE_DOCKER";
@@ -22,6 +24,12 @@ pub const REQUIRE_ACME: &str = "PONTOON_REQUIRE_ACME";
 
 /// Set in CI, so that a test that needs a browser fails instead of being skipped.
 pub const REQUIRE_BROWSER: &str = "PONTOON_REQUIRE_BROWSER";
+
+/// Set in CI, so that a test that needs a syslog server fails instead of being skipped.
+pub const REQUIRE_SYSLOG: &str = "PONTOON_REQUIRE_SYSLOG";
+
+/// Set in CI, so that a test that needs the programs of `hack/python-tools.sh` fails instead of being skipped.
+pub const REQUIRE_PYTHON_TOOLS: &str = "PONTOON_REQUIRE_PYTHON_TOOLS";
 
 /// Environment variables that make a process's clock wrong by `offset` (`+1h`). The monotonic clock stays right, as on
 /// a machine whose time was set wrong. If that is impossible here, prints SKIPPED with the reason and returns none, or
@@ -63,6 +71,16 @@ pub fn root_or_skip(test: &str) -> bool {
 /// Like [`docker_or_skip`], for tests with an ACME authority.
 pub fn acme_or_skip(test: &str) -> bool {
     or_skip(test, Pebble::usable(), REQUIRE_ACME)
+}
+
+/// Like [`docker_or_skip`], for tests with a syslog server.
+pub fn syslog_or_skip(test: &str) -> bool {
+    or_skip(test, Rsyslog::usable(), REQUIRE_SYSLOG)
+}
+
+/// Like [`docker_or_skip`], for tests that use [`python_tools`].
+pub fn python_tools_or_skip(test: &str) -> bool {
+    or_skip(test, python_tools().map(drop), REQUIRE_PYTHON_TOOLS)
 }
 
 /// Like [`docker_or_skip`], for tests with their own disks.

@@ -1,7 +1,7 @@
 //! A cluster that stores backups of itself, in a folder and in a bucket.
 
 use anyhow::{Context, Result, ensure};
-use pontoon_testbed::s3::{S3, python_tools};
+use pontoon_testbed::s3::S3;
 use pontoon_testbed::{Cluster, Options, app, skip};
 
 const APP: &str = "procfile-hello";
@@ -25,7 +25,7 @@ fn run_with(keys: &Keys, cluster: &Cluster, store: &S3, passphrase: &str, args: 
 
 #[test]
 fn a_cluster_stores_backups_of_itself_that_restore_it() -> Result<()> {
-    if !skip::browser_or_skip("backups in an S3-compatible store", python_tools().map(drop)) {
+    if !skip::python_tools_or_skip("backups in an S3-compatible store") {
         return Ok(());
     }
     let cluster = Cluster::start(Options::process())?;

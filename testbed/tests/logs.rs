@@ -22,7 +22,7 @@ fn serving() -> Result<Cluster> {
 
 #[test]
 fn a_log_drain_gets_output_and_requests_and_what_it_missed() -> Result<()> {
-    if !skip::browser_or_skip("a log drain to rsyslog", Rsyslog::usable()) {
+    if !skip::syslog_or_skip("a log drain to rsyslog") {
         return Ok(());
     }
     let cluster = Cluster::start(Options::process())?;

@@ -37,13 +37,10 @@ const LEFT_OUT: [&str; 24] = [
 
 #[test]
 fn answers_are_as_the_api_is_described() -> Result<()> {
-    let tools = match python_tools() {
-        Ok(tools) => tools,
-        Err(why) => {
-            skip::browser_or_skip("requests from the API's description", Err(why));
-            return Ok(());
-        }
-    };
+    if !skip::python_tools_or_skip("requests from the API's description") {
+        return Ok(());
+    }
+    let tools = python_tools()?;
     let cluster = Cluster::start(Options::process())?;
     cluster.run(&["deploy", app::example("procfile-hello").to_str().context("path")?])?.ok()?;
     let mut requests = Command::new(tools.join("schemathesis"));

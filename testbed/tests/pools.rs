@@ -110,7 +110,7 @@ fn until_empty(cluster: &Cluster, name: &str) -> Result<()> {
 
 #[test]
 fn a_pool_rents_a_machine_and_gives_it_back() -> Result<()> {
-    if !skip::browser_or_skip("machines of providers", python_tools().map(drop)) {
+    if !skip::python_tools_or_skip("machines of providers") {
         return Ok(());
     }
     // The clients that the providers publish find what they expect.
@@ -176,7 +176,7 @@ fn rented(cluster: &Cluster) -> Result<()> {
 /// Takes four minutes, mostly of waiting, so it is one of the slow tests.
 #[test]
 fn no_fault_of_ec2_and_no_killed_leader_makes_a_second_machine() -> Result<()> {
-    if !skip::browser_or_skip("faults of EC2", python_tools().map(drop)) {
+    if !skip::python_tools_or_skip("faults of EC2") {
         return Ok(());
     }
     let (mut cluster, folder) = (Cluster::start(Options::process())?, tempfile::tempdir()?);

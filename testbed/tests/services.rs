@@ -9,7 +9,7 @@ use std::{fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use pontoon_testbed::cluster::PATIENCE;
-use pontoon_testbed::s3::{S3, python_tools};
+use pontoon_testbed::s3::S3;
 use pontoon_testbed::{Cluster, Options, app, docker, http, skip, until};
 
 const HOST: &str = "ledger.localhost";
@@ -112,7 +112,7 @@ fn lose_host_of(cluster: &mut Cluster, service: &str) -> Result<usize> {
 
 #[test]
 fn postgres_keeps_acknowledged_writes_through_deploys_a_drain_and_a_lost_host() -> Result<()> {
-    if !skip::root_or_skip("PostgreSQL") || !skip::browser_or_skip("dumps in S3", python_tools().map(drop)) {
+    if !skip::root_or_skip("PostgreSQL") || !skip::python_tools_or_skip("dumps in S3") {
         return Ok(());
     }
     let (mut cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
