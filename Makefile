@@ -57,9 +57,10 @@ package: ## Debian packages and archives for amd64 and arm64, into target/packag
 	@hack/setup.sh
 	packaging/build.sh
 
-check: ## formatting, clippy, docs, dependencies, ansible; writes nothing
+check: ## formatting, clippy, shellcheck, ruff, docs, dependencies, ansible; writes nothing
 	@hack/setup.sh --checks
 	$(CARGO) fmt --all --check
+	hack/check-scripts.sh
 	$(CARGO) clippy --locked --workspace --all-targets --features pontoon-balancer/fuzzing -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace --no-deps --document-private-items
 	hack/check-dependencies.sh
