@@ -1,13 +1,9 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo test next-level test-slow test-ansible sim fuzz setup images build dist package check fix bench soak
+.PHONY: help demo program test-binaries test next-level test-slow test-ansible sim fuzz setup images build dist package check lint rustdoc fix bench soak
 
 CARGO ?= cargo
 NEXTEST_PROFILE := $(if $(CI),ci,default)
 target := $(or $(CARGO_TARGET_DIR),target)
-
-# The binary for tests. Asked for with the smallest test of the workspace, everything has the features that it has in all tests, and is
-# compiled once.
-program = $(CARGO) build --locked --workspace --bin pontoon --test supervision
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -16,9 +12,20 @@ demo: ## start a whole cluster in one process, deploy examples/guestbook; Ctrl-C
 	@hack/setup.sh
 	@hack/demo.sh
 
+# The binary for tests. Asked for with the smallest test of the workspace, everything has the features that it has in all tests, and is
+# compiled once.
+program = $(CARGO) build --locked --workspace --bin pontoon --test supervision
+
+program:
+	$(program)
+
+# What nextest compiles, for CI to start with while it installs nextest.
+test-binaries:
+	$(CARGO) test --locked --workspace --no-run
+
 test: setup ## set up what is missing and run every test that does not take long
 	$(program)
-	$(if $(IMAGES_PASSED),@echo "the tests of images have passed already",hack/test-images.sh)
+	hack/test-images.sh
 	$(CARGO) nextest run --locked --workspace --profile $(NEXTEST_PROFILE)
 
 # The next build of the binary itself goes to the same place.
@@ -26,7 +33,7 @@ next-level: setup ## the binary as a later version would be, for the tests of up
 	$(program) --features pontoon-cli/next-level
 	cp $(target)/debug/pontoon $(target)/debug/pontoon-next-level
 
-test-slow: setup ## what takes longer: faults, power cuts, damage, simulated clusters, upgrades, Ansible; SLICE=0 to 9 runs a tenth. Mounting needs root
+test-slow: setup ## what takes longer: long journeys, faults, power cuts, simulated clusters, upgrades, Ansible; SLICE=N runs one slice. Mounting needs root
 	$(program)
 	hack/test-slow.sh $(SLICE)
 
@@ -57,15 +64,19 @@ package: ## Debian packages and archives for amd64 and arm64, into target/packag
 	@hack/setup.sh
 	packaging/build.sh
 
-check: ## formatting, clippy, shellcheck, ruff, docs, dependencies, ansible; writes nothing
+check: lint rustdoc ## lint and rustdoc; changes no file of the repository
+
+lint: ## formatting, clippy, shellcheck, ruff, dependencies, ansible
 	@hack/setup.sh --checks
 	$(CARGO) fmt --all --check
 	hack/check-scripts.sh
 	$(CARGO) clippy --locked --workspace --all-targets --features pontoon-balancer/fuzzing -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace --no-deps --document-private-items
 	hack/check-dependencies.sh
 	$(program)
 	hack/check-ansible.sh
+
+rustdoc: ## the documentation of the code, without a warning
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace --no-deps --document-private-items
 
 fix: ## format, and apply what clippy suggests
 	$(CARGO) fmt --all

@@ -1,40 +1,46 @@
 #!/usr/bin/env bash
-# What takes too long for every change (`make test-slow`): controllers under faults, simulated clusters, power cuts and damage,
-# upgrades, images of less common languages, the balancer's tests with all of HTTP/1.1 carried by hyper, the Ansible role, the
-# Debian package and a rented machine on containers with systemd.
+# What takes too long for every change (`make test-slow`): the jobs listed below, and the long tests, which are those that the
+# default filter in .config/nextest.toml leaves out.
 #
-# usage: hack/test-slow.sh [SLICE]     SLICE, 0 to 9, runs a tenth, with few rounds of each; without it all are run, with many
+# usage: hack/test-slow.sh                   everything, with many rounds of each test
+#        hack/test-slow.sh SLICE             one job and a share of the long tests, with few rounds
+#        hack/test-slow.sh --images SLICE    only the slice's job, if it tests images; these jobs need nothing compiled
+#        hack/test-slow.sh --list            the slices with their jobs, one per line
+#
+# IMAGES_TESTED=1 leaves out the jobs that test images.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-readonly slice=${1:-}
-# Both ways of choosing run 100 seeds in all.
-readonly seeds=10
-# Which has the Ansible role, since it cannot be divided.
-readonly ansible_slice=7
-# And which has the upgrades, for which everything is compiled as a later version.
-readonly upgrade_slice=3
-readonly pool_slice=8
-readonly client_slice=9
-# Runtimes whose images `make test` does not make, by slice.
-readonly -a runtime_of=(php ruby go '' rust java buildpack '' '' '')
-failed=()
+# Each job is a function below and has a slice of its own. The slices of short jobs share the long tests between them.
+other_languages=$(images/test.sh --list-others)
+short_jobs=(rustdoc second_engine rented_machine client_alone package)
+for language in $other_languages; do short_jobs+=("images $language"); done
+readonly -a short_jobs long_jobs=(upgrades ansible_role)
+readonly -a all_jobs=("${short_jobs[@]}" "${long_jobs[@]}")
 
-run() { # NAME COMMAND…
-    local name=$1 from=$SECONDS
-    shift
-    "$@" || failed+=("$name")
-    echo "slow tests: $name took $((SECONDS - from)) s"
-}
+# Simulated clusters per share.
+readonly seeds=10
+# They need a second binary, so they are a job.
+readonly upgrade_tests='test(/^upgrade::/)'
+readonly long_tests="(not default()) - $upgrade_tests"
+slice=
+failed=()
 
 nextest() { # ARGUMENTS…
     cargo nextest run --locked --workspace "$@"
 }
 
-upgrades() {
-    make next-level && cargo build --locked --workspace --bin pontoon --test supervision &&
-        nextest --ignore-default-filter -E 'test(/^upgrade::/)'
+slow_tests() { # FILTER [ARGUMENT]…
+    nextest --profile slow --ignore-default-filter -E "$@"
 }
+
+# ---- jobs --------------------------------------------------------------------------------------------------------
+
+rustdoc() { make rustdoc; }
+
+second_engine() { hack/test-engines.sh; }
+
+rented_machine() { hack/test-pool.sh; }
 
 # The client for machines without the server's parts.
 client_alone() {
@@ -45,41 +51,68 @@ package() {
     cargo build --locked --workspace --bin pontoon --example package-files && packaging/test.sh
 }
 
+images() { # LANGUAGE
+    if [ -n "${IMAGES_TESTED:-}" ]; then echo "the images of $1 were tested earlier in this run"; else images/test.sh "$1"; fi
+}
+
+upgrades() {
+    make next-level && make program && slow_tests "$upgrade_tests"
+}
+
+ansible_role() {
+    if [ -n "$slice" ]; then hack/test-ansible.sh; else hack/test-ansible.sh --all; fi
+}
+
+# ---- slices ------------------------------------------------------------------------------------------------------
+
+run() { # NAME COMMAND…
+    local name=$1 from=$SECONDS
+    shift
+    "$@" || failed+=("$name")
+    echo "slow tests: $name took $((SECONDS - from)) s"
+}
+
+run_job() { # "FUNCTION [ARGUMENT]"
+    local -a words
+    read -ra words <<<"$1"
+    run "$1" "${words[@]}"
+}
+
+choose_slice() { # SLICE
+    if ! [[ $1 =~ ^(0|[1-9][0-9]?)$ ]] || [ "$1" -ge ${#all_jobs[@]} ]; then
+        echo "test-slow: SLICE must be 0 to $((${#all_jobs[@]} - 1)), not '$1'; hack/test-slow.sh --list shows the slices" >&2
+        exit 2
+    fi
+    slice=$1
+}
+
 one_slice() {
-    # There may be less than ten of them.
-    local part=(--no-tests pass --partition "slice:$((slice + 1))/10")
-    run "controllers under faults" nextest --profile slow "${part[@]}" -E 'test(/^faults::/) | test(simulation::tests::planted)'
-    PONTOON_SIM_FROM=$((slice * seeds)) PONTOON_SIM_SEEDS=$seeds run "simulated clusters" nextest --profile slow -E 'test(every_invariant_holds)'
-    PONTOON_HTTP1=hyper run "the balancer with hyper" nextest --profile hyper "${part[@]}"
-    [ "$slice" != $upgrade_slice ] || run "upgrades" upgrades
-    if [ "$slice" = $pool_slice ]; then
-        run "faults of EC2" nextest --profile slow -E 'test(no_fault_of_ec2)'
-        run "a rented machine" hack/test-pool.sh
+    if [ "$slice" -lt ${#short_jobs[@]} ]; then
+        local share=(--partition "slice:$((slice + 1))/${#short_jobs[@]}")
+        run "long tests" slow_tests "$long_tests" "${share[@]}"
+        PONTOON_SIM_FROM=$((slice * seeds)) PONTOON_SIM_SEEDS=$seeds run "simulated clusters" slow_tests 'test(every_invariant_holds)'
+        PONTOON_HTTP1=hyper run "the balancer with hyper" nextest --profile hyper "${share[@]}"
     fi
-    [ "$slice" != $client_slice ] || run "the client alone" client_alone
-    [ -z "${runtime_of[slice]}" ] || run "images of ${runtime_of[slice]}" images/test.sh "${runtime_of[slice]}"
-    if [ "$slice" = $ansible_slice ]; then
-        run "the Ansible role" hack/test-ansible.sh
-        # On the same kind of machine.
-        run "the Debian package" package
-    fi
+    run_job "${all_jobs[slice]}"
 }
 
 everything() {
-    PONTOON_SLOW=1 PONTOON_SIM_SEEDS=$((10 * seeds)) run "controllers" nextest --profile slow
-    run "upgrades" upgrades
-    run "the client alone" client_alone
-    # shellcheck disable=SC2086 # one word for each
-    run "images" images/test.sh ${runtime_of[*]}
+    local job more_rounds='test(power_cut) | test(damage) | test(growth) | test(simulation::tests)'
+    PONTOON_SLOW=1 PONTOON_SIM_SEEDS=$((${#short_jobs[@]} * seeds)) run "long tests" slow_tests "($long_tests) | $more_rounds"
     PONTOON_HTTP1=hyper run "the balancer with hyper" nextest --profile hyper
-    run "a rented machine" hack/test-pool.sh
-    run "the Ansible role" hack/test-ansible.sh --all
-    run "the Debian package" package
+    for job in "${all_jobs[@]}"; do run_job "$job"; done
 }
 
-case $slice in
+case ${1:-} in
     '') everything ;;
-    [0-9]) one_slice ;;
-    *) echo "test-slow: SLICE must be 0 to 9, it is '$slice'" >&2; exit 2 ;;
+    --list) for at in "${!all_jobs[@]}"; do echo "$at ${all_jobs[at]}"; done ;;
+    --images)
+        choose_slice "${2:-}"
+        [[ ${all_jobs[slice]} != 'images '* ]] || run_job "${all_jobs[slice]}"
+        ;;
+    *)
+        choose_slice "$1"
+        one_slice
+        ;;
 esac
 [ ${#failed[@]} -eq 0 ] || { printf 'FAILED slow tests: %s\n' "${failed[@]}" >&2; exit 1; }

@@ -3,6 +3,7 @@
 # Makes them first. Needs Docker and, for pip, the network; installs nothing.
 #
 # usage: test.sh [FOLDER]...     only the runtimes of these folders; without them, what new apps get most often
+#        test.sh --list-others   prints the folders that are only tested when they are named
 set -euo pipefail
 export LC_ALL=C
 
@@ -139,8 +140,16 @@ test_users() {
 }
 
 # The runtimes that new apps get, and Python 3.11, for which packages of older apps were written.
+readonly -a usual=(base python node static)
+if [ "${1:-}" = --list-others ]; then
+    for file in "$here"/*/test.sh; do
+        folder=$(basename "$(dirname "$file")")
+        [[ " ${usual[*]} " == *" $folder "* ]] || echo "$folder"
+    done
+    exit 0
+fi
 folders=("$@")
-[ $# -gt 0 ] || folders=(base python node static)
+[ $# -gt 0 ] || folders=("${usual[@]}")
 declare -a runtimes=()
 for folder in "${folders[@]}"; do
     language=${folder/#base/procfile}

@@ -54,18 +54,18 @@ fn faketime() -> Result<PathBuf> {
 
 /// Whether Docker tests can run here. If not, prints SKIPPED with the reason, or panics if they are required.
 pub fn docker_or_skip(test: &str) -> bool {
-    or_skip(test, docker::usable(), REQUIRE_DOCKER)
+    in_docker_group_or_skip(test, docker::usable())
 }
 
 /// Like [`docker_or_skip`], for tests that only need Python.
 pub fn python_or_skip(test: &str) -> bool {
-    or_skip(test, docker::runs_python(), REQUIRE_DOCKER)
+    in_docker_group_or_skip(test, docker::runs_python())
 }
 
 /// Like [`docker_or_skip`], for tests whose agents must run as root.
 pub fn root_or_skip(test: &str) -> bool {
     let root = if nix::unistd::geteuid().is_root() { Ok(()) } else { Err(anyhow::anyhow!("it needs root")) };
-    or_skip(test, root.and_then(|()| docker::usable()), REQUIRE_DOCKER)
+    in_docker_group_or_skip(test, root.and_then(|()| docker::usable()))
 }
 
 /// Like [`docker_or_skip`], for tests with an ACME authority.
@@ -96,6 +96,17 @@ pub fn can_or_skip(test: &str, tried: Result<()>) -> bool {
 /// Like [`can_or_skip`], for tests with a browser.
 pub fn browser_or_skip(test: &str, tried: Result<()>) -> bool {
     or_skip(test, tried, REQUIRE_BROWSER)
+}
+
+/// Outside its group, a Docker test could run beside a browser or too many others, and make them fail now and then.
+fn in_docker_group_or_skip(test: &str, usable: Result<()>) -> bool {
+    if let Ok(group) = std::env::var("NEXTEST_TEST_GROUP") {
+        assert!(
+            group == "docker",
+            "the test of {test} uses Docker but is in the group {group}; add it to the group docker in .config/nextest.toml"
+        );
+    }
+    or_skip(test, usable, REQUIRE_DOCKER)
 }
 
 fn or_skip(test: &str, usable: Result<()>, require: &str) -> bool {
