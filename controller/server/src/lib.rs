@@ -7,12 +7,11 @@
 //! - [`leader`]: what only the leader does: planning, ordering certificates, rotating keys
 //! - [`sessions`]: agents and balancers; [`peers`]: the other controllers; [`rest`]: people and programs
 //! - [`trust`]: certificates of all machines; [`sealing`]: encryption of values at rest
-//! - [`blobs`]: stored sources and bundles; [`archive`] and [`download`]: conversion of uploads, and downloads; [`source`]: their inspection
+//! - [`blobs`]: stored sources and bundles; [`download`]: sources from URLs
 //! - [`audit`]: the log of requests and changes; [`mod@backup`]: backup and restore
 
 mod address;
 mod alerts;
-mod archive;
 pub mod audit;
 pub mod autoscale;
 pub mod backup;
@@ -31,10 +30,8 @@ mod problems;
 mod recipes;
 mod requests;
 pub mod rest;
-mod schedule;
 pub mod sealing;
 pub mod sessions;
-pub mod source;
 mod tasks;
 pub mod tokens;
 pub mod trust;

@@ -48,8 +48,9 @@ impl Recipe {
 
 #[cfg(test)]
 mod tests {
+    use pontoon_source::{detect, inspect};
+
     use super::*;
-    use crate::source::{detect, inspect};
 
     #[test]
     fn every_recipe_is_a_service_without_a_public_process() {

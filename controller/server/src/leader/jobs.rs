@@ -5,10 +5,10 @@ use std::time::Duration;
 use pontoon_core::command::{EndOneOff, RunJob};
 use pontoon_core::{Command, State, level};
 use pontoon_model::{AppName, Timestamp};
+use pontoon_source::Schedule;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::schedule::Schedule;
 use pontoon_consensus::{Leadership, Proposer, StateFeed};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);

@@ -9,6 +9,7 @@ use pontoon_api::side_release::SetSideRelease;
 use pontoon_api::{Build, Changed, Deployment, PreviewSettings, StartBuild};
 use pontoon_core::{Command, Reply, State, check_env_value, command, level};
 use pontoon_model::{self as model, AppName, BlobRef, BuildId, CanaryPlan, DeploymentId, PreviewPlan, ReleaseSettings};
+use pontoon_source::{Detected, Inspection, fitting};
 
 use super::Api;
 use super::apps::{find, set_scale};
@@ -22,7 +23,6 @@ use super::releases::removes_web;
 use super::servos::parse_id;
 use super::source::{examine, history};
 use crate::blobs::BlobError;
-use crate::source::{Detected, Inspection, fitting};
 
 /// Finds an app's build.
 pub(super) fn find_build<'a>(state: &'a State, app: &AppName, id: BuildId) -> ApiResult<&'a Arc<model::Build>> {

@@ -7,12 +7,12 @@ use http::header::RETRY_AFTER;
 use http::{HeaderValue, StatusCode};
 use pontoon_api::{ErrorBody, ErrorCode, ErrorDetail};
 use pontoon_core::{Rejected, RejectedKind};
+use pontoon_source::SourceError;
 
 use super::extract::discard_body;
 use crate::blobs::{BlobError, FetchError, ReplicateError};
 use crate::download::DownloadError;
 use crate::sessions::{LogError, TerminalError};
-use crate::source::SourceError;
 use pontoon_consensus::{ProposeError, ReadError};
 
 /// `Retry-After` in seconds: an election takes a second, and a full queue is emptied in less.

@@ -13,6 +13,7 @@ use pontoon_api::source::{MAX_IMAGE_PACKED, MAX_PACKED};
 use pontoon_api::{DownloadSource, ErrorCode, Source};
 use pontoon_core::State;
 use pontoon_model::{AppName, ProcessName};
+use pontoon_source::{Detected, History, Inspection, Prepared, SourceError};
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 
@@ -20,9 +21,7 @@ use super::Api;
 use super::apps::find;
 use super::error::{ApiError, ApiResult};
 use super::extract::{Json, Path, Query};
-use crate::archive::{self, Prepared};
 use crate::blobs::{BlobError, Incoming};
-use crate::source::{self, Detected, History, Inspection, SourceError};
 
 /// A client that sends nothing for this long is gone.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -93,7 +92,7 @@ async fn accept(api: &Api, app: &AppName, dry_run: bool, mut incoming: Incoming)
     let path = incoming.flushed().await?.to_owned();
     let history = history(&api.feed.snapshot(), app);
     let Prepared { inspection, detected, converted, top_folder } =
-        on_worker(move || archive::prepare(&path, &history)).await?;
+        on_worker(move || pontoon_source::prepare(&path, &history)).await?;
     if let Some(converted) = converted {
         incoming = api.store.copy(converted.path(), MAX_IMAGE_PACKED).await?;
     }
@@ -133,7 +132,7 @@ pub(super) fn history(state: &State, app: &AppName) -> History {
 
 /// Inspects a stored source.
 pub(super) async fn examine(path: PathBuf, history: History) -> ApiResult<(Inspection, Detected)> {
-    on_worker(move || source::examine(&path, &history)).await
+    on_worker(move || pontoon_source::examine(&path, &history)).await
 }
 
 /// Inspects on a blocking thread, because it takes much CPU time.

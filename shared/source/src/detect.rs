@@ -8,8 +8,8 @@ use pontoon_model::{BuildSpec, HealthCheck, Language, MemoryBytes, Process, Proc
 
 use super::inspect::Inspection;
 use super::languages;
+use super::schedule::Schedule;
 use super::{SourceError, own_image, procfile, versions, web};
-use crate::schedule::Schedule;
 
 /// What was detected in a source.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,5 +1,5 @@
 //! Brings uploads into the form that everything else expects of a source: a tar.gz without a folder around it. What is in it is
-//! checked afterwards, by [`crate::source`].
+//! checked afterwards, by [`inspect`](crate::inspect()).
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -15,7 +15,9 @@ use zip::read::{Config, ZipFile};
 use zip::unstable::read::ZipIterable;
 use zip::{System, ZipReadOptions};
 
-use crate::source::{self, Detected, History, Inspection, SourceError};
+use super::inspect::excess;
+use super::path::inside;
+use super::{Detected, History, Inspection, SourceError, detect, examine, inspect_file};
 
 /// The folder with Finder's own data about the files in a zip.
 const FINDER: &str = "__MACOSX/";
@@ -37,15 +39,15 @@ pub struct Prepared {
 pub fn prepare(upload: &Path, history: &History) -> Result<Prepared, SourceError> {
     let converted = convert(upload)?;
     let archive = converted.as_ref().map_or(upload, |file| file.path());
-    let inspection = source::inspect_file(archive)?;
-    let detected = source::detect(&inspection, history);
+    let inspection = inspect_file(archive)?;
+    let detected = detect(&inspection, history);
     // Archives of GitHub have such a folder. But `public/index.html` alone is a site.
     let Some(folder) = inspection.only_folder().filter(|_| detected.is_err()) else {
         return Ok(Prepared { detected: detected?, inspection, converted, top_folder: None });
     };
     let unwrapped = write_beside(upload, "tar.gz", |output| leave_out_folder(archive, output))?;
     let top_folder = Some(folder.to_owned());
-    let (inspection, detected) = source::examine(unwrapped.path(), history)?;
+    let (inspection, detected) = examine(unwrapped.path(), history)?;
     Ok(Prepared { inspection, detected, converted: Some(unwrapped), top_folder })
 }
 
@@ -107,7 +109,7 @@ impl Write for Output {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.gzip.write(bytes)?;
         self.expanded += written as u64;
-        let excess = source::excess(self.expanded, self.uploaded, MAX_IMAGE_UNPACKED);
+        let excess = excess(self.expanded, self.uploaded, MAX_IMAGE_UNPACKED);
         excess.map_or(Ok(written), |why| Err(io::Error::other(SourceError::TooLarge(why))))
     }
 
@@ -133,7 +135,7 @@ fn append<R: Read>(tar: &mut Tar<'_>, mut entry: ZipFile<'_, R>) -> io::Result<(
     // Some programs on Windows write its separators.
     let name = if is_unix { entry.name()?.into_owned() } else { entry.name()?.replace('\\', "/") };
     let refused = |why| io::Error::other(SourceError::Bad(format!("the entry {name:?} {why}; it is refused")));
-    let path = source::inside(name.as_bytes()).map_err(refused)?.join("/");
+    let path = inside(name.as_bytes()).map_err(refused)?.join("/");
     if path.is_empty() || name.starts_with(FINDER) {
         return Ok(());
     }

@@ -85,7 +85,7 @@ pub(super) fn architecture(files: &Inspection) -> Option<Architecture> {
 
 /// Where an image for `wanted` can run, given the architectures of all hosts: only on those hosts, or anywhere if no host is known
 /// to fit, but one might.
-pub(crate) fn fitting<'a>(
+pub fn fitting<'a>(
     wanted: Architecture,
     hosts: impl Iterator<Item = Option<&'a Architecture>>,
 ) -> Result<Option<Architecture>, SourceError> {

@@ -10,14 +10,14 @@ use jiff::tz::TimeZone;
 use pontoon_model::{Job, Timestamp};
 
 #[derive(Debug, Clone)]
-pub(crate) struct Schedule {
+pub struct Schedule {
     cron: Cron,
     zone: TimeZone,
 }
 
 impl Schedule {
     /// The error is the end of a sentence.
-    pub(crate) fn of(job: &Job) -> Result<Self, String> {
+    pub fn of(job: &Job) -> Result<Self, String> {
         let name = job.timezone.as_deref().unwrap_or("UTC");
         let zone = TimeZone::get(name).map_err(|_| {
             format!("has the timezone {name:?}, which is not known; write one like \"Europe/Berlin\" or \"America/New_York\"")
@@ -38,12 +38,12 @@ impl Schedule {
     }
 
     /// The first planned time after `time`.
-    pub(crate) fn next(&self, time: Timestamp) -> Option<Timestamp> {
+    pub fn next(&self, time: Timestamp) -> Option<Timestamp> {
         to_timestamp(&self.cron.find_next_occurrence(&self.at(time)?, false).ok()?)
     }
 
     /// The last planned time up to `time`.
-    pub(crate) fn last(&self, time: Timestamp) -> Option<Timestamp> {
+    pub fn last(&self, time: Timestamp) -> Option<Timestamp> {
         to_timestamp(&self.cron.find_previous_occurrence(&self.at(time)?, true).ok()?)
     }
 

@@ -1,5 +1,9 @@
-//! Checks uploaded sources: inspects the archive, then detects the app's language and start commands.
+//! Checks the source of an app: inspects its archive, then detects the language and the start commands. Controllers do
+//! this for every upload, and the CLI for `pontoon deploy --dry-run`.
+//!
+//! Start with [`prepare`]. What depends on an app's earlier releases comes in as a [`History`].
 
+mod archive;
 mod detect;
 mod go;
 mod inspect;
@@ -15,15 +19,16 @@ mod python;
 mod python_packages;
 mod ruby;
 mod rust;
+mod schedule;
 mod site;
 mod versions;
 mod web;
 
+pub use archive::{Prepared, prepare};
 pub use detect::{Detected, History, detect};
-pub(crate) use inspect::excess;
 pub use inspect::{Inspection, inspect};
-pub(crate) use own_image::fitting;
-pub(crate) use path::inside;
+pub use own_image::fitting;
+pub use schedule::Schedule;
 
 use std::fs::File;
 use std::io::BufReader;
@@ -51,7 +56,7 @@ impl SourceError {
 }
 
 /// Inspects the archive at `path`.
-pub fn inspect_file(path: &Path) -> Result<Inspection, SourceError> {
+fn inspect_file(path: &Path) -> Result<Inspection, SourceError> {
     let unreadable = |error| SourceError::Bad(format!("the uploaded archive cannot be read: {error}"));
     inspect(BufReader::new(File::open(path).map_err(unreadable)?))
 }
