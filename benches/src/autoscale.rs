@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use pontoon_controller::autoscale::decide::{Decision, Floor, Load, Scaler};
-use pontoon_controller::autoscale::forecast::{Past, hour_of};
+use pontoon_controller::scaling::autoscale::decide::{Decision, Floor, Load, Scaler};
+use pontoon_controller::scaling::autoscale::forecast::{Past, hour_of};
 use pontoon_model::{AutoscaleRules, Timestamp};
 
 use crate::figure;

@@ -13,7 +13,7 @@ use pontoon_kit::Network;
 use pontoon_model::{ControllerId, ControllerName, MemoryBytes, SiteName};
 use serde::Deserialize;
 
-use crate::rest::TlsFiles;
+use crate::rest_tls::TlsFiles;
 use pontoon_consensus::{Compaction, Timing};
 
 /// Settings of one controller (TOML). Settings of the whole cluster live in the replicated state.

@@ -10,7 +10,7 @@ use pontoon_model::ControllerName;
 
 use crate::blobs::BlobError;
 use crate::config::ConfigError;
-use crate::rest::TlsError;
+use crate::rest_tls::TlsError;
 use crate::sealing::SealError;
 use pontoon_consensus::ConsensusError;
 
@@ -91,18 +91,4 @@ pub enum ControllerError {
     /// A task that must always run has ended: it is safer to restart than to continue without it.
     #[error("{task} ended unexpectedly: {why}")]
     TaskEnded { task: &'static str, why: String },
-}
-
-/// An error with all of its causes, on one line.
-pub(crate) fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut text = error.to_string();
-    let mut next = error.source();
-    while let Some(error) = next {
-        let part = error.to_string();
-        if !text.contains(&part) {
-            text = format!("{text}: {part}");
-        }
-        next = error.source();
-    }
-    text
 }

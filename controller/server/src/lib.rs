@@ -1,47 +1,48 @@
 //! A controller, apart from consensus. It proposes the commands that arrive by REST and gRPC to Raft, and serves
 //! agents, balancers and people from its own copy of the applied state.
 //!
-//! Start with [`node`], which wires the parts:
+//! Modules are in layers, and each uses only those below it (`testbed/tests/arrows/modules.rs` has the exact order):
 //!
-//! - [`pontoon_consensus`]: Raft and membership
-//! - [`leader`]: what only the leader does: planning, ordering certificates, rotating keys
-//! - [`sessions`]: agents and balancers; [`peers`]: the other controllers; [`rest`]: people and programs
-//! - [`trust`]: certificates of all machines; [`sealing`]: encryption of values at rest
-//! - [`blobs`]: stored sources and bundles; [`download`]: sources from URLs
-//! - [`audit`]: the log of requests and changes; [`mod@backup`]: backup and restore
+//! 1. On top, [`node`] starts and wires everything. [`router`] maps REST endpoints to handlers, and [`peer_service`]
+//!    answers the other controllers.
+//! 2. The features, each with its handlers, leader tasks and problems: [`observability`], [`data`], [`traffic`],
+//!    [`builds`], [`scaling`], [`apps`], [`machines`] and [`access`].
+//! 3. What features build on: [`rest`] (authentication, extractors, errors), [`history`], [`sessions`] with agents and
+//!    balancers, [`leader`], [`trust`] (certificates of machines), [`sealing`] (encryption at rest), [`peers`],
+//!    [`blobs`], [`audit`] and [`config`].
 
-mod address;
-mod alerts;
-pub mod audit;
-pub mod autoscale;
-pub mod backup;
-pub mod blobs;
+pub mod access;
+mod apps;
+mod audit;
+mod blobs;
+mod builds;
+mod causes;
 mod certificate_chain;
 pub mod config;
-mod download;
+pub mod data;
 mod error;
-pub mod history;
-pub mod leader;
-mod log_drain;
-pub mod node;
-pub mod peers;
-mod pools;
-mod problems;
-mod recipes;
-mod requests;
-pub mod rest;
-pub mod sealing;
-pub mod sessions;
+#[cfg(test)]
+mod fixture;
+mod history;
+mod leader;
+mod machines;
+mod node;
+mod observability;
+mod peer_service;
+mod peers;
+mod rest;
+mod rest_tls;
+mod router;
+pub mod scaling;
+mod sealing;
+mod sessions;
 mod tasks;
-pub mod tokens;
-pub mod trust;
-pub mod usage;
-mod volumes;
+mod traffic;
+mod trust;
 mod web;
-mod webhook;
 
-pub use address::reconnect;
 pub use config::{Config, ConfigError};
 pub use error::ControllerError;
+pub use machines::address::reconnect;
 pub use node::{check, run};
 pub use pontoon_consensus::joining::Told;

@@ -1,5 +1,7 @@
 //! Starts a controller: creates its parts, connects them and runs their tasks.
 
+mod leader_tasks;
+
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -22,29 +24,34 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::transport::server::Router;
 
-use crate::address::{Advertised, Advertising, announce};
-use crate::alerts::Alerts;
 use crate::audit::AuditLog;
-use crate::autoscale::ScalingStatuses;
 use crate::blobs::{self, BlobStore, Fetcher, Replicator};
+use crate::builds::download::Downloads;
+use crate::builds::git::{self, Repositories};
 use crate::config::Config;
-use crate::download::Downloads;
 use crate::error::ControllerError;
 use crate::history::{Historian, History};
-use crate::leader::{Leader, LeaderMemory, WaitReasons};
-use crate::peers::PeersService;
-use crate::problems::ProblemTimes;
-use crate::requests::RequestStats;
-use crate::rest::{self, Api, ApiParts, Failures, Limits, Repositories, Rest, Tls, TokenHash};
+use crate::leader::{LeaderMemory, WaitReasons};
+use crate::machines::address::{Advertised, Advertising, announce};
+use crate::machines::enrolment::EnrolmentService;
+use crate::observability::alerts::Alerts;
+use crate::observability::problems::ProblemTimes;
+use crate::peer_service::PeersService;
+use crate::rest::token_uses::TokenUses;
+use crate::rest::{self, Api, ApiParts, Failures, Limits, TokenHash};
+use crate::rest_tls::Tls;
+use crate::router::{self, Shared};
+use crate::scaling::autoscale::ScalingStatuses;
 use crate::sealing::{self, SealingKeeper, SealingKeys};
+use crate::sessions::requests::RequestStats;
+use crate::sessions::usage::UsageReports;
 use crate::sessions::{
     self, AgentDirectory, AgentsService, BalancerSourcesFeed, BalancersService, ConnectedMachines, ControllersFeed,
     Heartbeats, Logs, TableFeed, Tails, Terminals, Tunnels,
 };
 use crate::tasks::{Tasks, never_fails, once, until};
-use crate::tokens::TokenUses;
-use crate::trust::{EnrolmentService, TrustKeeper};
-use crate::usage::UsageReports;
+use crate::trust::TrustKeeper;
+use leader_tasks::Leader;
 use pontoon_consensus::{Consensus, ConsensusConfig, Member, Peers, RaftService};
 
 /// For in-flight requests when the controller stops. Log streams and sessions end at once.
@@ -92,8 +99,17 @@ pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), Cont
     let mut grpc = Tasks::default();
     grpc.spawn("the gRPC server", async move { served.serve_with_incoming_shutdown(incoming, stopped).await });
     let api = parts.api();
-    tasks.spawn("alerts", until(parts.stopping.clone(), Alerts { api: api.clone() }.run()));
-    tasks.spawn("the REST server", rest::serve(rest, Rest::new(api), rest_tls.clone(), rest_stop));
+    let problem_times = ProblemTimes::default();
+    let alerts = Alerts { api: api.clone(), problem_times: problem_times.clone() };
+    tasks.spawn("alerts", until(parts.stopping.clone(), alerts.run()));
+    let shared = Shared {
+        api,
+        scaling: parts.scaling.clone(),
+        repositories: parts.repositories.clone(),
+        downloads: Downloads::new(&parts.config.source_networks),
+        problem_times,
+    };
+    tasks.spawn("the REST server", rest::serve(rest, router::rest(shared), rest_tls.clone(), rest_stop));
 
     if let Some(tls) = rest_tls {
         tasks.spawn("the certificate of the REST port", until(parts.stopping.clone(), tls.watch()));
@@ -352,7 +368,7 @@ impl Parts {
         tasks.spawn("blob fetching", never_fails(fetching));
         let collecting = blobs::collect_garbage(self.store.clone(), feed.clone(), leadership.clone(), stopping());
         tasks.spawn("blob garbage collection", never_fails(collecting));
-        let removing = rest::git::remove_unused(self.repositories.clone(), feed.clone(), stopping());
+        let removing = git::remove_unused(self.repositories.clone(), feed.clone(), stopping());
         tasks.spawn("the removal of unused repositories", never_fails(removing));
         let keeper = TrustKeeper {
             name: self.config.name.to_string(),
@@ -587,7 +603,6 @@ impl Parts {
             requests: self.requests.clone(),
             usage: self.usage.clone(),
             history: self.history.clone(),
-            scaling: self.scaling.clone(),
             tails: self.tails.clone(),
             consensus: self.consensus.clone(),
             feed: self.consensus.feed(),
@@ -602,11 +617,8 @@ impl Parts {
             wait_reasons: self.wait_reasons.clone(),
             limits: Limits::default(),
             tcp_ports: self.config.tcp_ports,
-            repositories: self.repositories.clone(),
-            downloads: Downloads::new(&self.config.source_networks),
             acme_by_dns: self.config.acme_dns_hook.is_some(),
             sealing: self.sealing.clone(),
-            problem_times: ProblemTimes::default(),
             shutdown: self.stopping.clone(),
         })
     }

@@ -7,7 +7,7 @@ use reqwest::Client;
 use reqwest::redirect::Policy;
 use rustls::{ClientConfig, RootCertStore};
 
-use crate::error::with_causes;
+use crate::causes::with_causes;
 
 /// This machine's trusted roots, which may include the authority of a company network.
 pub(crate) fn system_roots() -> Result<RootCertStore, String> {

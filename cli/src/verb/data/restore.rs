@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::Args;
 use pontoon_backup::seal::open_from;
-use pontoon_controller::backup::{Access, Place, Restored, SUFFIX, Target, restore};
+use pontoon_controller::data::backup::{Access, Place, Restored, SUFFIX, Target, restore};
 use pontoon_kit::{Role, file};
 use pontoon_model::{ControllerName, SiteName};
 use serde_json::json;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::Args;
-use pontoon_controller::leader::{FIRST_LINK_LIFE, first_link_file};
+use pontoon_controller::access::first_token::{FIRST_LINK_LIFE, first_link_file};
 use pontoon_enrol::Admitted;
 use pontoon_kit::pki::{LIFE, new_api_token};
 use pontoon_kit::{Authority, Identity, Role, file};

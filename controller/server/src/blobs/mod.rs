@@ -10,4 +10,4 @@ pub use fetch::{FetchError, Fetcher};
 pub use housekeeping::{collect_garbage, complete, fetch_missing, missing};
 pub use replicate::{ReplicateError, Replicator};
 pub use store::{BlobError, BlobStore, Incoming};
-pub use transfer::{MAX_BLOB, ReceiveError, parts, receive};
+pub use transfer::{parts, receive};

@@ -19,8 +19,8 @@ use pontoon_proto::HistoryReply;
 use tokio::time::sleep;
 
 use crate::peers::{history_of, requests_all};
-use crate::requests::{RequestStats, merge};
-use crate::usage::UsageReports;
+use crate::sessions::requests::{RequestStats, merge};
+use crate::sessions::usage::UsageReports;
 use files::{Files, Length};
 pub(crate) use points::AppPoint;
 use points::{HostPoint, Slot};

@@ -36,7 +36,7 @@ impl WaitReasons {
     }
 
     /// Only the leader knows any.
-    pub(super) fn shortages(&self) -> Arc<BTreeSet<Shortage>> {
+    pub(crate) fn shortages(&self) -> Arc<BTreeSet<Shortage>> {
         self.shortages.load_full()
     }
 

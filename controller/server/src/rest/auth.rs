@@ -67,7 +67,7 @@ enum TokenLookup {
 }
 
 /// Authenticates a request of the client `from`; the error is the response that refuses it.
-pub(super) async fn authenticate(api: &Api, headers: &HeaderMap, from: IpAddr) -> Result<Caller, Response> {
+pub(crate) async fn authenticate(api: &Api, headers: &HeaderMap, from: IpAddr) -> Result<Caller, Response> {
     let Some(given) = bearer(headers) else {
         let message = "the request has no token: send `Authorization: Bearer TOKEN`";
         return Err(refuse(api, from, AuthFailure::NoToken, None, message));
@@ -144,7 +144,7 @@ const RECHECK_EVERY: Duration = Duration::from_millis(if cfg!(test) { 100 } else
 
 impl Api {
     /// Returns when the caller's token was revoked or has expired, at most [`RECHECK_EVERY`] later.
-    pub(super) fn until_revoked(&self, caller: &Caller) -> impl Future<Output = ()> + Send + use<> {
+    pub(crate) fn until_revoked(&self, caller: &Caller) -> impl Future<Output = ()> + Send + use<> {
         let (api, caller) = (self.clone(), caller.clone());
         async move {
             loop {
@@ -160,7 +160,7 @@ impl Api {
 }
 
 /// The token of `token_file`, as long as the first leader has not committed it.
-pub(super) fn first_token(hash: TokenHash) -> Arc<ApiToken> {
+pub(crate) fn first_token(hash: TokenHash) -> Arc<ApiToken> {
     Arc::new(ApiToken {
         id: TokenId(0),
         name: "first".to_owned(),
@@ -201,7 +201,7 @@ fn too_many(from: IpAddr, wait: Duration) -> Response {
 }
 
 /// The token in the request's headers.
-pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
+pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
 }

@@ -10,20 +10,20 @@ use pontoon_api::{ErrorCode, Needs};
 use pontoon_core::State;
 use pontoon_model::{ApiToken, AppName, Scope};
 
-use super::apps::find;
 use super::auth::{self, TokenHash};
 use super::error::{ApiError, ApiResult};
+use super::params::find_app;
 
 /// The sender of a request with a valid token; an extension of the request.
 #[derive(Debug, Clone)]
-pub(super) struct Caller {
+pub(crate) struct Caller {
     token: Arc<ApiToken>,
     from: IpAddr,
 }
 
 impl Caller {
     /// Says which apps belong to the answer: the selected one or all, as far as the caller may read them.
-    pub(super) fn selector<'a>(
+    pub(crate) fn selector<'a>(
         &'a self,
         query: &'a AppQuery,
         state: &State,
@@ -32,40 +32,40 @@ impl Caller {
             if !self.can_read(app) {
                 return Err(self.forbidden(&format!("read or deploy:{app}")));
             }
-            find(state, app)?;
+            find_app(state, app)?;
         }
         Ok(|app: &AppName| query.app.as_ref().is_none_or(|only| only == app) && self.can_read(app))
     }
 
-    pub(super) fn new(token: Arc<ApiToken>, from: IpAddr) -> Self {
+    pub(crate) fn new(token: Arc<ApiToken>, from: IpAddr) -> Self {
         Self { token, from }
     }
 
     /// For what a controller asks itself.
-    pub(super) fn of_the_cluster() -> Self {
+    pub(crate) fn of_the_cluster() -> Self {
         Self::new(auth::first_token(TokenHash::of("")), IpAddr::from([0, 0, 0, 0]))
     }
 
-    pub(super) fn token(&self) -> &Arc<ApiToken> {
+    pub(crate) fn token(&self) -> &Arc<ApiToken> {
         &self.token
     }
 
-    pub(super) fn from(&self) -> IpAddr {
+    pub(crate) fn from(&self) -> IpAddr {
         self.from
     }
 
     /// Whether it may read everything: the cluster and all apps.
-    pub(super) fn can_read_all(&self) -> bool {
+    pub(crate) fn can_read_all(&self) -> bool {
         self.token.scopes.iter().any(|scope| matches!(scope, Scope::Admin | Scope::Read))
     }
 
     /// Whether it may read an app.
-    pub(super) fn can_read(&self, app: &AppName) -> bool {
+    pub(crate) fn can_read(&self, app: &AppName) -> bool {
         self.can_read_all() || self.deploys(app.as_str())
     }
 
     /// Whether it may change an app.
-    pub(super) fn can_change(&self, app: &AppName) -> bool {
+    pub(crate) fn can_change(&self, app: &AppName) -> bool {
         self.token.is_admin() || self.deploys(app.as_str())
     }
 
@@ -75,7 +75,7 @@ impl Caller {
 
     /// Checks that its scopes allow an endpoint at `path`. An app's name counts only as written in scopes, not
     /// percent-encoded (`%61pp`).
-    pub(super) fn check(&self, needs: Needs, path: &str) -> ApiResult<()> {
+    pub(crate) fn check(&self, needs: Needs, path: &str) -> ApiResult<()> {
         let app = || app_in(path);
         let admin = self.token.is_admin();
         let allowed = admin
@@ -101,7 +101,7 @@ impl Caller {
     }
 
     /// The refusal for a missing scope.
-    pub(super) fn forbidden(&self, needed: &str) -> ApiError {
+    pub(crate) fn forbidden(&self, needed: &str) -> ApiError {
         let has: Vec<String> = self.token.scopes.iter().map(Scope::to_string).collect();
         ApiError::new(
             ErrorCode::Forbidden,
@@ -135,6 +135,6 @@ impl<S: Send + Sync> FromRequestParts<S> for Caller {
 }
 
 /// A bug in the router: refuse the request.
-pub(super) fn missing_caller() -> ApiError {
+pub(crate) fn missing_caller() -> ApiError {
     ApiError::new(ErrorCode::Unauthorized, "the request was not authenticated")
 }

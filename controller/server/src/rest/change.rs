@@ -11,9 +11,9 @@ use super::extract::{Json, Key};
 use super::index_header::{INDEX_HEADER, index_value};
 
 /// The response to a change, with its log index in a header.
-pub(super) struct Applied<T> {
-    pub(super) index: u64,
-    pub(super) body: T,
+pub(crate) struct Applied<T> {
+    pub(crate) index: u64,
+    pub(crate) body: T,
 }
 
 impl<T: Serialize> IntoResponse for Applied<T> {
@@ -26,14 +26,14 @@ impl<T: Serialize> IntoResponse for Applied<T> {
 
 impl Api {
     /// Proposes a command and waits until it is applied by some controller. A rejection becomes an error.
-    pub(super) async fn propose(&self, key: Key, command: impl Into<Command>) -> ApiResult<(Reply, u64)> {
+    pub(crate) async fn propose(&self, key: Key, command: impl Into<Command>) -> ApiResult<(Reply, u64)> {
         let (mut outcomes, index) = self.propose_all(key, vec![command.into()]).await?;
         let outcome = outcomes.pop().ok_or_else(|| ApiError::unavailable("the command got no answer; try again"))?;
         Ok((outcome?, index))
     }
 
     /// Proposes commands in one log entry. Each is applied or rejected on its own.
-    pub(super) async fn propose_all(&self, key: Key, commands: Vec<Command>) -> ApiResult<(Vec<Outcome>, u64)> {
+    pub(crate) async fn propose_all(&self, key: Key, commands: Vec<Command>) -> ApiResult<(Vec<Outcome>, u64)> {
         let stamp = |(n, command)| {
             let key = key.of_item(n).unwrap_or_else(|| self.proposer.fresh_key());
             KeyedCommand { key, command }
@@ -43,7 +43,7 @@ impl Api {
     }
 
     /// Proposes a command; the response is [`Changed`].
-    pub(super) async fn change(&self, key: Key, command: impl Into<Command>) -> ApiResult<Applied<Changed>> {
+    pub(crate) async fn change(&self, key: Key, command: impl Into<Command>) -> ApiResult<Applied<Changed>> {
         Ok(self.propose(key, command).await?.into())
     }
 }

@@ -9,12 +9,12 @@ use pontoon_core::State;
 /// commas.
 const HEADER: HeaderName = HeaderName::from_static(pontoon_api::CONTROLLERS_HEADER);
 
-pub(super) fn is_requested(headers: &HeaderMap) -> bool {
+pub(crate) fn is_requested(headers: &HeaderMap) -> bool {
     headers.contains_key(HEADER)
 }
 
 /// Adds the header to a response, also to an error.
-pub(super) fn add(state: &State, answer: &mut Response) {
+pub(crate) fn add(state: &State, answer: &mut Response) {
     let addresses: Vec<String> = state.controllers().map(|row| row.rest.to_string()).collect();
     // Addresses are ASCII.
     if let Ok(value) = HeaderValue::from_str(&addresses.join(",")) {

@@ -11,7 +11,6 @@ use pontoon_source::SourceError;
 
 use super::extract::discard_body;
 use crate::blobs::{BlobError, FetchError, ReplicateError};
-use crate::download::DownloadError;
 use crate::sessions::{LogError, TerminalError};
 use pontoon_consensus::{ProposeError, ReadError};
 
@@ -19,51 +18,51 @@ use pontoon_consensus::{ProposeError, ReadError};
 const RETRY_AFTER_SECONDS: &str = "1";
 
 #[derive(Debug)]
-pub(super) struct ApiError(ErrorDetail);
+pub(crate) struct ApiError(ErrorDetail);
 
-pub(super) type ApiResult<T> = Result<T, ApiError>;
+pub(crate) type ApiResult<T> = Result<T, ApiError>;
 
 impl ApiError {
-    pub(super) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+    pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self(ErrorDetail { code, message: message.into() })
     }
 
     /// The same error, attributed to a part of the request.
-    pub(super) fn within(mut self, part: &str) -> Self {
+    pub(crate) fn within(mut self, part: &str) -> Self {
         self.0.message = format!("{part}: {}", self.0.message);
         self
     }
 
-    pub(super) fn is_conflict(&self) -> bool {
+    pub(crate) fn is_conflict(&self) -> bool {
         self.0.code == ErrorCode::Conflict
     }
 
-    pub(super) fn into_detail(self) -> ErrorDetail {
+    pub(crate) fn into_detail(self) -> ErrorDetail {
         self.0
     }
 
-    pub(super) fn invalid(message: impl Into<String>) -> Self {
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
         Self::new(ErrorCode::Invalid, message)
     }
 
-    pub(super) fn not_found(message: impl Into<String>) -> Self {
+    pub(crate) fn not_found(message: impl Into<String>) -> Self {
         Self::new(ErrorCode::NotFound, message)
     }
 
-    pub(super) fn conflict(message: impl Into<String>) -> Self {
+    pub(crate) fn conflict(message: impl Into<String>) -> Self {
         Self::new(ErrorCode::Conflict, message)
     }
 
-    pub(super) fn unavailable(message: impl Into<String>) -> Self {
+    pub(crate) fn unavailable(message: impl Into<String>) -> Self {
         Self::new(ErrorCode::Unavailable, message)
     }
 
-    pub(super) fn busy(message: impl Into<String>) -> Self {
+    pub(crate) fn busy(message: impl Into<String>) -> Self {
         Self::new(ErrorCode::Busy, message)
     }
 
     /// An internal error: its cause is logged, not sent to the user.
-    pub(super) fn internal(error: &dyn std::error::Error) -> Self {
+    pub(crate) fn internal(error: &dyn std::error::Error) -> Self {
         let mut chain = error.to_string();
         let mut cause = error.source();
         while let Some(error) = cause {
@@ -144,12 +143,6 @@ impl From<SourceError> for ApiError {
     }
 }
 
-impl From<DownloadError> for ApiError {
-    fn from(error: DownloadError) -> Self {
-        Self::new(ErrorCode::BadSource, error.to_string())
-    }
-}
-
 impl From<BlobError> for ApiError {
     fn from(error: BlobError) -> Self {
         match error {
@@ -189,13 +182,13 @@ impl From<TerminalError> for ApiError {
     }
 }
 
-pub(super) async fn no_such_path(request: Request) -> ApiError {
+pub(crate) async fn no_such_path(request: Request) -> ApiError {
     let uri = request.uri().clone();
     discard_body(request.into_body()).await;
     ApiError::not_found(format!("there is nothing at {}; the API's paths begin with /v1/", uri.path()))
 }
 
-pub(super) async fn no_such_method(request: Request) -> Response {
+pub(crate) async fn no_such_method(request: Request) -> Response {
     let (method, uri) = (request.method().clone(), request.uri().clone());
     discard_body(request.into_body()).await;
     let message = format!("{} does not take {method}", uri.path());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
-use axum::extract::{FromRequest, FromRequestParts, OptionalFromRequest, Request};
+use axum::extract::{FromRef, FromRequest, FromRequestParts, OptionalFromRequest, Request};
 use axum::extract::{Path as AxumPath, Query as AxumQuery};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -26,7 +26,7 @@ use super::error::{ApiError, ApiResult};
 use super::index_header::ReadIndex;
 use pontoon_consensus::StateFeed;
 
-pub(super) use key::{Key, fingerprint};
+pub(crate) use key::{Key, fingerprint};
 
 /// For reaching the log index that a read requires; longer than an election.
 const INDEX_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,7 +41,7 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A JSON body, or a JSON answer.
 #[derive(Debug)]
-pub(super) struct Json<T>(pub(super) T);
+pub(crate) struct Json<T>(pub(crate) T);
 
 impl<T: Serialize> IntoResponse for Json<T> {
     fn into_response(self) -> Response {
@@ -107,7 +107,7 @@ async fn read_all(body: Body) -> ApiResult<Bytes> {
 
 /// Reads and discards the body of a refused request. Otherwise a client that is still sending would be stopped, over
 /// HTTP/2 with a reset, which some clients report instead of the response.
-pub(super) async fn discard_body(mut body: Body) {
+pub(crate) async fn discard_body(mut body: Body) {
     if body.size_hint().lower() > MAX_DISCARDED {
         return;
     }
@@ -124,7 +124,7 @@ pub(super) async fn discard_body(mut body: Body) {
 
 /// Parameters in the path.
 #[derive(Debug)]
-pub(super) struct Path<T>(pub(super) T);
+pub(crate) struct Path<T>(pub(crate) T);
 
 impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T> {
     type Rejection = ApiError;
@@ -139,7 +139,7 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T>
 
 /// Parameters in the query.
 #[derive(Debug)]
-pub(super) struct Query<T>(pub(super) T);
+pub(crate) struct Query<T>(pub(crate) T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
     type Rejection = ApiError;
@@ -153,13 +153,17 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
 }
 
 /// The state, as recent as `?consistency=` and `?at_index=N` require.
-pub(super) struct Snapshot(pub(super) Arc<State>);
+pub(crate) struct Snapshot(pub(crate) Arc<State>);
 
-impl FromRequestParts<Api> for Snapshot {
+impl<S: Send + Sync> FromRequestParts<S> for Snapshot
+where
+    Api: FromRef<S>,
+{
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, api: &Api) -> ApiResult<Self> {
-        let Query(ConsistencyQuery { at_index, consistency }) = Query::from_request_parts(parts, api).await?;
+    async fn from_request_parts(parts: &mut Parts, shared: &S) -> ApiResult<Self> {
+        let Query(ConsistencyQuery { at_index, consistency }) = Query::from_request_parts(parts, shared).await?;
+        let api = Api::from_ref(shared);
         // At least what was committed when this controller started.
         let mut index = at_index.max(api.consensus.recovered_at());
         match consistency.as_deref() {
@@ -179,7 +183,7 @@ impl FromRequestParts<Api> for Snapshot {
 }
 
 /// Waits until the state has reached `index`.
-pub(super) async fn state_at(feed: &StateFeed, index: u64) -> ApiResult<Arc<State>> {
+pub(crate) async fn state_at(feed: &StateFeed, index: u64) -> ApiResult<Arc<State>> {
     match tokio::time::timeout(INDEX_TIMEOUT, feed.at(index)).await {
         Ok(state) => Ok(state),
         Err(_) => Err(ApiError::unavailable(format!(

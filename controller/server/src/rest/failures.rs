@@ -29,7 +29,7 @@ const MAX_RECORDED: u32 = 10;
 
 /// Where a token comes from, judging by its form.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TokenKind {
+pub(crate) enum TokenKind {
     /// Made by Pontoon. Nobody can guess its 256 random bits, so it is always looked up.
     Generated,
     /// Chosen by a person for `token_file`. It may be weak, so it is not looked up while its address is blocked: the
@@ -38,14 +38,14 @@ pub(super) enum TokenKind {
 }
 
 impl TokenKind {
-    pub(super) fn of(token: &str) -> Self {
+    pub(crate) fn of(token: &str) -> Self {
         if is_generated_api_token(token) { Self::Generated } else { Self::Custom }
     }
 }
 
 /// Why a request was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum AuthFailure {
+pub(crate) enum AuthFailure {
     /// It has no token. Not counted as a guess.
     NoToken,
     /// The token was valid once. Not counted as a guess.
@@ -55,7 +55,7 @@ pub(super) enum AuthFailure {
 }
 
 impl AuthFailure {
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::NoToken => "NoToken",
             Self::Expired => "ExpiredToken",
@@ -66,11 +66,11 @@ impl AuthFailure {
 
 /// What to do about a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Consequence {
+pub(crate) struct Consequence {
     /// Whether to record it in the audit log.
-    pub(super) record: bool,
+    pub(crate) record: bool,
     /// Set if its address is over the limit: how long that lasts.
-    pub(super) wait: Option<Duration>,
+    pub(crate) wait: Option<Duration>,
 }
 
 /// The failures of the last [`WINDOW`].
@@ -115,7 +115,7 @@ impl Count {
 
 impl Failures {
     /// How long custom tokens from `address` are still refused, right or wrong.
-    pub(super) fn blocked(&self, address: IpAddr, now: Instant) -> Option<Duration> {
+    pub(crate) fn blocked(&self, address: IpAddr, now: Instant) -> Option<Duration> {
         if !self.any_blocked.load(Ordering::Relaxed) {
             return None;
         }
@@ -129,7 +129,7 @@ impl Failures {
         self.note(address, AuthFailure::NoToken, now).record
     }
 
-    pub(super) fn note(&self, address: IpAddr, why: AuthFailure, now: Instant) -> Consequence {
+    pub(crate) fn note(&self, address: IpAddr, why: AuthFailure, now: Instant) -> Consequence {
         let mut counters = self.lock();
         self.clean_up(&mut counters, now);
         let (source, full) = (source_of(address), counters.addresses.len() >= MAX_ADDRESSES);

@@ -4,7 +4,7 @@
 
 use std::pin::Pin;
 
-use axum::extract::Request;
+use axum::extract::{FromRef, Request};
 use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
@@ -19,7 +19,7 @@ use crate::audit::ChangeRequest;
 
 /// A handler with the checks in front of it.
 #[derive(Clone)]
-pub(super) struct Guarded<H> {
+pub(crate) struct Guarded<H> {
     handler: H,
     /// Its name in the audit log.
     action: &'static str,
@@ -32,22 +32,26 @@ pub(super) struct Guarded<H> {
 
 /// A marker type that distinguishes [`Guarded`] from axum's own handlers.
 #[derive(Debug)]
-pub(super) struct Guard;
+pub(crate) struct Guard;
 
 /// The route of an endpoint.
-pub(super) fn route<H, T>(endpoint: Endpoint, handler: H) -> MethodRouter<Api>
+pub(crate) fn route<H, T, S>(endpoint: Endpoint, handler: H) -> MethodRouter<S>
 where
-    H: Handler<T, Api>,
+    H: Handler<T, S>,
     T: Send + 'static,
+    S: Clone + Send + Sync + 'static,
+    Api: FromRef<S>,
 {
     guarded(endpoint.name(), endpoint.method(), endpoint.needs(), handler)
 }
 
 /// Builds the route of an endpoint, also of one that is not in the table, which only test builds have.
-pub(super) fn guarded<H, T>(action: &'static str, method: &str, needs: Needs, handler: H) -> MethodRouter<Api>
+pub(crate) fn guarded<H, T, S>(action: &'static str, method: &str, needs: Needs, handler: H) -> MethodRouter<S>
 where
-    H: Handler<T, Api>,
+    H: Handler<T, S>,
     T: Send + 'static,
+    S: Clone + Send + Sync + 'static,
+    Api: FromRef<S>,
 {
     let filter = match method {
         "GET" => MethodFilter::GET,
@@ -61,17 +65,20 @@ where
     on(filter, Guarded { handler, action, needs, changes: filter != MethodFilter::GET, is_upload })
 }
 
-impl<H, T> Handler<(Guard, T), Api> for Guarded<H>
+impl<H, T, S> Handler<(Guard, T), S> for Guarded<H>
 where
-    H: Handler<T, Api>,
+    H: Handler<T, S>,
     T: Send + 'static,
+    S: Clone + Send + Sync + 'static,
+    Api: FromRef<S>,
 {
     type Future = Pin<Box<dyn Future<Output = Response> + Send>>;
 
     // A single async block: each additional async function would reserve space for the request, and a thousand requests
     // may be in-flight.
-    fn call(self, request: Request, api: Api) -> Self::Future {
+    fn call(self, request: Request, state: S) -> Self::Future {
         Box::pin(async move {
+            let api = Api::from_ref(&state);
             let Some(caller) = request.extensions().get::<Caller>().cloned() else {
                 return missing_caller().into_response();
             };
@@ -80,9 +87,9 @@ where
             let change = self.changes.then(|| (request.method().clone(), request.uri().clone()));
             let permit = || if self.changes { api.limits.change().map(Some) } else { Ok(None) };
             let mut answer = match caller.check(self.needs, request.uri().path()).and_then(|()| permit()) {
-                Ok(_permit) if !self.changes || self.is_upload => self.handler.call(request, api.clone()).await,
+                Ok(_permit) if !self.changes || self.is_upload => self.handler.call(request, state).await,
                 Ok(_permit) => match fingerprint(request, &caller).await {
-                    Ok(request) => self.handler.call(request, api.clone()).await,
+                    Ok(request) => self.handler.call(request, state).await,
                     Err(refusal) => refusal.into_response(),
                 },
                 Err(refusal) => {

@@ -26,12 +26,12 @@ const TERMINALS: usize = 64;
 /// The permits for each kind of request. Clones share them.
 #[derive(Debug, Clone)]
 pub struct Limits {
-    pub(super) uploads: Arc<Semaphore>,
-    pub(super) changes: Arc<Semaphore>,
-    pub(super) streams: Arc<Semaphore>,
-    pub(super) backups: Arc<Semaphore>,
-    pub(super) pushes: Arc<Semaphore>,
-    pub(super) terminals: Arc<Semaphore>,
+    pub(crate) uploads: Arc<Semaphore>,
+    pub(crate) changes: Arc<Semaphore>,
+    pub(crate) streams: Arc<Semaphore>,
+    pub(crate) backups: Arc<Semaphore>,
+    pub(crate) pushes: Arc<Semaphore>,
+    pub(crate) terminals: Arc<Semaphore>,
 }
 
 impl Default for Limits {
@@ -51,7 +51,7 @@ impl Default for Limits {
 
 impl Limits {
     /// A permit for a change, or the refusal if there are too many.
-    pub(super) fn change(&self) -> ApiResult<SemaphorePermit<'_>> {
+    pub(crate) fn change(&self) -> ApiResult<SemaphorePermit<'_>> {
         self.changes.try_acquire().map_err(|_| {
             ApiError::busy("this controller has too many changes in progress; nothing was changed, try again")
         })

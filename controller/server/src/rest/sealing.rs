@@ -23,7 +23,7 @@ const TRIES: usize = 3;
 
 impl Api {
     /// Proposes the command that `make` builds from a state, whose newest key its values must be sealed with.
-    pub(super) async fn propose_sealed<C: Into<Command>>(
+    pub(crate) async fn propose_sealed<C: Into<Command>>(
         &self,
         key: Key,
         make: impl Fn(&State) -> ApiResult<C>,
@@ -42,7 +42,7 @@ impl Api {
     }
 
     /// The text to seal for `value`. Refuses a token while a member could not read it.
-    pub(super) async fn text_to_seal(&self, value: &WithToken) -> ApiResult<String> {
+    pub(crate) async fn text_to_seal(&self, value: &WithToken) -> ApiResult<String> {
         let mut feed = self.feed.clone();
         let rising = async {
             while feed.look(State::feature_level) < level::TOKENS_WITH_SECRETS {
@@ -62,7 +62,7 @@ impl Api {
 
     /// A state with every change that was acknowledged before, and with the key to seal with. There is no key while
     /// members of an older version could not read sealed values; then values stay plain until all can.
-    pub(super) async fn state_to_seal_by(&self) -> ApiResult<Arc<State>> {
+    pub(crate) async fn state_to_seal_by(&self) -> ApiResult<Arc<State>> {
         let index = self.consensus.reads().index().await?;
         let state = state_at(&self.feed, index).await?;
         if state.trust().sealing_key().is_some() {

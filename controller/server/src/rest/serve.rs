@@ -21,13 +21,14 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::task::TaskTracker;
 
+use super::Rest;
 use super::batching::Yielding;
-use super::{Rest, Tls};
+use crate::rest_tls::Tls;
 
 /// Concurrent requests per HTTP/2 connection; the client queues the others.
-pub(super) const MAX_STREAMS: u32 = 256;
+pub(crate) const MAX_STREAMS: u32 = 256;
 /// Largest headers of an HTTP/2 request, in bytes. A token, a key and a path take a few hundred.
-pub(super) const MAX_HEADERS: u32 = 16 * 1024;
+pub(crate) const MAX_HEADERS: u32 = 16 * 1024;
 /// Read buffer of an HTTP/1.1 connection in bytes, which also limits the headers.
 const MAX_READ_AHEAD: usize = 64 * 1024;
 /// For a request's headers: a client that never completes them would hold its connection for ever.

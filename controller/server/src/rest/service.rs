@@ -16,7 +16,7 @@ use tracing::Instrument as _;
 
 use super::extract::discard_body;
 use super::index_header::ReadIndex;
-use super::{Api, auth, git, routes};
+use super::{Api, auth, git_client};
 
 /// The REST API as a function from request to response. Clones share everything.
 #[derive(Clone)]
@@ -28,16 +28,16 @@ pub struct Rest {
 }
 
 impl Rest {
-    /// Serves the API below `/v1` and `/git`, and the dashboard.
-    pub fn new(api: Api) -> Self {
-        Self { routes: routes(api.clone()), dashboard: Dashboard::default(), api }
+    /// Serves `routes` below `/v1` and `/git`, and the dashboard.
+    pub fn new(api: Api, routes: Router) -> Self {
+        Self { routes, dashboard: Dashboard::default(), api }
     }
 
     /// Answers a request of the client `from`.
     pub async fn answer(&self, request: Request<Body>, from: IpAddr) -> Response {
-        if git::is_of_git(request.uri().path()) {
+        if git_client::is_of_git(request.uri().path()) {
             // Boxed because it is rare, and would otherwise make the future of every request larger.
-            return Box::pin(git::answer(self, request, from)).await;
+            return Box::pin(git_client::answer(self, request, from)).await;
         }
         if pontoon_dashboard::owns(request.uri().path()) {
             return Box::pin(self.dashboard.answer(self.for_dashboard(), request, from)).await;
@@ -46,7 +46,7 @@ impl Rest {
     }
 
     /// All that is logged for a request has the same number.
-    pub(super) async fn answer_api(&self, request: Request<Body>, from: IpAddr) -> Response {
+    pub(crate) async fn answer_api(&self, request: Request<Body>, from: IpAddr) -> Response {
         let (number, method, path) = (rand::random::<u32>(), request.method().clone(), request.uri().path().to_owned());
         let span = tracing::info_span!("request", id = format_args!("{number:08x}"), %method, path);
         self.answer_authenticated(request, from).instrument(span).await

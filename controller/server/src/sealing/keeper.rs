@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::keys::{SealError, SealingKeys, id_of};
+use crate::causes::with_causes;
 use crate::certificate_chain::without_key;
-use crate::error::with_causes;
 use crate::peers::sealing_keys_all;
 use pontoon_consensus::{Leadership, Peers, Proposer, Reads, StateFeed};
 

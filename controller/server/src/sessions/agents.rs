@@ -29,6 +29,7 @@ use super::connected::version_of;
 use super::directory::Outbox;
 use super::known::{self, Capabilities};
 use super::reports::PendingReports;
+use super::usage::UsageReports;
 use super::{
     AgentDirectory, BalancerSourcesFeed, ConnectedMachines, ControllersFeed, Heartbeats, LEAVE_GRACE, Logs,
     OUTBOX_CAPACITY, SESSION_TIMEOUT, Terminals, Tunnels, agent_blobs, key_of, peering, push_trust, sources,
@@ -37,7 +38,6 @@ use super::{
 use crate::blobs::{BlobStore, Fetcher, Replicator};
 use crate::sealing::SealingKeys;
 use crate::trust::TrustUpdates;
-use crate::usage::UsageReports;
 use pontoon_consensus::{Leadership, Proposer, Reads, StateFeed};
 
 /// The gRPC service for agents.

@@ -17,12 +17,12 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::connected::version_of;
 use super::known::{self, Capabilities};
+use super::requests::RequestStats;
 use super::tails::{TailSource, Tails};
 use super::{
     ConnectedMachines, ControllersFeed, Heartbeats, LEAVE_GRACE, OUTBOX_CAPACITY, SESSION_TIMEOUT, TableFeed, edge,
     key_of, peering, push_trust, routes, sources, wait_until_leaderless,
 };
-use crate::requests::RequestStats;
 use crate::sealing::SealingKeys;
 use crate::trust::TrustUpdates;
 use pontoon_consensus::{Leadership, Proposer, StateFeed};

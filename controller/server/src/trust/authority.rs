@@ -29,7 +29,7 @@ pub(crate) struct Signed {
     /// The certificate and its intermediates, PEM.
     pub(crate) certificate: String,
     /// Id of the key that it certifies.
-    pub(super) key: Digest,
+    pub(crate) key: Digest,
     /// Fingerprint of the authority that signed it.
     pub(crate) signed_by: Digest,
     pub(crate) ends: Timestamp,
@@ -37,7 +37,7 @@ pub(crate) struct Signed {
 
 impl Signed {
     /// The command that records it.
-    pub(super) fn to_command(&self, role: MachineRole, name: String) -> NoteCertificate {
+    pub(crate) fn to_command(&self, role: MachineRole, name: String) -> NoteCertificate {
         let Self { key, signed_by, ends, .. } = *self;
         NoteCertificate { role, name, key, signed_by, certificate_ends: ends }
     }

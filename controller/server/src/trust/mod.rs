@@ -2,11 +2,9 @@
 //! current.
 
 mod authority;
-mod enrolment;
 mod keeper;
 mod updates;
 
 pub(crate) use authority::{SignError, next_authority, roots, sign as certificate_for, timestamp};
-pub use enrolment::EnrolmentService;
 pub use keeper::TrustKeeper;
 pub(crate) use updates::TrustUpdates;

@@ -230,7 +230,8 @@ async fn a_token_works_at_every_controller_at_once_and_the_audit_covers_all() {
     // Whoever has a controller's key gets an admin token, from the leader and from followers.
     for node in 0..3 {
         let token = pontoon_kit::pki::new_api_token();
-        let id = pontoon_controller::peers::create_admin_token(&cluster.config(node), &token).await.unwrap();
+        let id =
+            pontoon_controller::access::admin_token::create_admin_token(&cluster.config(node), &token).await.unwrap();
         let audit = cluster.get_as(&token, (node + 1) % 3, "/v1/audit").await.unwrap();
         let record = audit["records"].as_array().unwrap().iter().find(|record| record["token"] == id.0).unwrap();
         assert_eq!(
@@ -240,7 +241,8 @@ async fn a_token_works_at_every_controller_at_once_and_the_audit_covers_all() {
     }
 
     cluster.stop(2).await;
-    let stopped = pontoon_controller::peers::create_admin_token(&cluster.config(2), "a token").await.unwrap_err();
+    let stopped =
+        pontoon_controller::access::admin_token::create_admin_token(&cluster.config(2), "a token").await.unwrap_err();
     assert!(stopped.to_string().contains("Check that it runs"), "{stopped}");
     let audit = cluster.get(0, "/v1/audit").await;
     assert!(audit["missing"].to_string().contains("c2"), "{audit}");

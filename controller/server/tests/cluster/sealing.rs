@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use pontoon_consensus::{Compaction, Member};
-use pontoon_controller::backup::{Place, restore};
+use pontoon_controller::data::backup::{Place, restore};
 use pontoon_kit::{Authority, Role};
 use pontoon_model::ControllerId;
 use serde_json::{Value, json};

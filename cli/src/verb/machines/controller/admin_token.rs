@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use pontoon_controller::Config;
-use pontoon_controller::peers::create_admin_token;
+use pontoon_controller::access::admin_token::create_admin_token;
 use pontoon_kit::pki::new_api_token;
 use serde_json::json;
 

@@ -4,7 +4,7 @@
 //! its query, and the body. So a retry is recognised by every controller, and a different request with the same key is
 //! applied as a new one.
 
-use axum::extract::{FromRequestParts, Request};
+use axum::extract::{FromRef, FromRequestParts, Request};
 use http::request::Parts;
 use pontoon_core::State;
 use pontoon_core::level::SCOPED_KEYS;
@@ -23,7 +23,7 @@ const HEADER: &str = "idempotency-key";
 struct Fingerprint(Digest);
 
 /// Adds its fingerprint to a request that has a key. Reads the body, so it is not for uploads.
-pub(in crate::rest) async fn fingerprint(request: Request, caller: &Caller) -> ApiResult<Request> {
+pub(crate) async fn fingerprint(request: Request, caller: &Caller) -> ApiResult<Request> {
     if !request.headers().contains_key(HEADER) {
         return Ok(request);
     }
@@ -43,30 +43,30 @@ pub(in crate::rest) async fn fingerprint(request: Request, caller: &Caller) -> A
 
 /// What identifies a request and its retries, if the client has sent a key: a UUID or 32 hexadecimal digits.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::rest) struct Key(Option<u128>);
+pub(crate) struct Key(Option<u128>);
 
 impl Key {
     /// For changes that a retry may repeat.
-    pub(in crate::rest) fn none() -> Self {
+    pub(crate) fn none() -> Self {
         Self(None)
     }
 
     /// A key as controllers below [`SCOPED_KEYS`] use it: the same for every request.
-    pub(in crate::rest) fn unscoped(given: u128) -> Self {
+    pub(crate) fn unscoped(given: u128) -> Self {
         Self(Some(given))
     }
 
-    pub(in crate::rest) fn is_given(self) -> bool {
+    pub(crate) fn is_given(self) -> bool {
         self.0.is_some()
     }
 
     /// Whether an earlier attempt of this request was applied or rejected.
-    pub(in crate::rest) fn is_answered(self, state: &State) -> bool {
+    pub(crate) fn is_answered(self, state: &State) -> bool {
         self.of_item(0).is_some_and(|key| state.has_answered(key))
     }
 
     /// The key of the request's `n`th command; `None` if the client sent no key.
-    pub(in crate::rest) fn of_item(self, n: u32) -> Option<IdempotencyKey> {
+    pub(crate) fn of_item(self, n: u32) -> Option<IdempotencyKey> {
         // Hashed, so that consecutive keys of a client do not collide.
         Some(IdempotencyKey::of_client(hash(self.0?, &n.to_be_bytes())))
     }
@@ -77,10 +77,13 @@ fn hash(key: u128, suffix: &[u8]) -> u128 {
     u128::from_le_bytes(std::array::from_fn(|at| digest.0[at]))
 }
 
-impl FromRequestParts<Api> for Key {
+impl<S: Send + Sync> FromRequestParts<S> for Key
+where
+    Api: FromRef<S>,
+{
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, api: &Api) -> ApiResult<Self> {
+    async fn from_request_parts(parts: &mut Parts, shared: &S) -> ApiResult<Self> {
         let Some(header) = parts.headers.get(HEADER) else { return Ok(Self::none()) };
         let digits: String = header.to_str().unwrap_or_default().chars().filter(|c| *c != '-').collect();
         let given = (digits.len() == 32).then(|| u128::from_str_radix(&digits, 16).ok()).flatten();
@@ -91,6 +94,7 @@ impl FromRequestParts<Api> for Key {
                 "this endpoint does not support Idempotency-Key; send the request without it",
             ));
         };
+        let api = Api::from_ref(shared);
         // All attempts must use the same key: during an upgrade, one may go to an older controller, or be made before
         // the level rises.
         let is_upgraded = |state: &State| state.feature_level() >= SCOPED_KEYS;

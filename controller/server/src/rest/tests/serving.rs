@@ -1,12 +1,22 @@
 //! Tests the API over TCP: HTTP/1.1, HTTP/2 and TLS on one port, and their limits.
 
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Bytes;
 use h2::client::SendRequest;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{Method, Request, StatusCode};
+use pontoon_kit::{Authority, Role};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
-use super::*;
+use crate::fixture::{ELECTED, Fixture, TOKEN};
+use crate::rest::serve;
 use crate::rest::serve::{MAX_HEADERS, MAX_STREAMS};
+use crate::rest_tls::{Tls, TlsFiles};
 
 struct Served {
     fixture: Fixture,

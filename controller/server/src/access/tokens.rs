@@ -1,0 +1,99 @@
+//! API tokens: create, list, revoke.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State as Context;
+use axum::response::IntoResponse;
+use pontoon_api::{CreateToken, CreatedToken, Token};
+use pontoon_core::command;
+use pontoon_kit::pki::new_api_token;
+use pontoon_model::{ApiToken, Scope};
+
+use crate::rest::Api;
+use crate::rest::auth::TokenHash;
+use crate::rest::caller::Caller;
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
+use crate::rest::params::parse_id;
+use pontoon_consensus::StateFeed;
+
+const FIRST_TOKEN_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(crate) async fn own(Context(api): Context<Api>, caller: Caller) -> Json<Token> {
+    Json(convert(&api.feed, caller.token()))
+}
+
+pub(crate) async fn list(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<Vec<Token>> {
+    Json(state.api_tokens().map(|token| convert(&api.feed, token)).collect())
+}
+
+pub(crate) async fn create(
+    Context(api): Context<Api>,
+    key: Key,
+    Json(body): Json<CreateToken>,
+) -> ApiResult<impl IntoResponse> {
+    if body.scopes.is_empty() {
+        return Err(ApiError::invalid("give a token 1 to 20 scopes"));
+    }
+    until_first_is_committed(&api).await;
+    let token = new_api_token();
+    let hash = TokenHash::of(&token).digest();
+    let name = body.name.unwrap_or_else(|| default_name(&body.scopes));
+    let ttl = body.ttl_seconds.map(Duration::from_secs);
+    let command = command::CreateApiToken { hash, name, scopes: body.scopes, ttl };
+    let (_, index) = api.propose(key, command).await?;
+    let state = state_at(&api.feed, index).await?;
+    // An earlier request with this idempotency key created a token with another secret.
+    let row = state.api_token_of(&hash).ok_or_else(|| {
+        ApiError::conflict(
+            "a token was already created with this Idempotency-Key, and tokens are shown only once; revoke that one (`pontoon token \
+             list` shows it) and create another",
+        )
+    })?;
+    Ok(Applied { index, body: CreatedToken { index, token, row: convert(&api.feed, row) } })
+}
+
+/// Right after a cluster's first start, its leader still stores the token of `token_file`, which must be the first.
+async fn until_first_is_committed(api: &Api) {
+    let mut feed = api.feed.clone();
+    let waiting = async {
+        while feed.look(|state| !state.has_api_tokens()) {
+            feed.changed().await;
+        }
+    };
+    if api.first_token().is_some() {
+        // After that, the answer says what is missing.
+        let _ = tokio::time::timeout(FIRST_TOKEN_TIMEOUT, waiting).await;
+    }
+}
+
+pub(crate) async fn revoke(
+    Context(api): Context<Api>,
+    key: Key,
+    Path(token): Path<String>,
+) -> ApiResult<impl IntoResponse> {
+    api.change(key, command::RevokeApiToken { id: parse_id(&token)? }).await
+}
+
+fn default_name(scopes: &std::collections::BTreeSet<Scope>) -> String {
+    let mut name = scopes.iter().map(Scope::to_string).collect::<Vec<_>>().join(" ");
+    // Scopes are ASCII.
+    name.truncate(ApiToken::MAX_NAME);
+    name.trim_end().to_owned()
+}
+
+fn convert(feed: &StateFeed, token: &Arc<ApiToken>) -> Token {
+    // The token of `token_file` has a placeholder here until it is committed.
+    let last_used_at = token.last_used_at.filter(|at| at.0 < u64::MAX).map(|at| at.0);
+    Token {
+        id: token.id,
+        name: token.name.clone(),
+        scopes: token.scopes.clone(),
+        created_at: feed.to_local_time(token.created_at),
+        expires_at: token.expires_at.map(|at| feed.to_local_time(at)),
+        last_used_at,
+        expired: token.is_expired(feed.now()),
+    }
+}

@@ -1,0 +1,172 @@
+//! Converts rows of the state to REST responses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pontoon_api::{self as api, runtimes};
+use pontoon_core::plan::rollout;
+use pontoon_core::{State, view};
+use pontoon_model::{
+    App, AppName, Deployment, Exit, MemoryBytes, Phase, ProcessName, Release, Scale, Servo, ServoStatus,
+};
+
+pub(crate) type WaitReasons = BTreeMap<AppName, Vec<String>>;
+
+pub(crate) fn app(state: &State, app: &App, waiting: &WaitReasons) -> api::App {
+    let host = view::default_host(state, app);
+    let processes: BTreeSet<&ProcessName> = match state.live_release(&app.name) {
+        // The scale of a process type that it has dropped is kept for a rollback, but nothing runs by it.
+        Some(live) => live.processes.keys().collect(),
+        None => {
+            let newest = state.releases(&app.name).last();
+            app.scale.keys().chain(newest.into_iter().flat_map(|release| release.processes.keys())).collect()
+        }
+    };
+    let scale = processes.into_iter().map(|process| {
+        let Scale { count, size } = app.scale_of(process);
+        let scale = api::AppScale { count: count.anywhere, sites: count.in_site, memory: size.memory, cpu: size.cpu };
+        (process.clone(), scale)
+    });
+    let ready = state.servos_of(&app.name).filter(|servo| servo.status.is_up() && state.is_live(servo)).count();
+    api::App {
+        name: app.name.clone(),
+        created_at: app.created_at.0,
+        urls: urls(state, &host),
+        live: app.live.map(|live| live.release),
+        deployment: app.deployment,
+        scale: scale.collect(),
+        labels: app.labels.clone(),
+        ready: u32::try_from(ready).unwrap_or(u32::MAX),
+        waiting: waiting.get(&app.name).cloned().unwrap_or_default(),
+        domains: vec![host],
+    }
+}
+
+/// The URLs at which a host name is reached.
+pub(crate) fn urls(state: &State, host: &str) -> Vec<String> {
+    let ports: BTreeSet<u16> = state.balancers().map(|balancer| balancer.listen.port()).collect();
+    let url = |port| match port {
+        80 => format!("http://{host}/"),
+        port => format!("http://{host}:{port}/"),
+    };
+    ports.into_iter().map(url).collect()
+}
+
+pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &WaitReasons) -> api::Deployment {
+    let (reason, last_lines) = match &row.phase {
+        Phase::Failed { reason, last_lines, .. } => (Some(reason.clone()), last_lines.clone()),
+        phase if phase.is_over() => (None, Vec::new()),
+        _ => (waiting.get(&row.app).map(|sentences| sentences.join("; ")), Vec::new()),
+    };
+    let processes = state.release(&row.app, row.release).map(|release| release.processes.keys());
+    let wanted =
+        processes.into_iter().flatten().map(|process| state.scale_of(app, row.id, process).count.total()).sum();
+    let up: Vec<_> = state
+        .servos_of(&row.app)
+        .filter(|servo| servo.deployment == row.id && servo.one_off.is_none())
+        .filter(|servo| servo.desired.is_run() && servo.status.is_up())
+        .collect();
+    let mut servos = state.servos_of(&row.app).filter(|servo| servo.deployment == row.id && servo.one_off.is_none());
+    let completed = servos.find(|servo| rollout::has_completed(state, servo)).map(|servo| {
+        format!("servo {} exited with code 0; it is started again at growing intervals of up to a minute", servo.id)
+    });
+    api::Deployment {
+        id: row.id,
+        app: row.app.clone(),
+        release: row.release,
+        state: row.phase.to_string(),
+        ready: u32::try_from(up.len()).unwrap_or(u32::MAX),
+        wanted,
+        reason,
+        last_lines,
+        release_servo: match row.phase {
+            Phase::Releasing { servo } => servo,
+            Phase::Postdeploy { servo, .. } => Some(servo),
+            _ => None,
+        },
+        watched: row.phase.before().is_some() && app.live.is_some_and(|live| live.deployment == row.id),
+        warnings: up.iter().find_map(|servo| rollout::unhealthy(state, servo)).into_iter().chain(completed).collect(),
+        started_at: row.started_at.0,
+        ended_at: match row.phase {
+            Phase::Done { at } | Phase::Failed { at, .. } | Phase::Watched { at, .. } => Some(at.0),
+            _ => None,
+        },
+    }
+}
+
+/// With the parts of an image.
+pub(crate) fn bundle_size(release: &Release) -> MemoryBytes {
+    release.blobs_for(None).map(|blob| blob.size).sum()
+}
+
+/// The state of a release, and the deployment that is in progress or has failed.
+fn outcome<'a>(state: &'a State, app: &App, release: &Release) -> (&'static str, Option<&'a Deployment>) {
+    let (number, was_live) = (release.number, app.been_live.contains(&release.number));
+    match state.deployment_of(&app.name, number).map(|row| &**row) {
+        _ if app.live.is_some_and(|live| live.release == number) => ("live", None),
+        Some(row) if !row.phase.is_over() => ("deploying", Some(row)),
+        _ if state.edge().beside_of(&app.name).iter().any(|beside| beside.release() == Some(number)) => {
+            ("beside", None)
+        }
+        // A later deployment of a release that was live is a restart, whose failure is not that of the release.
+        Some(row)
+            if matches!(row.phase, Phase::Failed { .. }) && (!was_live || row.started_at == release.created_at) =>
+        {
+            ("failed", Some(row))
+        }
+        _ if was_live => ("replaced", None),
+        _ => ("never-live", None),
+    }
+}
+
+pub(crate) fn release(state: &State, app: &App, release: &Release) -> api::Release {
+    let (word, deployment) = outcome(state, app, release);
+    api::Release {
+        number: release.number,
+        version: release.settings.version.clone(),
+        created_at: release.created_at.0,
+        live: app.live.is_some_and(|live| live.release == release.number),
+        state: word.to_owned(),
+        deployment: deployment.map(|row| row.id),
+        failure: match deployment.map(|row| &row.phase) {
+            Some(Phase::Failed { reason, .. }) => Some(reason.clone()),
+            _ => None,
+        },
+        reason: release.reason.to_string(),
+        language: release.language,
+        runtime: runtimes::label(&release.settings.builder_of(release.language)),
+        bundle: release.bundle.digest,
+        bundle_size: bundle_size(release).0,
+    }
+}
+
+pub(crate) fn exit(exit: &Exit) -> api::Exit {
+    api::Exit { code: exit.code.max(-1), reason: exit.reason.clone(), last_lines: exit.last_lines.clone() }
+}
+
+/// The command of a one-off as its user wrote it.
+pub(crate) fn one_off_command(line: &str) -> String {
+    pontoon_terminal::awaited_command(line).unwrap_or_else(|| line.to_owned())
+}
+
+pub(crate) fn servo(state: &State, servo: &Servo) -> api::Servo {
+    api::Servo {
+        id: servo.id,
+        app: servo.app.clone(),
+        process: servo.process.clone(),
+        release: servo.release,
+        host: servo.host.clone(),
+        site: servo.site.clone(),
+        state: state.servo_word(servo).to_owned(),
+        routed: state.is_routed(servo),
+        address: servo.address.map(|address| address.to_string()),
+        memory: servo.size.memory,
+        limits_enforced: servo.limits_enforced,
+        restarts: servo.restarts,
+        created_at: servo.created_at.0,
+        exit: match &servo.status {
+            ServoStatus::Exited(how) => Some(exit(how)),
+            _ => servo.last_exit.as_deref().map(exit),
+        },
+        one_off: servo.one_off.as_deref().map(one_off_command),
+    }
+}

@@ -1,0 +1,66 @@
+//! Environment variables of an app.
+
+use std::collections::BTreeMap;
+
+use axum::extract::State as Context;
+use axum::response::IntoResponse;
+use pontoon_api::{ChangeEnv, Changed};
+use pontoon_core::{Command, State, check_env_value, command};
+use pontoon_model::{AppName, Secret, SecretPlace};
+
+use crate::rest::Api;
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Path, Snapshot};
+use crate::rest::params::find_app;
+
+pub(crate) async fn show(
+    Context(api): Context<Api>,
+    Path(app): Path<AppName>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Json<BTreeMap<String, String>>> {
+    let row = find_app(&state, &app)?;
+    let open = |(name, value): (&String, &Secret)| Ok((name.clone(), api.sealing.open_one(&place(&app, name), value)?));
+    Ok(Json(row.env.iter().map(open).collect::<ApiResult<_>>()?))
+}
+
+pub(crate) async fn change(
+    Context(api): Context<Api>,
+    key: Key,
+    Path(app): Path<AppName>,
+    Json(body): Json<ChangeEnv>,
+) -> ApiResult<impl IntoResponse> {
+    if body.set.is_empty() && body.unset.is_empty() {
+        return Err(ApiError::invalid("nothing to change: give names to set or unset"));
+    }
+    body.set.iter().try_for_each(|(name, value)| check_env_value(name, value))?;
+    let change = |state: &State| {
+        let (app, set, unset) = (app.clone(), sealed(&api, state, &app, &body.set)?, body.unset.clone());
+        Ok::<Command, ApiError>(match body.stage {
+            true => command::StageEnv { app, set, unset }.into(),
+            false => command::ChangeEnv { app, set, unset }.into(),
+        })
+    };
+    Ok(Applied::<Changed>::from(api.propose_sealed(key, change).await?))
+}
+
+/// Encrypts values. One that the app or one of its releases already has keeps its sealed form, so that it compares
+/// equal.
+pub(crate) fn sealed(
+    api: &Api,
+    state: &State,
+    app: &AppName,
+    set: &BTreeMap<String, String>,
+) -> ApiResult<BTreeMap<String, Secret>> {
+    let row = find_app(state, app)?;
+    let seal = |(name, value): (&String, &String)| {
+        let known = state.releases(app).rev().map(|release| &release.env);
+        let known = std::iter::once(&row.env).chain(known).filter_map(|env| env.get(name));
+        Ok((name.clone(), api.sealing.seal_like(state.trust(), &place(app, name), value, known)?))
+    };
+    set.iter().map(seal).collect()
+}
+
+pub(crate) fn place(app: &AppName, name: &str) -> SecretPlace {
+    SecretPlace::Env { app: app.clone(), name: name.to_owned() }
+}

@@ -1,0 +1,80 @@
+//! Apps: list, create, show, destroy, scale.
+
+use axum::extract::State as Context;
+use axum::response::{IntoResponse, Response};
+use pontoon_api::{App, CreateApp, SetScale};
+use pontoon_core::command;
+use pontoon_model::{AppName, ProcessName};
+
+use super::convert;
+use crate::rest::Api;
+use crate::rest::caller::Caller;
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
+use crate::rest::large_response::json_on_worker;
+use crate::rest::params::find_app;
+
+pub(crate) async fn list(Context(api): Context<Api>, caller: Caller, Snapshot(state): Snapshot) -> ApiResult<Response> {
+    json_on_worker(move || {
+        let waiting = api.wait_reasons.by_app(&state);
+        let visible = state.apps().filter(|app| caller.can_read(&app.name));
+        visible.map(|app| convert::app(&state, app, &waiting)).collect::<Vec<App>>()
+    })
+    .await
+}
+
+pub(crate) async fn create(
+    Context(api): Context<Api>,
+    key: Key,
+    Json(body): Json<CreateApp>,
+) -> ApiResult<impl IntoResponse> {
+    let name = body.name;
+    let (_, index) = api.propose(key, command::CreateApp { name: name.clone() }).await?;
+    let state = state_at(&api.feed, index).await?;
+    let body = convert::app(&state, find_app(&state, &name)?, &api.wait_reasons.by_app(&state));
+    Ok(Applied { index, body })
+}
+
+pub(crate) async fn show(
+    Context(api): Context<Api>,
+    Path(name): Path<AppName>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Json<App>> {
+    let mut shown = convert::app(&state, find_app(&state, &name)?, &api.wait_reasons.by_app(&state));
+    // Not in lists of apps, where the domains would be searched for each; clients ask for all domains at once instead.
+    shown.domains.extend(state.edge().domains_of(&name).map(|row| row.domain.to_string()));
+    Ok(Json(shown))
+}
+
+pub(crate) async fn destroy(
+    Context(api): Context<Api>,
+    key: Key,
+    Path(name): Path<AppName>,
+) -> ApiResult<impl IntoResponse> {
+    api.change(key, command::DestroyApp { name }).await
+}
+
+pub(crate) async fn scale(
+    Context(api): Context<Api>,
+    key: Key,
+    Path(app): Path<AppName>,
+    Json(body): Json<SetScale>,
+) -> ApiResult<impl IntoResponse> {
+    if body.count.is_none() && body.sites.is_none() && body.memory.is_none() && body.cpu.is_none() {
+        return Err(ApiError::invalid("nothing to change: give count, sites, memory or cpu"));
+    }
+    api.change(key, set_scale(&app, body)).await
+}
+
+/// The command for a new scale.
+pub(crate) fn set_scale(app: &AppName, scale: SetScale) -> command::SetScale {
+    command::SetScale {
+        app: app.clone(),
+        process: scale.process.unwrap_or_else(ProcessName::web),
+        anywhere: scale.count,
+        in_site: scale.sites,
+        memory: scale.memory,
+        cpu: scale.cpu,
+    }
+}

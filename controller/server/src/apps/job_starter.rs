@@ -1,0 +1,192 @@
+//! Starts jobs when their schedule wants it, and stops runs that take too long.
+
+use std::time::Duration;
+
+use pontoon_core::command::{EndOneOff, RunJob};
+use pontoon_core::{Command, State, level};
+use pontoon_model::{AppName, Timestamp};
+use pontoon_source::Schedule;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use pontoon_consensus::{Leadership, Proposer, StateFeed};
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// A run that was missed is started this late at most: after an outage, or while no host has room. Of several, only the last is started.
+const LATE: Duration = Duration::from_secs(60 * 60);
+
+pub(crate) struct JobStarter {
+    pub(crate) feed: StateFeed,
+    pub(crate) proposer: Proposer,
+    pub(crate) leadership: watch::Receiver<Leadership>,
+}
+
+impl JobStarter {
+    /// Never returns.
+    pub(crate) async fn run(self) {
+        let mut jobs = Jobs::default();
+        loop {
+            sleep(CHECK_EVERY).await;
+            if !self.leadership.borrow().leading {
+                continue;
+            }
+            let now = self.feed.now();
+            let due = self.feed.look(|state| jobs.due(state, now));
+            for command in due {
+                let name = command.name();
+                match self.proposer.propose(command).await {
+                    // Waits until this controller has applied it, so that it is not proposed again.
+                    Ok((_, index)) => drop(tokio::time::timeout(CHECK_EVERY, self.feed.at(index)).await),
+                    Err(error) => tracing::debug!(%error, name, "could not start or stop a job; trying again"),
+                }
+            }
+        }
+    }
+}
+
+/// The jobs of all live releases.
+#[derive(Default)]
+struct Jobs {
+    /// The state that they were read from.
+    plan_version: Option<u64>,
+    all: Vec<ScheduledJob>,
+}
+
+struct ScheduledJob {
+    app: AppName,
+    name: String,
+    schedule: Schedule,
+    timeout: Duration,
+    /// When its release was made.
+    since: Timestamp,
+}
+
+impl Jobs {
+    /// The commands that are due.
+    fn due(&mut self, state: &State, now: Timestamp) -> Vec<Command> {
+        if self.plan_version != Some(state.plan_version()) {
+            self.plan_version = Some(state.plan_version());
+            self.all = scheduled(state);
+        }
+        self.all.iter().filter_map(|job| job.due(state, now)).collect()
+    }
+}
+
+fn scheduled(state: &State) -> Vec<ScheduledJob> {
+    if state.feature_level() < level::FACTS {
+        return Vec::new();
+    }
+    let releases = state.apps().filter_map(|app| state.release(&app.name, app.live?.release));
+    let jobs = releases.flat_map(|release| release.settings.jobs.iter().map(move |(name, job)| (release, name, job)));
+    let with_schedule = jobs.filter_map(|(release, name, job)| {
+        // Checked when the release was deployed.
+        let schedule = Schedule::of(job).ok()?;
+        let (app, timeout, since) = (release.app.clone(), job.timeout(), release.created_at);
+        Some(ScheduledJob { app, name: name.clone(), schedule, timeout, since })
+    });
+    with_schedule.collect()
+}
+
+impl ScheduledJob {
+    fn due(&self, state: &State, now: Timestamp) -> Option<Command> {
+        if let Some(run) = state.running(&self.app, &self.name).filter(|run| run.started.plus(self.timeout) <= now) {
+            let servo = run.servo.and_then(|id| state.servo(id)).filter(|servo| servo.desired.is_run())?;
+            return Some(EndOneOff { app: self.app.clone(), servo: servo.id }.into());
+        }
+        let (planned, last) = (self.schedule.last(now)?, state.runs_of(&self.app, &self.name).last());
+        let is_new = planned > self.since && last.is_none_or(|run| planned > run.planned);
+        let run = RunJob { app: self.app.clone(), job: self.name.clone(), planned };
+        (is_new && now.since(planned) <= LATE).then(|| run.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pontoon_core::command::*;
+    use pontoon_core::{Entry, KeyedCommand, Reply};
+    use pontoon_model::*;
+
+    use super::*;
+
+    fn apply(state: &mut State, now: Timestamp, command: impl Into<Command>) -> Reply {
+        let index = state.index() + 1;
+        let commands = vec![KeyedCommand { key: IdempotencyKey(u128::from(index)), command: command.into() }];
+        state.apply(index, &Entry { time: now, commands }).remove(0).unwrap()
+    }
+
+    /// A cluster with a live app that has a job, one minute before the schedule wants it.
+    fn cluster(schedule: &str) -> (State, Timestamp) {
+        let (mut state, now) = (State::default(), Timestamp(1_800_000_000_000 - 60_000));
+        let (app, host): (AppName, HostName) = ("shop".parse().unwrap(), "a".parse().unwrap());
+        for to in 2..=level::FACTS {
+            apply(&mut state, now, RaiseFeatureLevel { to });
+        }
+        apply(&mut state, now, CreateApp { name: app.clone() });
+        let (capacity, site) =
+            (Capacity { memory: MemoryBytes::mib(4096), cpu: CpuMillis(1000) }, "x".parse().unwrap());
+        let runtime = RuntimeKind::Docker;
+        apply(
+            &mut state,
+            now,
+            RegisterHost { name: host.clone(), site, incarnation: Incarnation(1), capacity, runtime },
+        );
+        let job = Job { schedule: schedule.into(), command: "tidy".into(), timezone: None, timeout_secs: Some(600) };
+        let blob = BlobRef { digest: Digest([7; 32]), size: MemoryBytes(1) };
+        let build = BuildSource {
+            app: app.clone(),
+            source: blob,
+            language: Language::Python,
+            processes: [(ProcessName::web(), Process { command: "serve".into() })].into(),
+            health: HealthCheck::default(),
+            settings: ReleaseSettings { jobs: [("tidy".to_owned(), job)].into(), ..ReleaseSettings::default() }.into(),
+            beside: None,
+        };
+        let Reply::Build(build) = apply(&mut state, now, build) else { panic!() };
+        let place = pontoon_core::Op::PlaceBuild { build, version: state.index(), host: host.clone() };
+        apply(&mut state, now, ApplyPlan { ops: vec![place] });
+        let outcome = BuildOutcome::Succeeded { bundle: blob };
+        let Reply::Release { deployment, .. } =
+            apply(&mut state, now, ReportBuild { host: host.clone(), build, outcome })
+        else {
+            panic!()
+        };
+        let (process, size) = (ProcessName::web(), Size::default());
+        let op = pontoon_core::Op::PlaceServo { app, process, deployment, host: host.clone(), size };
+        apply(&mut state, now, ApplyPlan { ops: vec![op] });
+        let servo = state.servos().next().unwrap().id;
+        let report =
+            ServoReport { servo, status: ServoStatus::Ready, address: None, restarts: 0, limits_enforced: true };
+        apply(&mut state, now, ReportServos { host, incarnation: Incarnation(1), reports: vec![report] });
+        let version = state.deployment(deployment).unwrap().version;
+        apply(&mut state, now, ApplyPlan { ops: vec![pontoon_core::Op::SwitchDeployment { deployment, version }] });
+        (state, now)
+    }
+
+    #[test]
+    fn a_job_is_due_once_for_each_planned_time_and_is_stopped_after_its_timeout() {
+        let (mut state, before) = cluster("*/30 * * * *");
+        let (mut jobs, minute) = (Jobs::default(), Duration::from_secs(60));
+        assert_eq!(jobs.due(&state, before), [], "its schedule begins with the release");
+        let now = before.plus(minute);
+        let [run] = &jobs.due(&state, now)[..] else { panic!("nothing is due") };
+        assert!(matches!(run, Command::RunJob(RunJob { planned, .. }) if *planned == now), "{run:?}");
+        let Reply::Servo(servo) = apply(&mut state, now, run.clone()) else { panic!() };
+        assert_eq!(jobs.due(&state, now.plus(minute)), []);
+        let stop = EndOneOff { app: "shop".parse().unwrap(), servo };
+        assert_eq!(jobs.due(&state, now.plus(minute * 10)), [stop.into()]);
+    }
+
+    #[test]
+    fn after_an_outage_only_the_last_missed_run_is_started_and_not_too_late() {
+        let (state, before) = cluster("*/10 * * * *");
+        let hours = |count: u64| before.plus(Duration::from_secs(3600 * count));
+        assert_eq!(Jobs::default().due(&state, hours(5)).len(), 1);
+        let (state, before) = cluster("0 8 * * *");
+        let day = Duration::from_secs(24 * 3600);
+        let eight =
+            Schedule::of(&state.releases(&"shop".parse().unwrap()).next().unwrap().settings.jobs["tidy"]).unwrap();
+        let planned = eight.next(before.plus(day)).unwrap();
+        assert_eq!(Jobs::default().due(&state, planned.plus(LATE)).len(), 1);
+        assert_eq!(Jobs::default().due(&state, planned.plus(LATE + CHECK_EVERY)), []);
+    }
+}

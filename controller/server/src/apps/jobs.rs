@@ -1,0 +1,78 @@
+//! Jobs of the live release, and their runs.
+
+use axum::extract::State as Context;
+use axum::response::IntoResponse;
+use pontoon_api::jobs::{Job, Run};
+use pontoon_core::{Reply, State, command};
+use pontoon_model::{self as model, AppName, JobRun};
+use pontoon_source::Schedule;
+
+use super::convert;
+use super::servos::{command_line_for, find_servo};
+use crate::rest::Api;
+use crate::rest::caller::Caller;
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
+use crate::rest::params::find_app;
+
+pub(crate) async fn list(
+    Context(api): Context<Api>,
+    caller: Caller,
+    Path(app): Path<AppName>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Json<Vec<Job>>> {
+    let live = find_app(&state, &app)?.live;
+    let release = live.and_then(|live| state.release(&app, live.release));
+    let now = api.feed.now();
+    let to_response = |(name, job): (&String, &model::Job)| Job {
+        name: name.clone(),
+        schedule: job.schedule.clone(),
+        timezone: job.timezone.clone(),
+        command: command_line_for(&caller, &app, job.command.clone()),
+        next: Schedule::of(job).ok().and_then(|schedule| schedule.next(now)).map(|time| time.0),
+        runs: state.runs_of(&app, name).iter().rev().map(|run| run_of(&state, run)).collect(),
+    };
+    Ok(Json(release.into_iter().flat_map(|release| &release.settings.jobs).map(to_response).collect()))
+}
+
+fn run_of(state: &State, run: &JobRun) -> Run {
+    let word = match &run.ended {
+        Some((_, exit)) if exit.code == 0 => "succeeded",
+        Some(_) if run.servo.is_none() => "skipped",
+        Some(_) => "failed",
+        None if state.is_running(run) => "running",
+        None => "lost",
+    };
+    Run {
+        state: word.to_owned(),
+        planned: run.planned.0,
+        started: run.started.0,
+        ended: run.ended.as_ref().map(|(at, _)| at.0),
+        servo: run.servo,
+        exit: run.ended.as_ref().map(|(_, exit)| convert::exit(exit)),
+    }
+}
+
+/// Runs a job now, whatever its schedule says.
+pub(crate) async fn run(
+    Context(api): Context<Api>,
+    key: Key,
+    Path((app, job)): Path<(AppName, String)>,
+) -> ApiResult<impl IntoResponse> {
+    let still_runs = || {
+        let why = format!("the last run of {job} has not ended; `pontoon logs --app {app}` shows its output");
+        ApiError::conflict(why)
+    };
+    if api.feed.look(|state| state.running(&app, &job).is_some() && !key.is_answered(state)) {
+        return Err(still_runs());
+    }
+    let run = command::RunJob { app: app.clone(), job: job.clone(), planned: api.feed.now() };
+    let (reply, index) = api.propose(key, run).await?;
+    let Reply::Servo(servo) = reply else {
+        return Err(still_runs());
+    };
+    let state = state_at(&api.feed, index).await?;
+    let body = convert::servo(&state, find_servo(&state, &app, servo)?);
+    Ok(Applied { index, body })
+}

@@ -1,0 +1,51 @@
+//! Forgets old releases whose files do not fit on the disk of every controller.
+
+use std::time::Duration;
+
+use pontoon_consensus::{Leadership, Peers, Proposer, StateFeed};
+use pontoon_core::plan::storage;
+use pontoon_core::{Plan, level};
+use pontoon_model::ControllerId;
+use tokio::sync::watch;
+
+use crate::blobs::BlobStore;
+use crate::peers::release_storage_all;
+
+/// Often enough, as a build takes longer.
+const CHECK_EVERY: Duration = Duration::from_secs(30);
+
+pub(crate) struct StorageKeeper {
+    pub(crate) own: ControllerId,
+    pub(crate) feed: StateFeed,
+    pub(crate) proposer: Proposer,
+    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) peers: Peers,
+    pub(crate) store: BlobStore,
+}
+
+impl StorageKeeper {
+    /// Never returns.
+    pub(crate) async fn run(self) {
+        loop {
+            tokio::time::sleep(CHECK_EVERY).await;
+            if self.leadership.borrow().leading && self.feed.look(|state| state.feature_level() >= level::FACTS) {
+                self.check().await;
+            }
+        }
+    }
+
+    async fn check(&self) {
+        let others = release_storage_all(self.own, &self.peers.others()).await;
+        let limit = others.into_iter().fold(self.store.release_storage(), Ord::min);
+        let ops = storage::beyond(&self.feed.snapshot(), limit);
+        if ops.is_empty() {
+            return;
+        }
+        tracing::info!(releases = ops.len(), %limit, "forgetting old releases, as the files of all take more than `release_storage`");
+        for command in (Plan { ops, ..Plan::default() }).into_commands() {
+            if let Err(error) = self.proposer.propose(command.into()).await {
+                tracing::debug!(%error, "could not forget old releases; trying again");
+            }
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Sources of apps: received or downloaded, inspected, and only then stored.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream};
+use axum::extract::State as Context;
+use futures_util::StreamExt;
+use http::HeaderMap;
+use http::header::CONTENT_LENGTH;
+use pontoon_api::query::UploadQuery;
+use pontoon_api::source::{MAX_IMAGE_PACKED, MAX_PACKED};
+use pontoon_api::{DownloadSource, ErrorCode, Source};
+use pontoon_core::State;
+use pontoon_model::{AppName, ProcessName};
+use pontoon_source::{Detected, History, Inspection, Prepared, SourceError};
+use tokio::sync::SemaphorePermit;
+use tokio::time::timeout;
+
+use super::download::Downloads;
+use crate::blobs::{BlobError, Incoming};
+use crate::rest::Api;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Path, Query};
+use crate::rest::params::find_app;
+
+/// A client that sends nothing for this long is gone.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// After a refusal, the rest of the upload is read for at most this long, so that the client gets the response instead
+/// of a connection error.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(crate) async fn upload(
+    Context(api): Context<Api>,
+    Path(app): Path<AppName>,
+    Query(UploadQuery { dry_run }): Query<UploadQuery>,
+    headers: HeaderMap,
+    body: Body,
+) -> ApiResult<Json<Source>> {
+    let mut stream = body.into_data_stream();
+    let received = receive(&api, &app, dry_run, &headers, &mut stream).await;
+    if received.is_err() {
+        let _ = timeout(DRAIN_TIMEOUT, async { while let Some(Ok(_)) = stream.next().await {} }).await;
+    }
+    received.map(Json)
+}
+
+async fn receive(
+    api: &Api,
+    app: &AppName,
+    dry_run: bool,
+    headers: &HeaderMap,
+    stream: &mut BodyDataStream,
+) -> ApiResult<Source> {
+    if !dry_run {
+        find_app(&api.feed.snapshot(), app)?;
+    }
+    let announced = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
+    if announced.is_some_and(|length| length > MAX_IMAGE_PACKED.0) {
+        return Err(BlobError::TooLarge { limit: MAX_IMAGE_PACKED }.into());
+    }
+    let _permit = permit(api)?;
+    let mut incoming = api.store.begin(MAX_IMAGE_PACKED).await?;
+    while let Some(bytes) = timeout(IDLE_TIMEOUT, stream.next()).await.map_err(|_| aborted("no data for 30 s"))? {
+        incoming.write(&bytes.map_err(|error| aborted(&error.to_string()))?).await?;
+    }
+    accept(api, app, dry_run, incoming).await
+}
+
+/// Downloads a source, which its user would otherwise upload.
+pub(crate) async fn download(
+    Context(api): Context<Api>,
+    Context(downloads): Context<Downloads>,
+    Path(app): Path<AppName>,
+    Json(DownloadSource { url }): Json<DownloadSource>,
+) -> ApiResult<Json<Source>> {
+    find_app(&api.feed.snapshot(), &app)?;
+    let _permit = permit(&api)?;
+    let mut download = downloads.open(&url).await?;
+    let mut incoming = api.store.begin(MAX_IMAGE_PACKED).await?;
+    while let Some(bytes) = download.next().await? {
+        incoming.write(&bytes).await?;
+    }
+    accept(&api, &app, false, incoming).await.map(Json)
+}
+
+fn permit(api: &Api) -> ApiResult<SemaphorePermit<'_>> {
+    let permit = api.limits.uploads.try_acquire();
+    permit.map_err(|_| ApiError::busy("this controller is receiving as many uploads as it can; try again soon"))
+}
+
+/// Inspects a received source, and stores it unless this is a dry run.
+async fn accept(api: &Api, app: &AppName, dry_run: bool, mut incoming: Incoming) -> ApiResult<Source> {
+    let path = incoming.flushed().await?.to_owned();
+    let history = history(&api.feed.snapshot(), app);
+    let Prepared { inspection, detected, converted, top_folder } =
+        on_worker(move || pontoon_source::prepare(&path, &history)).await?;
+    if let Some(converted) = converted {
+        incoming = api.store.copy(converted.path(), MAX_IMAGE_PACKED).await?;
+    }
+    if incoming.size() > MAX_PACKED && !detected.is_saved_image() {
+        return Err(BlobError::TooLarge { limit: MAX_PACKED }.into());
+    }
+    let blob = match dry_run {
+        true => incoming.blob(),
+        false => incoming.keep(None).await?,
+    };
+    if !dry_run {
+        let copies = api.replicator.replicate(blob).await?;
+        tracing::info!(%app, digest = %blob.digest, size = %blob.size, copies, "a source was uploaded");
+    }
+    Ok(Source {
+        digest: blob.digest,
+        size: blob.size.0,
+        files: inspection.files,
+        language: detected.language,
+        runtime: detected.label(),
+        processes: detected.processes.into_iter().map(|(name, process)| (name, process.command)).collect(),
+        because: detected.because,
+        top_folder,
+    })
+}
+
+fn aborted(why: &str) -> ApiError {
+    ApiError::new(ErrorCode::Invalid, format!("the upload was aborted: {why}"))
+}
+
+pub(crate) fn history(state: &State, app: &AppName) -> History {
+    History {
+        runtime: state.releases(app).next_back().map(|release| release.settings.builder_of(release.language)),
+        live_has_web: state.live_release(app).map(|release| release.processes.contains_key(&ProcessName::web())),
+    }
+}
+
+/// Inspects a stored source.
+pub(crate) async fn examine(path: PathBuf, history: History) -> ApiResult<(Inspection, Detected)> {
+    on_worker(move || pontoon_source::examine(&path, &history)).await
+}
+
+/// Inspects on a blocking thread, because it takes much CPU time.
+async fn on_worker<T: Send + 'static>(
+    inspect: impl FnOnce() -> Result<T, SourceError> + Send + 'static,
+) -> ApiResult<T> {
+    let inspected = tokio::task::spawn_blocking(inspect).await;
+    Ok(inspected.map_err(|error| ApiError::internal(&error))??)
+}

@@ -1,0 +1,91 @@
+//! Tests uploads and the start of builds.
+
+mod git;
+
+use std::io::Write;
+
+use axum::body::Body;
+use http::header::AUTHORIZATION;
+use http::{Method, Request, StatusCode};
+use serde_json::json;
+
+use crate::fixture::{Fixture, TOKEN, archive, code};
+
+#[tokio::test]
+async fn a_source_is_inspected_stored_and_built() {
+    let api = Fixture::start().await;
+    api.call(Method::POST, "/v1/apps", json!({"name": "site"})).await;
+    api.until_newest_level().await;
+    let manifest = "[scale]\nweb = 2\n[autoscale.web]\nmax = 4\nrequests = 10";
+    let bytes = archive(&[("index.html", "<h1>hi</h1>"), ("pontoon.toml", manifest)]);
+    let (status, source) = api.upload("site", bytes).await;
+    assert_eq!((status, &source["language"], &source["files"]), (200, &json!("static"), &json!(2)), "{source}");
+    assert_eq!(api.stored(), 1);
+
+    let (status, build) = api.call(Method::POST, "/v1/apps/site/builds", json!({"source": source["digest"]})).await;
+    assert_eq!((status, &build["state"]), (200, &json!("queued")), "{build}");
+    let path = format!("/v1/apps/site/builds/{}", build["id"]);
+    assert_eq!(api.call(Method::GET, &path, None).await.1["language"], "static");
+    // The build carries the scale and the rules, so that nothing changes if it fails.
+    let (state, web) = (api.api.feed.snapshot(), pontoon_model::ProcessName::web());
+    let carried = &state.builds().next().unwrap().settings;
+    assert_eq!((carried.initial_scale[&web].count.total(), carried.autoscale[&web].max), (2, 4));
+    let app = state.apps().next().unwrap();
+    assert!(app.scale.is_empty() && state.autoscale_of(&app.name).is_none());
+    api.call(Method::PUT, "/v1/apps/site/scale", json!({"count": 3})).await;
+    api.call(Method::POST, "/v1/apps/site/builds", json!({"source": source["digest"]})).await;
+    assert_eq!(api.call(Method::GET, "/v1/apps/site", None).await.1["scale"]["web"]["count"], 3);
+
+    let request = Request::post("/v1/apps/new/source?dry_run=true").header(AUTHORIZATION, format!("Bearer {TOKEN}"));
+    let (status, seen) = api.send(request.body(Body::from(archive(&[("index.html", "")]))).unwrap()).await;
+    let seen: serde_json::Value = serde_json::from_slice(&seen).unwrap();
+    assert_eq!((status, &seen["runtime"], api.stored()), (StatusCode::OK, &json!("static"), 1), "{seen}");
+
+    let unknown = json!({"source": "00".repeat(32)});
+    assert_eq!(code(&api.call(Method::POST, "/v1/apps/site/builds", unknown).await), (404, "not_found"));
+}
+
+#[tokio::test]
+async fn the_size_at_the_top_of_scale_is_for_every_process_type() {
+    let api = Fixture::start().await;
+    api.until_newest_level().await;
+    api.call(Method::POST, "/v1/apps", json!({"name": "site"})).await;
+    let files =
+        [("Procfile", "web: serve\nworker: work\nmail: send"), ("pontoon.toml", "[scale]\nmemory = '64M'\nworker = 1")];
+    let (_, source) = api.upload("site", archive(&files)).await;
+    api.call(Method::POST, "/v1/apps/site/builds", json!({"source": source["digest"]})).await;
+    let scale = api.api.feed.look(|state| state.builds().next().unwrap().settings.initial_scale.clone());
+    let found: Vec<_> =
+        scale.iter().map(|(name, one)| format!("{name} {} {}", one.count.total(), one.size.memory)).collect();
+    assert_eq!(found, ["mail 0 64M", "web 1 64M", "worker 1 64M"]);
+}
+
+#[tokio::test]
+async fn a_refused_upload_leaves_nothing() {
+    let api = Fixture::start().await;
+    assert_eq!(code(&api.upload("nope", archive(&[("index.html", "")])).await), (404, "not_found"));
+    api.call(Method::POST, "/v1/apps", json!({"name": "site"})).await;
+    let mut zeros = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    let mut header = tar::Header::new_ustar();
+    header.set_path("zeros").unwrap();
+    header.set_size(40 << 20);
+    header.set_cksum();
+    zeros.write_all(header.as_bytes()).unwrap();
+    zeros.write_all(&vec![0; 40 << 20]).unwrap();
+    let cases = [
+        ("no archive", b"hello".to_vec(), (422, "bad_source")),
+        ("nothing that runs", archive(&[("README", "")]), (422, "bad_source")),
+        ("a bomb", zeros.finish().unwrap(), (413, "too_large")),
+    ];
+    for (name, bytes, expected) in cases {
+        let answer = api.upload("site", bytes).await;
+        assert_eq!(code(&answer), expected, "{name}: {}", answer.1);
+    }
+    let announced = Request::post("/v1/apps/site/source")
+        .header(AUTHORIZATION, format!("Bearer {TOKEN}"))
+        .header(http::header::CONTENT_LENGTH, u64::MAX)
+        .body(Body::empty())
+        .unwrap();
+    assert_eq!(api.send(announced).await.0, StatusCode::PAYLOAD_TOO_LARGE);
+    assert_eq!(api.stored(), 0);
+}

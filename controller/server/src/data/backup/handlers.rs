@@ -1,0 +1,108 @@
+//! The cluster's own backups: where they go, how they went, and those that are there.
+
+use std::time::Duration;
+
+use axum::extract::State as Context;
+use axum::response::IntoResponse;
+use pontoon_api::Changed;
+use pontoon_api::backups::{Backups, BackupsSet, SetBackups};
+use pontoon_core::{State, command};
+use pontoon_model::{BackupTarget, BackupsRow, SecretPlace, StoredBackup};
+
+use super::{Access, Deleted, Target};
+use crate::rest::Api;
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Snapshot, state_at};
+use crate::sealing::WithToken;
+
+/// For the test of a new target. Shorter than the 15 s after which the CLI takes the controller for dead.
+const CHECK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(12);
+
+/// Bounds of the time from one backup to the next.
+const EVERY: std::ops::RangeInclusive<Duration> = Duration::from_secs(900)..=Duration::from_secs(31 * 24 * 3600);
+
+pub(crate) async fn show(Snapshot(state): Snapshot) -> Json<Option<Backups>> {
+    let to_response = |row: &std::sync::Arc<BackupsRow>| {
+        let BackupsRow { target, progress } = BackupsRow::clone(row);
+        Backups {
+            url: target.url,
+            endpoint: target.endpoint,
+            region: target.region,
+            access_key: target.access_key,
+            every_s: target.every_s,
+            bundles: target.bundles,
+            asked: progress.asked.map(|at| at.0),
+            last: progress.last,
+            failed_at: progress.trouble.as_ref().map(|trouble| trouble.at.0),
+            error: progress.trouble.map(|trouble| trouble.error),
+        }
+    };
+    Json(state.backups().map(to_response))
+}
+
+pub(crate) async fn set(
+    Context(api): Context<Api>,
+    key: Key,
+    Json(body): Json<SetBackups>,
+) -> ApiResult<impl IntoResponse> {
+    if !EVERY.contains(&Duration::from_secs(body.every_s)) {
+        return Err(ApiError::invalid("there can be a backup every 15 minutes to 31 days"));
+    }
+    let SetBackups { url, endpoint, region, access_key, secret_key, session_token, every_s, bundles } = body;
+    let access = Access { endpoint, region, access_key, secret_key, session_token };
+    let target = Target::open(&url, &access).map_err(ApiError::invalid)?;
+    let secret_key = match access.secret_key.clone() {
+        Some(secret) => Some(api.text_to_seal(&WithToken { secret, token: access.session_token.clone() }).await?),
+        None => None,
+    };
+    let silent = |_| Err(format!("{url} did not respond within {} s; check the endpoint", CHECK_TIMEOUT.as_secs()));
+    let checked = tokio::time::timeout(CHECK_TIMEOUT, target.check()).await.unwrap_or_else(silent);
+    let deleted = checked.map_err(|why| ApiError::conflict(format!("{why}. Nothing was changed")))?;
+    // One passphrase for all backups, so that people need to keep only one.
+    let known = api.feed.look(|state| state.backups().map(|row| row.target.passphrase.clone()));
+    let passphrase = match known {
+        Some(known) => api.sealing.open_one(&SecretPlace::Backups, &known)?,
+        None => format!("{:032x}", rand::random::<u128>()),
+    };
+    let set = |state: &State| {
+        let seal = |value: &str| api.sealing.seal(state.trust(), &SecretPlace::Backups, value);
+        let target = BackupTarget {
+            url: url.clone(),
+            endpoint: access.endpoint.clone(),
+            region: access.region.clone(),
+            access_key: access.access_key.clone(),
+            secret_key: secret_key.as_deref().map(seal).transpose()?,
+            passphrase: seal(&passphrase)?,
+            every_s,
+            bundles,
+        };
+        Ok(command::SetBackups { target: Some(target) })
+    };
+    let (_, index) = api.propose_sealed(key, set).await?;
+    // A retry gets the passphrase that its first attempt has stored.
+    let state = state_at(&api.feed, index).await?;
+    let row =
+        state.backups().ok_or_else(|| ApiError::conflict("backups were turned on, but turned off again since"))?;
+    let passphrase = api.sealing.open_one(&SecretPlace::Backups, &row.target.passphrase)?;
+    Ok(Applied { index, body: BackupsSet { passphrase, versioned: deleted == Deleted::Hidden } })
+}
+
+pub(crate) async fn end(Context(api): Context<Api>, key: Key) -> ApiResult<Applied<Changed>> {
+    api.change(key, command::SetBackups { target: None }).await
+}
+
+/// Asks the leader for a backup at once. `GET /v1/backups` tells how it went.
+pub(crate) async fn make(Context(api): Context<Api>, key: Key) -> ApiResult<Applied<Changed>> {
+    api.change(key, command::AskBackup {}).await
+}
+
+/// The backups that are there, oldest first.
+pub(crate) async fn stored(
+    Context(api): Context<Api>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Json<Vec<StoredBackup>>> {
+    let (Some(row), Some(founding)) = (state.backups(), state.trust().founding()) else { return Ok(Json(Vec::new())) };
+    let target = Target::of(&row.target, &api.sealing)?.map_err(ApiError::conflict)?;
+    target.list(Some(&founding.cluster)).await.map(Json).map_err(ApiError::conflict)
+}

@@ -1,0 +1,88 @@
+//! Makes the cluster's own backups by their schedule, reads each back, and removes old ones.
+
+use std::time::Duration;
+
+use pontoon_consensus::{Leadership, Proposer, StateFeed};
+use pontoon_core::command::NoteBackup;
+use pontoon_kit::CancellationToken;
+use pontoon_model::{BackupsRow, SecretPlace, StoredBackup, Trouble};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::{Source, Target, stream, superfluous};
+use crate::blobs::{BlobStore, Fetcher};
+use crate::causes::with_causes;
+use crate::sealing::SealingKeys;
+
+const CHECK_EVERY: Duration = Duration::from_secs(5);
+/// How long a slow store may take for what it was sent last.
+const PATIENCE: Duration = Duration::from_secs(900);
+
+pub(crate) struct BackupMaker {
+    pub(crate) feed: StateFeed,
+    pub(crate) proposer: Proposer,
+    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) sealing: SealingKeys,
+    pub(crate) store: BlobStore,
+    pub(crate) fetcher: Fetcher,
+    pub(crate) stopping: CancellationToken,
+}
+
+impl BackupMaker {
+    /// Never returns.
+    pub(crate) async fn run(self) {
+        loop {
+            sleep(CHECK_EVERY).await;
+            if !self.leadership.borrow().leading {
+                continue;
+            }
+            let due = self.feed.look(|state| state.backups().filter(|row| row.is_due(self.feed.now())).cloned());
+            let Some(row) = due else { continue };
+            let noted = match self.make(&row).await {
+                Ok(stored) => {
+                    tracing::info!(name = stored.name, size = stored.size, "stored a backup of the cluster");
+                    NoteBackup { stored: Some(stored), trouble: None }
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "no backup of the cluster was stored; trying again");
+                    let failures = row.progress.trouble.as_ref().map_or(0, |trouble| trouble.failures) + 1;
+                    NoteBackup { stored: None, trouble: Some(Trouble { failures, error, at: self.feed.now() }) }
+                }
+            };
+            match self.proposer.propose(noted.into()).await {
+                // Waits until this controller has applied it, so that it does not make another one.
+                Ok((_, index)) => drop(tokio::time::timeout(CHECK_EVERY, self.feed.at(index)).await),
+                Err(error) => tracing::debug!(%error, "could not record a backup"),
+            }
+        }
+    }
+
+    async fn make(&self, row: &BackupsRow) -> Result<StoredBackup, String> {
+        let target = Target::of(&row.target, &self.sealing).map_err(|error| with_causes(&error))??;
+        let passphrase = self.sealing.open_one(&SecretPlace::Backups, &row.target.passphrase);
+        let passphrase = passphrase.map_err(|error| with_causes(&error))?;
+        let (state, at) = (self.feed.snapshot(), self.feed.now());
+        let bundles = row.target.bundles.then(|| (self.store.clone(), self.fetcher.clone()));
+        let source = Source::new(state, &self.sealing, bundles, PATIENCE).map_err(|error| with_causes(&error))?;
+        let cluster = source.cluster.clone();
+        let bytes = stream(source, (), self.stopping.clone());
+        let stored = target.store(&cluster, at, bytes, passphrase.clone().into()).await?;
+        if let Err(error) = target.verify(&stored.name, passphrase.into()).await {
+            // It must not be taken for a good one.
+            let removed = target.remove(&stored.name).await;
+            return Err(removed.err().map_or(error.clone(), |why| format!("{error}; and it is still there: {why}")));
+        }
+        if let Err(error) = remove_old(&target, &cluster, at).await {
+            tracing::warn!(%error, "old backups of the cluster were not removed; trying again after the next one");
+        }
+        Ok(stored)
+    }
+}
+
+async fn remove_old(target: &Target, cluster: &str, now: pontoon_model::Timestamp) -> Result<(), String> {
+    let all = target.list(Some(cluster)).await?;
+    for backup in superfluous(&all, now) {
+        target.remove(&backup.name).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,82 @@
+//! Links between apps, and attaching services.
+
+use std::collections::BTreeMap;
+
+use axum::extract::State as Context;
+use pontoon_api::Changed;
+use pontoon_api::services::ChangeLinks;
+use pontoon_core::{State, command};
+use pontoon_model::{AppName, Link};
+
+use super::services;
+use crate::apps::env;
+use crate::rest::Api;
+use crate::rest::caller::Caller;
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Path, Snapshot};
+use crate::rest::params::find_app;
+
+pub(crate) async fn list(
+    Path(app): Path<AppName>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Json<BTreeMap<String, Link>>> {
+    find_app(&state, &app)?;
+    Ok(Json(state.links_of(&app).map(|(name, link)| (name.clone(), link.clone())).collect()))
+}
+
+pub(crate) async fn change(
+    Context(api): Context<Api>,
+    caller: Caller,
+    key: Key,
+    Path(app): Path<AppName>,
+    Json(body): Json<ChangeLinks>,
+) -> ApiResult<Applied<Changed>> {
+    // A link bypasses the other app's password at the balancers, and an attachment reveals that of the service.
+    if let Some(link) = body.set.values().find(|link| !caller.can_change(&link.app)) {
+        return Err(caller.forbidden(&format!("deploy:{}", link.app)));
+    }
+    if body.set.values().any(|link| link.standby) {
+        return Err(ApiError::invalid("a link cannot make a standby; use `pontoon service standby`"));
+    }
+    let change = |state: &State| {
+        let env = env::sealed(&api, state, &app, &urls(&api, state, &app, &body)?)?;
+        Ok(command::ChangeLinks {
+            app: app.clone(),
+            set: body.set.clone(),
+            unset: body.unset.clone(),
+            env,
+            stage: body.stage,
+        })
+    };
+    Ok(api.propose_sealed(key, change).await?.into())
+}
+
+/// The variables of the new attachments.
+fn urls(api: &Api, state: &State, app: &AppName, body: &ChangeLinks) -> ApiResult<BTreeMap<String, String>> {
+    let mut urls = BTreeMap::new();
+    for (name, link) in &body.set {
+        let old = state.links_of(app).find(|(known, _)| *known == name).map(|(_, old)| old);
+        if let Some(Link { app: service, variable: Some(variable), .. }) =
+            old.filter(|old| *old != link && !body.replace)
+        {
+            return Err(ApiError::conflict(format!(
+                "the link {name} of {app} attaches {service} as {variable}; detach that first"
+            )));
+        }
+        let Some(variable) = &link.variable else { continue };
+        if state.is_former_primary(&link.app) {
+            return Err(ApiError::conflict(format!(
+                "{} was replaced by its standby and has old data; attach the new primary (see `pontoon service list`)",
+                link.app
+            )));
+        }
+        if find_app(state, app)?.env.contains_key(variable) && old != Some(link) && !body.replace {
+            return Err(ApiError::conflict(format!(
+                "{app} already has the variable {variable}; choose another name (--as NAME), or overwrite it (--replace)"
+            )));
+        }
+        urls.insert(variable.clone(), services::url_of(api, state, &link.app, name)?);
+    }
+    Ok(urls)
+}

@@ -1,0 +1,212 @@
+//! Services: apps whose manifest has `[service]`.
+
+use axum::extract::State as Context;
+use pontoon_api::services::{Attachment, CreateService, CreatedService, Kind, Service, ServiceUrl};
+use pontoon_api::source::MAX_PACKED;
+use pontoon_api::{SetScale, StartBuild};
+use pontoon_core::{State, command, volumes};
+use pontoon_model::{AppName, Digest, HostName, Link, ServiceSettings};
+
+use super::recipes::Recipe;
+use super::volumes::handlers::last_snapshot;
+use crate::apps::env;
+use crate::apps::handlers::set_scale;
+use crate::builds;
+use crate::rest::Api;
+use crate::rest::caller::Caller;
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
+use crate::rest::params::find_app;
+
+/// In bytes. The limit of some database clients.
+const MAX_PASSWORD: usize = 100;
+
+pub(crate) async fn list(caller: Caller, Snapshot(state): Snapshot) -> Json<Vec<Service>> {
+    Json(state.apps().filter(|app| caller.can_read(&app.name)).filter_map(|app| service(&state, &app.name)).collect())
+}
+
+fn service(state: &State, name: &AppName) -> Option<Service> {
+    let ServiceSettings { kind, variable, connect, promote, .. } = state.service(name)?.clone();
+    let attachment = |(app, name, link): (&AppName, &String, &Link)| {
+        Some(Attachment { app: app.clone(), link: name.clone(), variable: link.variable.clone()? })
+    };
+    Some(Service {
+        name: name.clone(),
+        kind,
+        state: state_of(state, name).to_owned(),
+        host: state.volumes_of(name).map(|row| row.host.clone()),
+        variable,
+        connect,
+        attached: state.links_to(name).filter_map(attachment).collect(),
+        supports_standby: promote.is_some(),
+        standby: state.standby_of(name).cloned(),
+        standby_of: state.primary_of(name).cloned(),
+        last_backup: last_snapshot(state, name),
+    })
+}
+
+pub(crate) fn state_of(state: &State, name: &AppName) -> &'static str {
+    let Some(app) = state.app(name) else { return "stopped" };
+    let Some(process) = state.live_release(name).and_then(|release| release.main_process()) else {
+        let is_building = state
+            .builds()
+            .any(|build| build.app == *name && !matches!(build.state, pontoon_model::BuildState::Ended { .. }));
+        return if is_building || app.deployment.is_some() { "creating" } else { "failed" };
+    };
+    match state.servos_of(name).filter(|servo| servo.process == *process).min_by_key(|servo| servo.desired) {
+        Some(servo) => state.servo_word(servo),
+        None if app.scale_of(process).count.total() == 0 => "stopped",
+        None => "waiting",
+    }
+}
+
+pub(crate) async fn url(
+    Context(api): Context<Api>,
+    Path(name): Path<AppName>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Json<ServiceUrl>> {
+    let attached = state.links_to(&name).find(|(_, _, link)| link.variable.is_some());
+    Ok(Json(ServiceUrl { url: url_of(&api, &state, &name, attached.map_or(name.as_str(), |(_, link, _)| link))? }))
+}
+
+pub(crate) fn url_of(api: &Api, state: &State, service: &AppName, link: &str) -> ApiResult<String> {
+    Ok(settings_of(state, service)?.url_for(link, &password_of(api, state, service)?))
+}
+
+fn settings_of<'a>(state: &'a State, name: &AppName) -> ApiResult<&'a ServiceSettings> {
+    state
+        .service(name)
+        .ok_or_else(|| ApiError::not_found(format!("there is no service {name}; see `pontoon service list`")))
+}
+
+fn password_of(api: &Api, state: &State, name: &AppName) -> ApiResult<String> {
+    let variable = ServiceSettings::PASSWORD;
+    let sealed = find_app(state, name)?.env.get(variable);
+    let sealed =
+        sealed.ok_or_else(|| ApiError::conflict(format!("{name} has no {variable}; set it with `pontoon env set`")))?;
+    Ok(api.sealing.open_one(&env::place(name, variable), sealed)?)
+}
+
+/// What a new service is made of.
+struct Plan {
+    source: Option<Digest>,
+    password: String,
+    host: Option<HostName>,
+    scale: Option<SetScale>,
+}
+
+pub(crate) async fn create(
+    Context(api): Context<Api>,
+    Json(body): Json<CreateService>,
+) -> ApiResult<Applied<CreatedService>> {
+    let (name, state) = (&body.name, api.state_to_seal_by().await?);
+    if state.app(name).is_some() || state.volumes_of(name).is_some() {
+        return Err(ApiError::conflict(format!(
+            "an app, a service or a volume already uses the name {name}; choose another"
+        )));
+    }
+    let plan = match &body.standby_of {
+        Some(primary) => plan_standby(&api, &state, &body, primary)?,
+        None => plan(&api, &state, &body).await?,
+    };
+    api.propose(Key::none(), command::CreateApp { name: name.clone() }).await?;
+    let created = set_up(&api, &body, plan).await;
+    if created.is_err() {
+        api.propose(Key::none(), command::DestroyApp { name: name.clone() }).await?;
+    }
+    created
+}
+
+async fn plan(api: &Api, state: &State, body: &CreateService) -> ApiResult<Plan> {
+    let password = body.password.clone().unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()));
+    if password.is_empty() || password.len() > MAX_PASSWORD || password.contains(char::is_control) {
+        return Err(ApiError::invalid(format!(
+            "a password has 1 to {MAX_PASSWORD} bytes, and no line breaks or other control characters"
+        )));
+    }
+    let source = match &body.kind {
+        Some(kind) => Some(store_recipe(api, kind).await?),
+        None if body.memory.is_some() => {
+            return Err(ApiError::invalid("set the memory of your own service under [scale] in its pontoon.toml"));
+        }
+        None => None,
+    };
+    // Also without a wish, so that a cluster that can run no service says so now.
+    volumes::new_host(state, &body.name, body.host.as_ref())?;
+    let scale = body.memory.map(|memory| SetScale {
+        process: "server".parse().ok(),
+        count: Some(1),
+        memory: Some(memory),
+        ..SetScale::default()
+    });
+    Ok(Plan { source, password, host: body.host.clone(), scale })
+}
+
+async fn store_recipe(api: &Api, kind: &str) -> ApiResult<Digest> {
+    let recipe = Recipe::of(Kind::named(kind).map_err(ApiError::invalid)?);
+    let mut incoming = api.store.begin(MAX_PACKED).await?;
+    incoming.write(&recipe.pack().map_err(|error| ApiError::internal(&error))?).await?;
+    Ok(incoming.keep(None).await?.digest)
+}
+
+/// A standby has the source, password and size of its primary.
+fn plan_standby(api: &Api, state: &State, body: &CreateService, primary: &AppName) -> ApiResult<Plan> {
+    if body.kind.is_some() || body.password.is_some() || body.memory.is_some() {
+        return Err(ApiError::invalid("a standby has the kind, password and memory of its primary; leave these out"));
+    }
+    let settings = settings_of(state, primary)?;
+    if settings.promote.is_none() {
+        return Err(ApiError::invalid(format!(
+            "a {} service cannot have a standby; rely on its backups",
+            settings.kind
+        )));
+    }
+    if state.primary_of(primary).is_some() || state_of(state, primary) != "ready" {
+        return Err(ApiError::conflict(format!("{primary} is not a running primary; see `pontoon service list`")));
+    }
+    let release = state.live_release(primary);
+    let build = release.and_then(|release| state.build_of(primary, release.bundle.digest));
+    let build =
+        build.ok_or_else(|| ApiError::conflict(format!("the source of {primary} is gone; deploy it again first")))?;
+    let (app, process) = (find_app(state, primary)?, release.and_then(|release| release.main_process()));
+    let size = process.map(|process| app.scale_of(process).size).unwrap_or_default();
+    Ok(Plan {
+        source: Some(build.source.digest),
+        password: password_of(api, state, primary)?,
+        host: Some(volumes::standby_host(state, primary, body.host.as_ref())?),
+        scale: Some(SetScale {
+            process: process.cloned(),
+            count: Some(1),
+            sites: None,
+            memory: Some(size.memory),
+            cpu: Some(size.cpu),
+        }),
+    })
+}
+
+async fn set_up(api: &Api, body: &CreateService, plan: Plan) -> ApiResult<Applied<CreatedService>> {
+    let app = &body.name;
+    if let Some(host) = plan.host {
+        api.propose(Key::none(), command::PlaceVolumes { app: app.clone(), host }).await?;
+    }
+    if let Some(scale) = plan.scale {
+        api.propose(Key::none(), set_scale(app, scale)).await?;
+    }
+    let configure = |state: &State| {
+        let env =
+            env::sealed(api, state, app, &[(ServiceSettings::PASSWORD.to_owned(), plan.password.clone())].into())?;
+        let link = body
+            .standby_of
+            .iter()
+            .map(|primary| (primary.to_string(), Link { standby: true, ..Link::to(primary.clone()) }));
+        Ok(command::ChangeLinks { app: app.clone(), set: link.collect(), unset: Vec::new(), env, stage: true })
+    };
+    let (_, index) = api.propose_sealed(Key::none(), configure).await?;
+    let Some(source) = plan.source else { return Ok(Applied { index, body: CreatedService { build: None } }) };
+    state_at(&api.feed, index).await?;
+    let build = StartBuild { source, beside: None, version: None, canary: None, preview: None };
+    let Applied { index, body } =
+        builds::handlers::start(Context(api.clone()), Key::none(), Path(app.clone()), Json(build)).await?;
+    Ok(Applied { index, body: CreatedService { build: Some(body.id) } })
+}

@@ -1,0 +1,195 @@
+//! One attempt at a task. It records in the state where it will write before it does, so that another leader can clean up after it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::time::Duration;
+
+use pontoon_core::command::{AdvanceVolumeTask, TaskStep};
+use pontoon_core::{Reply, State, volumes};
+use pontoon_kit::clock;
+use pontoon_model::{
+    AppName, HostName, HostState, Location, Place, ServoStatus, Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
+};
+use pontoon_proto::Transfer;
+use tokio::time::timeout;
+
+use super::streams::{drain, send};
+use super::{Copier, shortened};
+use crate::sessions::usage::volume_size;
+
+/// Balancers may delay a stop by a minute, and the servo by another 30 s.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3 * 60);
+/// Loading a dump rebuilds all indexes.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
+
+pub(super) struct Attempt<'a> {
+    pub(super) copier: &'a Copier,
+    pub(super) app: &'a AppName,
+    pub(super) number: u64,
+}
+
+impl Attempt<'_> {
+    pub(super) async fn run(&mut self, action: &VolumeAction) -> io::Result<()> {
+        (_, self.number) = self.step(TaskStep::Begin).await?;
+        let state = self.copier.feed.snapshot();
+        let row = || state.volumes_of(self.app).ok_or_else(|| io::Error::other("the volumes are gone"));
+        let last = match action {
+            VolumeAction::Snapshot | VolumeAction::Destroy => self.snapshot(&state, row()?).await?,
+            VolumeAction::Move { to: Some(to) } => self.move_to(row()?, to).await?,
+            VolumeAction::Restore { snapshot, to: Some(to) } => self.restore(&state, *snapshot, to).await?,
+            VolumeAction::Move { .. } | VolumeAction::Restore { .. } => {
+                return Err(io::Error::other("no host was chosen"));
+            }
+            VolumeAction::Failover { lossless } => self.fail_over(&state, *lossless).await?,
+        };
+        self.step(last).await.map(drop)
+    }
+
+    pub(super) async fn step(&self, step: TaskStep) -> io::Result<(Reply, u64)> {
+        self.copier.commit(AdvanceVolumeTask { app: self.app.clone(), attempt: self.number, step }).await
+    }
+
+    /// A dump if the app is a running service that can make one; otherwise its files.
+    async fn snapshot(&self, state: &State, row: &VolumesRow) -> io::Result<TaskStep> {
+        let service = state.service(self.app).filter(|_| state.primary_of(self.app).is_none());
+        let server = state.server_of(self.app).filter(|servo| servo.status.is_up());
+        let dump = service
+            .zip(server)
+            .and_then(|(service, servo)| Some((service.kind.clone(), servo.id, service.dump.clone()?)));
+        let (dump_of, transfer) = match dump {
+            Some((kind, servo, command)) => (Some(kind), Transfer::Dump { servo, command }),
+            None => (None, Transfer::Pack { app: self.app.clone(), folders: row.folders(), stopped: false }),
+        };
+        let at = self.copier.feed.now();
+        let location = self.snapshot_location(state, row, at, if dump_of.is_some() { "dump" } else { "tar" });
+        self.step(TaskStep::Reserve(vec![location.clone()])).await?;
+        let expected = self.size_of(row).await;
+        let data = self.copier.tunnels.open(&row.host, transfer).await?.into_bytes();
+        let (digest, size) = self.copier.store(&location, data, expected).await?;
+        let volumes = row.volumes.keys().cloned().collect();
+        let mut snapshot = VolumeSnapshot { number: 0, at, location, size, digest, volumes, dump_of, unverified: None };
+        if snapshot.dump_of.is_some() {
+            let testing = async {
+                let host = volumes::loader_host(&self.copier.feed.snapshot(), self.app).map_err(io::Error::other)?;
+                self.load(&snapshot, &host).await
+            };
+            // It is kept all the same: the cause may be a lack of memory, and a dump can be repaired by hand.
+            snapshot.unverified = testing.await.err().as_ref().map(shortened);
+        }
+        if snapshot.dump_of.is_none() || snapshot.unverified.is_some() {
+            drain(self.copier.read(&snapshot).await?).await?;
+        }
+        Ok(TaskStep::Stored(Box::new(snapshot)))
+    }
+
+    fn snapshot_location(&self, state: &State, row: &VolumesRow, at: Timestamp, format: &str) -> Location {
+        let place = volumes::snapshot_place(state, row);
+        let path = match place {
+            Place::Host(_) => self.folder(Location::SNAPSHOT),
+            Place::Storage(_) => {
+                let cluster = state.trust().founding().map(|founding| founding.cluster.as_str()).unwrap_or_default();
+                let time = clock::rfc3339(at.0 / 1000).replace([':', '-'], "");
+                format!("{cluster}-volumes/{}/{time}-{}.{format}.zst.age", self.app, self.number)
+            }
+        };
+        Location { place, path }
+    }
+
+    /// The bytes in all volumes, as far as their host has reported them.
+    async fn size_of(&self, row: &VolumesRow) -> u64 {
+        let Copier { usage, own, peers, .. } = self.copier;
+        let usage = usage.of_all(*own, peers).await;
+        row.volumes.keys().filter_map(|name| volume_size(&usage, row, name)).map(|size| size.0).sum()
+    }
+
+    async fn move_to(&self, row: &VolumesRow, to: &HostName) -> io::Result<TaskStep> {
+        let tunnels = &self.copier.tunnels;
+        let names: BTreeSet<String> = row.volumes.keys().cloned().collect();
+        let bytes = self.size_of(row).await;
+        // First, so that the app is not stopped for a host that cannot take it.
+        let sink = tunnels.open(to, Transfer::Unpack { folders: self.reserve(to, &names).await?, bytes }).await?;
+        self.halt().await?;
+        let source = tunnels
+            .open(&row.host, Transfer::Pack { app: self.app.clone(), folders: row.folders(), stopped: true })
+            .await?;
+        send(source.into_bytes(), sink).await?;
+        Ok(TaskStep::Copied(names))
+    }
+
+    /// The app keeps running until the restored data is complete.
+    async fn restore(&self, state: &State, number: u32, to: &HostName) -> io::Result<TaskStep> {
+        let snapshot = state
+            .copies_of(self.app)
+            .and_then(|copies| copies.snapshots.iter().find(|snapshot| snapshot.number == number));
+        let snapshot = snapshot.ok_or_else(|| io::Error::other("the snapshot is gone"))?;
+        let names = if snapshot.dump_of.is_some() {
+            self.load(snapshot, to).await?
+        } else {
+            let unpack = Transfer::Unpack { folders: self.reserve(to, &snapshot.volumes).await?, bytes: snapshot.size };
+            send(self.copier.read(snapshot).await?, self.copier.tunnels.open(to, unpack).await?).await?;
+            snapshot.volumes.clone()
+        };
+        self.halt().await?;
+        Ok(TaskStep::Copied(names))
+    }
+
+    /// Loads a dump into new folders on `host`, and returns the names of their volumes.
+    async fn load(&self, dump: &VolumeSnapshot, host: &HostName) -> io::Result<BTreeSet<String>> {
+        let release = self.copier.feed.look(|state| state.live_release(self.app).cloned());
+        let names: BTreeSet<String> =
+            release.iter().flat_map(|release| release.settings.volumes.keys().cloned()).collect();
+        self.reserve(host, &(&names | &[Location::DUMP.to_owned()].into())).await?;
+        let store = Transfer::Store { folder: self.folder(Location::DUMP), decompress: true };
+        send(self.copier.read(dump).await?, self.copier.tunnels.open(host, store).await?).await?;
+        self.step(TaskStep::Load(host.clone())).await?;
+        let ended = |state: &State| {
+            let loader =
+                state.servo(state.volume_task(self.app)?.loader?).filter(|_| !state.host_is(host, HostState::Lost));
+            match loader.map(|servo| &servo.status) {
+                Some(ServoStatus::Exited(exit)) if exit.code == 0 => Some(Ok(())),
+                Some(ServoStatus::Exited(exit)) => {
+                    let last = &exit.last_lines[exit.last_lines.len().saturating_sub(3)..];
+                    Some(Err(format!("the restore command {exit}: {}", last.join(" "))))
+                }
+                Some(ServoStatus::Gone) | None => Some(Err(format!("the restore command was interrupted on {host}"))),
+                Some(_) => None,
+            }
+        };
+        self.until("loading the dump", LOAD_TIMEOUT, ended).await?.map_err(io::Error::other)?;
+        Ok(names)
+    }
+
+    fn folder(&self, name: &str) -> String {
+        VolumesRow::folder_of(self.app, name, self.number)
+    }
+
+    /// Returns the folder for each name.
+    async fn reserve(&self, host: &HostName, names: &BTreeSet<String>) -> io::Result<BTreeMap<String, String>> {
+        self.step(TaskStep::Reserve(names.iter().map(|name| Location::on(host, self.folder(name))).collect())).await?;
+        Ok(names.iter().map(|name| (name.clone(), self.folder(name))).collect())
+    }
+
+    pub(super) async fn halt(&self) -> io::Result<()> {
+        self.step(TaskStep::Halt).await?;
+        self.until("stopping the servos", STOP_TIMEOUT, |state| {
+            state.volume_users(self.app).next().is_none().then_some(())
+        })
+        .await
+    }
+
+    async fn until<T>(&self, what: &str, limit: Duration, check: impl Fn(&State) -> Option<T>) -> io::Result<T> {
+        let mut feed = self.copier.feed.clone();
+        let waiting = async {
+            let mut state = feed.snapshot();
+            loop {
+                if let Some(found) = check(&state) {
+                    return found;
+                }
+                state = feed.changed().await;
+            }
+        };
+        timeout(limit, waiting)
+            .await
+            .map_err(|_| io::Error::other(format!("{what} took more than {} minutes", limit.as_secs() / 60)))
+    }
+}

@@ -1,0 +1,124 @@
+//! Volumes of apps, their snapshots, and the tasks that copy them.
+
+use std::collections::BTreeSet;
+
+use axum::extract::State as Context;
+use pontoon_api::volumes::{AppData, Prune, RunningTask, Volume};
+use pontoon_api::{Changed, Needs};
+use pontoon_core::command::TaskStep;
+use pontoon_core::{State, command};
+use pontoon_model::{AppName, Copies, Timestamp, VolumeAction, VolumeTask, VolumesRow};
+use pontoon_proto::ReportedUsage;
+
+use crate::rest::Api;
+use crate::rest::caller::Caller;
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Path, Snapshot};
+use crate::rest::params::find_app;
+use crate::sessions::usage::volume_size;
+
+pub(crate) async fn list(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<Vec<Volume>> {
+    Json(all(&api, &state).await)
+}
+
+/// The volumes of all apps.
+pub(crate) async fn all(api: &Api, state: &State) -> Vec<Volume> {
+    if state.volumes().next().is_none() {
+        return Vec::new();
+    }
+    let usage = api.usage.of_all(api.consensus.id(), &api.members.peers).await;
+    state.volumes().flat_map(|row| volumes(state, row, &usage)).collect()
+}
+
+fn volumes(state: &State, row: &VolumesRow, usage: &[ReportedUsage]) -> Vec<Volume> {
+    let volume = |(name, volume): (&String, &pontoon_model::Volume)| {
+        let settings = state.live_release(&row.app).and_then(|release| release.settings.volumes.get(name));
+        Volume {
+            app: row.app.clone(),
+            name: name.clone(),
+            host: row.host.clone(),
+            created_at: volume.created_at,
+            folder: format!("volumes/{}", row.folder(name).unwrap_or_default()),
+            in_use: settings.is_some(),
+            used: volume_size(usage, row, name),
+            size: settings.and_then(|settings| settings.size()),
+            last_snapshot: last_snapshot(state, &row.app),
+        }
+    };
+    row.volumes.iter().map(volume).collect()
+}
+
+pub(crate) fn last_snapshot(state: &State, app: &AppName) -> Option<Timestamp> {
+    Some(state.copies_of(app)?.snapshots.last()?.at)
+}
+
+fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData {
+    let Copies { snapshots, leftovers, task, ended, .. } = state.copies_of(app).cloned().unwrap_or_default();
+    let task =
+        task.map(|VolumeTask { id, action, started_at, halted, .. }| RunningTask { id, action, started_at, halted });
+    let volumes = volumes.iter().filter(|volume| volume.app == *app).cloned().collect();
+    AppData { app: app.clone(), volumes, snapshots, leftovers, task, ended }
+}
+
+pub(crate) async fn list_data(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<Vec<AppData>> {
+    let volumes = all(&api, &state).await;
+    let apps: BTreeSet<&AppName> =
+        volumes.iter().map(|volume| &volume.app).chain(state.copies().map(|row| &row.app)).collect();
+    Json(apps.into_iter().map(|app| data(&state, app, &volumes)).collect())
+}
+
+pub(crate) async fn show(
+    Context(api): Context<Api>,
+    Path(app): Path<AppName>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Json<AppData>> {
+    if state.volumes_of(&app).is_none() && state.copies_of(&app).is_none() {
+        find_app(&state, &app)?;
+    }
+    Ok(Json(data(&state, &app, &all(&api, &state).await)))
+}
+
+pub(crate) async fn start(
+    Context(api): Context<Api>,
+    caller: Caller,
+    key: Key,
+    Path(app): Path<AppName>,
+    Json(action): Json<VolumeAction>,
+) -> ApiResult<Applied<Changed>> {
+    if matches!(action, VolumeAction::Destroy | VolumeAction::Failover { .. }) {
+        caller.check(Needs::Admin, "")?;
+    }
+    api.change(key, command::StartVolumeTask { app, action }).await
+}
+
+pub(crate) async fn cancel(
+    Context(api): Context<Api>,
+    key: Key,
+    Path(app): Path<AppName>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Applied<Changed>> {
+    let task = state.volume_task(&app).ok_or_else(|| ApiError::conflict(format!("{app} has no task to cancel")))?;
+    if matches!(task.action, VolumeAction::Failover { .. }) && task.halted {
+        return Err(ApiError::conflict("the standby may already be promoted; wait for the failover to end"));
+    }
+    let step = TaskStep::Fail("it was cancelled".into());
+    api.change(key, command::AdvanceVolumeTask { app, attempt: task.attempt, step }).await
+}
+
+pub(crate) async fn prune(
+    Context(api): Context<Api>,
+    key: Key,
+    Path(app): Path<AppName>,
+    Json(Prune { snapshots }): Json<Prune>,
+) -> ApiResult<Applied<Changed>> {
+    api.change(key, command::PruneVolumes { app, snapshots }).await
+}
+
+pub(crate) async fn remove(
+    Context(api): Context<Api>,
+    key: Key,
+    Path((app, volume)): Path<(AppName, String)>,
+) -> ApiResult<Applied<Changed>> {
+    api.change(key, command::RemoveVolume { app, volume }).await
+}

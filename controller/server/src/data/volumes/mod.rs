@@ -1,0 +1,72 @@
+//! Snapshots, moves, restores and failovers. The leader streams all data from one host to another, or to the backup target: hosts need
+//! not reach each other, and never get the credentials of the target.
+
+mod attempt;
+mod failover;
+pub(crate) mod handlers;
+pub(crate) mod problems;
+mod streams;
+pub(crate) mod task;
+
+use std::io;
+use std::time::Duration;
+
+use pontoon_consensus::{Peers, Proposer, StateFeed};
+use pontoon_core::command::TaskStep;
+use pontoon_core::{Command, Reply};
+use pontoon_model::{AppName, ControllerId, VolumeTask};
+use tokio::time::{sleep, timeout};
+
+use crate::sealing::SealingKeys;
+use crate::sessions::usage::UsageReports;
+use crate::sessions::{Terminals, Tunnels};
+use attempt::Attempt;
+
+/// Attempts if connections break, and the pause between them: enough for an agent to restart, or to find another controller.
+const ATTEMPTS: u32 = 3;
+const RETRY: Duration = Duration::from_secs(4);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest error that is stored, in bytes.
+const MAX_ERROR: usize = 1000;
+
+#[derive(Clone)]
+pub(crate) struct Copier {
+    pub(crate) own: ControllerId,
+    pub(crate) feed: StateFeed,
+    pub(crate) proposer: Proposer,
+    pub(crate) peers: Peers,
+    pub(crate) sealing: SealingKeys,
+    pub(crate) usage: UsageReports,
+    pub(crate) terminals: Terminals,
+    pub(crate) tunnels: Tunnels,
+}
+
+impl Copier {
+    /// Works on a task from its beginning, and records how it ended.
+    pub(crate) async fn run(self, app: AppName, task: VolumeTask) {
+        tracing::info!(%app, "{}", task.action);
+        let mut attempt = Attempt { copier: &self, app: &app, number: task.attempt };
+        for left in (0..ATTEMPTS).rev() {
+            let Err(error) = attempt.run(&task.action).await else { return };
+            tracing::warn!(%app, %error, "{} failed", task.action);
+            if left == 0 || error.kind() != io::ErrorKind::ConnectionAborted {
+                // If this fails, too, the task was cancelled or will start over.
+                let _ = attempt.step(TaskStep::Fail(shortened(&error))).await;
+                return;
+            }
+            sleep(RETRY).await;
+        }
+    }
+
+    /// Proposes a command, and waits until this controller has applied it. Returns the reply and the index.
+    pub(crate) async fn commit(&self, command: impl Into<Command>) -> io::Result<(Reply, u64)> {
+        let (reply, index) = self.proposer.propose(command.into()).await.map_err(io::Error::other)?;
+        timeout(APPLY_TIMEOUT, self.feed.at(index)).await?;
+        Ok((reply, index))
+    }
+}
+
+fn shortened(error: &io::Error) -> String {
+    let text = error.to_string();
+    text[..text.floor_char_boundary(MAX_ERROR)].to_owned()
+}

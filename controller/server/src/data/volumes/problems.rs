@@ -1,0 +1,110 @@
+//! Problems of volumes and services.
+
+use pontoon_api::problems::Severity::{Critical, Warning};
+use pontoon_api::problems::{Problem, ProblemKind as Kind};
+use pontoon_api::volumes::Volume;
+use pontoon_core::{State, volumes};
+use pontoon_kit::clock;
+use pontoon_model::{App, AppName, HostState, VolumeAction, VolumesRow};
+
+use crate::data::services;
+
+/// In percent of the volume's size.
+const NEARLY_FULL: u128 = 90;
+
+pub(crate) fn all(state: &State, app: &App, reported: &[Volume]) -> Vec<Problem> {
+    let Some(row) = state.volumes_of(&app.name) else { return Vec::new() };
+    let full = reported.iter().filter(|volume| volume.app == app.name).map(full);
+    let others = [
+        host_lost(state, app, row),
+        blocks_drain(state, row),
+        snapshot_failed(state, &app.name),
+        no_remote_snapshot(state, row),
+        test_restore_failed(state, &app.name),
+        service_not_ready(state, &app.name),
+    ];
+    full.chain(others).flatten().collect()
+}
+
+fn full(volume: &Volume) -> Option<Problem> {
+    let Volume { app, name, host, .. } = volume;
+    (u128::from(volume.used?.0) * 100 >= u128::from(volume.size?.0) * NEARLY_FULL).then(|| {
+        let message = format!("volume {name} uses {}, and can grow until the disk of {host} is full", volume.usage());
+        Problem { subject: format!("{app}/{name}"), ..Problem::of_app(Warning, Kind::VolumeFull, app, message) }
+            .next_step("delete files, or raise its size in pontoon.toml")
+    })
+}
+
+fn host_lost(state: &State, row: &App, VolumesRow { app, host, .. }: &VolumesRow) -> Option<Problem> {
+    let release = state.live_release(app)?;
+    let is_wanted = release.processes.keys().any(|process| row.scale_of(process).count.total() > 0);
+    (is_wanted && !release.settings.volumes.is_empty() && state.host_is(host, HostState::Lost)).then_some(())?;
+    let next = match (state.standby_of(app), state.copies_of(app).and_then(|copies| copies.snapshots.last())) {
+        (Some(standby), _) => format!("`pontoon service promote {standby}` switches to its standby"),
+        (None, Some(snapshot)) => format!(
+            "`pontoon volume restore --app {app}` restores the snapshot of {} on another host",
+            clock::rfc3339(snapshot.at.0 / 1000)
+        ),
+        (None, None) => "there is no snapshot to restore".to_owned(),
+    };
+    let problem =
+        Problem::of_app(Critical, Kind::VolumeHostLost, app, format!("its volumes are on {host}, which is lost"));
+    Some(problem.next_step(format!("if the host does not return, {next}")))
+}
+
+/// Why the volumes are still on a host that is being drained.
+fn blocks_drain(state: &State, VolumesRow { app, host, volumes }: &VolumesRow) -> Option<Problem> {
+    (!volumes.is_empty()
+        && state.host_is(host, HostState::Up)
+        && state.is_left(host)
+        && state.volume_task(app).is_none())
+    .then_some(())?;
+    let problem = |why: &str| {
+        Problem::of_app(Warning, Kind::VolumeBlocksDrain, app, format!("its volumes cannot be moved off {host}: {why}"))
+    };
+    let action = VolumeAction::Move { to: None };
+    Some(match state.checked_action(app, &action) {
+        Err(rejected) => problem(&rejected.message),
+        Ok(_) => problem(last_failure(state, app, &action)?)
+            .next_step(format!("`pontoon volume move --app {app}` retries now")),
+    })
+}
+
+fn last_failure<'a>(state: &'a State, app: &AppName, action: &VolumeAction) -> Option<&'a String> {
+    state.copies_of(app)?.failures(action).next()?.error.as_ref()
+}
+
+fn snapshot_failed(state: &State, app: &AppName) -> Option<Problem> {
+    let why = last_failure(state, app, &VolumeAction::Snapshot)?;
+    let problem = Problem::of_app(Warning, Kind::SnapshotFailed, app, format!("its last snapshot failed: {why}"));
+    Some(problem.next_step(format!("`pontoon volume snapshot --app {app}` retries now")))
+}
+
+fn no_remote_snapshot(state: &State, row: &VolumesRow) -> Option<Problem> {
+    let VolumesRow { app, host, .. } = row;
+    volumes::has_only_local_snapshots(state, row).then(|| {
+        let message =
+            format!("it has no snapshot outside {host}, where its volumes are, so losing that host loses its data");
+        let step = match volumes::is_apart(state, row, &volumes::snapshot_place(state, row)) {
+            true => format!("run `pontoon volume snapshot --app {app}`"),
+            false => "add a host, or set a backup target with `pontoon backups set`".to_owned(),
+        };
+        Problem::of_app(Warning, Kind::NoRemoteSnapshot, app, message).next_step(step)
+    })
+}
+
+fn test_restore_failed(state: &State, app: &AppName) -> Option<Problem> {
+    let why = state.copies_of(app)?.snapshots.last()?.unverified.as_ref()?;
+    let message = format!("the test restore of its last dump failed: {why}");
+    let problem = Problem::of_app(Warning, Kind::TestRestoreFailed, app, message);
+    Some(problem.next_step(format!("`pontoon service backup {app}` makes a new dump")))
+}
+
+fn service_not_ready(state: &State, app: &AppName) -> Option<Problem> {
+    state.live_release(app)?.settings.service.as_ref()?;
+    let word = services::state_of(state, app);
+    (!matches!(word, "ready" | "stopped" | "lost")).then(|| {
+        Problem::of_app(Critical, Kind::ServiceNotReady, app, format!("the service is not ready ({word})"))
+            .next_step(format!("see `pontoon logs --app {app}`"))
+    })
+}

@@ -1,0 +1,122 @@
+//! Reads, writes and deletes snapshots, on hosts and in the backup target alike.
+
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use pontoon_backup::seal::SecretString;
+use pontoon_model::{Digest, Location, Place, SecretPlace, VolumeSnapshot};
+use pontoon_proto::tunnels::STALL_TIMEOUT;
+use pontoon_proto::{Transfer, Tunnel, TunnelPart};
+use sha2::{Digest as _, Sha256};
+use tokio::time::{sleep, timeout};
+
+use super::Copier;
+use crate::data::backup::Target;
+
+pub(super) type Data = BoxStream<'static, io::Result<Bytes>>;
+
+impl Copier {
+    /// Returns the digest and the size of what was stored. `expected` is an estimate of that size.
+    pub(super) async fn store(
+        &self,
+        Location { place, path }: &Location,
+        data: Data,
+        expected: u64,
+    ) -> io::Result<(Digest, u64)> {
+        let (data, sum) = summed(data);
+        match place {
+            Place::Host(host) => {
+                send(data, self.tunnels.open(host, Transfer::Store { folder: path.clone(), decompress: false }).await?)
+                    .await?;
+            }
+            Place::Storage(url) => {
+                let (target, passphrase) = self.target(url)?;
+                target.write(path, data, expected, passphrase).await.map_err(io::Error::other)?;
+            }
+        }
+        Ok(sum())
+    }
+
+    /// Ends with an error unless it is exactly what was stored.
+    pub(super) async fn read(&self, snapshot: &VolumeSnapshot) -> io::Result<Data> {
+        let Location { place, path } = &snapshot.location;
+        let data = match place {
+            Place::Host(host) => self.tunnels.open(host, Transfer::Read { folder: path.clone() }).await?.into_bytes(),
+            Place::Storage(url) => {
+                let (target, passphrase) = self.target(url)?;
+                target.decrypted(path, passphrase).await.map_err(io::Error::other)?.boxed()
+            }
+        };
+        let ((data, sum), expected) = (summed(data), (snapshot.digest, snapshot.size));
+        let check =
+            async move { if sum() == expected { Ok(Bytes::new()) } else { Err(io::Error::other("it is damaged")) } };
+        let context = format!("cannot read the snapshot {path} from {place}");
+        Ok(data
+            .chain(stream::once(check))
+            .map_err(move |error| io::Error::new(error.kind(), format!("{context}: {error}")))
+            .boxed())
+    }
+
+    pub(crate) async fn delete(&self, Location { place, path }: &Location) -> io::Result<()> {
+        match place {
+            Place::Host(host) => {
+                drain(self.tunnels.open(host, Transfer::Delete { folder: path.clone() }).await?.into_bytes()).await
+            }
+            Place::Storage(url) => self.target(url)?.0.remove(path).await.map_err(io::Error::other),
+        }
+    }
+
+    fn target(&self, url: &str) -> io::Result<(Target, SecretString)> {
+        let row =
+            self.feed.look(|state| state.backups().filter(|row| row.target.url == url).cloned()).ok_or_else(|| {
+                io::Error::other(format!(
+                    "{url} is no longer the backup target; set it again with `pontoon backups set`"
+                ))
+            })?;
+        let target = Target::of(&row.target, &self.sealing).map_err(io::Error::other)?.map_err(io::Error::other)?;
+        let passphrase =
+            self.sealing.open_one(&SecretPlace::Backups, &row.target.passphrase).map_err(io::Error::other)?;
+        Ok((target, passphrase.into()))
+    }
+}
+
+/// Sends `data` to a host, and waits until the host has it on its disk. After an error in `data`, the host keeps nothing.
+pub(super) async fn send(mut data: Data, Tunnel { sender, mut receiver }: Tunnel) -> io::Result<()> {
+    let sending = async {
+        loop {
+            let part = data.try_next().await?.map_or(TunnelPart::End, TunnelPart::Data);
+            let is_last = part == TunnelPart::End;
+            // If the host has gone, its answer says why.
+            if timeout(STALL_TIMEOUT, sender.send(part)).await?.is_err() || is_last {
+                sleep(STALL_TIMEOUT).await;
+                return Err(io::Error::other("the host did not confirm the copy in time"));
+            }
+        }
+    };
+    tokio::select! {
+        failed = sending => failed,
+        answer = receiver.data() => answer.map(drop),
+    }
+}
+
+pub(super) async fn drain(mut data: Data) -> io::Result<()> {
+    while data.try_next().await?.is_some() {}
+    Ok(())
+}
+
+/// The same data, and a function that returns the digest and size of what has passed.
+fn summed(data: Data) -> (Data, impl Fn() -> (Digest, u64)) {
+    let sum = Arc::new(Mutex::new((Sha256::new(), 0)));
+    let adding = Arc::clone(&sum);
+    let data = data.inspect_ok(move |bytes| {
+        let (hash, size) = &mut *adding.lock().unwrap_or_else(PoisonError::into_inner);
+        hash.update(bytes);
+        *size += bytes.len() as u64;
+    });
+    (data.boxed(), move || {
+        let (hash, size) = sum.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        (Digest(hash.finalize().into()), size)
+    })
+}

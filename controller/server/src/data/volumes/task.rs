@@ -1,0 +1,87 @@
+//! Starts the snapshots and moves that are due, works on all tasks of volumes, and deletes leftovers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pontoon_consensus::Leadership;
+use pontoon_core::command::ForgetLeftover;
+use pontoon_core::{State, volumes};
+use pontoon_model::{AppName, HostState, Location, Place};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::Copier;
+
+const POLL: Duration = Duration::from_millis(500);
+/// After a leftover could not be deleted.
+const DELETE_BACKOFF: Duration = Duration::from_secs(5 * 60);
+
+/// Never returns.
+pub(crate) async fn run(copier: Copier, mut leadership: watch::Receiver<Leadership>) {
+    while leadership.wait_for(|now| now.leading).await.is_ok() {
+        tokio::select! {
+            () = work(&copier) => {}
+            () = delete_leftovers(&copier) => {}
+            _ = leadership.wait_for(|now| !now.leading) => {}
+        }
+    }
+    std::future::pending().await
+}
+
+async fn work(copier: &Copier) {
+    let mut running: BTreeMap<(AppName, u64), AbortOnDropHandle<()>> = BTreeMap::new();
+    loop {
+        sleep(POLL).await;
+        let state = copier.feed.snapshot();
+        running
+            .retain(|(app, id), work| !work.is_finished() && state.volume_task(app).is_some_and(|task| task.id == *id));
+        for (app, task) in state.copies().filter_map(|row| Some((&row.app, row.copies.task.as_ref()?))) {
+            let start = || AbortOnDropHandle::new(tokio::spawn(copier.clone().run(app.clone(), task.clone())));
+            running.entry((app.clone(), task.id)).or_insert_with(start);
+        }
+        if let Some(start) = volumes::next_task(&state, copier.feed.now())
+            && let Err(error) = copier.commit(start).await
+        {
+            tracing::debug!(%error, "could not start a task for volumes");
+        }
+    }
+}
+
+async fn delete_leftovers(copier: &Copier) {
+    let mut failed: Vec<(Location, Instant)> = Vec::new();
+    loop {
+        sleep(POLL).await;
+        failed.retain(|(_, at)| at.elapsed() < DELETE_BACKOFF);
+        let (state, now) = (copier.feed.snapshot(), copier.feed.now());
+        let mut due = Vec::new();
+        for row in state.copies().filter(|row| !state.servos_of(&row.app).any(|servo| State::is_loader(servo))) {
+            let expired = row.copies.leftovers.iter().filter(|leftover| leftover.delete_at.is_some_and(|at| at <= now));
+            due.extend(
+                expired.map(|leftover| ForgetLeftover { app: row.app.clone(), location: leftover.location.clone() }),
+            );
+        }
+        due.retain(|forget| failed.iter().all(|(location, _)| *location != forget.location));
+        for forget in due {
+            let location = forget.location.clone();
+            // A place that no longer belongs to the cluster keeps its files.
+            let is_ours = match &location.place {
+                Place::Host(name) => match state.host(name).filter(|host| !host.is_shut_out()) {
+                    Some(host) if host.state != HostState::Up => continue,
+                    host => host.is_some(),
+                },
+                Place::Storage(url) => state.backups().is_some_and(|row| row.target.url == *url),
+            };
+            let deleting = async {
+                if is_ours {
+                    copier.delete(&location).await?;
+                }
+                copier.commit(forget).await
+            };
+            if let Err(error) = deleting.await {
+                tracing::warn!(%error, place = %location.place, path = location.path, "cannot delete an unused copy; retrying later");
+                failed.push((location, Instant::now()));
+            }
+        }
+    }
+}

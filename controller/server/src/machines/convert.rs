@@ -1,0 +1,66 @@
+//! Converts hosts, balancers and routes to REST responses.
+
+use pontoon_api as api;
+use pontoon_core::State;
+use pontoon_model::{Balancer, Host, HostState, MemoryBytes, Reach, Route};
+use pontoon_proto::BalancerAck;
+
+fn state_of(host: &Host, is_empty: bool) -> String {
+    match host.state {
+        _ if host.is_shut_out() => "revoked".to_owned(),
+        HostState::Up if host.is_left() && is_empty => "drained".to_owned(),
+        HostState::Up if host.is_left() => "draining".to_owned(),
+        HostState::Up if host.facts.docker_silent => "docker-silent".to_owned(),
+        HostState::Up if host.is_low_on_disk() => "low-disk".to_owned(),
+        state => state.to_string(),
+    }
+}
+
+pub(crate) fn host(state: &State, host: &Host) -> api::Host {
+    // Also without builds and volumes.
+    let has_volumes = state.volumes().any(|row| row.host == host.name && !row.volumes.is_empty());
+    let is_empty = state.reserved_memory(&host.name) == MemoryBytes::default() && !has_volumes;
+    api::Host {
+        name: host.name.clone(),
+        site: host.site.clone(),
+        state: state_of(host, is_empty),
+        runtime: host.runtime.to_string(),
+        memory: host.capacity.memory,
+        memory_used: state.reserved_memory(&host.name),
+        cpu: host.capacity.cpu,
+        servos: u32::try_from(state.servos_on(&host.name).count()).unwrap_or(u32::MAX),
+        limits_enforced: host.runtime.limits_memory() && state.servos_on(&host.name).all(|servo| servo.limits_enforced),
+        open_ports: state.firewall().open_ports_of(&host.name).map(|row| row.why.clone()),
+        architecture: host.facts.architecture.clone(),
+        labels: host.facts.labels.clone(),
+    }
+}
+
+pub(crate) fn balancer(balancer: &Balancer, ack: Option<BalancerAck>, reach: Option<Reach>) -> api::Balancer {
+    api::Balancer {
+        name: balancer.name.clone(),
+        site: balancer.site.clone(),
+        listen: balancer.listen.to_string(),
+        applied: ack.map(|ack| ack.applied.0),
+        peer: reach.map(|reach| reach.to_string()),
+    }
+}
+
+pub(crate) fn route(route: &Route) -> api::Route {
+    let target = |servo: &pontoon_model::RouteServo| api::RouteTarget {
+        id: servo.id,
+        site: servo.site.clone(),
+        address: servo.address.to_string(),
+        suspect: servo.suspect,
+        in_flight: None,
+        ejected_by: None,
+    };
+    api::Route {
+        host: route.host.clone(),
+        app: route.app.clone(),
+        release: route.release,
+        servos: route.servos.iter().map(target).collect(),
+        rate: None,
+        in_flight: None,
+    }
+}

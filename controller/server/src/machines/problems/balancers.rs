@@ -1,0 +1,19 @@
+//! Problems of balancers.
+
+use std::collections::BTreeSet;
+
+use pontoon_api::problems::Severity::Warning;
+use pontoon_api::problems::{Problem, ProblemKind as Kind};
+use pontoon_core::State;
+
+pub(crate) fn disconnected(state: &State, connected: &BTreeSet<String>) -> impl Iterator<Item = Problem> {
+    state.balancers().filter(|row| !connected.contains(row.name.as_str())).map(|row| {
+        let (name, site) = (&row.name, &row.site);
+        let message = format!(
+            "balancer {name} in {site} is not connected to any controller: if it is running, it uses its last known routes"
+        );
+        Problem::new(Warning, Kind::BalancerDisconnected, name, message).next_step(format!(
+            "start it, or check its log. If it is gone for good, run `pontoon revoke balancer {name}`, or wait a day until it is removed"
+        ))
+    })
+}

@@ -1,0 +1,59 @@
+//! Problems of hosts.
+
+use pontoon_api::problems::Severity::{Critical, Warning};
+use pontoon_api::problems::{Problem, ProblemKind as Kind, Severity};
+use pontoon_core::State;
+use pontoon_model::{Host, HostState, Timestamp};
+
+pub(crate) fn all(state: &State, now: Timestamp) -> Vec<Problem> {
+    if state.hosts_that_belong().next().is_none() {
+        let problem = Problem::new(Critical, Kind::NoHosts, Problem::CLUSTER, "no host has joined, so nothing can run");
+        return vec![problem.next_step("start an agent")];
+    }
+    let of_host = |host| [silent(host), docker_down(host), disk_low(host), ports_open(state, host), cloned(host, now)];
+    state.hosts_that_belong().map(|host| &**host).flat_map(of_host).flatten().collect()
+}
+
+/// `what` continues a sentence that begins with the host.
+fn problem(severity: Severity, kind: Kind, host: &Host, what: &str) -> Problem {
+    Problem::new(severity, kind, &host.name, format!("host {} in {} {what}", host.name, host.site))
+}
+
+fn silent(host: &Host) -> Option<Problem> {
+    let (severity, kind, what) = match host.state {
+        HostState::Up => return None,
+        HostState::Suspect => (Warning, Kind::HostSuspect, "has missed heartbeats and gets no new servos"),
+        HostState::Lost => {
+            (Critical, Kind::HostLost, "is lost: it sends no heartbeats, and its servos are placed on other hosts")
+        }
+    };
+    Some(problem(severity, kind, host, what).next_step("check its network and `systemctl status pontoon-agent` there"))
+}
+
+fn docker_down(host: &Host) -> Option<Problem> {
+    (host.state == HostState::Up && host.facts.docker_silent).then(|| {
+        let what = "has a Docker engine that is not responding: its servos keep running, but it gets no new ones";
+        problem(Critical, Kind::HostDockerDown, host, what).next_step("see `journalctl -u docker` there")
+    })
+}
+
+fn disk_low(host: &Host) -> Option<Problem> {
+    (host.state == HostState::Up && host.is_low_on_disk()).then(|| {
+        problem(Warning, Kind::HostDiskLow, host, "has almost no disk space left: it gets no new servos or builds")
+            .next_step("free some space in the agent's or Docker's data folder")
+    })
+}
+
+fn ports_open(state: &State, host: &Host) -> Option<Problem> {
+    let why = &state.firewall().open_ports_of(&host.name)?.why;
+    let what = format!("lets anybody connect to its apps directly, bypassing the balancers: {why}");
+    Some(problem(Warning, Kind::HostPortsOpen, host, &what))
+}
+
+fn cloned(host: &Host, now: Timestamp) -> Option<Problem> {
+    let clone = host.facts.refused_clone.as_ref().filter(|clone| clone.is_running(now))?;
+    let at = clone.address.map(|address| format!(" at {address}")).unwrap_or_default();
+    let what = format!("has a clone{at}: two machines have its name and key, and the second one is refused");
+    let step = "switch the clone off, or see `journalctl -u pontoon-agent` there for how to keep it";
+    Some(problem(Warning, Kind::HostCloned, host, &what).next_step(step))
+}

@@ -1,0 +1,5 @@
+//! Problems of machines.
+
+pub(crate) mod balancers;
+pub(crate) mod controllers;
+pub(crate) mod hosts;

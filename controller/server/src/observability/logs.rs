@@ -1,0 +1,258 @@
+//! Streams output as NDJSON: one line of JSON per line of output.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Read as _;
+
+use axum::body::{Body, Bytes};
+use axum::extract::State as Context;
+use axum::response::{IntoResponse, Response};
+use futures_util::future::join_all;
+use futures_util::{Stream, StreamExt, stream};
+use http::header::CONTENT_TYPE;
+use pontoon_api::LogLine;
+use pontoon_api::query::LogQuery;
+use pontoon_core::State;
+use pontoon_model::{AppName, BuildId, BuildState, Digest, HostName, HostState, Phase, Servo, ServoId, Timestamp};
+use pontoon_proto::{LogChunk, LogLine as ProtoLine, LogRequest, LogSource};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use crate::apps::servos::find_servo;
+use crate::builds::handlers::find_build;
+use crate::rest::Api;
+use crate::rest::caller::Caller;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Path, Query, Snapshot};
+use crate::rest::params::{find_app, parse_id};
+
+/// Queued lines per reader, for all servos of an app together.
+const BUFFER: usize = 256;
+
+/// Longer than any log that an agent stores.
+const MAX_LOG: u64 = 16 * 1024 * 1024;
+
+fn request(query: LogQuery, host: HostName, source: LogSource) -> LogRequest {
+    LogRequest { host, source, follow: query.follow, tail: query.tail }
+}
+
+pub(crate) async fn build(
+    Context(api): Context<Api>,
+    caller: Caller,
+    Path((app, build)): Path<(AppName, String)>,
+    Query(query): Query<LogQuery>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Response> {
+    let id: BuildId = parse_id(&build)?;
+    let name = format!("build.{id}");
+    let row = find_build(&state, &app, id)?;
+    if let Some(blob) = row.settings.build_log {
+        let lines = stored_log(&api, blob.digest, query.tail).await?;
+        return Ok(ndjson(stream::iter(lines).map(move |line| log_line(&name, line))));
+    }
+    if let Some(host) = &row.host {
+        let log = api.logs.open(request(query, host.clone(), LogSource::Build(id))).await?;
+        return Ok(ndjson(until_stopped(&api, &caller, log.flat_map(move |chunk| lines(&name, chunk)))));
+    }
+    if !query.follow {
+        return Ok(ndjson(stream::empty()));
+    }
+    // The build has not started: respond now, and send lines once it has.
+    let pending = api.clone();
+    let lines = stream::once(async move {
+        let Some(host) = wait_for_host(&pending, id).await else { return stream::empty().left_stream() };
+        match pending.logs.open(request(query, host, LogSource::Build(id))).await {
+            Ok(log) => log.flat_map(move |chunk| lines(&name, chunk)).left_stream().right_stream(),
+            Err(error) => stream::iter([note(&name, error.to_string())]).right_stream().right_stream(),
+        }
+    });
+    Ok(ndjson(until_stopped(&api, &caller, lines.flatten())))
+}
+
+/// The log of a build that has ended, as its agent has stored it.
+async fn stored_log(api: &Api, digest: Digest, tail: Option<u32>) -> ApiResult<Vec<ProtoLine>> {
+    api.fetcher.ensure(&digest).await?;
+    let path = api.store.path(&digest);
+    let reading = tokio::task::spawn_blocking(move || {
+        let mut text = String::new();
+        zstd::Decoder::new(File::open(path)?)?.take(MAX_LOG).read_to_string(&mut text)?;
+        let lines = text.lines().collect::<Vec<_>>();
+        let skipped = tail.map_or(0, |tail| lines.len().saturating_sub(tail as usize));
+        Ok::<_, std::io::Error>(lines[skipped..].iter().map(|line| ProtoLine::from_text(line)).collect())
+    });
+    reading.await.map_err(|error| ApiError::internal(&error))?.map_err(|error| ApiError::internal(&error))
+}
+
+/// Waits until a build has a host; `None` if it ends or is removed before.
+async fn wait_for_host(api: &Api, build: BuildId) -> Option<HostName> {
+    let mut feed = api.feed.clone();
+    let mut state = feed.snapshot();
+    loop {
+        let row = state.build(build)?;
+        if row.host.is_some() {
+            return row.host.clone();
+        }
+        if matches!(row.state, BuildState::Ended { .. }) {
+            return None;
+        }
+        state = feed.changed().await;
+    }
+}
+
+pub(crate) async fn servo(
+    Context(api): Context<Api>,
+    caller: Caller,
+    Path((app, servo)): Path<(AppName, String)>,
+    Query(query): Query<LogQuery>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Response> {
+    let servo = find_servo(&state, &app, parse_id(&servo)?)?;
+    let log = api.logs.open(request(query, servo.host.clone(), LogSource::Servo(servo.id))).await?;
+    let name = source_name(servo);
+    Ok(ndjson(until_stopped(&api, &caller, log.flat_map(move |chunk| lines(&name, chunk)))))
+}
+
+/// The output of all servos of an app; with `follow`, also of those that start later.
+pub(crate) async fn app(
+    Context(api): Context<Api>,
+    caller: Caller,
+    Path(app): Path<AppName>,
+    Query(query): Query<LogQuery>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Response> {
+    find_app(&state, &app)?;
+    let (sender, receiver) = mpsc::channel(BUFFER);
+    let reading = read_all(api.clone(), app, query, state, sender.clone());
+    tokio::spawn(async move {
+        tokio::select! {
+            () = reading => {}
+            () = sender.closed() => {}
+        }
+    });
+    Ok(ndjson(until_stopped(&api, &caller, ReceiverStream::new(receiver))))
+}
+
+async fn read_all(
+    api: Api,
+    app: AppName,
+    query: LogQuery,
+    mut state: std::sync::Arc<State>,
+    sender: mpsc::Sender<LogLine>,
+) {
+    for line in failed_deployment(&state, &app) {
+        if sender.send(line).await.is_err() {
+            return;
+        }
+    }
+    if query.past {
+        read_kept(&api, &app, &state, query, &sender).await;
+    }
+    let (mut feed, mut read) = (api.feed.clone(), BTreeSet::new());
+    let mut query = query;
+    let mut readers = tokio::task::JoinSet::new();
+    loop {
+        let there: BTreeSet<ServoId> = state.servos_of(&app).map(|servo| servo.id).collect();
+        for servo in state.servos_of(&app).filter(|servo| !read.contains(&servo.id)) {
+            readers.spawn(read_one(api.clone(), Servo::clone(servo), query, sender.clone()));
+        }
+        read = there;
+        if !query.follow {
+            break;
+        }
+        let created_at = state.app(&app).map(|app| app.created_at);
+        state = feed.changed().await;
+        // Later servos are read from the beginning.
+        query.tail = None;
+        // It may have been destroyed and created again between two states.
+        if state.app(&app).map(|app| app.created_at) != created_at {
+            break;
+        }
+        while readers.try_join_next().is_some() {}
+    }
+    readers.join_all().await;
+}
+
+/// The output of servos that are gone, from all hosts.
+async fn read_kept(api: &Api, app: &AppName, state: &State, query: LogQuery, sender: &mpsc::Sender<LogLine>) {
+    let since = Timestamp(query.since.unwrap_or_default());
+    let hosts = state.hosts().filter(|host| host.state == HostState::Up).map(|host| host.name.clone());
+    join_all(hosts.map(async |host| {
+        // What an unreachable host has kept is missing, as its running servos are.
+        let mut lines = api.logs.kept(&api.feed, host, app, since).await;
+        while let Some((source, line)) = lines.next().await {
+            if sender.send(log_line(&source, line)).await.is_err() {
+                return;
+            }
+        }
+    }))
+    .await;
+}
+
+/// The last lines of an app's newest deployment, if it failed: its servos are gone, and their own output with them.
+fn failed_deployment(state: &State, app: &AppName) -> Vec<LogLine> {
+    let Some(deployment) = state.newest_over(app) else { return Vec::new() };
+    let Phase::Failed { reason, last_lines, .. } = &deployment.phase else { return Vec::new() };
+    let source = deployment.release.to_string();
+    let line = |text: &String| LogLine { at: None, source: source.clone(), stderr: true, text: text.clone() };
+    let mut lines: Vec<_> = last_lines.iter().map(line).collect();
+    lines.push(note(&source, format!("its deployment failed: {reason}")));
+    lines
+}
+
+async fn read_one(api: Api, servo: Servo, query: LogQuery, sender: mpsc::Sender<LogLine>) {
+    let name = source_name(&servo);
+    let opened = api.logs.open(request(query, servo.host.clone(), LogSource::Servo(servo.id))).await;
+    let mut log = match opened {
+        Ok(log) => log,
+        Err(error) => {
+            // Fails only if the reader is gone.
+            let _ = sender.send(note(&name, error.to_string())).await;
+            return;
+        }
+    };
+    while let Some(chunk) = log.next().await {
+        let is_wanted = |line: &LogLine| query.since.is_none_or(|since| line.at.is_none_or(|at| at >= since));
+        for line in chunk_lines(&name, chunk).into_iter().filter(is_wanted) {
+            if sender.send(line).await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+fn source_name(servo: &Servo) -> String {
+    format!("{}.{}", servo.process, servo.id)
+}
+
+fn lines(name: &str, chunk: LogChunk) -> impl Stream<Item = LogLine> + use<> {
+    stream::iter(chunk_lines(name, chunk))
+}
+
+fn chunk_lines(name: &str, chunk: LogChunk) -> Vec<LogLine> {
+    let mut lines: Vec<_> = chunk.lines.into_iter().map(|line| log_line(name, line)).collect();
+    lines.extend(chunk.end.filter(|why| !why.is_empty()).map(|why| note(name, format!("log ends: {why}"))));
+    lines
+}
+
+/// A line of Pontoon's own among the app's.
+fn note(name: &str, text: String) -> LogLine {
+    LogLine { at: None, source: name.to_owned(), stderr: true, text: format!("[pontoon] {text}") }
+}
+
+/// Ends a stream when the controller stops, or when the caller's token is no longer valid.
+fn until_stopped<S: Stream>(api: &Api, caller: &Caller, lines: S) -> impl Stream<Item = S::Item> + use<S> {
+    lines.take_until(api.shutdown.clone().cancelled_owned()).take_until(Box::pin(api.until_revoked(caller)))
+}
+
+fn ndjson(lines: impl Stream<Item = LogLine> + Send + 'static) -> Response {
+    let encoded = lines.map(|line| {
+        let mut bytes = serde_json::to_vec(&line)?;
+        bytes.push(b'\n');
+        Ok::<_, serde_json::Error>(Bytes::from(bytes))
+    });
+    ([(CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(encoded)).into_response()
+}
+
+fn log_line(source: &str, line: ProtoLine) -> LogLine {
+    LogLine { at: line.at.map(|at| at.0), source: source.to_owned(), stderr: line.stderr, text: line.text }
+}

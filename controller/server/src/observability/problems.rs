@@ -1,0 +1,117 @@
+//! Collects the problems of the cluster, for `pontoon status`, alerts, metrics and the dashboard. No IO.
+//!
+//! To add a problem, add a [`ProblemKind`] and construct a [`Problem`] in the `problems` module of its feature. A kind and a subject
+//! identify a problem, so report each pair at most once. Messages are only for people: no code may depend on them.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use pontoon_api::Controller;
+use pontoon_api::problems::{Problem, ProblemKind};
+use pontoon_api::volumes::Volume;
+use pontoon_core::State;
+use pontoon_model::{App, AppName, Timestamp};
+use pontoon_proto::RequestCounts;
+
+use super::{log_drain, webhook};
+use crate::data::{backup, volumes};
+use crate::machines::problems::controllers::ThisController;
+use crate::machines::problems::{balancers, controllers, hosts};
+use crate::scaling::pools;
+use crate::{apps, traffic};
+
+/// What machines report about themselves and the state does not have.
+#[derive(Default)]
+pub(crate) struct MachineReports {
+    pub(crate) controllers: Vec<Controller>,
+    /// The balancers that are connected to the controllers that respond.
+    pub(crate) balancers: BTreeSet<String>,
+    /// The apps' responses of the last five minutes.
+    pub(crate) responses: BTreeMap<AppName, RequestCounts>,
+    pub(crate) volumes: Vec<Volume>,
+}
+
+/// The apps to look at, and what has been worked out about them.
+pub(crate) struct AppFacts<'a> {
+    pub(crate) apps: &'a [&'a Arc<App>],
+    /// By app with a live release: the live `web` servos that take requests.
+    pub(crate) serving: &'a HashMap<&'a AppName, usize>,
+    /// The planner's reasons why apps wait.
+    pub(crate) waiting: &'a BTreeMap<AppName, Vec<String>>,
+}
+
+/// The problems that belong to no app, apart from [`controllers::no_leader`].
+pub(crate) fn of_cluster(
+    state: &State,
+    reports: &MachineReports,
+    this: &ThisController,
+    now: Timestamp,
+    acme_by_dns: bool,
+) -> Vec<Problem> {
+    let mut problems = controllers::all(&reports.controllers, this);
+    problems.extend(hosts::all(state, now));
+    // If most controllers do not respond, the balancers may be connected to those.
+    if controllers::spare_voters(&reports.controllers).is_some() {
+        problems.extend(balancers::disconnected(state, &reports.balancers));
+    }
+    problems.extend(backup::problems::all(state, now));
+    problems.extend(traffic::problems::all(state, now, acme_by_dns));
+    problems.extend(log_drain::problems::all(state));
+    problems.extend(webhook::problems::all(state));
+    problems.extend(pools::problems::all(state, now));
+    problems
+}
+
+/// The problems of apps and their volumes.
+pub(crate) fn of_apps(state: &State, reports: &MachineReports, facts: &AppFacts) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for app in facts.apps {
+        let serving = facts.serving.get(&app.name).copied().unwrap_or_default();
+        let (responses, waiting) = (reports.responses.get(&app.name), facts.waiting.get(&app.name));
+        problems.extend(apps::problems::all(state, app, serving, responses, waiting.map(Vec::as_slice)));
+        problems.extend(volumes::problems::all(state, app, &reports.volumes));
+    }
+    problems
+}
+
+/// When this controller first saw each current problem. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct ProblemTimes(Arc<Mutex<BTreeMap<(ProblemKind, String), Timestamp>>>);
+
+impl ProblemTimes {
+    /// `problems` must be the complete list: all others are forgotten.
+    pub(crate) fn record(&self, problems: &[Problem], now: Timestamp) {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let times = problems.iter().map(Problem::id).map(|id| {
+            let at = known.get(&id).copied().unwrap_or(now);
+            (id, at)
+        });
+        *known = times.collect();
+    }
+
+    /// `now` for a new problem.
+    pub(crate) fn since(&self, problem: &Problem, now: Timestamp) -> Timestamp {
+        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        known.get(&problem.id()).copied().unwrap_or(now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pontoon_api::problems::Severity::Warning;
+
+    use super::*;
+
+    #[test]
+    fn a_problem_keeps_its_start_time_whatever_its_message_says() {
+        let (times, at) = (ProblemTimes::default(), |seconds: u64| Timestamp(seconds * 1000));
+        let disk = |message: &str| Problem::new(Warning, ProblemKind::HostDiskLow, "pi1", message);
+        times.record(&[disk("one wording")], at(10));
+        times.record(&[disk("another")], at(20));
+        assert_eq!(times.since(&disk("a third"), at(30)), at(10));
+        let docker = Problem { kind: ProblemKind::HostDockerDown, ..disk("another") };
+        assert_eq!(times.since(&docker, at(30)), at(30));
+        times.record(&[], at(40));
+        assert_eq!(times.since(&disk("another"), at(50)), at(50));
+    }
+}

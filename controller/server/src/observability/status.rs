@@ -1,0 +1,199 @@
+//! `GET /v1/status`: a summary of the cluster and its problems.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use axum::extract::State as Context;
+use axum::response::Response;
+use pontoon_api::Status;
+use pontoon_api::problems::Problem;
+use pontoon_consensus::MemberStatus;
+use pontoon_core::State;
+use pontoon_model::{App, AppName, ControllerId, HostState, MachineRole, ProcessName, Servo};
+use pontoon_proto::RequestCounts;
+
+use super::problems::{self, AppFacts, MachineReports, ProblemTimes};
+use crate::data::volumes;
+use crate::machines::controllers;
+use crate::machines::problems::controllers::{ThisController, no_leader};
+use crate::peers::{connected_all, requests_all};
+use crate::rest::Api;
+use crate::rest::caller::Caller;
+use crate::rest::error::ApiResult;
+use crate::rest::extract::Snapshot;
+use crate::rest::large_response::json_on_worker;
+use crate::sessions::requests::merge;
+
+/// A token for single apps gets only the problems of these apps, and whether there is a leader.
+pub(crate) async fn show(
+    Context(api): Context<Api>,
+    Context(times): Context<ProblemTimes>,
+    caller: Caller,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Response> {
+    let reports = if caller.can_read_all() { gather(&api, &state).await } else { MachineReports::default() };
+    // On a blocking thread, because it looks at every servo.
+    json_on_worker(move || summary(&api, &times, &caller, &state, &reports)).await
+}
+
+/// All problems, for alerts and metrics.
+pub(crate) async fn problems(api: &Api, times: &ProblemTimes) -> Vec<Problem> {
+    let state = api.feed.snapshot();
+    let reports = gather(api, &state).await;
+    summary(api, times, &Caller::of_the_cluster(), &state, &reports).problem_details
+}
+
+/// Asks all controllers, which takes a second if one does not answer.
+async fn gather(api: &Api, state: &State) -> MachineReports {
+    let others = api.members.peers.others();
+    let own = api.consensus.id();
+    let (controllers, connected, requests, volumes) = tokio::join!(
+        controllers::rows(api, state),
+        connected_all(own, &others),
+        requests_all(own, &others, None),
+        volumes::handlers::all(api, state)
+    );
+    let mut responses: BTreeMap<AppName, RequestCounts> = BTreeMap::new();
+    for row in merge(requests.into_iter().chain([api.requests.answer(None)])) {
+        responses.entry(row.app).or_default().add(&row.windows[2]);
+    }
+    let machines = connected.into_iter().chain([api.connected.list()]).flat_map(|reply| reply.machines);
+    let balancers = machines.filter(|machine| machine.role == MachineRole::Balancer).map(|machine| machine.name);
+    MachineReports { controllers, balancers: balancers.collect(), responses, volumes }
+}
+
+fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, reports: &MachineReports) -> Status {
+    let members = api.consensus.members();
+    let leader = api.leadership.borrow().leader.map(|id| name_of(id, &members));
+    let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
+    let apps: Vec<_> = state.apps().filter(|app| caller.can_read(&app.name)).collect();
+    let servos = match caller.can_read_all() {
+        true => ServoCounts::new(state, &apps, state.servos()),
+        false => ServoCounts::new(state, &apps, apps.iter().flat_map(|app| state.servos_of(&app.name))),
+    };
+    let mut problems = Vec::from_iter(leader.is_none().then(|| no_leader(members.len())));
+    let now = api.feed.now();
+    if caller.can_read_all() {
+        let this = ThisController {
+            name: &api.name,
+            clock_behind: api.feed.ahead(),
+            timing_warning: api.consensus.timing().warning,
+        };
+        problems.extend(problems::of_cluster(state, reports, &this, now, api.acme_by_dns));
+    }
+    let waiting = api.wait_reasons.by_app(state);
+    let facts = AppFacts { apps: &apps, serving: &servos.serving, waiting: &waiting };
+    problems.extend(problems::of_apps(state, reports, &facts));
+    for problem in &mut problems {
+        problem.since = api.feed.to_local_time(times.since(problem, now));
+    }
+    Status {
+        version: pontoon_model::VERSION.to_owned(),
+        controller: api.name.to_string(),
+        leader,
+        leader_silent: reports.controllers.iter().any(|row| row.role == "leader" && !row.reachable),
+        index: state.index(),
+        controllers: count(members.len()),
+        hosts_up: count(state.hosts().filter(|host| host.state == HostState::Up).count()),
+        hosts: count(state.hosts_that_belong().count()),
+        balancers: count(state.balancers().count()),
+        apps: count(apps.len()),
+        servos_ready: count(servos.ready),
+        servos: count(servos.total),
+        feature_level: state.feature_level(),
+        base_domain: state.settings().base_domain.clone(),
+        problems: problems.iter().map(Problem::to_string).collect(),
+        problems_since: problems.iter().map(|problem| problem.since).collect(),
+        problem_details: problems,
+    }
+}
+
+/// Counts of servos, made in one pass.
+struct ServoCounts<'a> {
+    total: usize,
+    ready: usize,
+    /// By app with a live release: the live `web` servos that take requests.
+    serving: HashMap<&'a AppName, usize>,
+}
+
+impl<'a> ServoCounts<'a> {
+    fn new(state: &State, apps: &[&'a Arc<App>], servos: impl Iterator<Item = &'a Arc<Servo>>) -> Self {
+        let live = apps.iter().filter(|app| app.live.is_some());
+        let mut serving: HashMap<_, _> = live.map(|app| (&app.name, (app, 0))).collect();
+        let (mut total, mut ready) = (0, 0);
+        let web = ProcessName::web();
+        // Ended one-offs are kept for a while, so that people can read their result.
+        let has_ended = |servo: &&Arc<Servo>| servo.one_off.is_some() && !servo.desired.is_run();
+        for servo in servos.filter(|servo| !has_ended(servo)) {
+            total += 1;
+            ready += usize::from(servo.status.is_up());
+            if servo.process == web
+                && servo.takes_requests()
+                && let Some((app, serving)) = serving.get_mut(&servo.app)
+            {
+                *serving += usize::from(state.is_live_of(app, servo));
+            }
+        }
+        Self { total, ready, serving: serving.into_iter().map(|(name, (_, count))| (name, count)).collect() }
+    }
+}
+
+fn name_of(id: ControllerId, members: &[MemberStatus]) -> String {
+    members.iter().find(|member| member.id == id).map_or_else(|| id.to_string(), |member| member.name.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use pontoon_model::{DeploymentId, Desired, Live, ReleaseNumber, ServoId, ServoStatus, Size, Timestamp};
+
+    use super::*;
+
+    const LIVE: DeploymentId = DeploymentId(5);
+
+    fn servo(id: u64, change: impl FnOnce(&mut Servo)) -> Arc<Servo> {
+        let mut servo = Servo {
+            id: ServoId(id),
+            app: "shop".parse().unwrap(),
+            process: ProcessName::web(),
+            release: ReleaseNumber(1),
+            deployment: LIVE,
+            host: "h".parse().unwrap(),
+            site: "s".parse().unwrap(),
+            size: Size::default(),
+            created_at: Timestamp(0),
+            version: 0,
+            one_off: None,
+            desired: Desired::Run,
+            status: ServoStatus::Ready,
+            address: Some("127.0.0.1:1".parse().unwrap()),
+            restarts: 0,
+            last_exit: None,
+            limits_enforced: true,
+        };
+        change(&mut servo);
+        Arc::new(servo)
+    }
+
+    #[test]
+    fn only_live_web_servos_that_take_requests_count_as_serving() {
+        let mut shop = App::new("shop".parse().unwrap(), Timestamp(0));
+        shop.live = Some(Live { release: ReleaseNumber(1), deployment: LIVE });
+        let (shop, new) = (Arc::new(shop), Arc::new(App::new("new".parse().unwrap(), Timestamp(0))));
+        let servos = [
+            servo(1, |_| {}),
+            servo(2, |_| {}),
+            servo(3, |servo| servo.status = ServoStatus::Starting),
+            servo(4, |servo| servo.address = None),
+            servo(5, |servo| servo.desired = Desired::Stop),
+            servo(6, |servo| servo.deployment = DeploymentId(6)),
+            servo(7, |servo| servo.process = "worker".parse().unwrap()),
+            servo(8, |servo| servo.one_off = Some("ls".into())),
+            servo(11, |servo| (servo.one_off, servo.desired) = (Some("ls".into()), Desired::Stop)),
+            servo(9, |servo| servo.app = new.name.clone()),
+            servo(10, |servo| servo.app = "gone".parse().unwrap()),
+        ];
+        let counted = ServoCounts::new(&State::default(), &[&shop, &new], servos.iter());
+        assert_eq!((counted.total, counted.ready), (10, 9));
+        assert_eq!(counted.serving, HashMap::from([(&shop.name, 2)]));
+    }
+}

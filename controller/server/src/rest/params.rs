@@ -1,0 +1,36 @@
+//! Checks the names and ids in a request's path.
+
+use std::sync::Arc;
+
+use pontoon_core::State;
+use pontoon_model::{App, AppName};
+
+use super::error::{ApiError, ApiResult};
+
+/// Longest name of a webhook, a log drain or a pool, in bytes.
+const MAX_NAME: usize = 64;
+
+/// Finds an app; the error says how to create it.
+pub(crate) fn find_app<'a>(state: &'a State, name: &AppName) -> ApiResult<&'a Arc<App>> {
+    state.app(name).ok_or_else(|| {
+        ApiError::not_found(format!(
+            "app {name} does not exist; `pontoon app list` shows the apps, `pontoon app create {name}` makes it"
+        ))
+    })
+}
+
+/// Parses an id in a path, with or without its letter.
+pub(crate) fn parse_id<T: std::str::FromStr<Err = String>>(text: &str) -> ApiResult<T> {
+    text.parse().map_err(ApiError::invalid)
+}
+
+/// `what`: what it is the name of.
+pub(crate) fn check_name(what: &str, name: &str) -> ApiResult<()> {
+    let is_allowed = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-';
+    match !name.is_empty() && name.len() <= MAX_NAME && name.bytes().all(is_allowed) {
+        true => Ok(()),
+        false => Err(ApiError::invalid(format!(
+            "{name:?} is no name for a {what}; use up to {MAX_NAME} lower-case letters, digits and -"
+        ))),
+    }
+}

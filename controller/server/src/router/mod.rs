@@ -1,0 +1,197 @@
+//! Maps each endpoint of `pontoon_api` to its handler. An endpoint without one does not compile.
+
+#[cfg(feature = "next-level")]
+mod next_level;
+mod openapi;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::FromRef;
+use axum::routing::MethodRouter;
+use pontoon_api::Endpoint;
+
+use crate::builds::download::Downloads;
+use crate::builds::git::Repositories;
+use crate::data::{backup, volumes};
+use crate::observability::problems::ProblemTimes;
+use crate::observability::{log_drain, webhook};
+use crate::rest::guard::route;
+use crate::rest::{Api, Rest, error};
+use crate::scaling::autoscale::ScalingStatuses;
+use crate::scaling::{autoscale, pools};
+use crate::traffic::acme;
+use crate::{access, apps, builds, data, machines, observability, traffic};
+
+/// [`Api`], and what features keep for themselves. A handler extracts the parts that it needs, never the whole.
+pub(crate) struct Shared {
+    pub(crate) api: Api,
+    pub(crate) scaling: ScalingStatuses,
+    pub(crate) repositories: Repositories,
+    pub(crate) downloads: Downloads,
+    pub(crate) problem_times: ProblemTimes,
+}
+
+macro_rules! extractable {
+    ($($field:ident: $part:ty),*) => {$(
+        impl FromRef<Arc<Shared>> for $part {
+            fn from_ref(shared: &Arc<Shared>) -> Self {
+                shared.$field.clone()
+            }
+        }
+    )*};
+}
+
+extractable!(api: Api, scaling: ScalingStatuses, repositories: Repositories, downloads: Downloads, problem_times: ProblemTimes);
+
+/// The REST API with all its handlers.
+pub(crate) fn rest(shared: Shared) -> Rest {
+    Rest::new(shared.api.clone(), routes(shared))
+}
+
+/// Maps an endpoint to its handler, behind the check of the scope that it needs.
+fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
+    match endpoint {
+        Endpoint::ShowStatus => route(endpoint, observability::status::show),
+        Endpoint::ListApps => route(endpoint, apps::handlers::list),
+        Endpoint::CreateApp => route(endpoint, apps::handlers::create),
+        Endpoint::ShowApp => route(endpoint, apps::handlers::show),
+        Endpoint::DestroyApp => route(endpoint, apps::handlers::destroy),
+        Endpoint::UploadSource => route(endpoint, builds::source::upload),
+        Endpoint::DownloadSource => route(endpoint, builds::source::download),
+        Endpoint::StartBuild => route(endpoint, builds::handlers::start),
+        Endpoint::BeginPush => route(endpoint, builds::git::references),
+        Endpoint::Push => route(endpoint, builds::git::push),
+        Endpoint::Pull => route(endpoint, builds::git::pull),
+        Endpoint::ShowBuild => route(endpoint, builds::handlers::show),
+        Endpoint::ListDeployments => route(endpoint, builds::handlers::deployments),
+        Endpoint::CancelDeployment => route(endpoint, builds::handlers::cancel_deployment),
+        Endpoint::ListJobs => route(endpoint, apps::jobs::list),
+        Endpoint::RunJob => route(endpoint, apps::jobs::run),
+        Endpoint::ListBuilds => route(endpoint, builds::handlers::list),
+        Endpoint::CancelBuild => route(endpoint, builds::handlers::cancel),
+        Endpoint::BuildLog => route(endpoint, observability::logs::build),
+        Endpoint::ShowDeployment => route(endpoint, builds::handlers::deployment),
+        Endpoint::ListReleases => route(endpoint, apps::releases::list),
+        Endpoint::Rollback => route(endpoint, apps::releases::rollback),
+        Endpoint::Restart => route(endpoint, apps::releases::restart),
+        Endpoint::SetScale => route(endpoint, apps::handlers::scale),
+        Endpoint::ShowAutoscale => route(endpoint, autoscale::handlers::show),
+        Endpoint::SetAutoscale => route(endpoint, autoscale::handlers::set),
+        Endpoint::ReportMetrics => route(endpoint, autoscale::handlers::report),
+        Endpoint::ShowEnv => route(endpoint, apps::env::show),
+        Endpoint::ChangeEnv => route(endpoint, apps::env::change),
+        Endpoint::ShowLabels => route(endpoint, apps::labels::show),
+        Endpoint::ChangeLabels => route(endpoint, apps::labels::change),
+        Endpoint::ChangeManyLabels => route(endpoint, apps::labels::change_many),
+        Endpoint::RunOneOff => route(endpoint, apps::servos::run),
+        Endpoint::ListServos => route(endpoint, apps::servos::list),
+        Endpoint::ShowServo => route(endpoint, apps::servos::show),
+        Endpoint::EndOneOff => route(endpoint, apps::servos::end),
+        Endpoint::RestartServo => route(endpoint, apps::servos::restart),
+        Endpoint::ServoLog => route(endpoint, observability::logs::servo),
+        Endpoint::OpenTerminal => route(endpoint, apps::terminals::open),
+        Endpoint::AppLogs => route(endpoint, observability::logs::app),
+        Endpoint::ShowRequests => route(endpoint, observability::requests::show),
+        Endpoint::TailRequests => route(endpoint, observability::requests::tail),
+        Endpoint::FollowEvents => route(endpoint, observability::events::follow),
+        Endpoint::ListDomains => route(endpoint, traffic::edge::domains),
+        Endpoint::AddDomain => route(endpoint, traffic::edge::add_domain),
+        Endpoint::RemoveDomain => route(endpoint, traffic::edge::remove_domain),
+        Endpoint::CheckDns => route(endpoint, traffic::dns::check),
+        Endpoint::ShowTraffic => route(endpoint, traffic::edge::traffic),
+        Endpoint::ChangeTraffic => route(endpoint, traffic::edge::change_traffic),
+        Endpoint::ShowAccess => route(endpoint, traffic::app_access::show),
+        Endpoint::ChangeAccess => route(endpoint, traffic::app_access::change),
+        Endpoint::ShowLimits => route(endpoint, traffic::app_access::limits),
+        Endpoint::SetLimits => route(endpoint, traffic::app_access::set_limits),
+        Endpoint::ListBeside => route(endpoint, apps::side_release::list),
+        Endpoint::SetBeside => route(endpoint, apps::side_release::set),
+        Endpoint::PromoteBeside => route(endpoint, apps::side_release::promote),
+        Endpoint::StopBeside => route(endpoint, apps::side_release::stop),
+        Endpoint::ListPorts => route(endpoint, traffic::ports::list),
+        Endpoint::AddPort => route(endpoint, traffic::ports::add),
+        Endpoint::RemovePort => route(endpoint, traffic::ports::remove),
+        Endpoint::ListCertificates => route(endpoint, traffic::edge::certificates),
+        Endpoint::PutCertificate => route(endpoint, traffic::edge::put_certificate),
+        Endpoint::RemoveCertificate => route(endpoint, traffic::edge::remove_certificate),
+        Endpoint::ShowAcme => route(endpoint, acme::handlers::show),
+        Endpoint::SetAcme => route(endpoint, acme::handlers::set),
+        Endpoint::EndAcme => route(endpoint, acme::handlers::end),
+        Endpoint::RetryOrders => route(endpoint, acme::handlers::retry),
+        Endpoint::ShowUsage => route(endpoint, observability::usage::show),
+        Endpoint::AppHistory => route(endpoint, observability::history::of_app),
+        Endpoint::HostHistory => route(endpoint, observability::history::of_host),
+        Endpoint::ShowMetrics => route(endpoint, observability::metrics::show),
+        Endpoint::ListVolumes => route(endpoint, volumes::handlers::list),
+        Endpoint::RemoveVolume => route(endpoint, volumes::handlers::remove),
+        Endpoint::ListData => route(endpoint, volumes::handlers::list_data),
+        Endpoint::ShowData => route(endpoint, volumes::handlers::show),
+        Endpoint::StartVolumeTask => route(endpoint, volumes::handlers::start),
+        Endpoint::CancelVolumeTask => route(endpoint, volumes::handlers::cancel),
+        Endpoint::PruneVolumes => route(endpoint, volumes::handlers::prune),
+        Endpoint::ListLinks => route(endpoint, data::links::list),
+        Endpoint::ChangeLinks => route(endpoint, data::links::change),
+        Endpoint::ListServices => route(endpoint, data::services::list),
+        Endpoint::CreateService => route(endpoint, data::services::create),
+        Endpoint::ShowServiceUrl => route(endpoint, data::services::url),
+        Endpoint::ListPools => route(endpoint, pools::handlers::list),
+        Endpoint::PutPool => route(endpoint, pools::handlers::put),
+        Endpoint::RemovePool => route(endpoint, pools::handlers::remove),
+        Endpoint::LoadProgram => route(endpoint, pools::handlers::program),
+        Endpoint::ListLogDrains => route(endpoint, log_drain::handlers::list),
+        Endpoint::PutLogDrain => route(endpoint, log_drain::handlers::put),
+        Endpoint::RemoveLogDrain => route(endpoint, log_drain::handlers::remove),
+        Endpoint::ListWebhooks => route(endpoint, webhook::handlers::list),
+        Endpoint::PutWebhook => route(endpoint, webhook::handlers::put),
+        Endpoint::RemoveWebhook => route(endpoint, webhook::handlers::remove),
+        Endpoint::TestWebhook => route(endpoint, webhook::handlers::test),
+        Endpoint::ListHosts => route(endpoint, machines::hosts::list),
+        Endpoint::NextToBalance => route(endpoint, machines::hosts::next_to_balance),
+        Endpoint::DrainHost => route(endpoint, machines::hosts::drain),
+        Endpoint::LabelHost => route(endpoint, machines::hosts::label),
+        Endpoint::UndrainHost => route(endpoint, machines::hosts::undrain),
+        Endpoint::ListControllers => route(endpoint, machines::controllers::list),
+        Endpoint::RemoveController => route(endpoint, machines::controllers::remove),
+        Endpoint::PromoteController => route(endpoint, machines::controllers::promote),
+        Endpoint::TransferLeader => route(endpoint, machines::controllers::transfer),
+        Endpoint::ListJoinTokens => route(endpoint, machines::trust::tokens),
+        Endpoint::CreateJoinToken => route(endpoint, machines::trust::create_token),
+        Endpoint::RevokeJoinToken => route(endpoint, machines::trust::revoke_token),
+        Endpoint::ListMachines => route(endpoint, machines::trust::machines),
+        Endpoint::RevokeMachine => route(endpoint, machines::trust::revoke_machine),
+        Endpoint::ShowCa => route(endpoint, machines::trust::ca),
+        Endpoint::RotateCa => route(endpoint, machines::trust::rotate_ca),
+        Endpoint::RetireCa => route(endpoint, machines::trust::retire_ca),
+        Endpoint::ListBalancers => route(endpoint, machines::balancers::list),
+        Endpoint::ListRoutes => route(endpoint, machines::balancers::routes),
+        Endpoint::ShowOwnToken => route(endpoint, access::tokens::own),
+        Endpoint::ListTokens => route(endpoint, access::tokens::list),
+        Endpoint::CreateToken => route(endpoint, access::tokens::create),
+        Endpoint::RevokeToken => route(endpoint, access::tokens::revoke),
+        Endpoint::CheckUpgrade => route(endpoint, machines::upgrade::check),
+        Endpoint::ShowAudit => route(endpoint, access::audit::show),
+        Endpoint::Backup => route(endpoint, backup::download::make),
+        Endpoint::ShowOpenApi => route(endpoint, openapi::show),
+        Endpoint::ShowBackups => route(endpoint, backup::handlers::show),
+        Endpoint::SetBackups => route(endpoint, backup::handlers::set),
+        Endpoint::EndBackups => route(endpoint, backup::handlers::end),
+        Endpoint::ListStoredBackups => route(endpoint, backup::handlers::stored),
+        Endpoint::MakeBackup => route(endpoint, backup::handlers::make),
+    }
+}
+
+/// All routes, made from the table of endpoints. Each has its full path: a nested router would take apart and rebuild
+/// the path and extensions of every request.
+fn routes(shared: Shared) -> Router {
+    let all = Endpoint::ALL.iter();
+    let routes = all.fold(Router::new(), |routes, endpoint| routes.route(endpoint.path(), handler(*endpoint)));
+    #[cfg(feature = "next-level")]
+    let routes = {
+        use pontoon_api::Needs::{OwnApp, ReadApp};
+        let show = crate::rest::guard::guarded("ShowNote", "GET", ReadApp, next_level::show);
+        let change = crate::rest::guard::guarded("ChangeNote", "PUT", OwnApp, next_level::change);
+        routes.route("/v1/apps/{app}/note", show.merge(change))
+    };
+    routes.fallback(error::no_such_path).method_not_allowed_fallback(error::no_such_method).with_state(Arc::new(shared))
+}

@@ -1,0 +1,102 @@
+//! Pools of rented machines, and the program that these load.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State as Context;
+use axum::response::{IntoResponse, Response};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use pontoon_api::Changed;
+use pontoon_api::pools::{Pool, PutPool};
+use pontoon_api::query::ProgramQuery;
+use pontoon_core::{State, command};
+use pontoon_model::{HostName, PoolRow, PoolSettings, Provider, SecretPlace};
+use tokio_util::io::ReaderStream;
+
+use crate::rest::Api;
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Path, Query, Snapshot};
+use crate::rest::params::check_name;
+use crate::sealing::WithToken;
+
+pub(crate) async fn list(Snapshot(state): Snapshot) -> Json<Vec<Pool>> {
+    let to_response = |row: &Arc<PoolRow>| {
+        let PoolRow { name, settings, machines, trouble, unreachable, events } = PoolRow::clone(row);
+        let PoolSettings { template, min, max, account, dry_run, .. } = settings;
+        let (error, events) = (unreachable.or(trouble.map(|trouble| trouble.error)), events.into());
+        Pool { name, template, min, max, account, dry_run, machines, error, events }
+    };
+    Json(state.pools().map(to_response).collect())
+}
+
+pub(crate) async fn put(
+    Context(api): Context<Api>,
+    key: Key,
+    Path(name): Path<String>,
+    Json(body): Json<PutPool>,
+) -> ApiResult<Applied<Changed>> {
+    check_name("pool", &name)?;
+    if name.len() > PoolRow::LONGEST_NAME || HostName::new(&name).is_err() {
+        return Err(ApiError::invalid(format!(
+            "machines are named after their pool: use up to {} characters, with a letter or digit at both ends",
+            PoolRow::LONGEST_NAME
+        )));
+    }
+    let PutPool { template, min, max, account, secret, session_token, dry_run } = body;
+    if template.provider == Provider::Ec2 && account.is_none() {
+        return Err(ApiError::invalid("a pool at EC2 needs the access key in `account`"));
+    }
+    if session_token.is_some() && (template.provider != Provider::Ec2 || secret.is_none()) {
+        return Err(ApiError::invalid(
+            "`session_token` belongs to a temporary key of EC2; send it with that key in `secret`",
+        ));
+    }
+    if let Some(endpoint) = template.endpoint.as_ref().filter(|endpoint| reqwest::Url::parse(endpoint).is_err()) {
+        return Err(ApiError::invalid(format!(
+            "the endpoint {endpoint:?} is not a valid URL; write it like https://api.example.org"
+        )));
+    }
+    let secret = match secret {
+        Some(secret) => Some(api.text_to_seal(&WithToken { secret, token: session_token }).await?),
+        None => None,
+    };
+    let place = SecretPlace::Pool { name: name.clone() };
+    let put = |state: &State| {
+        let known = state.pool(&name).map(|row| row.settings.secret.clone());
+        let secret = match (&secret, known) {
+            (Some(secret), _) => api.sealing.seal(state.trust(), &place, secret)?,
+            (None, Some(known)) => known,
+            (None, None) => return Err(ApiError::invalid("a new pool needs the provider's secret")),
+        };
+        let (template, account) = (template.clone(), account.clone());
+        Ok(command::PutPool {
+            name: name.clone(),
+            settings: PoolSettings { template, min, max, account, secret, version: 0, dry_run },
+        })
+    };
+    Ok(api.propose_sealed(key, put).await?.into())
+}
+
+pub(crate) async fn remove(
+    Context(api): Context<Api>,
+    key: Key,
+    Path(name): Path<String>,
+) -> ApiResult<Applied<Changed>> {
+    api.change(key, command::RemovePool { name }).await
+}
+
+/// This program itself, for a new machine.
+pub(crate) async fn program(Query(ProgramQuery { machine }): Query<ProgramQuery>) -> ApiResult<Response> {
+    if machine != std::env::consts::ARCH {
+        return Err(ApiError::not_found(format!(
+            "this controller has the program for {} only; machines of pools need the same architecture",
+            std::env::consts::ARCH
+        )));
+    }
+    // The running one, also if its file was replaced meanwhile.
+    let file = tokio::fs::File::open("/proc/self/exe").await.map_err(|error| ApiError::internal(&error))?;
+    let length = file.metadata().await.map_err(|error| ApiError::internal(&error))?.len();
+    let headers = [(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_LENGTH, length.to_string())];
+    Ok((headers, Body::from_stream(ReaderStream::new(file))).into_response())
+}

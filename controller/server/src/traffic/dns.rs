@@ -1,0 +1,82 @@
+//! `GET /v1/dns/{host}`: whether a host name leads to the balancers.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use pontoon_api::dns::DnsCheck;
+use pontoon_core::State;
+use pontoon_model::Domain;
+use tokio::net::lookup_host;
+use tokio::time::timeout;
+
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Path, Snapshot};
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Stands for all names of a wildcard.
+const ANY_NAME: &str = "pontoon-check";
+
+pub(crate) async fn check(Path(host): Path<String>, Snapshot(state): Snapshot) -> ApiResult<Json<DnsCheck>> {
+    let domain: Domain =
+        host.parse().map_err(|error: pontoon_model::InvalidDomain| ApiError::invalid(error.to_string()))?;
+    let host = domain.host().replacen('*', ANY_NAME, 1);
+    let found = match timeout(TIMEOUT, lookup_host((host.as_str(), 80))).await {
+        Ok(found) => found.map(|found| found.map(|address| address.ip().to_canonical()).collect()),
+        Err(_) => Err(io::Error::other("the name server did not answer")),
+    };
+    Ok(Json(judge(domain.host(), found, balancers(&state))))
+}
+
+/// The addresses that balancers listen on or connect from.
+fn balancers(state: &State) -> BTreeSet<IpAddr> {
+    let listening = state.balancers().map(|row| row.listen.ip()).filter(|ip| !ip.is_unspecified());
+    let sources = state.balancers().filter_map(|row| state.firewall().sources_of(&row.name));
+    let sources = sources.flat_map(|row| row.addresses.iter().copied());
+    listening.chain(sources).map(|ip| ip.to_canonical()).collect()
+}
+
+fn judge(host: &str, found: io::Result<BTreeSet<IpAddr>>, balancers: BTreeSet<IpAddr>) -> DnsCheck {
+    let list = |all: &BTreeSet<IpAddr>| all.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let addresses = match found {
+        Ok(addresses) => addresses,
+        Err(error) => {
+            let text = format!(
+                "{host} has no address yet ({error}); create a DNS record that leads to a balancer: {}",
+                list(&balancers)
+            );
+            return DnsCheck { addresses: BTreeSet::new(), balancers, leads_here: false, text };
+        }
+    };
+    let others: BTreeSet<IpAddr> = addresses.difference(&balancers).copied().collect();
+    let text = match others.is_empty() {
+        true => format!("{host} leads to the balancers: {}", list(&addresses)),
+        false => format!(
+            "{host} leads to {}, which the cluster does not know as a balancer. That is right for a router or CDN that forwards to one; \
+             otherwise, change the DNS record to: {}",
+            list(&others),
+            list(&balancers)
+        ),
+    };
+    DnsCheck { leads_here: others.is_empty(), addresses, balancers, text }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_leads_to_balancers_elsewhere_or_nowhere() {
+        let ips = |all: &[&str]| all.iter().map(|ip| ip.parse().unwrap()).collect::<BTreeSet<IpAddr>>();
+        let judged = |found: io::Result<BTreeSet<IpAddr>>| {
+            let check = judge("a.example", found, ips(&["192.0.2.1", "192.0.2.2"]));
+            (check.leads_here, check.text)
+        };
+        assert_eq!(judged(Ok(ips(&["192.0.2.2"]))), (true, "a.example leads to the balancers: 192.0.2.2".into()));
+        let (leads_here, text) = judged(Ok(ips(&["192.0.2.1", "198.51.100.7"])));
+        assert!(!leads_here && text.contains("leads to 198.51.100.7, which") && text.ends_with("192.0.2.1, 192.0.2.2"));
+        let (leads_here, text) = judged(Err(io::Error::other("no such name")));
+        assert!(!leads_here && text.contains("has no address yet (no such name)"), "{text}");
+    }
+}

@@ -1,0 +1,233 @@
+//! Domains and traffic settings of apps, and certificates.
+
+use std::collections::BTreeMap;
+
+use axum::extract::State as Context;
+use axum::response::IntoResponse;
+use pontoon_api::ErrorCode;
+use pontoon_api::edge::{AddDomain, Certificate, ChangeTraffic, Domain, DomainAdded, PutCertificate, Traffic};
+use pontoon_api::query::{AppQuery, DomainQuery};
+use pontoon_core::{State, command, view};
+use pontoon_kit::clock;
+use pontoon_model::{self as model, AppName, CertificateOrigin, Digest, SecretPlace, Timestamp};
+use serde_json::Value;
+
+use super::acme::handlers::by_host;
+use crate::certificate_chain;
+use crate::rest::Api;
+use crate::rest::caller::Caller;
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Path, Query, Snapshot};
+use crate::rest::params::find_app;
+
+/// Number of tries for a change of settings that conflicts with others.
+const TRIES: usize = 5;
+
+pub(crate) async fn domains(
+    Context(api): Context<Api>,
+    caller: Caller,
+    Query(query): Query<AppQuery>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Json<Vec<Domain>>> {
+    let is_selected = caller.selector(&query, &state)?;
+    let certificates: BTreeMap<_, _> = by_host(&api, &state).into_iter().collect();
+    let shown = state.edge().domains().filter(|row| is_selected(&row.app)).filter_map(|row| {
+        Some(Domain {
+            domain: row.domain.to_string(),
+            app: row.app.clone(),
+            added_at: row.added_at.0,
+            certificate: certificates.get(row.domain.host())?.clone(),
+        })
+    });
+    Ok(Json(shown.collect()))
+}
+
+pub(crate) async fn add_domain(
+    Context(api): Context<Api>,
+    caller: Caller,
+    key: Key,
+    Path(app): Path<AppName>,
+    Json(AddDomain { domain }): Json<AddDomain>,
+) -> ApiResult<impl IntoResponse> {
+    let domain = parse(&domain)?;
+    domain.check_reachable().map_err(|error| ApiError::invalid(error.to_string()))?;
+    let owns = |other: &AppName| caller.can_change(other);
+    if let Some(other) = api.feed.look(|state| host_of_another(state, &app, &domain).filter(|other| !owns(other))) {
+        return Err(caller.forbidden(&format!("admin, or deploy:{other} too, whose host {} is", domain.host())));
+    }
+    if api.feed.look(|state| state.app(&app).is_some() && view::default_host_of(state, &app) == domain.host()) {
+        return Err(ApiError::new(
+            ErrorCode::Conflict,
+            format!("{} is the default host name of {app}; choose another host name", domain.host()),
+        ));
+    }
+    let already = api.feed.look(|state| state.edge().domain(&domain).is_some_and(|row| row.app == app));
+    let Applied { index, body: changed } = api.change(key, command::AddDomain { app, domain }).await?;
+    Ok(Applied { index, body: DomainAdded { changed, already } })
+}
+
+/// Another app that already answers on the domain's host, by another path or a wildcard. Adding the domain would take
+/// over some of its requests.
+fn host_of_another(state: &State, app: &AppName, domain: &model::Domain) -> Option<AppName> {
+    let host = domain.host();
+    let below = host.find('.').map(|dot| &host[dot..]);
+    let named = |row: &model::DomainRow| row.domain.host() == host;
+    let is_below = |row: &model::DomainRow| below.is_some() && row.domain.wildcard() == below;
+    let domains = || state.edge().domains();
+    let other = domains().find(|row| row.app != *app && named(row)).or_else(|| {
+        // A host below another app's wildcard that this app already has is its own.
+        let own = domains().any(|row| row.app == *app && named(row));
+        domains().find(|row| !own && row.app != *app && is_below(row))
+    });
+    other.map(|row| row.app.clone())
+}
+
+pub(crate) async fn remove_domain(
+    Context(api): Context<Api>,
+    key: Key,
+    Path(app): Path<AppName>,
+    Query(DomainQuery { domain }): Query<DomainQuery>,
+) -> ApiResult<impl IntoResponse> {
+    api.change(key, command::RemoveDomain { app, domain: parse(&domain)? }).await
+}
+
+fn parse(domain: &str) -> ApiResult<model::Domain> {
+    domain.parse().map_err(|error: model::InvalidDomain| ApiError::invalid(error.to_string()))
+}
+
+pub(crate) async fn traffic(Path(app): Path<AppName>, Snapshot(state): Snapshot) -> ApiResult<Json<Traffic>> {
+    find_app(&state, &app)?;
+    let (settings, version) = state.edge().traffic_of(&app);
+    Ok(Json(Traffic { version, settings }))
+}
+
+pub(crate) async fn change_traffic(
+    Context(api): Context<Api>,
+    key: Key,
+    Path(app): Path<AppName>,
+    Json(mut changes): Json<ChangeTraffic>,
+) -> ApiResult<impl IntoResponse> {
+    let given_version = changes.remove("version").map(serde_json::from_value::<u64>).transpose();
+    let given_version = given_version.map_err(|_| ApiError::invalid("version must be the number that GET returned"))?;
+    if changes.is_empty() {
+        return Err(ApiError::invalid("nothing to change: give settings by name"));
+    }
+    let mut tries = 0;
+    loop {
+        tries += 1;
+        // At least as new as any change that was acknowledged before.
+        let state = api.feed.at(api.consensus.reads().index().await?).await;
+        find_app(&state, &app)?;
+        let (now, version) = state.edge().traffic_of(&app);
+        let traffic = merge(&now, &changes)?;
+        let after = Some(given_version.unwrap_or(version));
+        let changed = api.change(key, command::SetTraffic { app: app.clone(), traffic, after }).await;
+        // A request without `version` changes only the settings that it names, whatever the others are, so try again.
+        // Not with an idempotency key, which would get the same answer.
+        match changed {
+            Err(error) if error.is_conflict() && given_version.is_none() && !key.is_given() && tries < TRIES => {}
+            changed => return changed,
+        }
+    }
+}
+
+/// Applies `changes` to the settings `now`. Refuses unknown settings and invalid values.
+fn merge(now: &model::Traffic, changes: &ChangeTraffic) -> ApiResult<model::Traffic> {
+    let fields = |traffic: &model::Traffic| match serde_json::to_value(traffic) {
+        Ok(Value::Object(fields)) => Ok(fields),
+        Ok(_) => Err(ApiError::unavailable("settings cannot be read here")),
+        Err(error) => Err(ApiError::internal(&error)),
+    };
+    let (mut settings, defaults) = (fields(now)?, fields(&model::Traffic::default())?);
+    for (name, value) in changes {
+        let Some(default) = defaults.get(name) else {
+            let known: Vec<_> = defaults.keys().map(String::as_str).collect();
+            return Err(ApiError::invalid(format!("{name:?} is not a setting; there are: {}", known.join(", "))));
+        };
+        let value = if value.is_null() { default } else { value };
+        settings.insert(name.clone(), value.clone());
+        // One by one, so that the error names the wrong one.
+        serde_json::from_value::<model::Traffic>(Value::Object(settings.clone()))
+            .map_err(|error| ApiError::invalid(format!("{name}: {error}")))?;
+    }
+    let traffic: model::Traffic =
+        serde_json::from_value(Value::Object(settings)).map_err(|error| ApiError::invalid(error.to_string()))?;
+    traffic.check().map_err(ApiError::invalid)?;
+    Ok(traffic)
+}
+
+pub(crate) async fn certificates(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<Vec<Certificate>> {
+    let hosts: BTreeMap<_, _> = by_host(&api, &state).into_iter().collect();
+    let all = state.edge().certificates().map(|row| {
+        let ordered = (row.origin == CertificateOrigin::Ordered).then(|| hosts.get(row.names.first()?)).flatten();
+        let (next, error) = ordered.map(|host| (host.next, host.error.clone())).unwrap_or_default();
+        Certificate { next, error, ..to_response(row) }
+    });
+    Json(all.collect())
+}
+
+pub(crate) async fn put_certificate(
+    Context(api): Context<Api>,
+    key: Key,
+    Json(body): Json<PutCertificate>,
+) -> ApiResult<impl IntoResponse> {
+    let certificate = certificate_chain::parse_uploaded(&body.chain, &body.key, Timestamp(clock::unix_millis()))
+        .map_err(|error| ApiError::invalid(error.to_string()))?;
+    let body = Certificate { note: certificate_chain::warning(&certificate.chain), ..to_response(&certificate) };
+    let place = SecretPlace::Certificate(certificate.fingerprint);
+    let change = |state: &State| {
+        let known = state.edge().certificate(&certificate.fingerprint).map(|row| &row.key);
+        let key = api.sealing.seal_like(state.trust(), &place, &certificate.key.0, known)?;
+        Ok(command::PutCertificate { certificate: model::Certificate { key, ..certificate.clone() } })
+    };
+    let (_, index) = api.propose_sealed(key, change).await?;
+    Ok(Applied { index, body })
+}
+
+pub(crate) async fn remove_certificate(
+    Context(api): Context<Api>,
+    key: Key,
+    Path(fingerprint): Path<String>,
+) -> ApiResult<impl IntoResponse> {
+    let fingerprint: Digest = fingerprint.parse().map_err(ApiError::invalid)?;
+    api.change(key, command::RemoveCertificate { fingerprint }).await
+}
+
+fn to_response(row: &model::Certificate) -> Certificate {
+    Certificate {
+        fingerprint: row.fingerprint,
+        names: row.names.clone(),
+        begins: row.begins.0,
+        ends: row.ends.0,
+        origin: row.origin,
+        next: None,
+        error: None,
+        note: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_change_names_settings_and_leaves_the_others() {
+        let now = model::Traffic { rate: 3, hold_ms: 5, ..model::Traffic::default() };
+        let change = |value: Value| serde_json::from_value::<ChangeTraffic>(value).unwrap();
+        let made = merge(&now, &change(json!({"affinity": true, "rate": null, "retry_statuses": [502, 500]}))).unwrap();
+        let wanted = model::Traffic { affinity: true, rate: 0, retry_statuses: [500, 502].into(), ..now.clone() };
+        assert_eq!(made, wanted);
+        for (bad, part) in [
+            (json!({"colour": 1}), "\"colour\" is not a setting; there are: affinity"),
+            (json!({"rate": "many"}), "rate: invalid type"),
+            (json!({"rate": -1}), "rate: invalid value"),
+            (json!({"hold_ms": 60_001}), "hold_ms is 60001"),
+        ] {
+            let message = merge(&now, &change(bad)).unwrap_err().into_detail().message;
+            assert!(message.contains(part), "{part}: {message}");
+        }
+    }
+}
