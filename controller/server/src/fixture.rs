@@ -2,8 +2,8 @@
 //! controller.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -18,12 +18,12 @@ use pontoon_kit::{Authority, CancellationToken, Credentials, Role};
 use pontoon_model::{ControllerId, ControllerName, Digest};
 use serde_json::{Value, json};
 
-use crate::access::first_token::adopt;
+use crate::access::first_token::FirstToken;
 use crate::audit::AuditLog;
 use crate::blobs::{BlobStore, Fetcher, Replicator};
 use crate::builds::git::Repositories;
 use crate::history::History;
-use crate::leader::WaitReasons;
+use crate::leader::{LeaderTask, Runner, WaitReasons};
 use crate::rest::extract::{Key, state_at};
 use crate::rest::token_uses::TokenUses;
 use crate::rest::{Api, ApiParts, Failures, Limits, Rest, TokenHash};
@@ -32,6 +32,7 @@ use crate::sealing::{SealingKeeper, SealingKeys};
 use crate::sessions::requests::RequestStats;
 use crate::sessions::usage::UsageReports;
 use crate::sessions::{AgentDirectory, ConnectedMachines, Heartbeats, Logs, Tails, Terminals};
+use crate::tasks::Tasks;
 
 /// The client's address.
 pub(crate) const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
@@ -46,6 +47,7 @@ pub(crate) struct Fixture {
     pub(crate) api: Api,
     pub(crate) folder: tempfile::TempDir,
     pub(crate) shutdown: CancellationToken,
+    tasks: Mutex<Tasks>,
 }
 
 impl Fixture {
@@ -136,7 +138,13 @@ impl Fixture {
             downloads: Default::default(),
             problem_times: Default::default(),
         });
-        Self { app, api, folder, shutdown }
+        Self { app, api, folder, shutdown, tasks: Mutex::default() }
+    }
+
+    /// Runs a leader task for as long as the fixture exists.
+    pub(crate) fn lead(&self, task: impl LeaderTask) {
+        let (leadership, stopping) = (self.api.leadership.clone(), self.shutdown.clone());
+        Runner { tasks: &mut self.tasks.lock().unwrap(), leadership, stopping }.add(task);
     }
 
     pub(crate) async fn send(&self, request: Request<Body>) -> (StatusCode, Bytes) {
@@ -270,9 +278,11 @@ impl Fixture {
         for app in ["shop", "blog"] {
             assert_eq!(api.call(Method::POST, "/v1/apps", json!({"name": app})).await.0, 200);
         }
-        let (proposer, feed) = (api.api.proposer.clone(), api.api.feed.clone());
-        let adopting = adopt(api.api.token.unwrap().digest(), None, proposer, feed, api.api.leadership.clone());
-        tokio::time::timeout(ELECTED, adopting).await.expect("a first token");
+        let (mut feed, proposer) = (api.api.feed.clone(), api.api.proposer.clone());
+        api.lead(FirstToken { hash: TokenHash::of(TOKEN).digest(), link: None, feed: feed.clone(), proposer });
+        while !feed.look(State::has_api_tokens) {
+            tokio::time::timeout(ELECTED, feed.changed()).await.expect("a first token");
+        }
         api
     }
 

@@ -1,7 +1,5 @@
 //! Starts a controller: creates its parts, connects them and runs their tasks.
 
-mod leader_tasks;
-
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -31,7 +29,7 @@ use crate::builds::git::{self, Repositories};
 use crate::config::Config;
 use crate::error::ControllerError;
 use crate::history::{Historian, History};
-use crate::leader::{LeaderMemory, WaitReasons};
+use crate::leader::{LeaderMemory, Planner, Runner, WaitReasons};
 use crate::machines::address::{Advertised, Advertising, announce};
 use crate::machines::enrolment::EnrolmentService;
 use crate::observability::alerts::Alerts;
@@ -51,7 +49,7 @@ use crate::sessions::{
 };
 use crate::tasks::{Tasks, never_fails, once, until};
 use crate::trust::TrustKeeper;
-use leader_tasks::Leader;
+use crate::{access, apps, builds, data, machines, observability, scaling, traffic};
 use pontoon_consensus::{Consensus, ConsensusConfig, Member, Peers, RaftService};
 
 /// For in-flight requests when the controller stops. Log streams and sessions end at once.
@@ -87,6 +85,8 @@ pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), Cont
     let parts = Parts::new(config, local, Arc::new(consensus));
     let membership = parts.membership();
     let mut tasks = Tasks::default();
+    let api = parts.api();
+    parts.spawn_leader_tasks(&mut tasks, &api);
     parts.spawn_background(&mut tasks);
     let tables = parts.spawn_tables(&mut tasks);
     let controllers = parts.spawn_controllers(&mut tasks);
@@ -98,7 +98,6 @@ pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), Cont
     let stopped = grpc_stop.clone().cancelled_owned();
     let mut grpc = Tasks::default();
     grpc.spawn("the gRPC server", async move { served.serve_with_incoming_shutdown(incoming, stopped).await });
-    let api = parts.api();
     let problem_times = ProblemTimes::default();
     let alerts = Alerts { api: api.clone(), problem_times: problem_times.clone() };
     tasks.spawn("alerts", until(parts.stopping.clone(), alerts.run()));
@@ -323,29 +322,28 @@ impl Parts {
         }
     }
 
+    fn spawn_leader_tasks(&self, tasks: &mut Tasks, api: &Api) {
+        let runner = &mut Runner { tasks, leadership: self.consensus.leadership(), stopping: self.stopping.clone() };
+        runner.add(Planner {
+            feed: self.consensus.feed(),
+            proposer: self.consensus.proposer(),
+            memory: self.memory.clone(),
+            wait_reasons: self.wait_reasons.clone(),
+        });
+        access::add_leader_tasks(runner, api, &self.config);
+        machines::add_leader_tasks(runner, api, &self.config);
+        apps::add_leader_tasks(runner, api);
+        scaling::add_leader_tasks(runner, api, &self.config, self.scaling.clone());
+        builds::add_leader_tasks(runner, api);
+        traffic::add_leader_tasks(runner, api, &self.config);
+        data::add_leader_tasks(runner, api, self.tunnels.clone());
+        observability::add_leader_tasks(runner, api);
+    }
+
+    /// The tasks that followers run, too.
     fn spawn_background(&self, tasks: &mut Tasks) {
         let stopping = || self.stopping.clone();
         let (feed, leadership) = (self.consensus.feed(), self.consensus.leadership());
-        let leader = Leader {
-            consensus: &self.consensus,
-            config: &self.config,
-            token: self.token,
-            sealing: &self.sealing,
-            memory: &self.memory,
-            wait_reasons: &self.wait_reasons,
-            heartbeats: &self.heartbeats,
-            requests: &self.requests,
-            store: &self.store,
-            fetcher: &self.fetcher,
-            usage: &self.usage,
-            scaling: &self.scaling,
-            history: &self.history,
-            logs: &self.logs,
-            terminals: &self.terminals,
-            tunnels: &self.tunnels,
-            tails: &self.tails,
-        };
-        leader.spawn(tasks, &self.stopping);
         let relay = sessions::Relay {
             own: self.consensus.id(),
             heartbeats: self.heartbeats.clone(),

@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use pontoon_consensus::{Leadership, Proposer, StateFeed};
-use pontoon_core::{Command, command};
+use pontoon_consensus::{Proposer, StateFeed};
+use pontoon_core::{Command, State, command};
 use pontoon_model::{Digest, Scope};
-use tokio::sync::watch;
+
+use crate::leader::{LeaderTask, Term};
 
 /// How often it is checked whether the token can be committed: the feature level of a new cluster first rises when all
 /// its controllers have answered.
@@ -20,32 +21,38 @@ pub fn first_link_file(token_file: &Path) -> PathBuf {
     token_file.with_added_extension("link")
 }
 
-/// If the cluster has no API token, the leader commits the one of its file, and then that of the link. Returns once there is one.
-pub async fn adopt(
-    hash: Digest,
-    link: Option<Digest>,
-    proposer: Proposer,
-    feed: StateFeed,
-    leadership: watch::Receiver<Leadership>,
-) {
-    let command = Command::from(command::AdoptApiToken { hash });
-    loop {
-        let (has_tokens, level) = feed.look(|state| (state.has_api_tokens(), state.feature_level()));
-        if has_tokens {
-            return;
-        }
-        if leadership.borrow().leading && level >= command.level() {
-            match proposer.propose(command.clone()).await {
-                Ok(_) => {
-                    tracing::info!("the token of this controller's token_file is the cluster's first API token");
-                    if let Some(hash) = link {
-                        return add_link(hash, &proposer).await;
-                    }
-                }
-                Err(error) => tracing::warn!(%error, "cannot commit the first API token yet"),
+/// If the cluster has no API token, commits the one of `token_file`, and then that of the link.
+pub(crate) struct FirstToken {
+    pub(crate) hash: Digest,
+    pub(crate) link: Option<Digest>,
+    pub(crate) feed: StateFeed,
+    pub(crate) proposer: Proposer,
+}
+
+impl LeaderTask for FirstToken {
+    const NAME: &'static str = "the first token";
+
+    async fn lead(&mut self, term: &Term) {
+        let command = Command::from(command::AdoptApiToken { hash: self.hash });
+        while !self.feed.look(State::has_api_tokens) {
+            if self.feed.look(State::feature_level) >= command.level() {
+                // No later leader adds the link, because the cluster has a token by then.
+                term.uninterrupted(self.adopt(command.clone())).await;
             }
+            tokio::time::sleep(CHECK_EVERY).await;
         }
-        tokio::time::sleep(CHECK_EVERY).await;
+    }
+}
+
+impl FirstToken {
+    async fn adopt(&mut self, command: Command) {
+        if let Err(error) = self.proposer.propose(command).await {
+            return tracing::warn!(%error, "cannot commit the first API token yet");
+        }
+        tracing::info!("the token of this controller's token_file is the cluster's first API token");
+        if let Some(hash) = self.link.take() {
+            add_link(hash, &self.proposer).await;
+        }
     }
 }
 

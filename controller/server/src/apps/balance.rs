@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use pontoon_consensus::{Leadership, Proposer, StateFeed};
+use pontoon_consensus::{Proposer, StateFeed};
 use pontoon_core::balance::{self, Bounds};
 use pontoon_core::command::Restart;
 use pontoon_core::{State, level};
 use pontoon_model::{App, AppName, Host, Release, Timestamp};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
+
+use crate::leader::{LeaderTask, Term};
 
 const CHECK_EVERY: Duration = Duration::from_secs(30);
 /// A host gets nothing before it has been there for so long: it may be one that comes and goes.
@@ -20,25 +21,23 @@ const REST: Duration = Duration::from_secs(60 * 60);
 pub(crate) struct BalanceKeeper {
     pub(crate) feed: StateFeed,
     pub(crate) proposer: Proposer,
-    pub(crate) leadership: watch::Receiver<Leadership>,
+    /// When this controller last moved each app, also in earlier terms.
+    pub(crate) moved: HashMap<AppName, Instant>,
 }
 
-impl BalanceKeeper {
-    /// Never returns.
-    pub(crate) async fn run(self) {
-        let mut moved: HashMap<AppName, Instant> = HashMap::new();
+impl LeaderTask for BalanceKeeper {
+    const NAME: &'static str = "the balancing of hosts";
+
+    async fn lead(&mut self, _: &Term) {
         loop {
             sleep(CHECK_EVERY).await;
-            if !self.leadership.borrow().leading {
-                continue;
-            }
-            moved.retain(|_, at| at.elapsed() < REST);
+            self.moved.retain(|_, at| at.elapsed() < REST);
             let now = self.feed.now();
-            let next = self.feed.look(|state| next(state, now, |app| !moved.contains_key(app)));
+            let next = self.feed.look(|state| next(state, now, |app| !self.moved.contains_key(app)));
             let Some(app) = next else { continue };
             tracing::info!(%app, "moving an app, to spread servos more evenly");
             match self.proposer.propose(Restart { app: app.clone() }.into()).await {
-                Ok(_) => drop(moved.insert(app, Instant::now())),
+                Ok(_) => drop(self.moved.insert(app, Instant::now())),
                 Err(error) => tracing::debug!(%error, %app, "could not move an app; trying again"),
             }
         }

@@ -5,14 +5,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_consensus::{Leadership, Peers, Proposer, StateFeed};
+use pontoon_consensus::{Peers, Proposer, StateFeed};
 use pontoon_core::command::{EndSideRelease, RejectSideRelease, SetSideRelease};
 use pontoon_core::{Command, State};
 use pontoon_model::{AppName, CanaryPlan, ControllerId, ReleaseNumber, ServoStatus, SideReleasesRow, side_release};
 use pontoon_proto::{REPORT_EVERY, RequestCounts};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use crate::leader::{LeaderTask, Term};
 use crate::peers::requests_all;
 use crate::sessions::requests::{RequestStats, merge};
 
@@ -33,7 +33,6 @@ pub(crate) struct CanaryJudge {
     pub(crate) own: ControllerId,
     pub(crate) feed: StateFeed,
     pub(crate) proposer: Proposer,
-    pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) peers: Peers,
     pub(crate) requests: RequestStats,
 }
@@ -51,17 +50,14 @@ struct Canary {
     ended: Option<String>,
 }
 
-impl CanaryJudge {
-    /// Never returns.
-    pub(crate) async fn run(self) {
+impl LeaderTask for CanaryJudge {
+    const NAME: &'static str = "the judging of canaries";
+
+    async fn lead(&mut self, _: &Term) {
         // When each step began. A new leader begins the current step again.
         let mut steps: HashMap<(AppName, ReleaseNumber, u8), Instant> = HashMap::new();
         loop {
             sleep(REPORT_EVERY).await;
-            if !self.leadership.borrow().leading {
-                steps.clear();
-                continue;
-            }
             let canaries = self.feed.look(canaries);
             let key = |canary: &Canary| (canary.app.clone(), canary.release, canary.share);
             steps.retain(|step, _| canaries.iter().any(|canary| key(canary) == *step));
@@ -78,7 +74,9 @@ impl CanaryJudge {
             }
         }
     }
+}
 
+impl CanaryJudge {
     /// What a release has answered in the last five minutes.
     async fn counts(&self, canary: &Canary, release: ReleaseNumber) -> RequestCounts {
         let mut sum = RequestCounts::default();

@@ -6,10 +6,11 @@ use pontoon_core::command::{EndOneOff, RunJob};
 use pontoon_core::{Command, State, level};
 use pontoon_model::{AppName, Timestamp};
 use pontoon_source::Schedule;
-use tokio::sync::watch;
 use tokio::time::sleep;
 
-use pontoon_consensus::{Leadership, Proposer, StateFeed};
+use pontoon_consensus::{Proposer, StateFeed};
+
+use crate::leader::{LeaderTask, Term};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A run that was missed is started this late at most: after an outage, or while no host has room. Of several, only the last is started.
@@ -18,18 +19,15 @@ const LATE: Duration = Duration::from_secs(60 * 60);
 pub(crate) struct JobStarter {
     pub(crate) feed: StateFeed,
     pub(crate) proposer: Proposer,
-    pub(crate) leadership: watch::Receiver<Leadership>,
 }
 
-impl JobStarter {
-    /// Never returns.
-    pub(crate) async fn run(self) {
+impl LeaderTask for JobStarter {
+    const NAME: &'static str = "the starting of jobs";
+
+    async fn lead(&mut self, _: &Term) {
         let mut jobs = Jobs::default();
         loop {
             sleep(CHECK_EVERY).await;
-            if !self.leadership.borrow().leading {
-                continue;
-            }
             let now = self.feed.now();
             let due = self.feed.look(|state| jobs.due(state, now));
             for command in due {

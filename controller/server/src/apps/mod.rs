@@ -1,11 +1,11 @@
 //! Apps and what runs of them: variables, releases, servos, jobs, terminal sessions, canaries and previews.
 
-pub(crate) mod balance;
-pub(crate) mod canary;
+mod balance;
+mod canary;
 pub(crate) mod convert;
 pub(crate) mod env;
 pub(crate) mod handlers;
-pub(crate) mod job_starter;
+mod job_starter;
 pub(crate) mod jobs;
 pub(crate) mod labels;
 pub(crate) mod problems;
@@ -16,3 +16,21 @@ pub(crate) mod terminals;
 
 #[cfg(test)]
 mod tests;
+
+use crate::leader::Runner;
+use crate::rest::Api;
+use balance::BalanceKeeper;
+use canary::CanaryJudge;
+use job_starter::JobStarter;
+
+pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api) {
+    runner.add(JobStarter { feed: api.feed.clone(), proposer: api.proposer.clone() });
+    runner.add(BalanceKeeper { feed: api.feed.clone(), proposer: api.proposer.clone(), moved: Default::default() });
+    runner.add(CanaryJudge {
+        own: api.consensus.id(),
+        peers: api.consensus.peers(),
+        feed: api.feed.clone(),
+        proposer: api.proposer.clone(),
+        requests: api.requests.clone(),
+    });
+}

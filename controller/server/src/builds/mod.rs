@@ -4,8 +4,22 @@ mod convert;
 pub(crate) mod download;
 pub(crate) mod git;
 pub(crate) mod handlers;
-pub(crate) mod release_storage;
+mod release_storage;
 pub(crate) mod source;
 
 #[cfg(test)]
 mod tests;
+
+use crate::leader::Runner;
+use crate::rest::Api;
+use release_storage::StorageKeeper;
+
+pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api) {
+    runner.add(StorageKeeper {
+        own: api.consensus.id(),
+        peers: api.consensus.peers(),
+        feed: api.feed.clone(),
+        proposer: api.proposer.clone(),
+        store: api.store.clone(),
+    });
+}

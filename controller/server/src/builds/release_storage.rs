@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use pontoon_consensus::{Leadership, Peers, Proposer, StateFeed};
+use pontoon_consensus::{Peers, Proposer, StateFeed};
 use pontoon_core::plan::storage;
 use pontoon_core::{Plan, level};
 use pontoon_model::ControllerId;
-use tokio::sync::watch;
 
 use crate::blobs::BlobStore;
+use crate::leader::{LeaderTask, Term};
 use crate::peers::release_storage_all;
 
 /// Often enough, as a build takes longer.
@@ -18,22 +18,24 @@ pub(crate) struct StorageKeeper {
     pub(crate) own: ControllerId,
     pub(crate) feed: StateFeed,
     pub(crate) proposer: Proposer,
-    pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) peers: Peers,
     pub(crate) store: BlobStore,
 }
 
-impl StorageKeeper {
-    /// Never returns.
-    pub(crate) async fn run(self) {
+impl LeaderTask for StorageKeeper {
+    const NAME: &'static str = "the limit of old releases";
+
+    async fn lead(&mut self, _: &Term) {
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
-            if self.leadership.borrow().leading && self.feed.look(|state| state.feature_level() >= level::FACTS) {
+            if self.feed.look(|state| state.feature_level() >= level::FACTS) {
                 self.check().await;
             }
         }
     }
+}
 
+impl StorageKeeper {
     async fn check(&self) {
         let others = release_storage_all(self.own, &self.peers.others()).await;
         let limit = others.into_iter().fold(self.store.release_storage(), Ord::min);

@@ -8,3 +8,30 @@ pub(crate) mod volumes;
 
 #[cfg(test)]
 mod tests;
+
+use crate::leader::Runner;
+use crate::rest::Api;
+use crate::sessions::Tunnels;
+use backup::task::BackupMaker;
+use volumes::Copier;
+
+pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, tunnels: Tunnels) {
+    runner.add(BackupMaker {
+        feed: api.feed.clone(),
+        proposer: api.proposer.clone(),
+        sealing: api.sealing.clone(),
+        store: api.store.clone(),
+        fetcher: api.fetcher.clone(),
+        stopping: api.shutdown.clone(),
+    });
+    runner.add(Copier {
+        own: api.consensus.id(),
+        peers: api.consensus.peers(),
+        feed: api.feed.clone(),
+        proposer: api.proposer.clone(),
+        sealing: api.sealing.clone(),
+        usage: api.usage.clone(),
+        terminals: api.terminals.clone(),
+        tunnels,
+    });
+}

@@ -5,12 +5,10 @@ use std::time::{Duration, Instant};
 
 use pontoon_core::plan::{HostsSeen, PlanInput, plan, plan_again, plan_everything};
 use pontoon_core::{Command, KeyedCommand, Plan, State};
-use pontoon_kit::CancellationToken;
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::{LeaderMemory, WaitReasons};
-use pontoon_consensus::{Leadership, Proposer, StateFeed};
+use super::{LeaderMemory, LeaderTask, Term, WaitReasons};
+use pontoon_consensus::{Proposer, StateFeed};
 
 /// Longest pause between plans, in case no event announced a change. Planning a settled cluster is cheap.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
@@ -25,41 +23,23 @@ const AUDIT_FRACTION: u32 = 200;
 pub struct Planner {
     pub feed: StateFeed,
     pub proposer: Proposer,
-    pub leadership: watch::Receiver<Leadership>,
     /// The latest heartbeats and acknowledgements.
     pub memory: LeaderMemory,
     /// Receives what apps wait for.
     pub wait_reasons: WaitReasons,
 }
 
-impl Planner {
-    pub async fn run(mut self, shutdown: CancellationToken) {
-        let work = async {
-            while self.leadership.wait_for(|now| now.leading).await.is_ok() {
-                self.lead().await;
-                self.wait_reasons.clear();
-            }
-        };
-        tokio::select! {
-            () = work => {}
-            () = shutdown.cancelled() => {}
-        }
-    }
+impl LeaderTask for Planner {
+    const NAME: &'static str = "the planner";
 
-    /// Plans until this controller's term as leader ends.
-    async fn lead(&mut self) {
-        let term = self.leadership.borrow_and_update().term;
-        let leads = |now: &Leadership| now.leading && now.term == term;
+    async fn lead(&mut self, term: &Term) {
+        let term = term.number;
         self.memory.clear();
         let leader_since = self.feed.now();
         let mut hosts_seen: Option<HostsSeen> = None;
         let mut audit = Audit::begin();
         tracing::info!(term, "this controller leads");
         loop {
-            if !leads(&self.leadership.borrow()) {
-                tracing::info!(term, "this controller no longer leads");
-                return;
-            }
             let state = self.feed.snapshot();
             let now = self.feed.now();
             let input = PlanInput { now, leader_since };
@@ -83,6 +63,13 @@ impl Planner {
         }
     }
 
+    fn step_down(&mut self, term: &Term) {
+        tracing::info!(term = term.number, "this controller no longer leads");
+        self.wait_reasons.clear();
+    }
+}
+
+impl Planner {
     /// Proposes the commands in order; returns the index of the last one.
     async fn propose(&self, commands: Vec<pontoon_core::command::ApplyPlan>) -> Result<Option<u64>, String> {
         let mut last = None;
@@ -101,7 +88,6 @@ impl Planner {
         tokio::select! {
             () = changed => {}
             () = self.memory.changed() => {}
-            _ = self.leadership.changed() => {}
             () = tokio::time::sleep(pause) => {}
         }
     }

@@ -5,37 +5,36 @@ use std::time::Duration;
 use pontoon_core::command::FoundTrust;
 use pontoon_kit::Authority;
 use pontoon_model::{Digest, SecretPlace};
-use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::config::FoundingConfig;
+use crate::leader::{LeaderTask, Term};
 use crate::sealing::SealingKeys;
 use crate::trust::SignError;
-use pontoon_consensus::{Leadership, Proposer, StateFeed};
+use pontoon_consensus::{Proposer, StateFeed};
 
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Proposes the authority of the configuration while the state has none and this controller leads.
+/// Proposes the authority of the configuration while the state has none.
 pub struct AuthorityFounder {
     pub config: FoundingConfig,
     pub feed: StateFeed,
     pub proposer: Proposer,
     /// Encrypts the authority's key.
     pub sealing: SealingKeys,
-    pub leadership: watch::Receiver<Leadership>,
 }
 
-impl AuthorityFounder {
-    /// Returns once the state has an authority.
-    pub async fn run(self) {
+impl LeaderTask for AuthorityFounder {
+    const NAME: &'static str = "the founding of the authority";
+
+    async fn lead(&mut self, _: &Term) {
         let mut logged: Option<String> = None;
         loop {
             if self.feed.snapshot().trust().founding().is_some() {
                 return;
             }
             // The authority's key must be sealed, and a new cluster has its sealing key only after a moment.
-            if self.leadership.borrow().leading
-                && self.feed.snapshot().trust().sealing_key().is_some()
+            if self.feed.snapshot().trust().sealing_key().is_some()
                 && let Err(why) = self.found().await
                 && logged.as_ref() != Some(&why)
             {
@@ -45,7 +44,9 @@ impl AuthorityFounder {
             sleep(RETRY).await;
         }
     }
+}
 
+impl AuthorityFounder {
     async fn found(&self) -> Result<(), String> {
         let command = self.command().map_err(|error| error.to_string())?;
         self.proposer.propose(command.into()).await.map_err(|error| error.to_string())?;

@@ -6,8 +6,24 @@ pub(crate) mod balancers;
 pub(crate) mod controllers;
 mod convert;
 pub(crate) mod enrolment;
-pub(crate) mod founding;
+mod founding;
 pub(crate) mod hosts;
 pub(crate) mod problems;
 pub(crate) mod trust;
 pub(crate) mod upgrade;
+
+use crate::config::Config;
+use crate::leader::Runner;
+use crate::rest::Api;
+use founding::AuthorityFounder;
+
+pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, config: &Config) {
+    if let Some(config) = config.founding.clone() {
+        runner.add(AuthorityFounder {
+            config,
+            feed: api.feed.clone(),
+            proposer: api.proposer.clone(),
+            sealing: api.sealing.clone(),
+        });
+    }
+}

@@ -16,3 +16,20 @@ pub(crate) mod webhook;
 
 #[cfg(test)]
 mod tests;
+
+use crate::leader::Runner;
+use crate::rest::Api;
+use log_drain::Follower;
+use log_drain::task::LogDrainKeeper;
+use webhook::task::WebhookSender;
+
+pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api) {
+    runner.add(WebhookSender {
+        feed: api.feed.clone(),
+        proposer: api.proposer.clone(),
+        sealing: api.sealing.clone(),
+        by_dns: api.acme_by_dns,
+    });
+    let follower = Follower { feed: api.feed.clone(), logs: api.logs.clone(), tails: api.tails.clone() };
+    runner.add(LogDrainKeeper { follower, proposer: api.proposer.clone(), sealing: api.sealing.clone() });
+}

@@ -6,11 +6,11 @@ use std::time::Duration;
 use pontoon_core::command::RotateEdgeKeys;
 use pontoon_core::{Command, State};
 use pontoon_model::{Digest, SecretPlace, Timestamp};
-use tokio::sync::watch;
 use tokio::time::sleep;
 
+use crate::leader::{LeaderTask, Term};
 use crate::sealing::SealingKeys;
-use pontoon_consensus::{Leadership, Proposer, StateFeed};
+use pontoon_consensus::{Proposer, StateFeed};
 
 /// Time between keys. Eight are kept, so whatever was made with one stays valid for a week.
 const ROTATE_EVERY: Duration = Duration::from_secs(24 * 3600);
@@ -22,16 +22,16 @@ pub struct EdgeKeyRotator {
     pub feed: StateFeed,
     pub proposer: Proposer,
     pub sealing: SealingKeys,
-    pub leadership: watch::Receiver<Leadership>,
 }
 
-impl EdgeKeyRotator {
-    /// Never returns.
-    pub async fn run(self) {
+impl LeaderTask for EdgeKeyRotator {
+    const NAME: &'static str = "the rotation of balancers' keys";
+
+    async fn lead(&mut self, _: &Term) {
         loop {
             let now = self.feed.now();
             let due = self.feed.look(|state| due(state, now, &self.sealing));
-            if let Some(command) = due.filter(|_| self.leadership.borrow().leading) {
+            if let Some(command) = due {
                 match self.proposer.propose(command.into()).await {
                     // Waits until this controller has applied it, so that no second key is made.
                     Ok((_, index)) => drop(tokio::time::timeout(CHECK_EVERY, self.feed.at(index)).await),

@@ -4,9 +4,28 @@ pub(crate) mod acme;
 pub(crate) mod app_access;
 pub(crate) mod dns;
 pub(crate) mod edge;
-pub(crate) mod edge_keys;
+mod edge_keys;
 pub(crate) mod ports;
 pub(crate) mod problems;
 
 #[cfg(test)]
 mod tests;
+
+use crate::config::Config;
+use crate::leader::Runner;
+use crate::rest::Api;
+use acme::{CertificateOrders, DnsHook};
+use edge_keys::EdgeKeyRotator;
+
+pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, config: &Config) {
+    runner.add(EdgeKeyRotator { feed: api.feed.clone(), proposer: api.proposer.clone(), sealing: api.sealing.clone() });
+    runner.add(CertificateOrders {
+        own: api.consensus.id(),
+        peers: api.consensus.peers(),
+        feed: api.feed.clone(),
+        proposer: api.proposer.clone(),
+        heartbeats: api.heartbeats.clone(),
+        sealing: api.sealing.clone(),
+        dns: config.acme_dns_hook.clone().map(DnsHook::new),
+    });
+}

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use pontoon_consensus::{Leadership, Proposer, StateFeed};
+use pontoon_consensus::{Proposer, StateFeed};
 use pontoon_core::command::NoteBackup;
 use pontoon_kit::CancellationToken;
 use pontoon_model::{BackupsRow, SecretPlace, StoredBackup, Trouble};
-use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::{Source, Target, stream, superfluous};
 use crate::blobs::{BlobStore, Fetcher};
 use crate::causes::with_causes;
+use crate::leader::{LeaderTask, Term};
 use crate::sealing::SealingKeys;
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
@@ -21,39 +21,44 @@ const PATIENCE: Duration = Duration::from_secs(900);
 pub(crate) struct BackupMaker {
     pub(crate) feed: StateFeed,
     pub(crate) proposer: Proposer,
-    pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) sealing: SealingKeys,
     pub(crate) store: BlobStore,
     pub(crate) fetcher: Fetcher,
     pub(crate) stopping: CancellationToken,
 }
 
-impl BackupMaker {
-    /// Never returns.
-    pub(crate) async fn run(self) {
+impl LeaderTask for BackupMaker {
+    const NAME: &'static str = "the making of backups";
+
+    async fn lead(&mut self, term: &Term) {
         loop {
             sleep(CHECK_EVERY).await;
-            if !self.leadership.borrow().leading {
-                continue;
-            }
             let due = self.feed.look(|state| state.backups().filter(|row| row.is_due(self.feed.now())).cloned());
-            let Some(row) = due else { continue };
-            let noted = match self.make(&row).await {
-                Ok(stored) => {
-                    tracing::info!(name = stored.name, size = stored.size, "stored a backup of the cluster");
-                    NoteBackup { stored: Some(stored), trouble: None }
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "no backup of the cluster was stored; trying again");
-                    let failures = row.progress.trouble.as_ref().map_or(0, |trouble| trouble.failures) + 1;
-                    NoteBackup { stored: None, trouble: Some(Trouble { failures, error, at: self.feed.now() }) }
-                }
-            };
-            match self.proposer.propose(noted.into()).await {
-                // Waits until this controller has applied it, so that it does not make another one.
-                Ok((_, index)) => drop(tokio::time::timeout(CHECK_EVERY, self.feed.at(index)).await),
-                Err(error) => tracing::debug!(%error, "could not record a backup"),
+            if let Some(row) = due {
+                // Otherwise a backup could stay in the target without having been verified.
+                term.uninterrupted(self.make_and_record(&row)).await;
             }
+        }
+    }
+}
+
+impl BackupMaker {
+    async fn make_and_record(&self, row: &BackupsRow) {
+        let noted = match self.make(row).await {
+            Ok(stored) => {
+                tracing::info!(name = stored.name, size = stored.size, "stored a backup of the cluster");
+                NoteBackup { stored: Some(stored), trouble: None }
+            }
+            Err(error) => {
+                tracing::warn!(%error, "no backup of the cluster was stored; trying again");
+                let failures = row.progress.trouble.as_ref().map_or(0, |trouble| trouble.failures) + 1;
+                NoteBackup { stored: None, trouble: Some(Trouble { failures, error, at: self.feed.now() }) }
+            }
+        };
+        match self.proposer.propose(noted.into()).await {
+            // Waits until this controller has applied it, so that it does not make another one.
+            Ok((_, index)) => drop(tokio::time::timeout(CHECK_EVERY, self.feed.at(index)).await),
+            Err(error) => tracing::debug!(%error, "could not record a backup"),
         }
     }
 

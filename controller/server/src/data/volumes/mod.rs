@@ -6,7 +6,7 @@ mod failover;
 pub(crate) mod handlers;
 pub(crate) mod problems;
 mod streams;
-pub(crate) mod task;
+mod task;
 
 use std::io;
 use std::time::Duration;

@@ -3,30 +3,25 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pontoon_consensus::Leadership;
 use pontoon_core::command::ForgetLeftover;
 use pontoon_core::{State, volumes};
 use pontoon_model::{AppName, HostState, Location, Place};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Copier;
+use crate::leader::{LeaderTask, Term};
 
 const POLL: Duration = Duration::from_millis(500);
 /// After a leftover could not be deleted.
 const DELETE_BACKOFF: Duration = Duration::from_secs(5 * 60);
 
-/// Never returns.
-pub(crate) async fn run(copier: Copier, mut leadership: watch::Receiver<Leadership>) {
-    while leadership.wait_for(|now| now.leading).await.is_ok() {
-        tokio::select! {
-            () = work(&copier) => {}
-            () = delete_leftovers(&copier) => {}
-            _ = leadership.wait_for(|now| !now.leading) => {}
-        }
+impl LeaderTask for Copier {
+    const NAME: &'static str = "the copying of volumes";
+
+    async fn lead(&mut self, _: &Term) {
+        tokio::join!(work(self), delete_leftovers(self));
     }
-    std::future::pending().await
 }
 
 async fn work(copier: &Copier) {

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pontoon_consensus::{Leadership, Proposer};
+use pontoon_consensus::Proposer;
 use pontoon_model::{AppName, LogDrain, Secret, SecretPlace};
-use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
 use super::{Follower, Sending};
+use crate::leader::{LeaderTask, Term};
 use crate::sealing::{SealingKeys, WithToken};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -17,7 +17,6 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 pub(crate) struct LogDrainKeeper {
     pub(crate) follower: Follower,
     pub(crate) proposer: Proposer,
-    pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) sealing: SealingKeys,
 }
 
@@ -28,14 +27,14 @@ fn settings(drain: &LogDrain) -> Settings {
     (drain.url.clone(), drain.app.clone(), drain.requests)
 }
 
-impl LogDrainKeeper {
-    /// Never returns.
-    pub(crate) async fn run(self) {
+impl LeaderTask for LogDrainKeeper {
+    const NAME: &'static str = "the sending to log drains";
+
+    async fn lead(&mut self, _: &Term) {
         let mut tasks = JoinSet::new();
         let mut running: BTreeMap<String, (Settings, AbortHandle)> = BTreeMap::new();
         loop {
-            let is_leading = self.leadership.borrow().leading;
-            let row = self.follower.feed.look(|state| state.log_drains().filter(|_| is_leading).cloned());
+            let row = self.follower.feed.look(|state| state.log_drains().cloned());
             let drains = row.map(|row| row.drains.clone()).unwrap_or_default();
             running.retain(|name, (known, task)| {
                 let stays = drains.get(name).is_some_and(|drain| settings(drain) == *known) && !task.is_finished();

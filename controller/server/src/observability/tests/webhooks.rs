@@ -65,11 +65,10 @@ async fn a_silent_or_failing_webhook_delays_no_other_and_shows_its_error() {
     let sender = WebhookSender {
         feed: api.feed.clone(),
         proposer: api.proposer.clone(),
-        leadership: api.leadership.clone(),
         sealing: api.sealing.clone(),
         by_dns: false,
     };
-    tokio::spawn(sender.run());
+    fixture.lead(sender);
     let _session = timeout(SOON, silent.accept()).await.unwrap().unwrap();
     for text in ["first", "second"] {
         assert_eq!(timeout(SOON, at_healthy.recv()).await.unwrap().unwrap(), text);

@@ -5,16 +5,16 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use pontoon_consensus::{Leadership, Proposer, StateFeed};
+use pontoon_consensus::{Proposer, StateFeed};
 use pontoon_core::command::{Announce, NoteDelivery};
 use pontoon_core::{Command, State, certificates};
 use pontoon_kit::clock::rfc3339;
 use pontoon_model::{Notice, Secret, Timestamp, Trouble, Webhook};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::deliver;
+use crate::leader::{LeaderTask, Term};
 use crate::sealing::SealingKeys;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -31,15 +31,15 @@ const GIVEN_UP_AFTER: Duration = Duration::from_secs(24 * 3600);
 pub(crate) struct WebhookSender {
     pub(crate) feed: StateFeed,
     pub(crate) proposer: Proposer,
-    pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) sealing: SealingKeys,
     /// Whether the controllers can order certificates for wildcards.
     pub(crate) by_dns: bool,
 }
 
-impl WebhookSender {
-    /// Never returns.
-    pub(crate) async fn run(self) {
+impl LeaderTask for WebhookSender {
+    const NAME: &'static str = "the sending of webhooks";
+
+    async fn lead(&mut self, _: &Term) {
         // By name and URL: a delivery to a webhook that is replaced or removed is aborted.
         let mut in_flight: HashMap<String, (Secret, AbortOnDropHandle<()>)> = HashMap::new();
         let mut certificates_at = Instant::now();
@@ -47,8 +47,7 @@ impl WebhookSender {
             sleep(CHECK_EVERY).await;
             // Before the state is read, so that it has the results of these.
             in_flight.retain(|_, (_, task)| !task.is_finished());
-            let leading = self.leadership.borrow().leading;
-            let Some(row) = self.feed.look(|state| state.webhooks().cloned()).filter(|_| leading) else {
+            let Some(row) = self.feed.look(|state| state.webhooks().cloned()) else {
                 in_flight.clear();
                 continue;
             };
@@ -66,7 +65,9 @@ impl WebhookSender {
             }
         }
     }
+}
 
+impl WebhookSender {
     /// Sends or skips, and records the result.
     async fn advance(self, name: String, hook: Webhook, next: Next) {
         let (upto, trouble) = match next {

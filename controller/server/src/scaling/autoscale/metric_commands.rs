@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use pontoon_consensus::{Leadership, Proposer, StateFeed};
+use pontoon_consensus::{Proposer, StateFeed};
 use pontoon_core::command::{ReportMetric, ScaleByRules};
 use pontoon_core::{Command, State};
 use pontoon_model::{AppName, ProcessName, Servo};
-use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::task::ready;
+use crate::leader::{LeaderTask, Term};
 use crate::sessions::{Printed, Terminals};
 
 const RUN_EVERY: Duration = Duration::from_secs(60);
@@ -21,7 +21,6 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) struct MetricCommands {
     pub(crate) feed: StateFeed,
     pub(crate) proposer: Proposer,
-    pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) terminals: Terminals,
 }
 
@@ -34,17 +33,18 @@ struct Due {
     servo: Arc<Servo>,
 }
 
-impl MetricCommands {
-    /// Never returns.
-    pub(crate) async fn run(self) {
+impl LeaderTask for MetricCommands {
+    const NAME: &'static str = "the commands for metrics";
+
+    async fn lead(&mut self, _: &Term) {
         loop {
             sleep(RUN_EVERY).await;
-            if self.leadership.borrow().leading {
-                join_all(due(&self.feed.snapshot()).map(|due| self.report(due))).await;
-            }
+            join_all(due(&self.feed.snapshot()).map(|due| self.report(due))).await;
         }
     }
+}
 
+impl MetricCommands {
     async fn report(&self, due: Due) {
         let Due { app, process, metric, command, servo } = due;
         let measured = self.terminals.run(&servo, &command, PATIENCE).await.and_then(|printed| number(&printed));

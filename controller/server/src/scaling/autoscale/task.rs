@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_api::autoscale::{HoldReason, ScalingStatus};
-use pontoon_consensus::{Leadership, Peers, Proposer, StateFeed};
+use pontoon_consensus::{Peers, Proposer, StateFeed};
 use pontoon_core::State;
 use pontoon_core::command::ScaleByRules;
 use pontoon_model::{
     App, AppName, AutoscaleRow, AutoscaleRules, ControllerId, ForecastMode, ProcessName, Reported, Servo, Timestamp,
 };
 use pontoon_proto::{ReportedUsage, RequestsRow, ServoUsage};
-use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::decide::{Decision, Floor, Load, Scaler};
 use super::forecast::{Past, hour_of};
 use super::{ByProcess, ScalingStatuses, past_of, times};
 use crate::history::History;
+use crate::leader::{LeaderTask, Term};
 use crate::peers::requests_all;
 use crate::sessions::requests::{RequestStats, merge};
 use crate::sessions::usage::UsageReports;
@@ -33,7 +33,6 @@ pub(crate) struct Autoscaler {
     pub(crate) own: ControllerId,
     pub(crate) feed: StateFeed,
     pub(crate) proposer: Proposer,
-    pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) peers: Peers,
     pub(crate) requests: RequestStats,
     pub(crate) usage: UsageReports,
@@ -73,14 +72,15 @@ struct Reports {
     servos: HashMap<pontoon_model::ServoId, ServoUsage>,
 }
 
-impl Autoscaler {
-    /// Never returns.
-    pub(crate) async fn run(self) {
+impl LeaderTask for Autoscaler {
+    const NAME: &'static str = "the scaling of apps";
+
+    async fn lead(&mut self, _: &Term) {
         let mut known: HashMap<AppName, Known> = HashMap::new();
         loop {
             sleep(CHECK_EVERY).await;
             let state = self.feed.snapshot();
-            if !self.leadership.borrow().leading || state.autoscale().next().is_none() {
+            if state.autoscale().next().is_none() {
                 known.clear();
                 self.statuses.set(HashMap::new());
                 continue;
@@ -103,6 +103,12 @@ impl Autoscaler {
         }
     }
 
+    fn step_down(&mut self, _: &Term) {
+        self.statuses.set(HashMap::new());
+    }
+}
+
+impl Autoscaler {
     /// Returns the number of servos afterwards, and the reason for it.
     async fn carry_out(
         &self,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_consensus::{Leadership, Proposer, StateFeed};
+use pontoon_consensus::{Proposer, StateFeed};
 use pontoon_core::command::{ChangePool, CreateApiToken, CreateJoinToken, RevokeMachine};
 use pontoon_core::placement::{Shortage, fits_elsewhere};
 use pontoon_core::{Command, State};
@@ -13,13 +13,12 @@ use pontoon_model::{
     Digest, HostName, HostState, MachineRole, PoolChange, PoolRow, PoolSettings, SecretPlace, Timestamp,
 };
 use reqwest::Client;
-use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::decide::{Action, Memory, Seen};
 use super::{Listed, Machines, ProviderError, Setup, script};
 use crate::causes::with_causes;
-use crate::leader::WaitReasons;
+use crate::leader::{LeaderTask, Term, WaitReasons};
 use crate::scaling::pools;
 use crate::sealing::{SealingKeys, WithToken};
 
@@ -35,7 +34,6 @@ const TOKEN_LIFE: Duration = Duration::from_secs(3600);
 pub(crate) struct PoolKeeper {
     pub(crate) feed: StateFeed,
     pub(crate) proposer: Proposer,
-    pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) sealing: SealingKeys,
     pub(crate) wait_reasons: WaitReasons,
     /// Whether the REST API is served without TLS.
@@ -56,14 +54,15 @@ struct Known {
     ended: BTreeMap<String, (Timestamp, Option<String>)>,
 }
 
-impl PoolKeeper {
-    /// Never returns.
-    pub(crate) async fn run(self) {
+impl LeaderTask for PoolKeeper {
+    const NAME: &'static str = "the renting of machines";
+
+    async fn lead(&mut self, term: &Term) {
         let (mut known, mut shortages): (HashMap<String, Known>, BTreeMap<Shortage, Timestamp>) = Default::default();
         loop {
             sleep(CHECK_EVERY).await;
             let (state, now) = (self.feed.snapshot(), self.feed.now());
-            if !self.leadership.borrow().leading || state.pools().next().is_none() {
+            if state.pools().next().is_none() {
                 (known, shortages) = Default::default();
                 continue;
             }
@@ -73,13 +72,17 @@ impl PoolKeeper {
             let lasting: Vec<&Shortage> = lasting.map(|(shortage, _)| shortage).collect();
             known.retain(|name, _| state.pool(name).is_some());
             for name in state.pools().map(|pool| &pool.name) {
-                if let Err(error) = self.keep(name, known.entry(name.clone()).or_default(), &lasting).await {
+                // A machine that is recorded as requested must also be requested from the provider.
+                let keeping = self.keep(name, known.entry(name.clone()).or_default(), &lasting);
+                if let Err(error) = term.uninterrupted(keeping).await {
                     tracing::warn!(pool = name, error, "the machines of a pool cannot be looked after; trying again");
                 }
             }
         }
     }
+}
 
+impl PoolKeeper {
     async fn keep(&self, name: &str, known: &mut Known, shortages: &[&Shortage]) -> Result<(), String> {
         // With what the pools before this one have just done.
         let (state, now) = (self.feed.snapshot(), self.feed.now());

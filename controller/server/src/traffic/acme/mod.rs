@@ -29,10 +29,10 @@ use pontoon_core::{Acme, Command, Edge, State};
 use pontoon_model::{
     AcmeAccount, AcmeRow, AcmeSettings, ControllerId, ExternalAccount, OrderRow, SecretPlace, Timestamp, Trouble,
 };
-use tokio::sync::watch;
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::leader::{LeaderTask, Term};
 use crate::sealing::{SealError, SealingKeys};
 use crate::sessions::Heartbeats;
 use attempt::Ended;
@@ -40,7 +40,7 @@ use client::{AuthorityClient, with_retry_after};
 pub use dns::DnsHook;
 use failure::Failure;
 use order::{OpenOrder, OrderContext};
-use pontoon_consensus::{Leadership, Peers, Proposer, StateFeed};
+use pontoon_consensus::{Peers, Proposer, StateFeed};
 
 /// How often it is checked whether an order is due: people wait for the first certificate.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -55,7 +55,6 @@ pub struct CertificateOrders {
     pub own: ControllerId,
     pub feed: StateFeed,
     pub proposer: Proposer,
-    pub leadership: watch::Receiver<Leadership>,
     /// Tells whether the balancers that are connected here answer a challenge yet.
     pub heartbeats: Heartbeats,
     /// Asked the same about their balancers.
@@ -66,23 +65,12 @@ pub struct CertificateOrders {
     pub dns: Option<DnsHook>,
 }
 
-impl CertificateOrders {
-    /// Never returns.
-    pub async fn run(self) {
-        let mut leadership = self.leadership.clone();
-        loop {
-            if leadership.wait_for(|now| now.leading).await.is_err() {
-                // Consensus has ended; the controller is stopping.
-                return std::future::pending().await;
-            }
-            let term = LeaderTerm::new(&self);
-            let mut lost = leadership.clone();
-            tokio::select! {
-                never = term.run() => match never {},
-                // Dropping the term aborts its orders; the next leader starts them again.
-                _ = lost.wait_for(|now| !now.leading) => {}
-            }
-        }
+impl LeaderTask for CertificateOrders {
+    const NAME: &'static str = "the ordering of certificates";
+
+    async fn lead(&mut self, _: &Term) {
+        // At the end of the term its orders are aborted; the next leader starts them again.
+        match LeaderTerm::new(self).run().await {}
     }
 }
 
