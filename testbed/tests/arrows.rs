@@ -1,7 +1,10 @@
 //! Checks the allowed dependencies between our crates (ARCHITECTURE.md) against `cargo metadata`.
 
+mod modules;
+mod paths;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
@@ -133,20 +136,25 @@ fn core_is_pure_and_engines_have_one_owner() {
     }
 }
 
-/// Source files below `folder` that contain `word`, as paths relative to the repository.
-fn files_naming(word: &str, folder: &Path) -> Vec<String> {
+/// The source files below `folder`, sorted.
+fn sources(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            found.extend(files_naming(word, &path));
-        } else if path.extension().is_some_and(|ending| ending == "rs")
-            && std::fs::read_to_string(&path).unwrap().contains(word)
-        {
-            found.push(path.strip_prefix(root()).unwrap().display().to_string());
+            found.extend(sources(&path));
+        } else if path.extension().is_some_and(|ending| ending == "rs") {
+            found.push(path);
         }
     }
+    found.sort();
     found
+}
+
+/// Source files below `folder` that contain `word`, as paths relative to the repository.
+fn files_naming(word: &str, folder: &Path) -> Vec<String> {
+    let naming = sources(folder).into_iter().filter(|path| std::fs::read_to_string(path).unwrap().contains(word));
+    naming.map(|path| path.strip_prefix(root()).unwrap().display().to_string()).collect()
 }
 
 #[test]

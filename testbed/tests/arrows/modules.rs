@@ -1,0 +1,165 @@
+//! Checks the layers of modules within the two largest crates. A module may use only those before it in its list, so
+//! there can be no cycle.
+
+use std::path::Path;
+
+use super::paths::uses;
+use super::{root, sources};
+
+/// The modules of `controller/server`, lowest first.
+const SERVER: &[&[&str]] = &[
+    // What knows nothing of a cluster.
+    &["causes", "web", "certificate_chain", "rest_tls", "config", "audit", "blobs"],
+    // What features build on.
+    &["peers", "sealing", "error", "tasks", "trust", "leader", "sessions", "history", "rest"],
+    // The features.
+    &["access", "machines", "apps", "scaling", "builds", "traffic", "data", "observability"],
+    // What wires them.
+    &["peer_service", "router", "node", FIXTURE],
+];
+
+/// The modules of `cli`, lowest first.
+const CLI: &[&[&str]] = &[
+    // Files, arguments and printing.
+    &["small_file", "dotenv", "shell", "runtime", "args", "output", "error", "progress", "confirm", "silent"],
+    // What commands share.
+    &["aws", "labels", "scale", "manifest", "pack", "compose", "role"],
+    // Talking to a cluster.
+    &["context", "client", "session", "follow", "release_ref", "wait"],
+    // The features.
+    &["verb::access", "verb::observability", "verb::machines", "verb::apps"],
+    &["verb::scaling", "verb::builds", "verb::traffic", "verb::data"],
+    // What wires them.
+    &["verb", "dev", "command"],
+];
+
+/// Starts all layers for the tests of any of them, so all may use it. The compiler keeps other code from doing so.
+const FIXTURE: &str = "fixture";
+
+/// The position of the module that has `path`: the longest that matches. `None` for the crate's root.
+fn position(order: &[&str], path: &[String]) -> Option<usize> {
+    let depth = |module: &str| module.split("::").count();
+    let has_path = |module: &str| path.iter().take(depth(module)).map(String::as_str).eq(module.split("::"));
+    (0..order.len()).filter(|at| has_path(order[*at])).max_by_key(|at| depth(order[*at]))
+}
+
+/// `files` are paths below `src`, with their text. Each violation begins with its file.
+fn violations(order: &[&str], files: &[(String, String)]) -> Vec<String> {
+    let mut found = Vec::new();
+    let mut has_file = vec![false; order.len()];
+    for (file, text) in files.iter().filter(|(file, _)| file != "lib.rs" && file != "main.rs") {
+        let module = file.trim_end_matches(".rs").trim_end_matches("/mod");
+        let module: Vec<String> = module.split('/').map(str::to_owned).collect();
+        // Where the children of a module are layers, each of them must be in the list.
+        let is_listed = |at: &usize| {
+            let has_layers = order.iter().any(|other| other.starts_with(&format!("{}::", order[*at])));
+            !has_layers || order[*at] == module.join("::")
+        };
+        let Some(own) = position(order, &module).filter(is_listed) else {
+            found.push(format!("{file}: its module is new; give it a place in the list"));
+            continue;
+        };
+        has_file[own] = true;
+        for used in uses(text, &module) {
+            let above = match position(order, &used.path) {
+                Some(at) if at <= own || order[at] == FIXTURE => continue,
+                Some(at) => order[at],
+                None => "the crate's root",
+            };
+            found.push(format!("{file}:{}: {} must not use {above}, which is above it", used.line, order[own]));
+        }
+    }
+    let gone = order.iter().zip(has_file).filter(|(_, has_file)| !has_file);
+    found.extend(gone.map(|(module, _)| format!("{module}: there is no such module; remove it from the list")));
+    found
+}
+
+fn check(folder: &str, layers: &[&[&str]]) {
+    let top = root().join(folder);
+    let read =
+        |path: &Path| (path.strip_prefix(&top).unwrap().display().to_string(), std::fs::read_to_string(path).unwrap());
+    let files: Vec<_> = sources(&top).iter().map(|path| read(path)).collect();
+    let found: Vec<_> = violations(&layers.concat(), &files).iter().map(|line| format!("{folder}/{line}")).collect();
+    assert!(
+        found.is_empty(),
+        "{}\nMove what both need into a lower module, or change the order in {}.",
+        found.join("\n"),
+        file!()
+    );
+}
+
+#[test]
+fn modules_of_the_server_use_only_those_below() {
+    check("controller/server/src", SERVER);
+}
+
+#[test]
+fn modules_of_the_cli_use_only_those_below() {
+    check("cli/src", CLI);
+}
+
+/// The violations of a small crate in which `file` has `text`.
+fn planted(file: &str, text: &str) -> Vec<String> {
+    let others = ["lib.rs", "low/mod.rs", "high.rs", "verb/mod.rs", "verb/apps.rs", "verb/data/mod.rs"];
+    let mut files: Vec<_> = others.iter().map(|name| (name.to_string(), String::new())).collect();
+    files.push((file.to_owned(), text.to_owned()));
+    violations(&["low", "high", "verb::apps", "verb::data", "verb"], &files)
+}
+
+#[test]
+fn an_upward_use_is_found_in_every_form_with_its_line() {
+    for (file, text, line) in [
+        ("low/mod.rs", "use crate::high;", 1),
+        ("low/mod.rs", "\n\npub use crate::high::Thing as Other;", 3),
+        ("low/mod.rs", "use super::high::*;", 1),
+        ("low/deep/file.rs", "use super::super::super::high::Thing;", 1),
+        ("low/file.rs", "use crate::{\n    low::{self, A as B},\n    high::Thing,\n};", 3),
+        ("low/file.rs", "use super::{Own, super::high::{self}};", 1),
+        ("low/file.rs", "fn f() {\n    crate::high::call::<u8>();\n}", 2),
+        ("low/file.rs", "macro_rules! m { () => { $crate::high::call() } }", 1),
+        ("low/mod.rs", "mod tests {\n    use super::*;\n    use super::super::high;\n}", 3),
+        ("low/mod.rs", "mod inner { fn f() {} }\nuse super::high;", 2),
+        ("low/mod.rs", "fn f<'a>(_: &'a str) -> char { g(\"a\n\\\"\", r#\"\\\"#); '\"' }\nuse crate::high;", 3),
+    ] {
+        assert_eq!(planted(file, text), [format!("{file}:{line}: low must not use high, which is above it")], "{text}");
+    }
+}
+
+#[test]
+fn children_of_a_module_can_be_layers() {
+    let found = planted("verb/apps.rs", "use super::data::Thing;\nuse super::Verb;");
+    let expected = [
+        "verb/apps.rs:1: verb::apps must not use verb::data, which is above it",
+        "verb/apps.rs:2: verb::apps must not use verb, which is above it",
+    ];
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn a_re_export_of_the_root_hides_nothing() {
+    for text in ["use crate::Thing;", "use super::*;"] {
+        assert_eq!(planted("high.rs", text), ["high.rs:1: high must not use the crate's root, which is above it"]);
+    }
+}
+
+#[test]
+fn the_list_must_match_the_files() {
+    for file in ["new.rs", "verb/new/mod.rs"] {
+        assert_eq!(planted(file, ""), [format!("{file}: its module is new; give it a place in the list")]);
+    }
+    assert_eq!(violations(&["gone"], &[]), ["gone: there is no such module; remove it from the list"]);
+}
+
+#[test]
+fn downward_uses_comments_and_strings_are_no_violations() {
+    for (file, text) in [
+        ("verb/data/file.rs", "use super::super::apps;\nuse crate::{high, low::Thing};"),
+        ("low/file.rs", "use super::high;"),
+        ("low/mod.rs", "mod tests { use super::high; }"),
+        ("low/mod.rs", "//! See [`crate::high`].\n/* crate::high */"),
+        ("low/mod.rs", "const A: &str = \"crate::high\";\nconst B: &str = r#\"\"crate::high\"#;"),
+        ("verb/apps.rs", "pub(in crate::verb) fn f() {}\npub(crate) fn g() {}"),
+    ] {
+        assert_eq!(planted(file, text), [""; 0], "{text}");
+    }
+}
