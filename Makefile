@@ -25,7 +25,8 @@ test-binaries:
 
 test: setup ## set up what is missing and run every test that does not take long
 	$(program)
-	hack/test-images.sh
+	@if docker version >/dev/null 2>&1; then $(target)/debug/pontoon images build; \
+	else echo "SKIPPED every test that needs Docker: the engine does not answer"; fi
 	$(CARGO) nextest run --locked --workspace --profile $(NEXTEST_PROFILE)
 
 # The next build of the binary itself goes to the same place.

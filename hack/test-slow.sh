@@ -13,7 +13,7 @@ cd "$(dirname "$0")/.."
 
 # Each job is a function below and has a slice of its own. The slices of short jobs share the long tests between them.
 other_languages=$(images/test.sh --list-others)
-short_jobs=(rustdoc second_engine rented_machine client_alone package)
+short_jobs=(rustdoc second_engine rented_machine client_alone package images)
 for language in $other_languages; do short_jobs+=("images $language"); done
 readonly -a short_jobs long_jobs=(upgrades ansible_role)
 readonly -a all_jobs=("${short_jobs[@]}" "${long_jobs[@]}")
@@ -51,8 +51,9 @@ package() {
     cargo build --locked --workspace --bin pontoon --example package-files && packaging/test.sh
 }
 
-images() { # LANGUAGE
-    if [ -n "${IMAGES_TESTED:-}" ]; then echo "the images of $1 were tested earlier in this run"; else images/test.sh "$1"; fi
+# Without a language, those that new apps get most often.
+images() { # [LANGUAGE]
+    if [ -n "${IMAGES_TESTED:-}" ]; then echo "the images were tested earlier in this run"; else images/test.sh "$@"; fi
 }
 
 upgrades() {
@@ -108,7 +109,7 @@ case ${1:-} in
     --list) for at in "${!all_jobs[@]}"; do echo "$at ${all_jobs[at]}"; done ;;
     --images)
         choose_slice "${2:-}"
-        [[ ${all_jobs[slice]} != 'images '* ]] || run_job "${all_jobs[slice]}"
+        [[ ${all_jobs[slice]} != images* ]] || run_job "${all_jobs[slice]}"
         ;;
     *)
         choose_slice "$1"
