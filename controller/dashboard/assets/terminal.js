@@ -1,4 +1,5 @@
-// A terminal session in a servo. docs/rest.md describes the protocol; a session does not go on after its connection was lost.
+// A terminal session in a servo. docs/reference/terminal-protocol.md describes the protocol.
+// A session is not resumed after its connection was lost.
 
 const element = document.getElementById("terminal");
 const status = document.getElementById("terminal-status");
