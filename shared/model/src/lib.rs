@@ -1,107 +1,75 @@
 //! The data types that all parts of Pontoon share: ids, names, units and the records that controllers replicate.
 //!
-//! Nothing here does IO, reads a clock or uses randomness. There is one file per noun; start with
-//! [`app`], [`release`] and [`servo`].
+//! Nothing here does IO, reads a clock or uses randomness. There is one folder per feature and one file per noun; start
+//! with [`App`], [`Release`] and [`Servo`].
 
-pub mod access;
-pub mod acme;
-pub mod app;
+mod access;
 pub mod app_versions;
-pub mod architecture;
-pub mod assignment;
-mod autoscale;
-mod backups;
-pub mod balancer;
-pub mod build;
-pub mod certificate;
-pub mod controller;
-pub mod deployment;
-pub mod digest;
-pub mod domain;
-pub mod edge;
-pub mod epoch;
-pub mod host;
+mod apps;
+mod base;
+mod builds;
+mod data;
 pub mod host_versions;
-pub mod ids;
-pub mod job;
-pub mod labels;
-mod link;
-mod log_drain;
-pub mod names;
-pub mod peer;
-mod pool;
-pub mod port;
-pub mod release;
+mod machines;
+mod observability;
 pub mod release_versions;
-pub mod route;
-pub mod runtime;
-mod schema;
-pub mod sealed;
-mod service;
-pub mod servo;
-pub mod settings;
-pub mod side_release;
-mod snapshot;
-pub mod sources;
-pub mod time;
-pub mod timing;
-pub mod token;
-pub mod traffic;
-pub mod trust;
+mod scaling;
+mod traffic;
 pub mod trust_versions;
-mod undo;
-pub mod units;
-mod volume;
-mod webhook;
 pub mod wire;
 
-pub use access::{Access, AccessRow, AppLimits, Login, Www};
-pub use acme::{AcmeAccount, AcmeRow, AcmeSettings, Challenge, ChallengeKind, ExternalAccount, OrderRow, Trouble};
-pub use app::{App, Count, Live, Scale, Size};
-pub use architecture::Architecture;
-pub use assignment::{Assignment, BuildSpec, ServoSpec};
-pub use autoscale::{AutoscaleRow, AutoscaleRules, ForecastMode, Reported, ScaleDecision};
-pub use backups::{BackupProgress, BackupTarget, BackupsRow, StoredBackup};
-pub use balancer::Balancer;
-pub use build::{Build, BuildFacts, BuildOutcome, BuildState};
-pub use certificate::{Certificate, CertificateOrigin};
-pub use controller::Controller;
-pub use deployment::{Deployment, Phase};
-pub use digest::{BlobRef, Digest};
-pub use domain::{Domain, DomainRow, InvalidDomain};
-pub use edge::{EdgeEntry, EdgeKey, EdgeKeys, EdgeStamp, EdgeTable};
-pub use host::{Capacity, Host, HostClone, HostFacts, HostState, MEMORY_CGROUP_OFF, Pressure, RuntimeKind};
-pub use ids::{
+pub use access::sealed::{BrokenSeal, Sealed, SealingKey, SealingKeyId, SecretPlace};
+pub use access::token::{ApiToken, Scope};
+pub use access::trust::{AuthorityRow, Founding, JoinToken, Machine, MachineRole, RevokedKey, Secret};
+pub use apps::app::{App, Count, Live, Scale, Size};
+pub use apps::deployment::{Deployment, Phase};
+pub use apps::job::{Job, JobRun, JobsRow};
+pub use apps::release::{HealthCheck, Language, Process, Release, ReleaseReason, check_version_name};
+pub use apps::servo::{Desired, Exit, Servo, ServoReport, ServoStatus};
+pub use apps::settings::{CanaryPlan, OtherArchitecture, PlacementRules, PreviewPlan, Priority, ReleaseSettings};
+pub use apps::side_release::{SideRelease, SideReleaseOrigin, SideReleasesRow};
+pub use apps::undo::{Previous, Undo, UndoRow};
+pub use base::architecture::Architecture;
+pub use base::digest::{BlobRef, Digest};
+pub use base::ids::{
     BuildId, ControllerId, DeploymentId, IdempotencyKey, Incarnation, ReleaseNumber, RouteVersion, ServoId, TokenId,
 };
-pub use job::{Job, JobRun, JobsRow};
-pub use link::{InternalRoutes, InternalTable, InternalTarget, Link, LinksRow};
-pub use log_drain::{LogDrain, LogDrainsRow};
-pub use names::{AppName, BalancerName, ControllerName, HostName, InvalidName, ProcessName, SiteName};
-pub use peer::{PeerRow, Reach};
-pub use pool::{MachineStage, MachineTemplate, PoolChange, PoolEvent, PoolMachine, PoolRow, PoolSettings, Provider};
-pub use port::{PortRow, PortSettings, ProxyHeader};
-pub use release::{HealthCheck, Language, Process, Release, ReleaseReason, check_version_name};
-pub use route::{Route, RouteServo, RouteTable};
-pub use runtime::Runtime;
-pub use sealed::{BrokenSeal, Sealed, SealingKey, SealingKeyId, SecretPlace};
-pub use service::ServiceSettings;
-pub use servo::{Desired, Exit, Servo, ServoReport, ServoStatus};
-pub use settings::{CanaryPlan, OtherArchitecture, PlacementRules, PreviewPlan, Priority, ReleaseSettings};
-pub use side_release::{SideRelease, SideReleaseOrigin, SideReleasesRow};
-pub use snapshot::{
+pub use base::names::{AppName, BalancerName, ControllerName, HostName, InvalidName, ProcessName, SiteName};
+pub use base::time::Timestamp;
+pub use base::units::{CpuMillis, MemoryBytes};
+pub use builds::build::{Build, BuildFacts, BuildOutcome, BuildState};
+pub use builds::runtime::Runtime;
+pub use data::backups::{BackupProgress, BackupTarget, BackupsRow, StoredBackup};
+pub use data::service::ServiceSettings;
+pub use data::snapshot::{
     Copies, CopiesRow, EndedTask, Leftover, Location, Place, SnapshotSchedule, VolumeAction, VolumeSnapshot, VolumeTask,
 };
-pub use sources::{OpenPortsRow, SourcesRow};
-pub use time::Timestamp;
-pub use timing::ChosenTiming;
-pub use token::{ApiToken, Scope};
-pub use traffic::{Traffic, TrafficRow};
-pub use trust::{AuthorityRow, Founding, JoinToken, Machine, MachineRole, RevokedKey, Secret};
-pub use undo::{Previous, Undo, UndoRow};
-pub use units::{CpuMillis, MemoryBytes};
-pub use volume::{Volume, VolumeSettings, VolumesRow};
-pub use webhook::{Notice, Webhook, WebhooksRow};
+pub use data::volume::{Volume, VolumeSettings, VolumesRow};
+pub use machines::assignment::{Assignment, BuildSpec, ServoSpec};
+pub use machines::balancer::Balancer;
+pub use machines::controller::Controller;
+pub use machines::host::{Capacity, Host, HostClone, HostFacts, HostState, MEMORY_CGROUP_OFF, Pressure, RuntimeKind};
+pub use machines::sources::{OpenPortsRow, SourcesRow};
+pub use machines::timing::ChosenTiming;
+pub use observability::log_drain::{LogDrain, LogDrainsRow};
+pub use observability::webhook::{Notice, Webhook, WebhooksRow};
+pub use scaling::autoscale::{AutoscaleRow, AutoscaleRules, ForecastMode, Reported, ScaleDecision};
+pub use scaling::pool::{
+    MachineStage, MachineTemplate, PoolChange, PoolEvent, PoolMachine, PoolRow, PoolSettings, Provider,
+};
+pub use traffic::access::{Access, AccessRow, AppLimits, Login, Www};
+pub use traffic::acme::{
+    AcmeAccount, AcmeRow, AcmeSettings, Challenge, ChallengeKind, ExternalAccount, OrderRow, Trouble,
+};
+pub use traffic::certificate::{Certificate, CertificateOrigin};
+pub use traffic::domain::{Domain, DomainRow, InvalidDomain};
+pub use traffic::edge::{EdgeEntry, EdgeKey, EdgeKeys, EdgeStamp, EdgeTable};
+pub use traffic::link::{InternalRoutes, InternalTable, InternalTarget, Link, LinksRow};
+pub use traffic::peer::{PeerRow, Reach};
+pub use traffic::port::{PortRow, PortSettings, ProxyHeader};
+pub use traffic::route::{Route, RouteServo, RouteTable};
+pub use traffic::settings::{Traffic, TrafficRow};
+pub use {access::token, apps::settings, apps::side_release, base::labels, machines::epoch};
 
 /// The newest feature level that this version of Pontoon can read and write (docs/decisions/0006).
 pub const NEWEST_LEVEL: u32 = if cfg!(feature = "next-level") { 6 } else { 5 };

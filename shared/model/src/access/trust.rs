@@ -62,7 +62,7 @@ pub struct Founding {
     pub certificate_life: u64,
 }
 
-/// A secret text, plain or sealed (see [`crate::sealed`]). `Debug` does not print it.
+/// A secret text, plain or sealed (see [`crate::Sealed`]). `Debug` does not print it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Secret(pub String);

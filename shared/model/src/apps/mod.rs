@@ -1,0 +1,10 @@
+//! Apps, their releases and deployments, and the servos that run them.
+
+pub mod app;
+pub mod deployment;
+pub mod job;
+pub mod release;
+pub mod servo;
+pub mod settings;
+pub mod side_release;
+pub mod undo;

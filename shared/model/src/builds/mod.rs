@@ -1,0 +1,4 @@
+//! Builds, and the runtimes that they use.
+
+pub mod build;
+pub mod runtime;

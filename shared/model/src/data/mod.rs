@@ -1,0 +1,6 @@
+//! Volumes and their snapshots, services, and the cluster's own backups.
+
+pub mod backups;
+pub mod service;
+pub mod snapshot;
+pub mod volume;

@@ -1,0 +1,4 @@
+//! Webhooks and log drains.
+
+pub mod log_drain;
+pub mod webhook;

@@ -1,0 +1,4 @@
+//! Autoscaling of servos, and cloud pools.
+
+pub mod autoscale;
+pub mod pool;

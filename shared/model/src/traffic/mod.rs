@@ -1,0 +1,12 @@
+//! How requests reach apps: routes, domains, certificates, ports and links.
+
+pub mod access;
+pub mod acme;
+pub mod certificate;
+pub mod domain;
+pub mod edge;
+pub mod link;
+pub mod peer;
+pub mod port;
+pub mod route;
+pub mod settings;
