@@ -102,7 +102,7 @@ has_assets() { [ "$1" = php ] || [ "$1" = ruby ]; } # LANGUAGE
 
 folder_of() { if [ "$1" = procfile ]; then echo base; else echo "$1"; fi; } # LANGUAGE
 
-# As shared/model/src/runtime.rs names them.
+# As shared/model/src/builds/runtime.rs names them.
 image_of() { # run|build RUNTIME
     local name=${2%%,*}
     name=${name/#procfile/base}

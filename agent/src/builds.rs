@@ -151,7 +151,7 @@ impl Builds {
             .tempfile_in(&self.temporary)
             .map_err(|error| format!("cannot write to {}: {error}", self.temporary.display()))?
             .into_temp_path();
-        let is_image = pontoon_model::Runtime::of(spec.language, &spec.env).is_image();
+        let is_image = spec.runtime().is_image();
         let folder = tempfile::Builder::new().prefix("parts-").tempdir_in(&self.temporary);
         let folder = folder.map_err(|error| format!("cannot write to {}: {error}", self.temporary.display()))?;
         let parts = folder.path().to_owned();

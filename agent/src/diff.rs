@@ -82,10 +82,10 @@ pub fn diff(want: &Assignment, have: &[Container], now: Timestamp) -> Vec<Action
     let have_by_id: BTreeMap<ServoId, &Container> = have.iter().map(|container| (container.servo, container)).collect();
     let wanted: BTreeMap<ServoId, &ServoSpec> = want.servos.iter().map(|spec| (spec.id, spec)).collect();
     let must_wait = |spec: &ServoSpec| {
-        let replaces = spec.replaces().is_some_and(|old| {
+        let replaces = spec.replaces.is_some_and(|old| {
             have_by_id.contains_key(&old) || wanted.get(&old).is_some_and(|old| old.desired != Desired::Stop)
         });
-        let has_volumes = !spec.one_off && spec.env.contains_key(ServoSpec::VOLUMES);
+        let has_volumes = !spec.one_off && !spec.volumes.is_empty();
         replaces || (has_volumes && have.iter().any(|other| is_predecessor(other, wanted.get(&other.servo), spec)))
     };
     let mut actions: Vec<Action> = wanted

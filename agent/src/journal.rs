@@ -6,13 +6,15 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use pontoon_kit::{SealKey, file};
-use pontoon_model::wire::{self, Envelope, Wire, WireError};
+use pontoon_model::wire;
+use pontoon_model::wire::{Envelope, Wire, WireError};
 use pontoon_model::{Assignment, BuildId, BuildOutcome, Exit, Incarnation, ServoId};
 use serde::{Deserialize, Serialize};
 
 use crate::ports::Ports;
 
 /// The whole content of the journal. A host's assignment has a few hundred KiB at most, so it is written as a whole.
+#[wire(kind = 700, level = 1)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Memory {
     /// Grows with each start of this agent.
@@ -28,15 +30,11 @@ pub struct Memory {
 }
 
 /// The journal as it is on disk, encrypted, as it contains apps' secrets.
+#[wire(kind = 701, level = 1)]
 #[derive(Debug, Serialize, Deserialize)]
 struct Sealed {
     /// An encoded [`Memory`], sealed with the machine's own key.
     memory: Bytes,
-}
-
-pontoon_model::wire! {
-    700, 1 => Memory;
-    701, 1 => Sealed;
 }
 
 /// Authenticated with the sealed data, so that data sealed for another purpose is not accepted as a journal.
@@ -104,7 +102,7 @@ impl Journal {
         let mut next = self.memory.clone();
         let result = change(&mut next);
         if next != self.memory {
-            let plain = wire::encode(&next).map_err(JournalError::Encode)?;
+            let plain = encode(next.clone()).map_err(JournalError::Encode)?;
             let sealed = Sealed { memory: self.key.seal(SEAL_CONTEXT, &plain).into() };
             let bytes = wire::encode(&sealed).map_err(JournalError::Encode)?;
             file::replace(&self.path, &bytes, 0o600)
@@ -115,20 +113,36 @@ impl Journal {
     }
 }
 
+/// The assignment is stored as it was sent, so that a released agent can read the journal until the cluster's level has risen.
+fn encode(mut memory: Memory) -> Result<Vec<u8>, WireError> {
+    if let Some(assignment) = memory.assignment.take() {
+        let level = assignment.level;
+        memory.assignment = Some(assignment.for_level(level)?);
+    }
+    wire::encode(&memory)
+}
+
+fn decode(bytes: &[u8]) -> Result<Memory, WireError> {
+    let mut memory: Memory = wire::decode(bytes)?;
+    let received = memory.assignment.map(Assignment::received).transpose();
+    memory.assignment = received.map_err(|_| WireError::Malformed("its assignment has an invalid instruction"))?;
+    Ok(memory)
+}
+
 fn read(bytes: &[u8], key: &SealKey) -> Result<Memory, WireError> {
     // Written by an older agent, which did not seal it.
     if Envelope::read(bytes)?.0.kind == Memory::KIND {
-        return wire::decode(bytes);
+        return decode(bytes);
     }
     let Sealed { memory } = wire::decode(bytes)?;
     let opened = key.open(SEAL_CONTEXT, &memory);
-    wire::decode(&opened.map_err(|_| WireError::Malformed("it cannot be decrypted with the key in `tls_dir`"))?)
+    decode(&opened.map_err(|_| WireError::Malformed("it cannot be decrypted with the key in `tls_dir`"))?)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use pontoon_model::{HostName, Timestamp};
+    use pontoon_model::{HostName, ServoSpec, Timestamp, VolumeMount};
     use std::fs;
 
     /// The key is in a subfolder, so that tests can list the files of the journal alone.
@@ -149,6 +163,7 @@ mod tests {
                 generation: 7,
                 servos: Vec::new(),
                 builds: Vec::new(),
+                level: 0,
             });
         };
         journal.change(change).unwrap();
@@ -162,6 +177,18 @@ mod tests {
         let journal = open(folder.path()).unwrap();
         assert_eq!(journal.memory(), &written);
         assert!(!journal.was_damaged());
+    }
+
+    #[test]
+    fn an_assignment_is_stored_at_its_level_and_keeps_its_instructions() {
+        let volumes = [("/data".into(), VolumeMount { folder: "shop/data.1".into(), must_exist: true })].into();
+        let servos = vec![ServoSpec { volumes, ..crate::testing::spec(1) }];
+        for (level, version) in [(0, 1), (5, 5)] {
+            let assignment = Some(Assignment { level, ..crate::testing::assignment(servos.clone()) });
+            let memory = Memory { assignment, ..Memory::default() };
+            let bytes = encode(memory.clone()).unwrap();
+            assert_eq!((Envelope::read(&bytes).unwrap().0.version, decode(&bytes)), (version, Ok(memory)));
+        }
     }
 
     #[test]

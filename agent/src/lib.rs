@@ -42,3 +42,5 @@ mod writers;
 
 pub use config::{Config, ConfigError};
 pub use node::{AgentError, check, remove_everything, run, run_with};
+
+pontoon_model::kinds!(Agent);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use pontoon_enrol::{ASK_EVERY, Renewal, watch_revocations};
 use pontoon_kit::{CancellationToken, Credentials, FolderLock, Identity, LockError, OwnAddress, PkiError, clock, file};
-use pontoon_model::{Capacity, Digest, HostName, Incarnation, MemoryBytes};
+use pontoon_model::{Capacity, Digest, HostName, Incarnation, MemoryBytes, RuntimeKind};
 use pontoon_proto::{AgentHello, HostUsage};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -438,7 +438,20 @@ fn introduce(
                     if configured.is_some() { MemoryBytes::default() } else { foreign_memory(&*runtime).await };
                 capacity::detect(configured, foreign)
             };
-            AgentHello { host, site, incarnation, capacity, runtime: runtime.kind(), generation: 0 }
+            let no_memory_limits = runtime.kind() == RuntimeKind::UnlimitedDocker;
+            AgentHello {
+                host,
+                site,
+                incarnation,
+                capacity,
+                runtime: if no_memory_limits { RuntimeKind::Docker } else { runtime.kind() },
+                no_memory_limits,
+                version: Some(pontoon_model::VERSION.to_owned()),
+                // The session knows the rest.
+                generation: 0,
+                facts: pontoon_model::HostFacts::default(),
+                is_clone: false,
+            }
         })
     })
 }

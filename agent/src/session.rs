@@ -9,16 +9,14 @@ use std::time::{Duration, Instant};
 use pontoon_enrol::{RenewalRequests, apply_trust};
 use pontoon_kit::{Backoff, Credentials};
 use pontoon_model::epoch::{epoch_of, is_former};
-use pontoon_model::{Architecture, Assignment, BuildId, HostClone, HostName, RuntimeKind, ServoId, ServoReport};
+use pontoon_model::{Architecture, Assignment, BuildId, HostClone, HostFacts, HostName, ServoId, ServoReport};
 use pontoon_proto::{
-    AgentDirective, AgentHello, AgentMessage, BuildReport, Heartbeat, HostUsage, KnownControllers, known,
+    AgentDirective, AgentHello, AgentMessage, BuildReport, Heartbeat, HostUsage, KnownControllers, legacy, session,
 };
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::metadata::MetadataValue;
-use tonic::{Code, Request, Streaming};
+use tonic::{Code, Streaming};
 
 use crate::board::BoardFeed;
 use crate::build_log;
@@ -145,42 +143,26 @@ impl Session {
         let is_silent = *silent.borrow_and_update();
         let mut hello = (self.introduce)().await;
         hello.generation = self.board.borrow().generation;
-        let mut opening = Request::new(ReceiverStream::new(receiver));
-        if hello.runtime == RuntimeKind::UnlimitedDocker {
-            // Sent as metadata, as an older controller cannot decode this kind in the hello.
-            hello.runtime = RuntimeKind::Docker;
-            opening.metadata_mut().insert(known::NO_MEMORY_LIMITS, MetadataValue::from_static("true"));
-        }
+        hello.is_clone = is_clone;
+        hello.facts = HostFacts {
+            architecture: Some(Architecture::from_rust(std::env::consts::ARCH)),
+            blobs_at: self.controllers.blobs_at,
+            docker_silent: is_silent,
+            privileged: self.tunnels.is_some(),
+            instance: self.instance.id,
+            ..HostFacts::default()
+        };
+        let (mut request, opening) = session::request(receiver);
+        legacy::agent_hello_to_headers(&hello, request.metadata_mut());
         if sender.send(AgentMessage::Hello(hello)).await.is_err() {
             return "the stream closed immediately".into();
         }
-        opening.metadata_mut().insert(known::READS, MetadataValue::from_static(known::ALL));
-        if let Ok(architecture) = Architecture::from_rust(std::env::consts::ARCH).as_str().parse() {
-            opening.metadata_mut().insert(known::ARCHITECTURE, architecture);
-        }
-        if self.tunnels.is_some() {
-            opening.metadata_mut().insert(known::PRIVILEGED, MetadataValue::from_static("true"));
-        }
-        if is_silent {
-            opening.metadata_mut().insert(known::DOCKER_SILENT, MetadataValue::from_static("true"));
-        }
-        if let Some(Ok(address)) = self.controllers.blobs_at.map(|address| address.to_string().parse()) {
-            opening.metadata_mut().insert(known::BLOBS_AT, address);
-        }
-        if let Some(Ok(id)) = self.instance.id.map(|id| id.to_string().parse()) {
-            opening.metadata_mut().insert(known::INSTANCE, id);
-        }
-        if is_clone {
-            opening.metadata_mut().insert(known::CLONE, MetadataValue::from_static("true"));
-        }
-        let version = MetadataValue::from_static(pontoon_model::VERSION);
-        opening.metadata_mut().insert(known::VERSION, version);
-        let opening = client.session(opening);
-        let directives = match tokio::time::timeout(OPEN_TIMEOUT, opening).await {
+        let directives = match tokio::time::timeout(OPEN_TIMEOUT, client.session(request)).await {
             Ok(Ok(response)) => response,
             Ok(Err(status)) => return status.message().into(),
             Err(_) => return format!("no answer within {} s", OPEN_TIMEOUT.as_secs()).into(),
         };
+        opening.answered(directives.metadata());
         tracing::info!(controller = %address, "session opened");
         let mut open = Open {
             session: self,
@@ -190,9 +172,9 @@ impl Session {
             sequence: 0,
             log_streams: HashMap::new(),
             terminals,
-            reads_open_ports: known::reads(directives.metadata(), known::SOURCES),
-            reads_facts: known::reads(directives.metadata(), known::FACTS),
-            reads_usage: known::reads(directives.metadata(), known::USAGE),
+            reads_open_ports: legacy::reads(directives.metadata(), legacy::SOURCES),
+            reads_facts: legacy::reads(directives.metadata(), legacy::FACTS),
+            reads_usage: legacy::reads(directives.metadata(), legacy::USAGE),
         };
         tokio::select! {
             ended = open.run(directives.into_inner()) => ended,
@@ -337,6 +319,10 @@ impl Open<'_> {
                 if is_former(assignment.generation, known) {
                     return Some(outdated_cluster(assignment.generation, known));
                 }
+                let assignment = match assignment.received() {
+                    Ok(assignment) => assignment,
+                    Err(error) => return Some(format!("{error}; the previous assignment stays in effect")),
+                };
                 if self.session.assignments.send(assignment).await.is_err() {
                     return Some("the agent is stopping".into());
                 }

@@ -25,6 +25,10 @@ impl Scene {
     async fn new(ports: &str) -> Self {
         let authority = Authority::create().unwrap();
         let controller = Controller::start(&authority).await;
+        Self::with(authority, controller, ports)
+    }
+
+    fn with(authority: Authority, controller: Controller, ports: &str) -> Self {
         let bundle = controller.put(bundle::server());
         let mut host = Host::new(&authority, &[controller.address], RuntimeChoice::Process, ports);
         let engine = FakeRuntime::new([127, 0, 0, 1].into());
@@ -173,13 +177,33 @@ async fn a_servo_starts_when_the_one_that_it_replaces_has_ended() {
     scene.controller.assign(vec![scene.servo(1)], vec![]);
     scene.controller.until_servo(1, "ready").await;
     let mut new = scene.servo(2);
-    new.env.insert(ServoSpec::REPLACES.into(), "s1".into());
+    new.replaces = Some(ServoId(1));
     scene.controller.assign(vec![scene.servo(1), new.clone()], vec![]);
     scene.controller.until_servo(2, "prepared").await;
     let old = ServoSpec { desired: Desired::Stop, ..scene.servo(1) };
     scene.controller.assign(vec![old, new], vec![]);
     scene.controller.until_servo(2, "ready").await;
     assert_eq!(scene.engine.calls(), ["start s1", "prepare s2", "stop s1", "remove s1", "start s2"]);
+}
+
+#[tokio::test]
+async fn instructions_of_a_released_controller_are_followed_and_an_unreadable_one_changes_nothing() {
+    let authority = Authority::create().unwrap();
+    let controller = Controller::start_first_release(&authority).await;
+    let scene = Scene::with(authority, controller, "21510-21519");
+    let new = ServoSpec { replaces: Some(ServoId(1)), ..scene.servo(2) };
+    scene.controller.assign(vec![scene.servo(1)], vec![]);
+    scene.controller.until_servo(1, "ready").await;
+    scene.controller.assign(vec![scene.servo(1), new], vec![]);
+    scene.controller.until_servo(2, "prepared").await;
+
+    let mut broken = scene.servo(3);
+    broken.env.insert("PONTOON_VOLUMES".into(), "{\"/data\":".into());
+    let hellos = || scene.controller.heard(|heard| heard.hellos.len());
+    let before = hellos();
+    scene.controller.assign(vec![broken], vec![]);
+    until("two more sessions", || if hellos() >= before + 2 { Ok(()) } else { Err("no hello".into()) }).await;
+    assert_eq!(scene.engine.calls(), ["start s1", "prepare s2"]);
 }
 
 #[tokio::test]
@@ -260,11 +284,9 @@ async fn a_one_off_runs_only_once_even_if_its_container_is_removed() {
 #[tokio::test]
 async fn a_servo_without_a_health_check_is_ready_only_after_its_minimum_uptime() {
     let scene = Scene::new("21390-21399").await;
-    let worker = |id, millis: &str| {
-        let env = [(ServoSpec::MIN_UPTIME.to_owned(), millis.to_owned())].into();
-        ServoSpec { listens: false, env, ..scene.servo(id) }
-    };
-    scene.controller.assign(vec![worker(1, "600000"), worker(2, "200")], vec![]);
+    let worker =
+        |id, millis| ServoSpec { listens: false, min_uptime: Some(Duration::from_millis(millis)), ..scene.servo(id) };
+    scene.controller.assign(vec![worker(1, 600_000), worker(2, 200)], vec![]);
     scene.controller.until_servo(2, "ready").await;
     until("both are started", || if scene.engine.calls().len() == 2 { Ok(()) } else { Err("not yet".into()) }).await;
     scene.engine.crash(ServoId(1), 127);
@@ -481,7 +503,8 @@ async fn an_older_assignment_is_ignored() {
     scene.controller.assign(vec![], vec![]);
     scene.controller.assign(vec![scene.servo(1)], vec![]);
     scene.controller.until_servo(1, "ready").await;
-    let old = Assignment { host: HostName::new("h1").unwrap(), generation: 1, servos: vec![], builds: vec![] };
+    let old =
+        Assignment { host: HostName::new("h1").unwrap(), generation: 1, servos: vec![], builds: vec![], level: 0 };
     scene.controller.send(AgentDirective::Assignment(old));
     scene.controller.assign(vec![scene.servo(1), scene.servo(2)], vec![]);
     scene.controller.until_servo(2, "ready").await;
@@ -495,7 +518,7 @@ async fn controllers_of_former_clusters_are_ignored_even_after_a_restart() {
     let (restored, lagging) = (beginning_of(1, now(86_400)), beginning_of(1, now(86_400)) - 1_000);
     let assign = |generation, servos| {
         let host = HostName::new("h1").unwrap();
-        AgentDirective::Assignment(Assignment { host, generation, servos, builds: vec![] })
+        AgentDirective::Assignment(Assignment { host, generation, servos, builds: vec![], level: NEWEST_LEVEL })
     };
     let authority = Authority::create().unwrap();
     let (former, current) = (Controller::start(&authority).await, Controller::start(&authority).await);
@@ -562,12 +585,12 @@ async fn a_servo_that_returns_errors_is_ready_but_reported_as_unhealthy() {
     let with_http_check = |id, command: &str| {
         let mut spec = scene.servo(id);
         spec.command = command.into();
-        spec.env.insert(ServoSpec::DOMAIN.into(), "shop.localhost".into());
+        spec.check_host = Some("shop.localhost".into());
         spec.health.timeout = Duration::from_millis(100);
         spec
     };
     // Controllers of the first release do not send a domain. Then a TCP connection is sufficient.
-    let with_tcp_check = ServoSpec { env: Default::default(), ..with_http_check(3, "errs") };
+    let with_tcp_check = ServoSpec { check_host: None, ..with_http_check(3, "errs") };
     scene.controller.assign(vec![with_http_check(1, "serve"), with_http_check(2, "errs"), with_tcp_check], vec![]);
     scene.controller.until_servo(1, "ready").await;
     scene.controller.until_servo(3, "ready").await;

@@ -311,13 +311,9 @@ async fn twenty_servos_of_one_bundle_start() {
 
 pub fn build(id: u64, source: BlobRef, language: Language, timeout: Duration) -> BuildSpec {
     BuildSpec {
-        id: BuildId(id),
-        app: AppName::new("guestbook").unwrap(),
-        source,
-        language,
         env: [("BUILD_NAME".to_owned(), "pontoon".to_owned())].into(),
         size: Size { memory: MemoryBytes::mib(512), cpu: CpuMillis(2000) },
-        timeout,
+        ..BuildSpec::new(BuildId(id), AppName::new("guestbook").unwrap(), source, language, timeout)
     }
 }
 
@@ -362,7 +358,7 @@ async fn a_python_app_with_a_requirement_is_built() {
         ("app.py", "import itsdangerous; print('has', itsdangerous.__name__)\n"),
     ]));
     let mut spec = build(1, source, Language::Python, Duration::from_secs(120));
-    spec.env.insert(Runtime::VARIABLE.into(), PYTHON.into());
+    spec.runtime = Some(Runtime::new(PYTHON, &[]));
     scene.controller.assign(vec![], vec![spec]);
     let outcome = scene.controller.until_build(1).await;
     let BuildOutcome::Succeeded { bundle } = outcome else { panic!("{outcome:?}") };

@@ -41,16 +41,16 @@ CMD ["server.pl"]
 
 fn image_build(id: u64, source: BlobRef, runtime: &str) -> BuildSpec {
     let mut spec = build(id, source, Language::Procfile, Duration::from_secs(300));
-    spec.env.insert(Runtime::VARIABLE.into(), runtime.into());
+    spec.runtime = Some(Runtime::new(runtime, &[]));
     if runtime == "dockerfile" {
-        spec.env.insert(Runtime::DOCKERFILE.into(), "Dockerfile".into());
+        spec.dockerfile = Some("Dockerfile".into());
     }
     spec
 }
 
 fn image_servo(id: u64, bundle: BlobRef, command: &str) -> ServoSpec {
-    let env = [(Runtime::VARIABLE.to_owned(), "dockerfile".to_owned())].into();
-    ServoSpec { language: Language::Procfile, env, ..servo(id, bundle, command) }
+    let (env, runtime) = (Default::default(), Some(Runtime::new("dockerfile", &[])));
+    ServoSpec { language: Language::Procfile, env, runtime, ..servo(id, bundle, command) }
 }
 
 fn one_off(id: u64, bundle: BlobRef, command: &str) -> ServoSpec {

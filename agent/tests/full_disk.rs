@@ -49,7 +49,7 @@ async fn a_servo_that_writes_more_than_its_app_allows_gets_a_new_container() {
     host.start_with(Arc::new(engine.clone()));
     let mut servos: Vec<_> = (1..=3).map(|id| servo(id, bundle, "serve")).collect();
     for (servo, limit) in servos.iter_mut().zip([MemoryBytes::mib(500), MemoryBytes::mib(500)]) {
-        servo.env.insert(ServoSpec::MAX_DISK.into(), limit.0.to_string());
+        servo.max_disk = Some(limit);
     }
     controller.assign(servos, vec![]);
     for id in 1..=3 {
@@ -81,7 +81,7 @@ async fn the_servo_that_has_written_the_most_gets_a_new_container() {
     let authority = Authority::create().unwrap();
     let controller = Controller::start(&authority).await;
     let bundle = controller.put(bundle::server());
-    let mut host = Host::new(&authority, &[controller.address], RuntimeChoice::Process, "21400-21409");
+    let mut host = Host::new(&authority, &[controller.address], RuntimeChoice::Process, "21520-21529");
     let engine = FakeRuntime::new([127, 0, 0, 1].into());
     engine.store_in(disk.path().to_owned());
     host.start_with(Arc::new(engine.clone()));

@@ -23,7 +23,8 @@ impl Scene {
             return None;
         }
         let authority = Authority::create().unwrap();
-        let controller = Controller::start(&authority).await;
+        // The other tests of the agent have a controller of this version.
+        let controller = Controller::start_first_release(&authority).await;
         let mut host = Host::new(&authority, &[controller.address], RuntimeChoice::Process, ports);
         host.start();
         Some(Self { controller, host })
@@ -159,15 +160,7 @@ async fn a_static_site_is_served() {
 }
 
 fn build(id: u64, source: BlobRef, language: Language) -> BuildSpec {
-    BuildSpec {
-        id: BuildId(id),
-        app: AppName::new("guestbook").unwrap(),
-        source,
-        language,
-        env: Default::default(),
-        size: Size::default(),
-        timeout: Duration::from_secs(60),
-    }
+    BuildSpec::new(BuildId(id), AppName::new("guestbook").unwrap(), source, language, Duration::from_secs(60))
 }
 
 #[tokio::test]

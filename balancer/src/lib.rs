@@ -35,6 +35,8 @@ pub use error::BalancerError;
 pub use handover::{HandoverError, ReloadError, Respawn, reload};
 pub use proxy::client::trusted::TrustedProxies;
 
+pontoon_model::kinds!(Balancer);
+
 use pontoon_kit::CancellationToken;
 
 /// Runs a balancer until `shutdown`, until another process has taken over, or until the balancer was revoked, which is

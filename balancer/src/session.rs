@@ -11,14 +11,12 @@ use pontoon_model::{BalancerName, Reach, SiteName};
 use pontoon_proto::services::balancers_client::BalancersClient;
 use pontoon_proto::{
     BalancerAck, BalancerDirective, BalancerHello, BalancerMessage, KnownControllers, MAX_MESSAGE_BYTES, REPORT_EVERY,
-    SourceReport, known,
+    SourceReport, legacy, session,
 };
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::sync::watch;
 use tokio::time::{self, Instant, MissedTickBehavior};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::metadata::MetadataValue;
-use tonic::{Request, Streaming};
+use tonic::Streaming;
 
 use crate::handover::Progress;
 use crate::proxy::ports::PortStatuses;
@@ -183,23 +181,21 @@ impl Session {
             site: self.site.clone(),
             listen: current(self.listen),
             have: self.table.complete_version(),
+            version: Some(pontoon_model::VERSION.to_owned()),
+            reach,
         };
+        let (mut request, opening) = session::request(messages);
+        legacy::balancer_hello_to_headers(&hello, request.metadata_mut());
         outgoing.send(BalancerMessage::Hello(hello)).await.map_err(|_| Ended::Closed)?;
-        let mut request = Request::new(ReceiverStream::new(messages));
-        request.metadata_mut().insert(known::READS, MetadataValue::from_static(known::ALL));
-        let version = MetadataValue::from_static(pontoon_model::VERSION);
-        request.metadata_mut().insert(known::VERSION, version);
-        if let Some(reach) = reach.and_then(|reach| MetadataValue::try_from(reach.to_string()).ok()) {
-            request.metadata_mut().insert(known::PEER, reach);
-        }
         let opened = time::timeout(OPEN_TIMEOUT, client.session(request)).await;
         let opened = opened.map_err(|_| Ended::Slow)??;
-        let reads = |what| known::reads(opened.metadata(), what);
+        opening.answered(opened.metadata());
+        let reads = |what| legacy::reads(opened.metadata(), what);
         let reads = Reads {
-            requests: reads(known::REQUESTS),
-            busy: reads(known::BUSY),
-            sources: reads(known::SOURCES),
-            wake: reads(known::WAKE),
+            requests: reads(legacy::REQUESTS),
+            busy: reads(legacy::BUSY),
+            sources: reads(legacy::SOURCES),
+            wake: reads(legacy::WAKE),
         };
         Ok(OpenSession { outgoing, incoming: opened.into_inner(), reads })
     }

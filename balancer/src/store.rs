@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use pontoon_kit::{CancellationToken, SealKey, file};
-use pontoon_model::wire::{self, Envelope, Wire, WireError};
+use pontoon_model::wire;
+use pontoon_model::wire::{Envelope, Wire, WireError};
 use pontoon_model::{EdgeEntry, EdgeTable, Route, RouteVersion};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -45,44 +45,41 @@ const WRITE_BUFFER_BYTES: usize = 64 * 1024;
 /// Pause after a failed write (disk full).
 const RETRY: Duration = Duration::from_secs(5);
 
+#[wire(kind = 800, level = 1)]
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Header {
     version: RouteVersion,
     routes: u64,
 }
 
-/// A row of the file: the layout of [`Route`] at the time of kind 801, version 1.
-const ROUTE_KIND: u16 = 801;
-const ROUTE_VERSION: u16 = 1;
+/// A row of the file.
+#[wire(kind = 801, level = 1)]
+#[derive(Debug, Serialize, Deserialize)]
+struct RouteRow(Route);
 
 /// Begins the file with the [`EdgeTable`].
+#[wire(kind = 802, level = 1)]
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct EdgeHeader {
     version: RouteVersion,
     entries: u64,
 }
 
-/// A row of that file before entries were sealed.
-const ENTRY_KIND: u16 = 803;
-const ENTRY_VERSION: u16 = 1;
+/// A row of that file. Those of the first release were not sealed.
+#[wire(kind = 803, level = 1)]
+#[derive(Debug, Serialize, Deserialize)]
+struct EntryRow(Arc<EdgeEntry>);
 
 /// A sealed row, because some entries contain private keys of certificates.
+#[wire(kind = 804, level = 1, legacy_duplicate)]
 #[derive(Debug, Serialize, Deserialize)]
 struct SealedEntry {
     /// An envelope with an entry, sealed with the machine's own key.
     entry: Bytes,
 }
 
-const SEALED_KIND: u16 = 804;
-const SEALED_VERSION: u16 = 1;
-
 /// Context for sealing: an entry can be opened only as such.
 const SEAL_CONTEXT: &[u8] = b"edge";
-
-pontoon_model::wire! {
-    800, 1 => Header;
-    802, 1 => EdgeHeader;
-}
 
 #[derive(Debug, Clone)]
 pub(crate) struct Store {
@@ -201,7 +198,7 @@ impl Store {
             let header = Header { version: list.version, routes: list.len() as u64 };
             let mut bytes = wire::encode(&header).map_err(io::Error::other)?;
             for (at, route) in (1..).zip(list.routes()) {
-                bytes = wire::seal_after(bytes, ROUTE_KIND, ROUTE_VERSION, &route).map_err(io::Error::other)?;
+                bytes = wire::encode_after(bytes, &RouteRow(route)).map_err(io::Error::other)?;
                 file.write_all(&bytes)?;
                 bytes.clear();
                 if at % ROUTES_PER_PAUSE == 0 {
@@ -306,9 +303,9 @@ impl Store {
 fn encode_edge(table: &EdgeTable, key: &SealKey) -> Result<Vec<u8>, WireError> {
     let mut bytes = wire::encode(&EdgeHeader { version: table.version, entries: table.entries.len() as u64 })?;
     for entry in &table.entries {
-        let plain = wire::seal(ENTRY_KIND, ENTRY_VERSION, &**entry)?;
+        let plain = wire::encode(&EntryRow(entry.clone()))?;
         let sealed = SealedEntry { entry: key.seal(SEAL_CONTEXT, &plain).into() };
-        bytes = wire::seal_after(bytes, SEALED_KIND, SEALED_VERSION, &sealed)?;
+        bytes = wire::encode_after(bytes, &sealed)?;
     }
     Ok(bytes)
 }
@@ -317,17 +314,17 @@ fn decode_edge(bytes: &[u8], key: &SealKey) -> Result<EdgeTable, WireError> {
     let header: EdgeHeader = header_of(bytes)?;
     let (_, first) = Envelope::read(bytes)?;
     // Written before entries were sealed.
-    let is_plain = !first.is_empty() && Envelope::read(first)?.0.kind == ENTRY_KIND;
+    let is_plain = !first.is_empty() && Envelope::read(first)?.0.kind == EntryRow::KIND;
     let entries = if is_plain {
-        let rows = rows::<EdgeEntry>(bytes, ENTRY_KIND, ENTRY_VERSION)?;
-        rows.map(|row| row.map(Arc::new)).collect::<Result<Vec<_>, _>>()?
+        let rows = rows::<EntryRow>(bytes)?;
+        rows.map(|row| row.map(|row| row.0)).collect::<Result<Vec<_>, _>>()?
     } else {
         let open = |SealedEntry { entry }| {
             let opened = key.open(SEAL_CONTEXT, &entry);
             let opened = opened.map_err(|_| WireError::Malformed("it cannot be opened with the key in `tls_dir`"))?;
-            row(&opened, ENTRY_KIND, ENTRY_VERSION).map(|(entry, _)| Arc::new(entry))
+            row(&opened).map(|(EntryRow(entry), _)| entry)
         };
-        let rows = rows::<SealedEntry>(bytes, SEALED_KIND, SEALED_VERSION)?;
+        let rows = rows::<SealedEntry>(bytes)?;
         rows.map(|row| row.and_then(open)).collect::<Result<Vec<_>, _>>()?
     };
     if entries.len() as u64 != header.entries {
@@ -346,7 +343,7 @@ pub(crate) struct Stored {
 impl Stored {
     fn read(bytes: Vec<u8>) -> Result<Self, WireError> {
         let (header, mut routes) = (header_of::<Header>(&bytes)?, 0);
-        for route in rows::<Route>(&bytes, ROUTE_KIND, ROUTE_VERSION)? {
+        for route in rows::<RouteRow>(&bytes)? {
             route?;
             routes += 1;
         }
@@ -366,7 +363,7 @@ impl Stored {
 
     pub(crate) fn routes(&self) -> impl Iterator<Item = Route> {
         // All of them were decoded successfully before.
-        rows(&self.bytes, ROUTE_KIND, ROUTE_VERSION).into_iter().flatten().map_while(Result::ok)
+        rows::<RouteRow>(&self.bytes).into_iter().flatten().map_while(Result::ok).map(|row| row.0)
     }
 }
 
@@ -376,32 +373,22 @@ fn header_of<H: Wire>(bytes: &[u8]) -> Result<H, WireError> {
 }
 
 /// The rows after the header, all of one kind. Ends after the first invalid row.
-fn rows<R: DeserializeOwned>(
-    bytes: &[u8],
-    kind: u16,
-    version: u16,
-) -> Result<impl Iterator<Item = Result<R, WireError>>, WireError> {
+fn rows<R: Wire>(bytes: &[u8]) -> Result<impl Iterator<Item = Result<R, WireError>>, WireError> {
     let (_, mut rest) = Envelope::read(bytes)?;
     Ok(std::iter::from_fn(move || {
         if rest.is_empty() {
             return None;
         }
-        let row = row(rest, kind, version);
+        let row = row(rest);
         rest = row.as_ref().map_or(&[][..], |(_, after)| *after);
         Some(row.map(|(row, _)| row))
     }))
 }
 
 /// The first row, and the remaining bytes.
-fn row<R: DeserializeOwned>(bytes: &[u8], kind: u16, version: u16) -> Result<(R, &[u8]), WireError> {
+fn row<R: Wire>(bytes: &[u8]) -> Result<(R, &[u8]), WireError> {
     let (envelope, after) = Envelope::read(bytes)?;
-    if envelope.kind != kind {
-        return Err(WireError::WrongKind { expected: kind, found: envelope.kind });
-    }
-    if envelope.version != version {
-        return Err(WireError::TooNew { kind, version: envelope.version });
-    }
-    Ok((envelope.decode()?, after))
+    Ok((wire::decode_envelope(&envelope)?, after))
 }
 
 #[cfg(test)]

@@ -276,7 +276,10 @@ fn a_new_app_is_deleted_if_its_source_is_refused() {
     let output = controller.pontoon(source("name = \"guestbook\"").path(), &["deploy"]);
     assert_ended(&output, 1);
     let stderr = text(&output.stderr);
-    assert!(stderr.contains("removed the newly created app guestbook\nerror: a link leaves the tree: data\n"), "{stderr}");
+    assert!(
+        stderr.contains("removed the newly created app guestbook\nerror: a link leaves the tree: data\n"),
+        "{stderr}"
+    );
     assert_eq!(controller.requests().last().unwrap(), "DELETE /v1/apps/guestbook");
 }
 

@@ -11,7 +11,8 @@ use serde_json::Value;
 
 /// Our crates, each with those of our crates that it may use.
 const ARROWS: &[(&str, &[&str])] = &[
-    ("pontoon-model", &[]),
+    ("pontoon-macros", &[]),
+    ("pontoon-model", &["pontoon-macros"]),
     ("pontoon-kit", &[]),
     ("pontoon-terminal", &[]),
     ("pontoon-api", &["pontoon-model"]),

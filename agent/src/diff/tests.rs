@@ -88,7 +88,7 @@ fn the_backoff_doubles_up_to_a_minute() {
 #[test]
 fn a_servo_that_replaces_another_is_prepared_first_and_starts_when_that_one_has_ended() {
     let mut new = spec(2);
-    new.env.insert(ServoSpec::REPLACES.into(), "s1".into());
+    new.replaces = Some(ServoId(1));
     let with_old = |desired| assignment(vec![ServoSpec { desired, ..spec(1) }, new.clone()]);
     let (prepared, running) = (container(2, State::Prepared), container(1, State::Running));
     let (prepare, start) = (Action::Prepare(ServoId(2)), Action::Start(ServoId(2)));
@@ -112,7 +112,8 @@ fn a_servo_that_replaces_another_is_prepared_first_and_starts_when_that_one_has_
 #[test]
 fn a_servo_with_volumes_starts_only_after_its_predecessor_has_ended() {
     let mut new = spec(2);
-    ServoSpec::add_volumes(&mut new.env, &[("/data".into(), "shop/data.1".into())].into());
+    new.volumes =
+        [("/data".into(), pontoon_model::VolumeMount { folder: "shop/data.1".into(), must_exist: false })].into();
     let starts = |old: Option<Desired>, have: &[Container]| {
         // A deploy may rename the process type.
         let old = old.map(|desired| ServoSpec { desired, process: "former".parse().unwrap(), ..spec(1) });

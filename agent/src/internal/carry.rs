@@ -71,7 +71,7 @@ impl InFlight {
     /// How long its connections may delay the stop of a servo.
     pub(crate) fn limit(spec: &ServoSpec) -> Duration {
         match spec.desired {
-            Desired::Stop if spec.env.contains_key(ServoSpec::VOLUMES) => SHORT_DRAIN,
+            Desired::Stop if !spec.volumes.is_empty() => SHORT_DRAIN,
             Desired::Stop => spec.grace,
             _ => Duration::ZERO,
         }

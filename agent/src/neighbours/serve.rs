@@ -10,7 +10,7 @@ use pontoon_kit::{Credentials, Role, rpc, tls};
 use pontoon_model::{BlobRef, Digest, HostName, MemoryBytes};
 use pontoon_proto::blobs::PART_BYTES;
 use pontoon_proto::services::neighbours_server::{Neighbours, NeighboursServer};
-use pontoon_proto::{BlobPart, BlobRequest, MAX_MESSAGE_BYTES, Tunnel, TunnelAnswer, TunnelPart, known};
+use pontoon_proto::{BlobPart, BlobRequest, MAX_MESSAGE_BYTES, Tunnel, TunnelAnswer, TunnelPart, legacy};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -89,7 +89,7 @@ impl Server {
         host: &str,
         to: &mpsc::Sender<Result<BlobPart, Status>>,
     ) -> Result<(), Status> {
-        self.controllers.ask(digest, known::FOR_HOST, host).await.map_err(Status::permission_denied)?;
+        self.controllers.ask(digest, legacy::FOR_HOST, host).await.map_err(Status::permission_denied)?;
         let push = async |part| {
             let pushed = to.send_timeout(Ok(part), STALLED).await;
             pushed.map_err(|_| Status::cancelled("the other host does not read it any more"))

@@ -375,7 +375,7 @@ impl Reconciler {
     /// Measures what servos have written if one has a limit: it costs the runtime a look at every file.
     fn measure_written(&mut self) {
         let servos = self.journal.memory().assignment.iter().flat_map(|assignment| &assignment.servos);
-        if !self.measuring && servos.filter(|spec| spec.desired.is_run()).any(|spec| spec.max_disk().is_some()) {
+        if !self.measuring && servos.filter(|spec| spec.desired.is_run()).any(|spec| spec.max_disk.is_some()) {
             self.measuring = true;
             self.tasks.measure_written();
         }
@@ -384,7 +384,7 @@ impl Reconciler {
     fn limit_written(&mut self, written: &[(ServoId, MemoryBytes)]) {
         self.measuring = false;
         for (servo, bytes) in written {
-            if let Some(limit) = self.spec(*servo).and_then(ServoSpec::max_disk).filter(|limit| bytes > limit) {
+            if let Some(limit) = self.spec(*servo).and_then(|spec| spec.max_disk).filter(|limit| bytes > limit) {
                 self.replace_writer(*servo, *bytes, &format!("as [limits] disk of pontoon.toml allows {limit}"));
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use pontoon_model::{Exit, MemoryBytes, ServoId, ServoSpec, ServoStatus, Timestamp};
+use pontoon_model::{Exit, MemoryBytes, ServoId, ServoStatus, Timestamp};
 
 use super::tasks::{StartFailure, StartSlot};
 use super::track::{self, Phase, Track};
@@ -73,11 +73,11 @@ impl Reconciler {
         let found = found.iter().find(|found| found.servo == servo)?;
         let spec = self.spec(servo);
         let listens = spec.map_or(found.published.is_some(), |spec| spec.listens);
-        let line = spec.and_then(|spec| spec.env.get(ServoSpec::HEALTH_COMMAND)).cloned();
+        let line = spec.and_then(|spec| spec.health_command.clone());
         let command = line.map(|line| HealthCommand { runtime: self.tasks.runtime.clone(), servo, line });
         let address = found.probe.filter(|_| listens || command.is_some())?;
         let path = spec.and_then(|spec| spec.health.path.clone());
-        let host = spec.and_then(|spec| spec.check_host()).map(str::to_owned);
+        let host = spec.and_then(|spec| spec.check_host.clone());
         Some(Check { address, path, host, command })
     }
 
@@ -87,7 +87,7 @@ impl Reconciler {
         let timeout = self.spec(servo).map(|spec| spec.health.timeout).unwrap_or_default();
         let listens = self.spec(servo).map_or(found.published.is_some(), |spec| spec.listens);
         // A servo that this run of the agent did not start (it has no slot) has been running for a while.
-        let min_uptime = self.spec(servo).and_then(ServoSpec::min_uptime).filter(|_| slot.is_some());
+        let min_uptime = self.spec(servo).and_then(|spec| spec.min_uptime).filter(|_| slot.is_some());
         let Some(track) = self.tracks.get_mut(&servo) else { return };
         match check {
             Some(check) => {

@@ -8,11 +8,11 @@ use std::sync::{Arc, Mutex};
 use futures_util::{Stream, StreamExt};
 use pontoon_kit::{Authority, Credentials, KeyId, Role, Trust, rpc, tls};
 use pontoon_model::*;
+use pontoon_proto::legacy;
 use pontoon_proto::services::agents_server::{Agents, AgentsServer};
 use pontoon_proto::*;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::task::JoinHandle;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::until;
@@ -43,6 +43,8 @@ pub struct Heard {
 
 #[derive(Clone)]
 struct Service {
+    /// Whether it is of the first release, which names no level and reads no optional messages.
+    is_first_release: bool,
     heard: Arc<Mutex<Heard>>,
     assignment: watch::Sender<Option<Assignment>>,
     directives: broadcast::Sender<AgentDirective>,
@@ -57,8 +59,17 @@ pub struct Controller {
 
 impl Controller {
     pub async fn start(authority: &Authority) -> Self {
+        Self::start_as(authority, false).await
+    }
+
+    pub async fn start_first_release(authority: &Authority) -> Self {
+        Self::start_as(authority, true).await
+    }
+
+    async fn start_as(authority: &Authority, is_first_release: bool) -> Self {
         let credentials = Credentials::new(authority.issue(Role::Controller, "c1").unwrap()).unwrap();
         let service = Service {
+            is_first_release,
             heard: Arc::default(),
             assignment: watch::Sender::new(None),
             directives: broadcast::Sender::new(16),
@@ -92,7 +103,9 @@ impl Controller {
     pub fn assign(&self, servos: Vec<ServoSpec>, builds: Vec<BuildSpec>) {
         self.service.assignment.send_modify(|assignment| {
             let generation = assignment.as_ref().map_or(1, |old| old.generation + 1);
-            *assignment = Some(Assignment { host: HostName::new("h1").unwrap(), generation, servos, builds });
+            let host = HostName::new("h1").unwrap();
+            let level = if self.service.is_first_release { 3 } else { NEWEST_LEVEL };
+            *assignment = Some(Assignment { host, generation, servos, builds, level }.for_level(level).unwrap());
         });
     }
 
@@ -180,15 +193,16 @@ impl Agents for Service {
         request: Request<Streaming<AgentMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let peer = rpc::caller(&request, Role::Agent)?;
-        let blobs_at =
-            request.metadata().get(known::BLOBS_AT).map(|address| address.to_str().unwrap().parse().unwrap());
-        self.heard.lock().unwrap().blobs_at = blobs_at;
+        let level = session::level_of(request.metadata());
         let mut messages = request.into_inner();
         let (sender, receiver) = mpsc::channel(16);
         let service = self.clone();
         let (mut assignments, mut directives) = (self.assignment.subscribe(), self.directives.subscribe());
         assignments.mark_changed();
         tokio::spawn(async move {
+            // As a real controller, it sends nothing before the hello.
+            let Ok(Some(hello)) = messages.message().await else { return };
+            service.hear(hello, &peer.id);
             loop {
                 tokio::select! {
                     message = messages.message() => match message {
@@ -211,7 +225,11 @@ impl Agents for Service {
                 }
             }
         });
-        Ok(Response::new(ReceiverStream::new(receiver).boxed()))
+        let mut response = session::response(receiver, level);
+        if self.is_first_release {
+            response.metadata_mut().clear();
+        }
+        Ok(response)
     }
 
     async fn get_blob(&self, request: Request<BlobRequest>) -> Result<Response<Self::GetBlobStream>, Status> {
@@ -221,13 +239,13 @@ impl Agents for Service {
             answer.metadata_mut().insert(header, value.parse().unwrap());
             Ok(answer)
         };
-        if headers.contains_key(known::NEIGHBOURS) {
+        if headers.contains_key(legacy::NEIGHBOURS) {
             let addresses = self.heard.lock().unwrap().neighbours.iter().map(SocketAddr::to_string).collect::<Vec<_>>();
-            return answer(known::NEIGHBOURS, &addresses.join(","));
+            return answer(legacy::NEIGHBOURS, &addresses.join(","));
         }
-        if let Some(host) = headers.get(known::FOR_HOST).map(|host| host.to_str().unwrap()) {
+        if let Some(host) = headers.get(legacy::FOR_HOST).map(|host| host.to_str().unwrap()) {
             return match self.heard.lock().unwrap().trusted.contains(host) {
-                true => answer(known::FOR_HOST, host),
+                true => answer(legacy::FOR_HOST, host),
                 false => Err(Status::permission_denied("it needs no such blob")),
             };
         }
@@ -283,9 +301,15 @@ impl Agents for Service {
 
 impl Service {
     fn hear(&self, message: AgentMessage, peer: &str) {
+        if self.is_first_release {
+            use AgentMessage::{BuildEnded, OpenPorts, Usage};
+            let is_optional = matches!(message, OpenPorts { .. } | BuildEnded { .. } | Usage { .. });
+            assert!(!is_optional && wire::level_of(&message) == 1, "this controller does not say that it reads it");
+        }
         let mut heard = self.heard.lock().unwrap();
         match message {
             AgentMessage::Hello(hello) => {
+                heard.blobs_at = hello.facts.blobs_at;
                 assert_eq!(hello.host.as_str(), peer);
                 heard.hellos.push(hello);
             }
@@ -296,12 +320,10 @@ impl Service {
                     heard.reports.push(report);
                 }
             }
-            AgentMessage::Build(report) => {
+            AgentMessage::Build(report) | AgentMessage::BuildEnded { report, .. } => {
                 heard.builds.insert(report.build, report.outcome);
             }
-            AgentMessage::OpenPorts { .. } | AgentMessage::BuildEnded { .. } | AgentMessage::Usage { .. } => {
-                panic!("this controller does not say that it reads it")
-            }
+            AgentMessage::OpenPorts { .. } | AgentMessage::Usage { .. } => {}
         }
     }
 }

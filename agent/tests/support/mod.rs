@@ -116,24 +116,11 @@ pub const PYTHON: &str = "python-3.13";
 /// A servo that runs `bundle` and listens on a port.
 pub fn servo(id: u64, bundle: BlobRef, command: &str) -> ServoSpec {
     ServoSpec {
-        id: ServoId(id),
-        app: AppName::new("guestbook").unwrap(),
-        process: ProcessName::new("web").unwrap(),
-        release: ReleaseNumber(1),
-        deployment: DeploymentId(1),
         language: Language::Python,
-        bundle,
-        command: command.into(),
-        env: [
-            ("GREETING".to_owned(), "hello".to_owned()),
-            (pontoon_model::Runtime::VARIABLE.to_owned(), PYTHON.to_owned()),
-        ]
-        .into(),
+        env: [("GREETING".to_owned(), "hello".to_owned())].into(),
+        runtime: Some(pontoon_model::Runtime::new(PYTHON, &[])),
         size: Size { memory: MemoryBytes::mib(128), cpu: CpuMillis(1000) },
-        health: HealthCheck::default(),
-        listens: true,
-        one_off: false,
-        desired: Desired::Run,
         grace: Duration::from_secs(3),
+        ..ServoSpec::new(ServoId(id), AppName::new("guestbook").unwrap(), bundle, command)
     }
 }

@@ -1,11 +1,12 @@
 //! Messages between two processes of one balancer. They may be of different versions, so new variants must be added at
 //! the end.
 
-use pontoon_model::BalancerName;
+use pontoon_model::{BalancerName, wire};
 use pontoon_proto::BalancerAck;
 use serde::{Deserialize, Serialize};
 
 /// From a process that takes over, or from `balancer reload`.
+#[wire(kind = 804, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum HandoverRequest {
     /// Asks for the listening sockets.
@@ -28,6 +29,7 @@ pub(super) enum HandoverRequest {
 }
 
 /// From the running process.
+#[wire(kind = 805, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum HandoverReply {
     /// File descriptors, which are sent along with the message.
@@ -67,11 +69,6 @@ pub(crate) enum Purpose {
     Peer,
     /// Listening socket of a TCP port.
     Port,
-}
-
-pontoon_model::wire! {
-    804, 1 => HandoverRequest;
-    805, 1 => HandoverReply;
 }
 
 #[cfg(test)]

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::vote::{RaftLeaderId, RaftVote};
 use pontoon_model::ControllerName;
-use pontoon_model::wire::{self, Wire, WireError};
+use pontoon_model::wire;
+use pontoon_model::wire::{Wire, WireError};
 use serde::{Deserialize, Serialize};
 
 use super::types::{Entry, EntryBytes, LogId, Membership, Peer, SnapshotMeta, StoredMembership, TypeConfig, Vote};
@@ -16,6 +17,7 @@ type LeaderId = openraft::type_config::alias::LeaderIdOf<TypeConfig>;
 type CommittedLeaderId = openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>;
 
 /// A vote: the candidate, the term, and whether a quorum granted it.
+#[wire(kind = 602, level = 1)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct VoteRecord {
     term: u64,
@@ -43,6 +45,7 @@ impl From<VoteRecord> for Vote {
 }
 
 /// Position of an entry in the log.
+#[wire(kind = 603, level = 1)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LogIdRecord {
     term: u64,
@@ -149,6 +152,7 @@ enum PayloadRecord {
 }
 
 /// A log entry; stored and sent in the same bytes.
+#[wire(kind = 607, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct EntryRecord {
     id: LogIdRecord,
@@ -157,12 +161,6 @@ struct EntryRecord {
 
 // The controllers' Raft has the kinds 600–649. Those of the log store's files and of the messages are declared next to
 // them.
-pontoon_model::wire! {
-    602, 1 => VoteRecord;
-    603, 1 => LogIdRecord;
-    607, 1 => EntryRecord;
-}
-
 pub(super) fn encode_entry(entry: &Entry) -> Result<Vec<u8>, WireError> {
     let payload = match &entry.payload {
         EntryPayload::Blank => PayloadRecord::Blank,

@@ -62,3 +62,5 @@ pub use self::state_machine::StateFeed;
 pub use self::store_contents::{At, StoreContents, read_store, start_new_cluster};
 pub use self::survivors::{Survivors, find_survivors};
 pub use self::timing::TimingNow;
+
+pontoon_model::kinds!(Consensus);

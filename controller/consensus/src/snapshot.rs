@@ -13,7 +13,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use pontoon_core::State;
-use pontoon_model::wire::{self, Envelope, HEADER_LEN, MAX_PAYLOAD, WireError};
+use pontoon_model::wire;
+use pontoon_model::wire::{Envelope, HEADER_LEN, MAX_PAYLOAD, WireError};
 use rand::Rng;
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +36,7 @@ const PAUSE_FACTOR: u32 = 2;
 const MAX_PAUSE: Duration = Duration::from_millis(200);
 
 /// The first record.
+#[wire(kind = 610, level = 1)]
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct SnapshotHeader {
     /// Random number of the file: parts of two files are never combined, even if they cover the same entries.
@@ -43,14 +45,10 @@ struct SnapshotHeader {
 }
 
 /// The last record: a file without it was cut short.
+#[wire(kind = 611, level = 1)]
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct SnapshotEnd {
     rows: u64,
-}
-
-pontoon_model::wire! {
-    610, 1 => SnapshotHeader;
-    611, 1 => SnapshotEnd;
 }
 
 /// Why a snapshot cannot be written, read or installed.

@@ -1,6 +1,7 @@
 //! Log entries (batches of commands) and the outcome of each command.
 
-use pontoon_model::wire::{self, Envelope, WireError};
+use pontoon_model::wire;
+use pontoon_model::wire::{Envelope, Wire, WireError};
 use pontoon_model::{BuildId, DeploymentId, IdempotencyKey, ReleaseNumber, ServoId, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -43,14 +44,11 @@ pub struct Entry {
     pub commands: Vec<KeyedCommand>,
 }
 
+#[wire(kind = 199, level = 1, legacy_duplicate)]
 #[derive(Serialize, Deserialize)]
 struct EntryHeader {
     time: Timestamp,
     commands: u32,
-}
-
-pontoon_model::wire! {
-    199, 1 => EntryHeader;
 }
 
 impl Entry {
@@ -72,10 +70,10 @@ impl Entry {
 
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let (envelope, mut rest) = Envelope::read(bytes)?;
-        if (envelope.kind, envelope.version) != (199, 1) {
+        if envelope.kind != EntryHeader::KIND {
             return Err(WireError::TooNew { kind: envelope.kind, version: envelope.version });
         }
-        let header: EntryHeader = envelope.decode()?;
+        let header: EntryHeader = wire::decode_envelope(&envelope)?;
         // Not with_capacity: a damaged header could claim any count.
         let mut commands = Vec::new();
         for _ in 0..header.commands {
@@ -178,16 +176,15 @@ impl Rejected {
     }
 }
 
+#[wire(kind = 198, level = 1, legacy_duplicate)]
+#[derive(Serialize, Deserialize)]
+struct OutcomeRecord(Outcome);
+
 /// Encodes an outcome in an envelope.
 pub fn encode_outcome(outcome: &Outcome) -> Result<Vec<u8>, WireError> {
-    wire::seal(198, 1, outcome)
+    wire::encode(&OutcomeRecord(outcome.clone()))
 }
 
 pub fn decode_outcome(bytes: &[u8]) -> Result<Outcome, WireError> {
-    let (envelope, rest) = Envelope::read(bytes)?;
-    match (envelope.kind, envelope.version, rest) {
-        (198, 1, []) => envelope.decode(),
-        (198, 1, _) => Err(WireError::Malformed("bytes after its end")),
-        (kind, version, _) => Err(WireError::TooNew { kind, version }),
-    }
+    wire::decode(bytes).map(|OutcomeRecord(outcome)| outcome)
 }

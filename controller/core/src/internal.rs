@@ -10,13 +10,13 @@ use pontoon_model::{
 use crate::State;
 
 /// Gives a servo of `release` the names of its app's links and of its own process types.
-pub(crate) fn add_names(state: &State, release: &Release, env: &mut BTreeMap<String, String>) {
+pub(crate) fn add_names(state: &State, release: &Release, spec: &mut ServoSpec) {
     let mut names: Vec<String> = state.links_of(&release.app).map(|(name, _)| name.clone()).collect();
     let own = release.processes.keys().filter(|process| !names.iter().any(|name| name == process.as_str()));
     names.extend(own.map(own_name).collect::<Vec<_>>());
-    env.insert(ServoSpec::NAMES.to_owned(), names.join(","));
+    spec.names = names;
     if let Some((name, _)) = state.links_of(&release.app).find(|(_, link)| link.standby) {
-        env.insert(ServiceSettings::PRIMARY.to_owned(), format!("{name}{}", Link::SUFFIX));
+        spec.env.insert(ServiceSettings::PRIMARY.to_owned(), format!("{name}{}", Link::SUFFIX));
     }
 }
 

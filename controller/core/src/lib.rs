@@ -32,3 +32,5 @@ pub use entry::{Entry, KeyedCommand, Outcome, Rejected, RejectedKind, Reply, dec
 pub use observed::{BalancerStatus, HostHeartbeat, Observed};
 pub use plan::{Op, Plan, PlanInput, plan};
 pub use state::{Acme, Change, Edge, Firewall, FirstIdRow, Row, RowKey, Settings, State, Trust};
+
+pontoon_model::kinds!(Core);

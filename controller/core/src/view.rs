@@ -7,8 +7,8 @@ use std::time::Duration;
 use pontoon_model::{
     App, AppName, Assignment, Build, BuildSpec, CpuMillis, Digest, EdgeEntry, EdgeKey, EdgeTable, HealthCheck, Host,
     HostName, HostState, Location, MemoryBytes, Phase, PortRow, ProcessName, Release, ReleaseNumber, Route, RouteServo,
-    RouteTable, Runtime, Secret, SecretPlace, ServiceSettings, Servo, ServoSpec, SideRelease, Size, VolumesRow,
-    side_release,
+    RouteTable, Runtime, Secret, SecretPlace, ServiceSettings, Servo, ServoId, ServoSpec, SideRelease, Size,
+    VolumeMount, VolumesRow, side_release,
 };
 
 use crate::level::{self, CAREFUL_DEPLOYS};
@@ -47,7 +47,8 @@ pub fn assignment<E>(
     for (host, build) in host.into_iter().flat_map(|host| state.builds_on(name).map(move |build| (host, build))) {
         builds.push(build_spec(state, host, build, &mut open)?);
     }
-    Ok(Assignment { host: name.clone(), generation: host.map_or(0, |host| host.generation), servos, builds })
+    let generation = host.map_or(0, |host| host.generation);
+    Ok(Assignment { host: name.clone(), generation, servos, builds, level: state.feature_level() })
 }
 
 /// Whether host `name` needs a blob: the bundle of one of its servos, a part of that, or the source of one of its builds.
@@ -82,7 +83,7 @@ fn servo_spec<E>(
         },
     };
     let mut env = opened(&servo.app, &release.env, open)?;
-    ServoSpec::move_to_files(&mut env, &release.settings.files);
+    let files = move_to_files(&mut env, &release.settings.files);
     for (key, value) in [
         ("PONTOON_APP", servo.app.to_string()),
         ("PONTOON_RELEASE", servo.release.to_string()),
@@ -93,44 +94,16 @@ fn servo_spec<E>(
     ] {
         env.insert(key.to_owned(), value);
     }
-    if state.feature_level() >= CAREFUL_DEPLOYS && !release.settings.tcp_check {
-        env.insert(ServoSpec::DOMAIN.to_owned(), own_host(state, &servo.app));
-    }
-    if let Some(Phase::InPlace { old, new }) = state.deployment(servo.deployment).map(|row| &row.phase)
-        && *new == servo.id
-        && state.servo(*old).is_some()
-    {
-        env.insert(ServoSpec::REPLACES.to_owned(), old.to_string());
-    }
-    if let Some(signal) = release.settings.stop_signals.get(servo.process.as_str()) {
-        env.insert(ServoSpec::STOP_SIGNAL.to_owned(), signal.clone());
-    }
-    add_volumes(state, release, servo, &mut env);
-    if host.facts.privileged {
-        internal::add_names(state, release, &mut env);
-    }
+    let domain =
+        (state.feature_level() >= CAREFUL_DEPLOYS && !release.settings.tcp_check).then(|| own_host(state, &servo.app));
+    env.extend(domain.clone().map(|domain| (ServoSpec::DOMAIN.to_owned(), domain)));
     let is_main = servo.one_off.is_none() && release.main_process() == Some(&servo.process);
-    if let Some(command) = release.settings.health_command.as_ref().filter(|_| is_main) {
-        env.insert(ServoSpec::HEALTH_COMMAND.to_owned(), command.clone());
-    }
     let is_unchecked = servo.one_off.is_none() && !release.has_health_check(&servo.process);
-    if is_unchecked && state.feature_level() >= level::MIN_UPTIME {
-        env.insert(ServoSpec::MIN_UPTIME.to_owned(), MIN_UPTIME.as_millis().to_string());
-    }
-    if let Some(tasks) = release.settings.max_tasks {
-        env.insert(ServoSpec::MAX_TASKS.to_owned(), tasks.to_string());
-    }
-    if let Some(MemoryBytes(bytes)) = release.settings.max_disk {
-        env.insert(ServoSpec::MAX_DISK.to_owned(), bytes.to_string());
-    }
-    if let Some(runtime) = &release.settings.runtime {
-        env.insert(Runtime::VARIABLE.to_owned(), runtime.to_string());
-    }
     let tcp = servo.process.is_tcp();
     // A process that does not speak HTTP cannot answer a GET.
     let path = release.health.path.clone().filter(|_| !tcp);
     let health = HealthCheck { path, ..release.health.clone() };
-    Ok(Some(ServoSpec {
+    let mut spec = ServoSpec {
         id: servo.id,
         app: servo.app.clone(),
         process: servo.process.clone(),
@@ -146,11 +119,42 @@ fn servo_spec<E>(
         one_off: servo.one_off.is_some(),
         desired: servo.desired,
         grace: STOP_GRACE,
-    }))
+        runtime: release.settings.runtime.clone(),
+        check_host: domain.filter(|_| servo.process == ProcessName::web()),
+        health_command: release.settings.health_command.clone().filter(|_| is_main),
+        min_uptime: (is_unchecked && state.feature_level() >= level::MIN_UPTIME).then_some(MIN_UPTIME),
+        stop_signal: release.settings.stop_signals.get(servo.process.as_str()).cloned(),
+        replaces: replaced_by(state, servo),
+        max_tasks: release.settings.max_tasks,
+        max_disk: release.settings.max_disk,
+        files,
+        volumes: BTreeMap::new(),
+        names: Vec::new(),
+    };
+    add_volumes(state, release, servo, &mut spec);
+    if host.facts.privileged {
+        internal::add_names(state, release, &mut spec);
+    }
+    Ok(Some(spec))
+}
+
+/// Takes variables out of an environment, and returns their values by path; `files` has the variable for each path.
+fn move_to_files(env: &mut BTreeMap<String, String>, files: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let contents = files.iter().filter_map(|(path, name)| Some((path.clone(), env.get(name)?.clone()))).collect();
+    env.retain(|name, _| !files.values().any(|moved| moved == name));
+    contents
+}
+
+/// The servo in whose place `servo` starts, as long as that exists.
+fn replaced_by(state: &State, servo: &Servo) -> Option<ServoId> {
+    match state.deployment(servo.deployment)?.phase {
+        Phase::InPlace { old, new } if new == servo.id && state.servo(old).is_some() => Some(old),
+        _ => None,
+    }
 }
 
 /// A servo gets the volumes of its app, or new folders and the dump if it loads one.
-fn add_volumes(state: &State, release: &Release, servo: &Servo, env: &mut BTreeMap<String, String>) {
+fn add_volumes(state: &State, release: &Release, servo: &Servo, spec: &mut ServoSpec) {
     const DUMP_INSIDE: &str = "/.pontoon/dump";
     let folder = |name: &str| match State::is_loader(servo) {
         true => {
@@ -159,18 +163,17 @@ fn add_volumes(state: &State, release: &Release, servo: &Servo, env: &mut BTreeM
         }
         false => state.volumes_of(&servo.app)?.folder(name),
     };
-    let mounts =
-        release.settings.volumes.iter().filter_map(|(name, volume)| Some((volume.path.clone(), folder(name)?)));
-    let mut folders: BTreeMap<String, String> = mounts.collect();
-    if let Some(dump) = folder(Location::DUMP) {
-        folders.insert(DUMP_INSIDE.to_owned(), dump);
-        env.insert(ServiceSettings::DUMP.to_owned(), format!("{DUMP_INSIDE}/{}", Location::FILE));
-    }
-    ServoSpec::add_volumes(env, &folders);
-    if let Some(row) = state.volumes_of(&servo.app) {
-        let existing =
-            row.volumes.iter().filter(|(_, volume)| volume.has_files).filter_map(|(name, _)| row.folder(name));
-        env.insert(ServoSpec::EXISTING_VOLUMES.to_owned(), existing.collect::<Vec<_>>().join(","));
+    let has_files = |folder: &String| {
+        state.volumes_of(&servo.app).is_some_and(|row| {
+            row.volumes.iter().any(|(name, volume)| volume.has_files && row.folder(name).as_ref() == Some(folder))
+        })
+    };
+    let mount = |name: &str| folder(name).map(|folder| VolumeMount { must_exist: has_files(&folder), folder });
+    let volumes = release.settings.volumes.iter();
+    spec.volumes = volumes.filter_map(|(name, volume)| Some((volume.path.clone(), mount(name)?))).collect();
+    if let Some(dump) = mount(Location::DUMP) {
+        spec.volumes.insert(DUMP_INSIDE.to_owned(), dump);
+        spec.env.insert(ServiceSettings::DUMP.to_owned(), format!("{DUMP_INSIDE}/{}", Location::FILE));
     }
 }
 
@@ -182,19 +185,14 @@ fn build_spec<E>(
 ) -> Result<BuildSpec, E> {
     let mut sealed = state.app(&build.app).map(|app| app.env.clone()).unwrap_or_default();
     sealed.extend(build.settings.preview.iter().flat_map(|plan| plan.env.clone()));
-    if build.settings.build_env.contains_key(BuildSpec::NO_VARIABLES) {
+    if build.settings.build_without_variables {
         sealed.retain(|name, _| name == BuildSpec::REGISTRY_LOGINS);
     }
     let mut env = opened(&build.app, &sealed, open)?;
     // What is kept out of the environment of servos must not end up in an image either.
     env.retain(|name, _| !build.settings.files.values().any(|secret| secret == name));
     env.extend(build.settings.build_env.clone());
-    if build.settings.runtime.is_some() {
-        env.insert(Runtime::VARIABLE.to_owned(), build.settings.builder_of(build.language).to_string());
-    }
-    if let Some(id) = state.first_id_of(&build.app) {
-        env.insert(Build::CACHE_ID.to_owned(), id.to_string());
-    }
+    let dockerfile = env.remove(Runtime::DOCKERFILE);
     Ok(BuildSpec {
         id: build.id,
         app: build.app.clone(),
@@ -203,6 +201,9 @@ fn build_spec<E>(
         env,
         size: build_limit(host, build),
         timeout: BUILD_TIMEOUT,
+        runtime: build.settings.runtime.is_some().then(|| build.settings.builder_of(build.language)),
+        dockerfile,
+        cache_id: state.first_id_of(&build.app),
     })
 }
 

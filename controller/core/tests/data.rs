@@ -215,9 +215,9 @@ fn the_servo_that_loads_a_dump_never_gets_the_live_volume() {
     start(&mut world, VolumeAction::Snapshot).unwrap();
     let Ok(Reply::Servo(loader)) = step(&mut world, TaskStep::Load(name("a"))) else { panic!("no loader") };
     let mounts = |world: &World| {
-        assignment(&world.state, &name("a")).servos.iter().find(|spec| spec.id == loader).unwrap().volumes()
+        assignment(&world.state, &name("a")).servos.iter().find(|spec| spec.id == loader).unwrap().volumes.clone()
     };
-    assert_ne!(mounts(&world)["/data"], volume(&world).path);
+    assert_ne!(mounts(&world)["/data"].folder, volume(&world).path);
     step(&mut world, TaskStep::Fail("cancelled".into())).unwrap();
     assert!(mounts(&world).is_empty());
 }

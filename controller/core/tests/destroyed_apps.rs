@@ -65,7 +65,7 @@ fn the_two_apps_have_different_build_caches() {
     let cache = |world: &mut World| {
         world.start_build(&shop()).unwrap();
         world.settle();
-        crate::common::assignment(&world.state, &"a".parse().unwrap()).builds[0].env[Build::CACHE_ID].clone()
+        crate::common::assignment(&world.state, &"a".parse().unwrap()).builds[0].cache_id.unwrap()
     };
     let old = cache(&mut world);
     world.apply(DestroyApp { name: shop() }).unwrap();

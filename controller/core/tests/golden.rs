@@ -1,5 +1,5 @@
-//! Golden bytes of every command, row and outcome. If they change, existing data on users' disks cannot be read any more, and the
-//! kind needs a new version (docs/decisions/0002).
+//! Golden bytes of every command, row and outcome. A line never changes once it is released: data on users' disks could not be read
+//! any more (docs/decisions/0002).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -11,7 +11,7 @@ use pontoon_core::command::*;
 use pontoon_core::{
     Command, Entry, KeyedCommand, Op, Rejected, RejectedKind, Reply, State, decode_outcome, encode_outcome,
 };
-use pontoon_model::wire::{self, Wire};
+use pontoon_model::wire::{self, Envelope, Wire};
 use pontoon_model::*;
 
 fn hex(bytes: &[u8]) -> String {
@@ -521,32 +521,88 @@ fn ops(app: AppName, host: HostName, size: Size) -> Vec<Op> {
     ]
 }
 
+/// One line of a golden file: bincode as hex with its envelope, JSON as text.
+fn line(text: &mut String, name: &str, bytes: &[u8]) {
+    let (envelope, _) = Envelope::read(bytes).unwrap();
+    let content = match u32::from(envelope.version) >= wire::JSON_LEVEL {
+        true => String::from_utf8(envelope.payload.to_vec()).unwrap(),
+        false => hex(bytes),
+    };
+    writeln!(text, "{} v{} {name} {content}", envelope.kind, envelope.version).unwrap();
+}
+
+/// The samples in the format that they need, and in that of the newest level.
+#[derive(Default)]
+struct Samples {
+    lowest: String,
+    json: String,
+}
+
 #[test]
 fn golden_bytes_of_every_command() {
     let commands = commands();
     let sampled: Vec<&str> = commands.iter().map(Command::name).collect();
-    let all: Vec<&str> = Command::KINDS.iter().map(|(_, _, name)| *name).collect();
-    assert_eq!(sampled, all, "every command has a sample");
-    let mut text = String::new();
-    for (command, (kind, version, name)) in commands.iter().zip(Command::KINDS) {
-        let bytes = command.encode().unwrap();
-        assert_eq!(Command::read(&bytes).unwrap(), (command.clone(), &[][..]));
-        writeln!(text, "{kind} v{version} {name} {}", hex(&bytes)).unwrap();
+    assert_eq!(sampled, Command::NAMES, "every command has a sample");
+    let (mut text, mut levels) = (Samples::default(), String::new());
+    for command in commands.iter().chain(&commands_with_later_fields()) {
+        for (bytes, text) in [(command.encode(), &mut text.lowest), (command.encode_at(NEWEST_LEVEL), &mut text.json)] {
+            let bytes = bytes.unwrap();
+            assert_eq!(Command::read(&bytes).unwrap(), (command.clone(), &[][..]));
+            line(text, command.name(), &bytes);
+        }
+        writeln!(levels, "{} {}", command.name(), command.level()).unwrap();
     }
-    expect_file!["golden/commands.txt"].assert_eq(&text);
+    expect_file!["golden/commands.txt"].assert_eq(&text.lowest);
+    expect_file!["golden/commands-json.txt"].assert_eq(&text.json);
+    expect_file!["golden/command-levels.txt"].assert_eq(&levels);
+    for level in 1..=NEWEST_LEVEL {
+        assert!(commands.iter().any(|command| command.level() == level), "level {level} brings nothing");
+    }
 }
 
-fn row<T: Wire + PartialEq + std::fmt::Debug>(text: &mut String, name: &str, value: &T) {
-    let bytes = wire::encode(value).unwrap();
-    assert_eq!(&wire::decode::<T>(&bytes).unwrap(), value);
-    writeln!(text, "{} v{} {name} {}", T::KIND, T::VERSION, hex(&bytes)).unwrap();
+/// A sample for each field with `#[since]`.
+fn commands_with_later_fields() -> Vec<Command> {
+    let (app, web) = (|| name("web"), ProcessName::web);
+    let settings = ReleaseSettings {
+        initial_scale: [(web(), Scale { count: Count::anywhere(2), size: Size::default() })].into(),
+        autoscale: [(web(), autoscale_rules())].into(),
+        build_without_variables: true,
+        ..settings()
+    };
+    let (language, settings) = (Language::Node, Box::new(settings));
+    let refused_clone = Some(HostClone { address: None, seen_at: Timestamp(9) });
+    let facts = HostFacts { instance: Some(Digest([1; 32])), refused_clone, ..facts() };
+    vec![
+        BuildSource {
+            app: app(),
+            source: blob(),
+            language,
+            processes: processes(),
+            health: health(),
+            settings,
+            beside: None,
+        }
+        .into(),
+        DescribeHost { host: name("a"), incarnation: Incarnation(4), facts }.into(),
+        StartVolumeTask { app: app(), action: VolumeAction::Failover { lossless: true } }.into(),
+    ]
 }
 
-/// Like [`row`], in the layout of an older version.
-fn row_as<T: Wire + PartialEq + std::fmt::Debug>(text: &mut String, name: &str, value: &T, version: u16) {
-    let bytes = value.seal_as(version).unwrap();
+fn row<T: Wire + PartialEq + std::fmt::Debug>(text: &mut Samples, name: &str, value: &T) {
+    for (bytes, text) in
+        [(wire::encode(value), &mut text.lowest), (wire::encode_at(value, NEWEST_LEVEL), &mut text.json)]
+    {
+        let bytes = bytes.unwrap();
+        assert_eq!(&wire::decode::<T>(&bytes).unwrap(), value);
+        line(text, name, &bytes);
+    }
+}
+
+/// Like [`row`], in the layout of an older feature level.
+fn row_at<T: Wire + PartialEq + std::fmt::Debug>(text: &mut Samples, name: &str, value: &T, level: u32) {
+    let bytes = wire::encode_at(value, level).unwrap();
     assert_eq!(&wire::decode::<T>(&bytes).unwrap(), value);
-    writeln!(text, "{} v{version} {name} {}", T::KIND, hex(&bytes)).unwrap();
+    line(&mut text.lowest, name, &bytes);
 }
 
 #[test]
@@ -554,7 +610,7 @@ fn golden_bytes_of_every_row() {
     let at = Timestamp(9);
     let app: AppName = name("web");
     let size = Size { memory: MemoryBytes::mib(1), cpu: CpuMillis(500) };
-    let mut text = String::new();
+    let mut text = Samples::default();
     let live = Some(Live { release: ReleaseNumber(1), deployment: DeploymentId(6) });
     let scale = Scale { count: Count { anywhere: 2, in_site: BTreeMap::from([(name("east"), 1)]) }, size };
     let row_of_app = App {
@@ -567,9 +623,9 @@ fn golden_bytes_of_every_row() {
         deployment: Some(DeploymentId(7)),
         ..App::new(app.clone(), at)
     };
-    row_as(&mut text, "App", &row_of_app, 1);
+    row_at(&mut text, "App", &row_of_app, 1);
     let labels = [("team".into(), "blue".into())].into_iter().collect();
-    row_as(&mut text, "App", &App { labels, ..row_of_app }, 2);
+    row(&mut text, "App", &App { labels, ..row_of_app });
     let release = Release {
         app: app.clone(),
         number: ReleaseNumber(1),
@@ -582,7 +638,7 @@ fn golden_bytes_of_every_row() {
         reason: ReleaseReason::Env { keys: vec!["A".into()] },
         settings: ReleaseSettings::default(),
     };
-    row_as(&mut text, "Release", &release, 1);
+    row_at(&mut text, "Release", &release, 1);
     row(&mut text, "Release", &Release { settings: settings(), ..release });
     let servo = Servo {
         id: ServoId(3),
@@ -618,9 +674,9 @@ fn golden_bytes_of_every_row() {
         runtime: RuntimeKind::Process,
         facts: HostFacts::default(),
     };
-    row_as(&mut text, "Host", &host, 1);
+    row_at(&mut text, "Host", &host, 1);
     let host = Host { runtime: RuntimeKind::UnlimitedDocker, ..host };
-    row_as(&mut text, "Host", &host, 1);
+    row_at(&mut text, "Host", &host, 1);
     row(&mut text, "Host", &Host { facts: facts(), ..host });
     let balancer = Balancer {
         name: name("lb"),
@@ -658,7 +714,7 @@ fn golden_bytes_of_every_row() {
         certificate_ends: Timestamp(10),
         site: None,
     };
-    row_as(&mut text, "Machine", &machine, 1);
+    row_at(&mut text, "Machine", &machine, 1);
     row(&mut text, "Machine", &Machine { site: Some(name("east")), ..machine });
     let revoked = RevokedKey {
         key: Digest([3; 32]),
@@ -692,7 +748,7 @@ fn golden_bytes_of_every_row() {
         state: BuildState::Ended { at, outcome },
         settings: ReleaseSettings::default(),
     };
-    row_as(&mut text, "Build", &build, 1);
+    row_at(&mut text, "Build", &build, 1);
     row(&mut text, "Build", &Build { settings: settings(), ..build });
     let phase = Phase::Failed { at, reason: "why".into(), last_lines: vec![] };
     let deployment = Deployment {
@@ -796,7 +852,8 @@ fn golden_bytes_of_every_row() {
     let all = vec![beside(SideReleaseOrigin::Build(BuildId(5)), None), beside(release, Some(2))];
     row(&mut text, "SideReleasesRow", &SideReleasesRow { app: app.clone(), version: 2, all });
     row(&mut text, "FirstIdRow", &pontoon_core::FirstIdRow { app: name("web"), id: 7 });
-    expect_file!["golden/rows.txt"].assert_eq(&text);
+    expect_file!["golden/rows.txt"].assert_eq(&text.lowest);
+    expect_file!["golden/rows-json.txt"].assert_eq(&text.json);
 }
 
 #[test]
@@ -833,7 +890,9 @@ fn golden_bytes_of_a_state_at_each_level() {
     let again = stamped(IdempotencyKey::of_client(2), CreateApp { name: name("web") }.into());
     let mut state = State::default();
     state.apply(1, &Entry { time: Timestamp(5), commands: vec![create, again] });
-    let raise = |to| stamped(IdempotencyKey::born(1, 1), RaiseFeatureLevel { to }.into());
+    let raise = |to| {
+        stamped(IdempotencyKey::born(1, if to < 4 { 1 } else { 10 + u64::from(to) }), RaiseFeatureLevel { to }.into())
+    };
     let set = [("team".into(), "blue".into())].into_iter().collect();
     let label = ChangeLabels { app: name("web"), set, unset: Vec::new() };
     let label = stamped(IdempotencyKey::born(1, 2), label.into());
@@ -841,7 +900,8 @@ fn golden_bytes_of_a_state_at_each_level() {
     let timing = stamped(IdempotencyKey::born(1, 4), SetTiming { heartbeat_ms: 250 }.into());
     let domain = AddDomain { app: name("web"), domain: domain() };
     let domain = stamped(IdempotencyKey::born(1, 5), domain.into());
-    let next = [vec![raise(2), label], vec![raise(3), adopt, timing, domain], Vec::new()];
+    let next =
+        [vec![raise(2), label], vec![raise(3), adopt, timing, domain], vec![raise(4)], vec![raise(5)], Vec::new()];
     let mut text = String::new();
     for (level, commands) in (1..).zip(next) {
         assert_eq!(state.feature_level(), level);

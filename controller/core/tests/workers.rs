@@ -57,7 +57,7 @@ fn exit(world: &mut World, servo: ServoId, code: i32) {
 #[test]
 fn only_servos_without_a_health_check_have_a_minimum_uptime() {
     let checked = ReleaseSettings { health_command: Some("true".into()), ..ReleaseSettings::default() };
-    let has_one = |process, settings| deploy(&mut world(), process, settings).min_uptime().is_some();
+    let has_one = |process, settings| deploy(&mut world(), process, settings).min_uptime.is_some();
     assert!(has_one("worker", ReleaseSettings::default()));
     assert!(!has_one("worker", checked) && !has_one("web", ReleaseSettings::default()));
 }
@@ -100,7 +100,11 @@ fn a_build_without_variables_gets_only_the_registry_logins() {
     let mut world = world();
     let set = ["TOKEN", BuildSpec::REGISTRY_LOGINS].map(|name| (name.to_owned(), Secret::from("x"))).into();
     world.apply(ChangeEnv { app: shop(), set, unset: Vec::new() }).unwrap();
-    start_build(&mut world, &ProcessName::web(), build_env(BuildSpec::NO_VARIABLES, "true"));
+    start_build(
+        &mut world,
+        &ProcessName::web(),
+        ReleaseSettings { build_without_variables: true, ..ReleaseSettings::default() },
+    );
     let env = assignment(&world.state, &"a".parse().unwrap()).builds.remove(0).env;
     assert!(env.contains_key(BuildSpec::REGISTRY_LOGINS) && !env.contains_key("TOKEN"), "{env:?}");
 }

@@ -46,3 +46,5 @@ pub use error::ControllerError;
 pub use machines::address::reconnect;
 pub use node::{check, run};
 pub use pontoon_consensus::joining::Told;
+
+pontoon_model::kinds!(Controller);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::{Stream, StreamExt};
 use pontoon_kit::{CancellationToken, Role, rpc};
 use pontoon_model::{ControllerId, ControllerName};
-use pontoon_proto::known::RELEASE_STORAGE;
+use pontoon_proto::legacy::RELEASE_STORAGE;
 use pontoon_proto::services::peers_server::Peers as PeersRpc;
 use pontoon_proto::{
     AdminTokenReply, AdminTokenRequest, AuditReply, AuditRequest, BlobPart, BlobPresence, BlobRequest, BlobStored,
@@ -16,7 +16,7 @@ use pontoon_proto::{
     MembershipReply, MembershipRequest, ProposeReply, ProposeRequest, ReadIndexReply, ReadIndexRequest, RejoinReply,
     RejoinRequest, RelayBatch, Relayed, RequestStatsReply, RequestStatsRequest, ScalingReply, ScalingRequest,
     SealingKeysReply, SealingKeysRequest, TailChunk, TailRequest, TerminalPart, TunnelAnswer, TunnelPart, UsageReply,
-    UsageRequest, known,
+    UsageRequest, legacy,
 };
 use tokio::sync::watch;
 use tokio_stream::wrappers::ReceiverStream;
@@ -251,14 +251,14 @@ impl PeersRpc for PeersService {
     async fn audit(&self, request: Request<AuditRequest>) -> RpcResult<AuditReply> {
         rpc::caller(&request, Role::Controller)?;
         let header = |name| request.metadata().get(name).and_then(|value| value.to_str().ok());
-        let until = header(known::AUDIT_UNTIL).and_then(|until| until.parse().ok()).unwrap_or(u64::MAX);
-        let oldest = header(known::AUDIT_OLDEST).is_some();
+        let until = header(legacy::AUDIT_UNTIL).and_then(|until| until.parse().ok()).unwrap_or(u64::MAX);
+        let oldest = header(legacy::AUDIT_OLDEST).is_some();
         let AuditRequest { since, limit } = request.into_inner();
         let records = self.audit.read(Span { since: since.0, until, limit: limit as usize, oldest }).await;
         let records = records.map_err(|error| Status::internal(format!("cannot read the audit log: {error}")))?;
         let records = records.iter().filter_map(|record| serde_json::to_vec(record).ok().map(Into::into)).collect();
         let mut reply = Response::new(AuditReply { records });
-        reply.metadata_mut().insert(known::AUDIT_SPAN, MetadataValue::from_static("1"));
+        reply.metadata_mut().insert(legacy::AUDIT_SPAN, MetadataValue::from_static("1"));
         Ok(reply)
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use pontoon_kit::clock;
 use pontoon_model::{AppName, BalancerName, ControllerId, MemoryBytes, RouteVersion};
-use pontoon_proto::known::RELEASE_STORAGE;
+use pontoon_proto::legacy::RELEASE_STORAGE;
 use pontoon_proto::services::peers_client::PeersClient;
 use pontoon_proto::{
     ConnectedReply, ConnectedRequest, DescribeRequest, EdgeProgressRequest, HistoryReply, HistoryRequest,

@@ -343,9 +343,6 @@ impl Manifest {
             return Err(format!("[stop_signals] {name} is {signal:?}; it is one of {}", SIGNALS.join(", ")));
         }
         secrets::check(&self.secrets, &self.files)?;
-        if let Some(key) = self.placement.newer.keys().next() {
-            return Err(format!("[placement] has no key {key}; there are labels, pack, balance and priority"));
-        }
         if let Some(wrong) = self.placement.labels.keys().find_map(|name| check_name(name).err()) {
             return Err(format!("[placement] {wrong}"));
         }

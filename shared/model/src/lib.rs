@@ -3,19 +3,19 @@
 //! Nothing here does IO, reads a clock or uses randomness. There is one folder per feature and one file per noun; start
 //! with [`App`], [`Release`] and [`Servo`].
 
+// `#[wire]` names this crate as other crates do.
+extern crate self as pontoon_model;
+
 mod access;
-pub mod app_versions;
 mod apps;
 mod base;
 mod builds;
 mod data;
-pub mod host_versions;
+pub mod legacy;
 mod machines;
 mod observability;
-pub mod release_versions;
 mod scaling;
 mod traffic;
-pub mod trust_versions;
 pub mod wire;
 
 pub use access::sealed::{BrokenSeal, Sealed, SealingKey, SealingKeyId, SecretPlace};
@@ -45,7 +45,7 @@ pub use data::snapshot::{
     Copies, CopiesRow, EndedTask, Leftover, Location, Place, SnapshotSchedule, VolumeAction, VolumeSnapshot, VolumeTask,
 };
 pub use data::volume::{Volume, VolumeSettings, VolumesRow};
-pub use machines::assignment::{Assignment, BuildSpec, ServoSpec};
+pub use machines::assignment::{Assignment, BuildSpec, ServoSpec, VolumeMount};
 pub use machines::balancer::Balancer;
 pub use machines::controller::Controller;
 pub use machines::host::{Capacity, Host, HostClone, HostFacts, HostState, MEMORY_CGROUP_OFF, Pressure, RuntimeKind};
@@ -53,6 +53,7 @@ pub use machines::sources::{OpenPortsRow, SourcesRow};
 pub use machines::timing::ChosenTiming;
 pub use observability::log_drain::{LogDrain, LogDrainsRow};
 pub use observability::webhook::{Notice, Webhook, WebhooksRow};
+pub use pontoon_macros::wire;
 pub use scaling::autoscale::{AutoscaleRow, AutoscaleRules, ForecastMode, Reported, ScaleDecision};
 pub use scaling::pool::{
     MachineStage, MachineTemplate, PoolChange, PoolEvent, PoolMachine, PoolRow, PoolSettings, Provider,
@@ -69,7 +70,9 @@ pub use traffic::peer::{PeerRow, Reach};
 pub use traffic::port::{PortRow, PortSettings, ProxyHeader};
 pub use traffic::route::{Route, RouteServo, RouteTable};
 pub use traffic::settings::{Traffic, TrafficRow};
-pub use {access::token, apps::settings, apps::side_release, base::labels, machines::epoch};
+pub use {access::token, apps::side_release, base::labels, machines::epoch};
+
+kinds!(Model);
 
 /// The newest feature level that this version of Pontoon can read and write (docs/decisions/0006).
 pub const NEWEST_LEVEL: u32 = if cfg!(feature = "next-level") { 6 } else { 5 };

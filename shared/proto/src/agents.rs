@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use pontoon_model::settings::as_json;
 use pontoon_model::{
-    AppName, Assignment, BuildFacts, BuildId, BuildOutcome, Capacity, HostName, Incarnation, InternalTable,
-    MemoryBytes, RuntimeKind, ServoReport, SiteName,
+    AppName, Assignment, BuildFacts, BuildId, BuildOutcome, Capacity, HostFacts, HostName, Incarnation, InternalTable,
+    MemoryBytes, RuntimeKind, ServoReport, SiteName, wire,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::{HostUsage, KnownController, LogRequest, TerminalRequest, TrustUpdate, TunnelRequest};
 
 /// From an agent. A session begins with `Hello`, followed by a report of all servos.
+#[wire(kind = 300, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AgentMessage {
     Hello(AgentHello),
@@ -24,25 +24,26 @@ pub enum AgentMessage {
     /// A build ended. Repeated after each `Hello` until the build is no longer in the assignment.
     Build(BuildReport),
     /// Whether the servo ports of this host are open to everybody. Only sent to controllers that support it
-    /// ([`crate::known::SOURCES`]).
+    /// ([`crate::legacy::SOURCES`]).
     OpenPorts {
         /// Why they are open; `None` if only balancers can connect.
         why: Option<String>,
     },
-    /// Like `Build`, with what else is known. Only sent to controllers that support it ([`crate::known::FACTS`]).
+    /// Like `Build`, with what else is known. Only sent to controllers that support it ([`crate::legacy::FACTS`]).
     BuildEnded {
         report: BuildReport,
-        #[serde(with = "as_json")]
+        #[legacy_json]
         facts: BuildFacts,
     },
-    /// What the host and its servos use. Only sent to controllers that support it ([`crate::known::USAGE`]).
+    /// What the host and its servos use. Only sent to controllers that support it ([`crate::legacy::USAGE`]).
     Usage {
-        #[serde(with = "as_json")]
+        #[legacy_json]
         usage: HostUsage,
     },
 }
 
 /// Identifies an agent and describes its host.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentHello {
     pub host: HostName,
@@ -50,9 +51,22 @@ pub struct AgentHello {
     /// Higher for each start of this agent.
     pub incarnation: Incarnation,
     pub capacity: Capacity,
+    /// Docker or plain processes.
     pub runtime: RuntimeKind,
     /// Generation of the newest assignment that it has, or 0.
     pub generation: u64,
+    /// Its version of Pontoon, for display.
+    #[since(5)]
+    pub version: Option<String>,
+    /// Without those that people decide, such as labels.
+    #[since(5)]
+    pub facts: HostFacts,
+    /// The kernel cannot limit the memory of containers.
+    #[since(5)]
+    pub no_memory_limits: bool,
+    /// It was refused as a clone of its host before, and only connects to be reported.
+    #[since(5)]
+    pub is_clone: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +84,7 @@ pub struct BuildReport {
     pub outcome: BuildOutcome,
 }
 
+#[wire(kind = 301, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AgentDirective {
     /// Everything the host should run; sent after `Hello` and at every change.
@@ -85,27 +100,28 @@ pub enum AgentDirective {
     /// This controller has lost contact to the others: connect to another one.
     Reconnect,
     /// The addresses of all controllers; sent after `Hello` and at every change. Only sent to agents that support it
-    /// ([`crate::known::READS`]).
+    /// ([`crate::legacy::READS`]).
     Controllers { known: Vec<KnownController> },
     /// Certificate authorities and revoked keys. Only sent to agents that support it.
     Trust(TrustUpdate),
     /// The source addresses of all balancers; sent at every change. Only sent to agents that support it
-    /// ([`crate::known::SOURCES`]).
+    /// ([`crate::legacy::SOURCES`]).
     Sources(BalancerSources),
     /// A client wants a terminal session: call `Terminal` with this `stream`. Only sent to agents that support it
-    /// ([`crate::known::TERMINALS`]).
+    /// ([`crate::legacy::TERMINALS`]).
     TerminalWanted {
         /// Chosen by the controller.
         stream: u64,
         request: TerminalRequest,
     },
-    /// Somebody wants a tunnel: call `Tunnel` with this `stream`. Only sent to [privileged](crate::known::PRIVILEGED) agents.
+    /// Somebody wants a tunnel: call `Tunnel` with this `stream`. Only sent to [privileged](HostFacts::privileged) agents.
     TunnelWanted { stream: u64, request: TunnelRequest },
     /// Where internal names lead; sent at every change, and only to privileged agents.
     Internal(InternalTable),
 }
 
 /// Who may connect to the servos of a host. The agent stores this on disk for its next start.
+#[wire(kind = 302, level = 4)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BalancerSources {
     /// The source addresses of all balancers.
@@ -113,6 +129,7 @@ pub struct BalancerSources {
 }
 
 /// Asks which of these apps do not exist any more, and answers that.
+#[wire(kind = 303, level = 4)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppList {
     pub apps: BTreeSet<AppName>,

@@ -5,19 +5,21 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use pontoon_model::{
-    AppName, BalancerName, EdgeEntry, EdgeKey, EdgeTable, Route, RouteTable, RouteVersion, ServoId, SiteName,
+    AppName, BalancerName, EdgeEntry, EdgeKey, EdgeTable, Reach, Route, RouteTable, RouteVersion, ServoId, SiteName,
+    wire,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::{KnownController, RequestReport, TailChunk, TailRequest, TrustUpdate};
 
 /// From a balancer. A session begins with `Hello`.
+#[wire(kind = 310, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BalancerMessage {
     Hello(BalancerHello),
     /// Sent at once when either version grows, and every second as a heartbeat.
     Ack(BalancerAck),
-    /// Request counts. Only sent to controllers that support it ([`crate::known::REQUESTS`]).
+    /// Request counts. Only sent to controllers that support it ([`crate::legacy::REQUESTS`]).
     Requests(RequestReport),
     /// Single requests, while a client watches them. Only sent to controllers that support it, too.
     Tail(TailChunk),
@@ -28,12 +30,12 @@ pub enum BalancerMessage {
     Ports(Vec<PortReport>),
     /// Removed servos that still have requests in flight. `None` if there are too many to list, or if a former process of the
     /// balancer still has some, too. Sent before the `Ack` of the version that removed them. Only sent to controllers that
-    /// support it ([`crate::known::BUSY`]).
+    /// support it ([`crate::legacy::BUSY`]).
     Busy(Option<Vec<ServoId>>),
     /// The source addresses of its connections to servos; sent at every change. Only sent to controllers that support it
-    /// ([`crate::known::SOURCES`]).
+    /// ([`crate::legacy::SOURCES`]).
     Sources(SourceReport),
-    /// Sleeping apps that have requests. Only sent to controllers that support it ([`crate::known::WAKE`]).
+    /// Sleeping apps that have requests. Only sent to controllers that support it ([`crate::legacy::WAKE`]).
     Wake {
         apps: BTreeSet<AppName>,
     },
@@ -57,6 +59,7 @@ pub struct PortReport {
 }
 
 /// Identifies a balancer.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BalancerHello {
     pub name: BalancerName,
@@ -65,6 +68,12 @@ pub struct BalancerHello {
     pub listen: SocketAddr,
     /// The version of the route table that it has in memory or on disk, or 0.
     pub have: RouteVersion,
+    /// Its version of Pontoon, for display.
+    #[since(5)]
+    pub version: Option<String>,
+    /// How the balancers of other sites reach it. `None`: they connect to its site's servos directly.
+    #[since(5)]
+    pub reach: Option<Reach>,
 }
 
 /// Which route versions a balancer has applied.
@@ -76,6 +85,7 @@ pub struct BalancerAck {
     pub drained: RouteVersion,
 }
 
+#[wire(kind = 311, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BalancerDirective {
     /// The whole route table.
@@ -85,7 +95,7 @@ pub enum BalancerDirective {
     /// This controller has lost contact to the others: connect to another one.
     Reconnect,
     /// The addresses of all controllers; sent after `Hello` and at every change. Only sent to balancers that support it
-    /// ([`crate::known::READS`]).
+    /// ([`crate::legacy::READS`]).
     Controllers { known: Vec<KnownController> },
     /// Certificate authorities and revoked keys. Only sent to balancers that support it.
     Trust(TrustUpdate),
@@ -102,7 +112,7 @@ pub enum BalancerDirective {
     /// Stop reporting requests for `stream`.
     TailUnwanted { stream: u64 },
     /// Part of a route table that is too large for one message. Only sent to balancers that support it
-    /// ([`crate::known::PIECES`]).
+    /// ([`crate::legacy::PIECES`]).
     Piece(RoutePiece),
 }
 

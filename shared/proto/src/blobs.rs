@@ -1,19 +1,21 @@
 //! Messages that transfer blobs (sources and bundles).
 
 use bytes::Bytes;
-use pontoon_model::{BlobRef, Digest};
+use pontoon_model::{BlobRef, Digest, wire};
 use serde::{Deserialize, Serialize};
 
 /// Largest [`BlobPart::Data`]: large enough that framing costs little, and small enough to share a connection with other
 /// messages.
 pub const PART_BYTES: usize = 256 * 1024;
 
+#[wire(kind = 320, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlobRequest {
     pub digest: Digest,
 }
 
 /// Part of a blob. A stream begins with `Begin`.
+#[wire(kind = 321, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BlobPart {
     /// The blob that follows. The receiver checks digest and size.
@@ -23,6 +25,7 @@ pub enum BlobPart {
 }
 
 /// A blob is stored.
+#[wire(kind = 322, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlobStored {
     pub blob: BlobRef,
@@ -31,6 +34,7 @@ pub struct BlobStored {
 }
 
 /// Whether a controller has a blob.
+#[wire(kind = 323, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlobPresence {
     pub present: bool,

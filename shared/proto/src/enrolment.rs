@@ -4,9 +4,10 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use pontoon_model::{ControllerId, ControllerName, Digest, MachineRole, SiteName};
+use pontoon_model::{ControllerId, ControllerName, Digest, MachineRole, SiteName, wire};
 use serde::{Deserialize, Serialize};
 
+#[wire(kind = 380, level = 1)]
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinRequest {
     pub secret: String,
@@ -23,6 +24,7 @@ impl std::fmt::Debug for JoinRequest {
     }
 }
 
+#[wire(kind = 381, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JoinReply {
     /// The machine is a member now.
@@ -61,6 +63,7 @@ pub struct Contact {
 
 /// Requests a new certificate for the same key. This also works without a client certificate, for members whose certificate has
 /// expired: without the private key the answer is useless.
+#[wire(kind = 382, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewRequest {
     pub role: MachineRole,
@@ -69,6 +72,7 @@ pub struct RenewRequest {
     pub request: Bytes,
 }
 
+#[wire(kind = 383, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RenewReply {
     /// The machine gets a new certificate.
@@ -88,6 +92,7 @@ pub enum RenewReply {
 }
 
 /// Asks for revoked keys. Machines send this to controllers other than the one they are connected to.
+#[wire(kind = 384, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevokedRequest {
     /// The role of the caller.
@@ -95,6 +100,7 @@ pub struct RevokedRequest {
 }
 
 /// Contains no secrets, so anybody may ask for it.
+#[wire(kind = 385, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevokedReply {
     /// sha256 of the revoked public keys.

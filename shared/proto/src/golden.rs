@@ -1,8 +1,8 @@
-//! Golden bytes of every message. If they change, machines of other versions cannot read the message any more, and the kind needs
-//! a new version.
+//! Golden bytes of every message. A line never changes once it is released: machines of other versions could not read the message.
 
 use std::fmt::Write;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use expect_test::expect_file;
@@ -18,24 +18,49 @@ fn name<T: std::str::FromStr<Err = InvalidName>>(text: &str) -> T {
 fn message<T: Wire + PartialEq + std::fmt::Debug>(text: &mut String, what: &str, value: &T) {
     let bytes = wire::encode(value).unwrap();
     assert_eq!(&wire::decode::<T>(&bytes).unwrap(), value);
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    writeln!(text, "{} v{} {what} {hex}", T::KIND, T::VERSION).unwrap();
+    let (envelope, _) = wire::Envelope::read(&bytes).unwrap();
+    let content: String = match u32::from(envelope.version) >= wire::JSON_LEVEL {
+        true => String::from_utf8(envelope.payload.to_vec()).unwrap(),
+        false => bytes.iter().map(|byte| format!("{byte:02x}")).collect(),
+    };
+    writeln!(text, "{} v{} {what} {content}", T::KIND, envelope.version).unwrap();
+    // Any message becomes JSON once it has a field of a later level.
+    assert_eq!(&wire::decode::<T>(&wire::encode_at(value, NEWEST_LEVEL).unwrap()).unwrap(), value);
 }
 
 fn blob() -> BlobRef {
     BlobRef { digest: Digest([0xAB; 32]), size: MemoryBytes(1234) }
 }
 
-fn agents(text: &mut String) {
-    let hello = AgentHello {
+pub(crate) fn agent_hello() -> AgentHello {
+    AgentHello {
         host: name("a"),
         site: name("east"),
         incarnation: Incarnation(4),
         capacity: Capacity { memory: MemoryBytes::mib(1), cpu: CpuMillis(2000) },
         runtime: RuntimeKind::Docker,
         generation: 5,
+        version: None,
+        facts: HostFacts::default(),
+        no_memory_limits: false,
+        is_clone: false,
+    }
+}
+
+pub(crate) fn typed_agent_hello() -> AgentHello {
+    let facts = HostFacts {
+        architecture: Some(Architecture::from_rust("aarch64")),
+        blobs_at: Some("10.0.0.1:7720".parse().unwrap()),
+        docker_silent: true,
+        privileged: true,
+        instance: Some(Digest([1; 32])),
+        ..HostFacts::default()
     };
-    message(text, "AgentMessage::Hello", &AgentMessage::Hello(hello));
+    AgentHello { version: Some("0.2.0".into()), facts, no_memory_limits: true, is_clone: true, ..agent_hello() }
+}
+
+fn agents(text: &mut String) {
+    message(text, "AgentMessage::Hello", &AgentMessage::Hello(agent_hello()));
     let heartbeat = Heartbeat { sequence: 1, free_memory: MemoryBytes(2) };
     message(text, "AgentMessage::Heartbeat", &AgentMessage::Heartbeat(heartbeat));
     let report = ServoReport {
@@ -48,8 +73,7 @@ fn agents(text: &mut String) {
     message(text, "AgentMessage::Servos", &AgentMessage::Servos(vec![report]));
     let build = BuildReport { build: BuildId(5), outcome: BuildOutcome::Succeeded { bundle: blob() } };
     message(text, "AgentMessage::Build", &AgentMessage::Build(build));
-    let assignment = Assignment { host: name("a"), generation: 7, servos: vec![servo()], builds: vec![build_spec()] };
-    message(text, "AgentDirective::Assignment", &AgentDirective::Assignment(assignment));
+    message(text, "AgentDirective::Assignment", &AgentDirective::Assignment(assignment(servo(), build_spec(), 0)));
     let request = LogRequest { host: name("a"), source: LogSource::Servo(ServoId(3)), follow: true, tail: Some(10) };
     message(text, "AgentDirective::LogWanted", &AgentDirective::LogWanted { stream: 8, request: request.clone() });
     let kept = LogSource::Kept { app: name("web"), since: Timestamp(7) };
@@ -169,44 +193,56 @@ fn enrolment(text: &mut String) {
 
 fn servo() -> ServoSpec {
     ServoSpec {
-        id: ServoId(3),
-        app: name("web"),
-        process: ProcessName::web(),
-        release: ReleaseNumber(1),
         deployment: DeploymentId(2),
         language: Language::Python,
-        bundle: blob(),
-        command: "serve".into(),
         env: [("A".to_owned(), "b".to_owned())].into(),
-        size: Size::default(),
-        health: HealthCheck::default(),
-        listens: true,
-        one_off: false,
-        desired: Desired::Run,
-        grace: std::time::Duration::from_secs(30),
+        ..ServoSpec::new(ServoId(3), name("web"), blob(), "serve")
     }
 }
 
 fn build_spec() -> BuildSpec {
-    BuildSpec {
-        id: BuildId(5),
-        app: name("web"),
-        source: blob(),
-        language: Language::Node,
-        env: Default::default(),
-        size: Size::default(),
-        timeout: std::time::Duration::from_secs(900),
-    }
+    BuildSpec::new(BuildId(5), name("web"), blob(), Language::Node, Duration::from_secs(900))
+}
+
+fn assignment(servo: ServoSpec, build: BuildSpec, level: u32) -> Assignment {
+    Assignment { host: name("a"), generation: 7, servos: vec![servo], builds: vec![build], level }
+}
+
+/// The fields that level 5 has added.
+fn level_5(text: &mut String) {
+    message(text, "AgentMessage::Hello", &AgentMessage::Hello(typed_agent_hello()));
+    message(text, "BalancerMessage::Hello", &BalancerMessage::Hello(typed_balancer_hello()));
+    let runtime = Some(Runtime::new("dockerfile", &[]));
+    let servo = ServoSpec {
+        runtime: runtime.clone(),
+        check_host: Some("web.localhost".into()),
+        health_command: Some("check".into()),
+        min_uptime: Some(Duration::from_secs(3)),
+        stop_signal: Some("SIGINT".into()),
+        replaces: Some(ServoId(2)),
+        max_tasks: Some(9),
+        max_disk: Some(MemoryBytes(1024)),
+        files: [("/run/key".into(), "secret".into())].into(),
+        volumes: [("/data".into(), VolumeMount { folder: "web/data.7".into(), must_exist: true })].into(),
+        names: vec!["db".into()],
+        ..servo()
+    };
+    let build = BuildSpec { runtime, dockerfile: Some("Dockerfile".into()), cache_id: Some(4), ..build_spec() };
+    message(text, "AgentDirective::Assignment", &AgentDirective::Assignment(assignment(servo, build, 5)));
+}
+
+pub(crate) fn balancer_hello() -> BalancerHello {
+    let listen = "127.0.0.1:8000".parse().unwrap();
+    BalancerHello { name: name("lb"), site: name("east"), listen, have: RouteVersion(3), version: None, reach: None }
+}
+
+pub(crate) fn typed_balancer_hello() -> BalancerHello {
+    let reach = Some(Reach::At("10.0.0.1:7730".parse().unwrap()));
+    BalancerHello { version: Some("0.2.0".into()), reach, ..balancer_hello() }
 }
 
 fn balancers(text: &mut String) {
-    let hello = BalancerHello {
-        name: name("lb"),
-        site: name("east"),
-        listen: "127.0.0.1:8000".parse().unwrap(),
-        have: RouteVersion(3),
-    };
-    message(text, "BalancerMessage::Hello", &BalancerMessage::Hello(hello));
+    message(text, "BalancerMessage::Hello", &BalancerMessage::Hello(balancer_hello()));
     let ack = BalancerAck { applied: RouteVersion(4), drained: RouteVersion(3) };
     message(text, "BalancerMessage::Ack", &BalancerMessage::Ack(ack));
     let mut counts = RequestCounts { requests: 9, statuses: [0, 7, 0, 1, 1], ..RequestCounts::default() };
@@ -398,5 +434,6 @@ fn golden_bytes_of_every_message() {
     enrolment(&mut text);
     message(&mut text, "AdminTokenRequest", &AdminTokenRequest { hash: Digest([0xCD; 32]) });
     message(&mut text, "AdminTokenReply", &AdminTokenReply { id: TokenId(7) });
+    level_5(&mut text);
     expect_file!["../tests/golden/messages.txt"].assert_eq(&text);
 }

@@ -1,6 +1,6 @@
 //! Messages that transfer the output of servos and builds.
 
-use pontoon_model::{AppName, BuildId, HostName, ServoId, Timestamp};
+use pontoon_model::{AppName, BuildId, HostName, ServoId, Timestamp, wire};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -10,10 +10,11 @@ pub enum LogSource {
     /// A build's output.
     Build(BuildId),
     /// The output that a host has kept of an app's servos that are gone, from `since` on. Each text begins with its source, as in
-    /// `web.s12`, and a space. Only sent to agents that support it ([`crate::known::KEPT_LOGS`]).
+    /// `web.s12`, and a space. Only sent to agents that support it ([`crate::legacy::KEPT_LOGS`]).
     Kept { app: AppName, since: Timestamp },
 }
 
+#[wire(kind = 330, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogRequest {
     /// The host that runs the servo or build.
@@ -25,6 +26,7 @@ pub struct LogRequest {
     pub tail: Option<u32>,
 }
 
+#[wire(kind = 331, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogChunk {
     /// As in [`crate::AgentDirective::LogWanted`].
@@ -79,6 +81,7 @@ impl LogLine {
 }
 
 /// The controller has received the lines, or no longer needs them.
+#[wire(kind = 332, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPushed {
     pub lines: u64,

@@ -2,10 +2,11 @@
 
 use std::net::SocketAddr;
 
-use pontoon_model::{BalancerName, ControllerId, ControllerName, MachineRole, RouteVersion};
+use pontoon_model::{BalancerName, ControllerId, ControllerName, MachineRole, RouteVersion, wire};
 use serde::{Deserialize, Serialize};
 
 /// A membership change. The caller repeats it to the leader until it is done.
+#[wire(kind = 360, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MembershipRequest {
     /// Adds the caller. Its name is in its certificate.
@@ -37,6 +38,7 @@ pub enum MembershipRequest {
     },
 }
 
+#[wire(kind = 361, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MembershipReply {
     /// The receiver is not the leader.
@@ -62,18 +64,21 @@ pub enum MembershipReply {
 }
 
 /// Asks a controller for its state.
+#[wire(kind = 362, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InspectRequest {
     pub from: ControllerId,
 }
 
 /// Asks a controller for its timing and measurements.
+#[wire(kind = 364, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MeasureRequest {
     pub from: ControllerId,
 }
 
 /// The timing of a controller and what it has measured. It answers at once, because the caller also measures the round trip.
+#[wire(kind = 365, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MeasuredReply {
     /// Duration of a slow flush of its log, in microseconds like all others here.
@@ -92,12 +97,14 @@ pub struct MeasuredReply {
 }
 
 /// Asks a controller for the agents and balancers that are connected to it.
+#[wire(kind = 366, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConnectedRequest {
     pub from: ControllerId,
 }
 
 /// The agents and balancers that are connected to a controller.
+#[wire(kind = 367, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConnectedReply {
     /// Ordered by role and name.
@@ -113,12 +120,14 @@ pub struct ConnectedMachine {
 }
 
 /// Asks a controller for the edge versions of its connected balancers.
+#[wire(kind = 368, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EdgeProgressRequest {
     pub from: ControllerId,
 }
 
 /// The balancers that are connected to a controller and get the edge table from it.
+#[wire(kind = 369, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EdgeProgress {
     /// Ordered by name, with the applied version of the edge table; 0 before the first acknowledgement.
@@ -126,6 +135,7 @@ pub struct EdgeProgress {
 }
 
 /// The state of a controller.
+#[wire(kind = 363, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inspected {
     /// Its version of Pontoon, for display.

@@ -4,18 +4,20 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use pontoon_model::{BalancerName, ControllerId, Digest, HostName, Incarnation, Timestamp, TokenId};
+use pontoon_model::{BalancerName, ControllerId, Digest, HostName, Incarnation, Timestamp, TokenId, wire};
 use serde::{Deserialize, Serialize};
 
 use crate::{BalancerAck, Heartbeat};
 
 /// Commands that a follower forwards to the leader.
+#[wire(kind = 340, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProposeRequest {
     /// Each is a `KeyedCommand` of controller/core: an idempotency key and an enveloped command.
     pub commands: Vec<Bytes>,
 }
 
+#[wire(kind = 341, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProposeReply {
     /// The commands were applied.
@@ -42,11 +44,13 @@ pub enum ProposeReply {
 }
 
 /// Asks a controller for the newest feature level that it supports.
+#[wire(kind = 344, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DescribeRequest {
     pub from: ControllerId,
 }
 
+#[wire(kind = 345, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Described {
     /// The newest feature level it can read and write.
@@ -56,11 +60,13 @@ pub struct Described {
 }
 
 /// Asks the leader which index a controller must have applied before a linearizable read.
+#[wire(kind = 346, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadIndexRequest {
     pub from: ControllerId,
 }
 
+#[wire(kind = 347, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReadIndexReply {
     /// The index to wait for.
@@ -72,6 +78,7 @@ pub enum ReadIndexReply {
 }
 
 /// Heartbeats and acknowledgements that a controller received since its last batch. Only the leader keeps them, in memory.
+#[wire(kind = 342, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayBatch {
     pub from: ControllerId,
@@ -79,6 +86,7 @@ pub struct RelayBatch {
     pub balancers: Vec<(BalancerName, BalancerAck)>,
 }
 
+#[wire(kind = 343, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Relayed {
     /// False if the receiver is not the leader; then it has dropped the batch.
@@ -86,6 +94,7 @@ pub struct Relayed {
 }
 
 /// From a controller whose store is lost or damaged. Its name is in its certificate.
+#[wire(kind = 348, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RejoinRequest {
     /// Asks whether it may set its store aside.
@@ -94,6 +103,7 @@ pub enum RejoinRequest {
     Replace { new: ControllerId, grpc: SocketAddr },
 }
 
+#[wire(kind = 349, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RejoinReply {
     /// The receiver is not the leader.
@@ -110,6 +120,7 @@ pub enum RejoinReply {
 }
 
 /// Asks a controller for a new admin token. Only accepted with that controller's own key.
+#[wire(kind = 450, level = 5)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdminTokenRequest {
     /// The sha256 of the token.
@@ -117,12 +128,14 @@ pub struct AdminTokenRequest {
 }
 
 /// The controller accepts the token now.
+#[wire(kind = 451, level = 5)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdminTokenReply {
     pub id: TokenId,
 }
 
 /// Asks a controller for its audit records.
+#[wire(kind = 390, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditRequest {
     /// No older records.
@@ -131,6 +144,7 @@ pub struct AuditRequest {
     pub limit: u32,
 }
 
+#[wire(kind = 391, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditReply {
     /// JSON, as in the audit files; newest last.
@@ -138,6 +152,7 @@ pub struct AuditReply {
 }
 
 /// Asks a controller for its sealing keys, and optionally to store a new one.
+#[wire(kind = 392, level = 1)]
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SealingKeysRequest {
     pub from: ControllerId,
@@ -151,6 +166,7 @@ impl fmt::Debug for SealingKeysRequest {
     }
 }
 
+#[wire(kind = 393, level = 1)]
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SealingKeysReply {
     /// Whether the offered key is on its disk.

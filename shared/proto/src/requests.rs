@@ -1,6 +1,6 @@
 //! Request statistics of balancers, and single requests while a client watches them.
 
-use pontoon_model::{AppName, BalancerName, ControllerId, ServoId, Timestamp};
+use pontoon_model::{AppName, BalancerName, ControllerId, ServoId, Timestamp, wire};
 use serde::{Deserialize, Serialize};
 
 /// Upper bounds of the latency histogram (time to first byte), in microseconds. There is one more bucket above the last. The
@@ -93,6 +93,7 @@ impl RequestReport {
 }
 
 /// Asks a controller for the request statistics of its balancers.
+#[wire(kind = 395, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestStatsRequest {
     pub from: ControllerId,
@@ -100,6 +101,7 @@ pub struct RequestStatsRequest {
     pub app: Option<AppName>,
 }
 
+#[wire(kind = 396, level = 1)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestStatsReply {
     /// Ordered by app and balancer.
@@ -122,6 +124,7 @@ pub struct RequestsRow {
 }
 
 /// Selects the requests that a client watches.
+#[wire(kind = 397, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TailRequest {
     pub app: AppName,
@@ -132,6 +135,7 @@ pub struct TailRequest {
 }
 
 /// Requests of one app at one balancer, for a client that watches them.
+#[wire(kind = 398, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TailChunk {
     /// As in [`crate::BalancerDirective::TailWanted`].

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use pontoon_model::{HostName, ServoId};
+use pontoon_model::{HostName, ServoId, wire};
 use serde::{Deserialize, Serialize};
 
 /// Opens a terminal session, or continues one after its connection was lost.
@@ -41,6 +41,7 @@ pub struct ClientTerminal {
 }
 
 /// A part of the stream of a terminal session.
+#[wire(kind = 333, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TerminalPart {
     /// The first part from an agent.

@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
-use pontoon_model::settings::as_json;
-use pontoon_model::{AppName, HostName, ServoId};
+use pontoon_model::{AppName, HostName, ServoId, wire};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -26,6 +25,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a transfer may make no progress. Flushing gigabytes to an SD card takes minutes; dead peers are found by keep-alive pings.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
+#[wire(kind = 334, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TunnelPart {
     /// The first part from a caller.
@@ -42,10 +42,11 @@ pub enum TunnelPart {
     },
 }
 
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TunnelRequest {
     pub host: HostName,
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub purpose: Purpose,
 }
 

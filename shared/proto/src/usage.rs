@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pontoon_model::settings::as_json;
-use pontoon_model::{AppName, ControllerId, CpuMillis, HostName, MemoryBytes, Pressure, ServoId};
+use pontoon_model::{AppName, ControllerId, CpuMillis, HostName, MemoryBytes, Pressure, ServoId, wire};
 use serde::{Deserialize, Serialize};
 
 /// How often an agent reports.
@@ -47,14 +46,16 @@ pub struct ServoUsage {
 }
 
 /// Asks a controller for what its agents have reported.
+#[wire(kind = 399, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageRequest {
     pub from: ControllerId,
 }
 
+#[wire(kind = 400, level = 4)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageReply {
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub hosts: Vec<ReportedUsage>,
 }
 
@@ -67,12 +68,14 @@ pub struct ReportedUsage {
 }
 
 /// Asks the leader why an app is or is not being scaled.
+#[wire(kind = 440, level = 5)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScalingRequest {
     pub from: ControllerId,
     pub app: AppName,
 }
 
+#[wire(kind = 441, level = 5)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScalingReply {
     /// As in `status` of `GET /v1/apps/APP/autoscale`.
@@ -80,6 +83,7 @@ pub struct ScalingReply {
 }
 
 /// Asks a controller for its history after a minute or an hour.
+#[wire(kind = 401, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryRequest {
     pub from: ControllerId,
@@ -88,6 +92,7 @@ pub struct HistoryRequest {
     pub after: u64,
 }
 
+#[wire(kind = 402, level = 4)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryReply {
     /// JSON, as in the files of the history; oldest first.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pontoon_api::manifest::{Manifest, check_packages};
 use pontoon_api::runtimes::{self, Chosen, Known};
-use pontoon_model::{BuildSpec, HealthCheck, Language, MemoryBytes, Process, ProcessName, ReleaseSettings, Runtime};
+use pontoon_model::{HealthCheck, Language, MemoryBytes, Process, ProcessName, ReleaseSettings, Runtime};
 
 use super::inspect::Inspection;
 use super::languages;
@@ -72,7 +72,6 @@ pub fn detect(files: &Inspection, history: &History) -> Result<Detected, SourceE
         commands.insert(ProcessName::web(), web.command);
         (commands_from, is_site, build) = (format!("{}, {from}", web.because), web.is_site, web.build);
     }
-    build.extend((manifest.build.variables == Some(false)).then(|| (BuildSpec::NO_VARIABLES, "true".to_owned())));
     if let Some(command) = &manifest.deploy.release {
         commands.insert(ProcessName::release(), command.clone());
     }
@@ -97,6 +96,7 @@ pub fn detect(files: &Inspection, history: &History) -> Result<Detected, SourceE
     settings.builder = Some(&builder).filter(|builder| **builder != runtime).cloned();
     settings.runtime = Some(runtime).filter(|runtime| *runtime != language.into() || settings.builder.is_some());
     settings.architecture = own_image::architecture(files).filter(|_| builder.name() == "image");
+    settings.build_without_variables = manifest.build.variables == Some(false);
     settings.build_env = build.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
 
     let mut because = vec![language_from];

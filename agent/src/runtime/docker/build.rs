@@ -15,7 +15,7 @@ use bollard::query_parameters::{
 };
 use flate2::read::GzDecoder;
 use futures_util::{StreamExt, TryStreamExt};
-use pontoon_model::{BuildSpec, Runtime, Timestamp};
+use pontoon_model::{BuildSpec, Timestamp};
 use pontoon_proto::LogLine;
 use tar::{Builder, EntryType, Header};
 use tokio::sync::mpsc;
@@ -45,7 +45,7 @@ impl DockerRuntime {
     pub(super) async fn run_build(&self, job: BuildJob) -> Result<(), RuntimeError> {
         let name = format!("pontoon-{}-{}-{}", self.settings.cluster, self.settings.host, job.spec.id);
         let building = async {
-            match Runtime::of(job.spec.language, &job.spec.env).is_image() {
+            match job.spec.runtime().is_image() {
                 true => self.build_image(&job).await,
                 false => self.build_in(&name, &job).await,
             }
@@ -95,7 +95,7 @@ impl DockerRuntime {
 
     /// Builds the images of the app's runtime, which are missing at its first build on this host.
     async fn build_images(&self, job: &BuildJob) -> Result<(), RuntimeError> {
-        let runtime = Runtime::of(job.spec.language, &job.spec.env);
+        let runtime = job.spec.runtime();
         let text =
             format!("-----> Building the images for {runtime} apps on this host (only once, takes some minutes)");
         let at = Some(Timestamp(pontoon_kit::clock::unix_millis()));
@@ -116,7 +116,7 @@ impl DockerRuntime {
         let mut build_labels = labels::own(&self.settings);
         build_labels.insert(labels::BUILD.into(), spec.id.0.to_string());
         ContainerCreateBody {
-            image: Some(Runtime::of(spec.language, &spec.env).build_image()),
+            image: Some(spec.runtime().build_image()),
             user: Some(USER.into()),
             env: Some(env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()),
             entrypoint: Some(vec!["/pontoon/build".into()]),

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use bollard::Docker;
 use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
-use pontoon_model::{AppName, Build, BuildSpec};
+use pontoon_model::{AppName, BuildSpec};
 
 use super::{DockerSettings, RuntimeError, status, unreachable};
 
@@ -20,8 +20,7 @@ const UNUSED_WHEN_LOW: Duration = Duration::from_secs(3600);
 
 /// The name of a build's cache volume: `PREFIX-APP.ID`, or without the id for an app from before ids were sent.
 pub(super) fn name_of(settings: &DockerSettings, spec: &BuildSpec) -> String {
-    let id = spec.env.get(Build::CACHE_ID).and_then(|id| id.parse::<u64>().ok());
-    format!("{}{}{}", prefix(&settings.cluster), spec.app, id.map(|id| format!(".{id}")).unwrap_or_default())
+    format!("{}{}{}", prefix(&settings.cluster), spec.app, spec.cache_id.map(|id| format!(".{id}")).unwrap_or_default())
 }
 
 fn prefix(cluster: &str) -> String {
@@ -150,17 +149,11 @@ mod tests {
         let found = apps(&settings.caches, "dev");
         assert_eq!(found, ["gone", "shop"].map(|app| app.parse().unwrap()).into());
         found.iter().for_each(|app| expire(&settings.caches, "dev", app).unwrap());
-        let mut spec = BuildSpec {
-            id: pontoon_model::BuildId(10),
-            app: "shop".parse().unwrap(),
-            source: crate::testing::spec(1).bundle,
-            language: pontoon_model::Language::Python,
-            env: Default::default(),
-            size: Default::default(),
-            timeout: Duration::ZERO,
-        };
+        let (id, source) = (pontoon_model::BuildId(10), crate::testing::spec(1).bundle);
+        let mut spec =
+            BuildSpec::new(id, "shop".parse().unwrap(), source, pontoon_model::Language::Python, Duration::ZERO);
         assert_eq!(name_of(&settings, &spec), "pontoon-dev-cache-shop", "an older app keeps its cache");
-        spec.env.insert(Build::CACHE_ID.to_owned(), "9".to_owned());
+        spec.cache_id = Some(9);
         note_use(&settings, &spec);
         collect(start).await;
         assert_eq!(*there.lock().unwrap(), ["pontoon-dev-cache-shop.9", "x-pontoon-dev-cache-gone"]);

@@ -16,7 +16,7 @@ use flate2::read::GzDecoder;
 use futures_util::StreamExt;
 use pontoon_kit::dockerfile::Dockerfile;
 use pontoon_kit::{clock, text};
-use pontoon_model::{BuildSpec, CpuMillis, MemoryBytes, Runtime, Timestamp};
+use pontoon_model::{BuildSpec, CpuMillis, MemoryBytes, Timestamp};
 use pontoon_proto::LogLine;
 use serde::Deserialize;
 use tar::{Archive, Builder, Header};
@@ -39,7 +39,7 @@ impl DockerRuntime {
     /// Makes the image of an app that is one, and saves it as the bundle.
     pub(super) async fn build_image(&self, job: &BuildJob) -> Result<(), RuntimeError> {
         let making = async {
-            match job.spec.env.get(Runtime::DOCKERFILE) {
+            match &job.spec.dockerfile {
                 Some(path) => self.build_dockerfile(path, job).await,
                 None => own_image::load_upload(&self.engine, job.source.clone()).await.map_err(failed),
             }
@@ -296,7 +296,6 @@ impl Output {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
     use std::time::Duration;
 
     use pontoon_model::{BlobRef, BuildId, Digest, Language, Size};
@@ -336,14 +335,10 @@ mod tests {
     }
 
     fn build() -> BuildSpec {
+        let source = BlobRef { digest: Digest([0; 32]), size: MemoryBytes(0) };
         BuildSpec {
-            id: BuildId(1),
-            app: "shop".parse().unwrap(),
-            source: BlobRef { digest: Digest([0; 32]), size: MemoryBytes(0) },
-            language: Language::Python,
-            env: BTreeMap::new(),
             size: Size { memory: MemoryBytes(0), cpu: CpuMillis(0) },
-            timeout: Duration::ZERO,
+            ..BuildSpec::new(BuildId(1), "shop".parse().unwrap(), source, Language::Python, Duration::ZERO)
         }
     }
 

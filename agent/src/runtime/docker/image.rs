@@ -20,7 +20,7 @@ use bollard::{Docker, body_try_stream};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use pontoon_kit::clock;
-use pontoon_model::{Digest, Runtime};
+use pontoon_model::Digest;
 use serde_json::json;
 use tar::{Builder, Header};
 use tokio_util::io::ReaderStream;
@@ -59,7 +59,7 @@ impl Images {
     ) -> Result<String, RuntimeError> {
         let digest = launch.spec.bundle.digest;
         let failed = |why: String| RuntimeError::Prepare { bundle: digest, why };
-        let runtime = Runtime::of(launch.spec.language, &launch.spec.env);
+        let runtime = launch.spec.runtime();
         let base_name = &runtime.run_image();
         let base = match engine.inspect_image(base_name).await {
             Err(error) if status(&error) == Some(404) => {

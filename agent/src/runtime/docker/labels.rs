@@ -33,7 +33,7 @@ pub(super) fn of_servo(settings: &DockerSettings, spec: &ServoSpec) -> HashMap<S
         (GENERATION.into(), spec.deployment.0.to_string()),
         (BUNDLE.into(), spec.bundle.digest.to_string()),
     ]);
-    labels.extend(spec.env.get(ServoSpec::NAMES).map(|names| (NAMES.into(), names.clone())));
+    labels.extend((!spec.names.is_empty()).then(|| (NAMES.into(), spec.names.join(","))));
     labels
 }
 

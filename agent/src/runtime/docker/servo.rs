@@ -14,7 +14,7 @@ use bollard::query_parameters::{
     CreateContainerOptionsBuilder, InspectContainerOptions, ListContainersOptionsBuilder,
     RemoveContainerOptionsBuilder, StopContainerOptionsBuilder,
 };
-use pontoon_model::{CpuMillis, MemoryBytes, Runtime, ServoId, ServoSpec, Size};
+use pontoon_model::{CpuMillis, MemoryBytes, ServoId, ServoSpec, Size};
 use pontoon_terminal::{AWAIT, awaited_command};
 
 use super::{DockerRuntime, INSIDE_PORT, SupportedLimits, USER, describe, files, labels, network, status, unreachable};
@@ -176,7 +176,7 @@ impl DockerRuntime {
     /// The image of a servo, made if it is missing, and what runs in it.
     pub(super) async fn program(&self, launch: &Launch) -> Result<(String, Program), RuntimeError> {
         let spec = &launch.spec;
-        if Runtime::of(spec.language, &spec.env).is_image() {
+        if spec.runtime().is_image() {
             return self.own_program(launch).await;
         }
         // As on Heroku, whose Procfiles say `source` and `[[`.
@@ -203,8 +203,8 @@ impl DockerRuntime {
     }
 
     fn provide_files(&self, spec: &ServoSpec) -> Result<Vec<Mount>, RuntimeError> {
-        let own_image = Runtime::of(spec.language, &spec.env).is_image();
-        files::provide(&self.settings, spec.id, &spec.files(), own_image).map_err(|error| RuntimeError::Start {
+        let own_image = spec.runtime().is_image();
+        files::provide(&self.settings, spec.id, &spec.files, own_image).map_err(|error| RuntimeError::Start {
             servo: spec.id,
             why: format!("the files under [files] of pontoon.toml cannot be written into memory: {error}"),
         })
@@ -225,7 +225,7 @@ impl DockerRuntime {
         })?;
         // It may have the address of a servo that has just ended.
         self.set_endpoints(Vec::new());
-        let is_checked = launch.port.is_some() || launch.spec.env.contains_key(ServoSpec::HEALTH_COMMAND);
+        let is_checked = launch.port.is_some() || launch.spec.health_command.is_some();
         let container = if is_checked { self.inspect(servo).await? } else { None };
         // If the servo has exited immediately, it has no address any more, and must be reported as exited.
         let state = match container.as_ref().and_then(|container| container.state.clone()) {
@@ -265,7 +265,7 @@ impl DockerRuntime {
             cmd: Some([vec!["--".into()], program.words].concat()),
             labels: Some(labels),
             exposed_ports: launch.port.map(|_| vec![inside]),
-            stop_signal: spec.env.get(ServoSpec::STOP_SIGNAL).cloned(),
+            stop_signal: spec.stop_signal.clone(),
             stop_timeout: Some(spec.grace.as_secs() as i64),
             host_config: Some(HostConfig {
                 binds: Some(vec![format!("{}:{INIT_INSIDE}:ro", self.settings.init.display())]),
@@ -277,7 +277,7 @@ impl DockerRuntime {
                 restart_policy: Some(RestartPolicy { name: Some(RestartPolicyNameEnum::NO), ..Default::default() }),
                 // Programs of other people's images often begin as root, and change their user themselves.
                 cap_drop: limits.cap_drop.clone().filter(|_| !program.own_image),
-                pids_limit: spec.max_tasks().map(i64::from).or(limits.pids_limit),
+                pids_limit: spec.max_tasks.map(i64::from).or(limits.pids_limit),
                 ..limits
             }),
             ..Default::default()
@@ -355,16 +355,13 @@ fn is_network_gone(why: &str) -> bool {
     why.contains("network") && why.contains("not found")
 }
 
+/// Names the runtime in a container, which terminal sessions need even if the servo is no longer assigned.
+pub(super) const RUNTIME_VARIABLE: &str = "PONTOON_RUNTIME";
+
 fn environment(spec: &ServoSpec, program: &Program) -> Vec<String> {
     let mut env: BTreeMap<&str, &str> = spec.env.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-    env.remove(ServoSpec::REPLACES);
-    env.remove(ServoSpec::STOP_SIGNAL);
-    env.remove(ServoSpec::FILES);
-    env.remove(ServoSpec::VOLUMES);
-    env.remove(ServoSpec::EXISTING_VOLUMES);
-    env.remove(ServoSpec::NAMES);
-    env.remove(ServoSpec::HEALTH_COMMAND);
-    env.remove(ServoSpec::MIN_UPTIME);
+    let runtime = spec.runtime.as_ref().map(ToString::to_string);
+    env.extend(runtime.as_deref().map(|runtime| (RUNTIME_VARIABLE, runtime)));
     let inside = program.port.to_string();
     env.insert("PORT", &inside);
     if !program.own_image {

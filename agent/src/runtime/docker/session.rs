@@ -9,7 +9,7 @@ use bollard::exec::{CreateExecOptions, StartExecOptions, StartExecResults};
 use bollard::models::ContainerInspectResponse;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use pontoon_model::{Language, Runtime};
+use pontoon_model::Runtime;
 
 use super::servo::INIT_INSIDE;
 use super::{DockerRuntime, describe, unreachable};
@@ -70,7 +70,7 @@ impl DockerRuntime {
         let env: BTreeMap<String, String> =
             variables.filter_map(|one| one.split_once('=')).map(|(name, value)| (name.into(), value.into())).collect();
         // Only the variable counts: the languages without one are not images.
-        if !Runtime::of(Language::Procfile, &env).is_image() {
+        if !env.get(super::servo::RUNTIME_VARIABLE).is_some_and(|name| Runtime::from(name.clone()).is_image()) {
             return Ok(["/bin/bash", "-c", &shell::script(&entry.command)].map(str::to_owned).to_vec());
         }
         // As with `docker exec`, the entrypoint is left out, unless the command is what the servo runs.

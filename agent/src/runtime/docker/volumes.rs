@@ -10,7 +10,7 @@ use bollard::models::{
     ContainerCreateBody, HostConfig, Mount, MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig,
 };
 use bollard::query_parameters::CreateContainerOptionsBuilder;
-use pontoon_model::ServoSpec;
+use pontoon_model::{ServoSpec, VolumeMount};
 
 use super::{DockerRuntime, UID, describe, labels};
 use crate::runtime::RuntimeError;
@@ -25,9 +25,7 @@ impl DockerRuntime {
         own_image: bool,
     ) -> Result<Vec<Mount>, RuntimeError> {
         let mut mounts = Vec::new();
-        for (inside, folder) in spec.volumes() {
-            let must_exist =
-                spec.env.get(ServoSpec::EXISTING_VOLUMES).is_some_and(|all| all.split(',').any(|one| one == folder));
+        for (inside, VolumeMount { folder, must_exist }) in spec.volumes.clone() {
             let folder = self.settings.volumes.join(folder);
             if must_exist && !folder.exists() {
                 let why = format!(

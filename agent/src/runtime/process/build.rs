@@ -5,7 +5,7 @@ use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use flate2::read::GzDecoder;
-use pontoon_model::{Language, Runtime};
+use pontoon_model::Language;
 use pontoon_proto::LogLine;
 
 use crate::archive;
@@ -16,14 +16,14 @@ const ZSTD_LEVEL: i32 = 3;
 const MANIFEST_BYTES: u64 = 1024 * 1024;
 
 pub(super) async fn run(job: BuildJob) -> Result<(), RuntimeError> {
-    if Runtime::of(job.spec.language, &job.spec.env).is_image() {
+    if job.spec.runtime().is_image() {
         return Err(RuntimeError::Build(
             "this app is an image, which only a host with Docker can build; use one, or choose a [build] runtime in pontoon.toml"
                 .into(),
         ));
     }
     // That of the build: files may come from a Node project.
-    let language = Runtime::of(job.spec.language, &job.spec.env).language();
+    let language = job.spec.runtime().language();
     let (source, bundle) = (job.source.clone(), job.bundle.clone());
     let built = tokio::task::spawn_blocking(move || {
         if let Some(step) = required_step(language, &source)? {

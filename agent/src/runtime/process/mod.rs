@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use pontoon_model::{Digest, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp};
+use pontoon_model::{Digest, MemoryBytes, RuntimeKind, ServoId, Timestamp};
 use pontoon_proto::LogLine;
 use tokio::process::Child;
 use tokio::sync::mpsc;
@@ -127,13 +127,13 @@ impl ProcessRuntime {
 
     async fn start_servo(&self, launch: Launch) -> Result<Found, RuntimeError> {
         let servo = launch.spec.id;
-        if pontoon_model::Runtime::of(launch.spec.language, &launch.spec.env).is_image() {
+        if launch.spec.runtime().is_image() {
             return Err(RuntimeError::Start {
                 servo,
                 why: "the app is an image, which only a host with Docker can run".into(),
             });
         }
-        if launch.spec.env.contains_key(ServoSpec::FILES) {
+        if !launch.spec.files.is_empty() {
             return Err(RuntimeError::Start {
                 servo,
                 why: "it gets variables as files ([files] in pontoon.toml), which only a host with Docker can provide"

@@ -14,6 +14,7 @@ use crate::runtime::Launch;
 const NAME: &str = "record";
 
 /// A process and what it was started from.
+#[wire(kind = 701, level = 1, legacy_duplicate)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) servo: ServoId,
@@ -31,10 +32,6 @@ pub(super) struct Record {
     boot: String,
     /// The exit code, once it is known.
     pub(super) ended: Option<i32>,
-}
-
-pontoon_model::wire! {
-    701, 1 => Record;
 }
 
 impl Record {

@@ -7,7 +7,7 @@ use std::pin::Pin;
 use pontoon_kit::{Authority, Credentials, KeyId, Role, Trust, rpc, tls};
 use pontoon_model::RouteVersion;
 use pontoon_proto::services::balancers_server::{Balancers, BalancersServer};
-use pontoon_proto::{BalancerAck, BalancerDirective, BalancerHello, BalancerMessage, known};
+use pontoon_proto::{BalancerAck, BalancerDirective, BalancerHello, BalancerMessage, legacy};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
@@ -47,18 +47,23 @@ impl Balancers for Service {
         request: Request<Streaming<BalancerMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let peer = rpc::caller(&request, Role::Balancer)?;
-        let reach = request.metadata().get(known::PEER).map(|said| said.to_str().unwrap().to_owned());
+        let reach = request.metadata().get(legacy::PEER).map(|said| said.to_str().unwrap().to_owned());
         let mut incoming = request.into_inner();
-        let Some(BalancerMessage::Hello(hello)) = incoming.message().await? else {
-            return Err(Status::invalid_argument("Hello comes first"));
-        };
-        assert_eq!(peer.id, hello.name.as_str());
         let (outgoing, directives) = mpsc::channel(8);
-        let session = Session { hello, reach, incoming, outgoing };
-        self.sessions.send(session).await.map_err(|_| Status::unavailable("the test is over"))?;
+        let sessions = self.sessions.clone();
+        // Like every real controller, it answers before it reads the hello.
+        tokio::spawn(async move {
+            let hello = match incoming.message().await {
+                Ok(Some(BalancerMessage::Hello(hello))) => hello,
+                _ => return drop(outgoing.send(Err(Status::invalid_argument("Hello comes first"))).await),
+            };
+            assert_eq!(peer.id, hello.name.as_str());
+            // The test may be over.
+            let _ = sessions.send(Session { hello, reach, incoming, outgoing }).await;
+        });
         let mut response: Response<Self::SessionStream> = Response::new(Box::pin(ReceiverStream::new(directives)));
         if self.reads_requests {
-            response.metadata_mut().insert(known::READS, known::REQUESTS.parse().unwrap());
+            response.metadata_mut().insert(legacy::READS, legacy::REQUESTS.parse().unwrap());
         }
         Ok(response)
     }

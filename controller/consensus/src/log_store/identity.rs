@@ -6,10 +6,12 @@ use std::path::{Path, PathBuf};
 
 use pontoon_kit::file;
 use pontoon_model::ControllerId;
-use pontoon_model::wire::{self, WireError};
+use pontoon_model::wire;
+use pontoon_model::wire::WireError;
 use serde::{Deserialize, Serialize};
 
 /// Identity of a store; a store that replaces a lost one has a new id.
+#[wire(kind = 600, level = 1)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdentityRecord {
     pub(crate) id: u64,
@@ -17,10 +19,6 @@ pub struct IdentityRecord {
     pub(crate) initialized: bool,
     /// The id of the store that this one replaced on the same machine.
     pub(super) replaces: Option<u64>,
-}
-
-pontoon_model::wire! {
-    600, 1 => IdentityRecord;
 }
 
 #[derive(Debug, thiserror::Error)]

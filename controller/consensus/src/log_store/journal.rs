@@ -16,7 +16,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use pontoon_model::wire::{self, Envelope, MAGIC, WireError};
+use pontoon_model::wire;
+use pontoon_model::wire::{Envelope, MAGIC, WireError};
 use serde::{Deserialize, Serialize};
 
 use super::super::layout::{LogIdRecord, VoteRecord};
@@ -45,6 +46,7 @@ pub(super) enum WriteError {
 }
 
 /// A frame, as it is stored.
+#[wire(kind = 608, level = 1)]
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FrameRecord {
     /// Random number of the store: neither bytes of an entry nor frames of another store can be mistaken for its
@@ -63,14 +65,10 @@ pub(super) struct FrameRecord {
 }
 
 /// Kept in the database: says which journal belongs to it.
+#[wire(kind = 609, level = 1)]
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct JournalRecord {
     pub(super) store: u64,
-}
-
-pontoon_model::wire! {
-    608, 1 => FrameRecord;
-    609, 1 => JournalRecord;
 }
 
 impl FrameRecord {

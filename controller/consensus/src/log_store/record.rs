@@ -6,7 +6,8 @@
 //! ```
 
 use bytes::Bytes;
-use pontoon_model::wire::{self, WireError};
+use pontoon_model::wire;
+use pontoon_model::wire::WireError;
 use serde::{Deserialize, Serialize};
 
 use super::super::layout::{decode_entry, encode_entry};
@@ -31,6 +32,7 @@ pub(super) const OWNER: &[u8] = b"mowner";
 const KEY_LEN: usize = 11;
 
 /// The first part of an entry, with the length and checksum of the whole.
+#[wire(kind = 605, level = 1)]
 #[derive(Serialize, Deserialize)]
 pub(super) struct FirstPart {
     pub(super) index: u64,
@@ -42,6 +44,7 @@ pub(super) struct FirstPart {
 
 /// A later part of an entry.
 
+#[wire(kind = 606, level = 1)]
 #[derive(Serialize, Deserialize)]
 pub(super) struct NextPart {
     pub(super) index: u64,
@@ -50,15 +53,10 @@ pub(super) struct NextPart {
 }
 
 /// The controller that the database belongs to; if there is an identity file but not this record, data was lost.
+#[wire(kind = 601, level = 1)]
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct OwnerRecord {
     pub(super) id: u64,
-}
-
-pontoon_model::wire! {
-    601, 1 => OwnerRecord;
-    605, 1 => FirstPart;
-    606, 1 => NextPart;
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -6,7 +6,8 @@ use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
-use pontoon_model::wire::{self, Envelope, Wire, WireError};
+use pontoon_model::wire;
+use pontoon_model::wire::{Wire, WireError};
 use pontoon_proto::RaftMessage;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +15,7 @@ use super::super::layout::{LogIdRecord, SnapshotMetaRecord, VoteRecord, decode_e
 use super::super::types::{LogId, TypeConfig, Vote};
 
 /// Entries for a follower; empty for a heartbeat.
+#[wire(kind = 620, level = 1)]
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Append {
     pub(super) vote: VoteRecord,
@@ -23,6 +25,7 @@ pub(super) struct Append {
 }
 
 /// The follower's answer.
+#[wire(kind = 621, level = 1)]
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Appended {
     /// Its log is on disk up to here.
@@ -34,6 +37,7 @@ pub(super) enum Appended {
 }
 
 /// A request for a vote, or for a pre-vote.
+#[wire(kind = 622, level = 1)]
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Ballot {
     pub(super) vote: VoteRecord,
@@ -41,6 +45,7 @@ pub(super) struct Ballot {
     transfer: bool,
 }
 
+#[wire(kind = 623, level = 1)]
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Voted {
     vote: VoteRecord,
@@ -49,6 +54,7 @@ pub(super) struct Voted {
 }
 
 /// Header of a snapshot transfer.
+#[wire(kind = 624, level = 1)]
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SnapshotBegin {
     pub(super) vote: VoteRecord,
@@ -61,6 +67,7 @@ pub(super) struct SnapshotBegin {
 }
 
 /// Asks before a transfer how much of this file has already arrived.
+#[wire(kind = 629, level = 1)]
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SnapshotOffer {
     pub(super) id: u64,
@@ -68,12 +75,14 @@ pub(super) struct SnapshotOffer {
 }
 
 /// The answer: this many bytes from the beginning.
+#[wire(kind = 630, level = 1)]
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SnapshotArrived {
     pub(super) bytes: u64,
 }
 
 /// A part of the snapshot file.
+#[wire(kind = 625, level = 1)]
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SnapshotPart {
     pub(super) offset: u64,
@@ -81,12 +90,14 @@ pub(super) struct SnapshotPart {
 }
 
 /// The snapshot is installed, or the receiver knows a later leader.
+#[wire(kind = 626, level = 1)]
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SnapshotTaken {
     pub(super) vote: VoteRecord,
 }
 
 /// A leader hands over its leadership.
+#[wire(kind = 627, level = 1)]
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Transfer {
     pub(super) from: VoteRecord,
@@ -95,6 +106,7 @@ pub(super) struct Transfer {
 }
 
 /// Whether the receiver can take over.
+#[wire(kind = 628, level = 1)]
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Transferred {
     Accepted,
@@ -110,25 +122,17 @@ pub(super) enum Transferred {
     },
 }
 
-pontoon_model::wire! {
-    620, 1 => Append;
-    621, 1 => Appended;
-    622, 1 => Ballot;
-    623, 1 => Voted;
-    624, 1 => SnapshotBegin;
-    625, 1 => SnapshotPart;
-    626, 1 => SnapshotTaken;
-    627, 1 => Transfer;
-    628, 1 => Transferred;
-    629, 1 => SnapshotOffer;
-    630, 1 => SnapshotArrived;
-}
-
 #[derive(Serialize, Deserialize)]
 struct Addressed<T> {
     from: u64,
     to: u64,
     message: T,
+}
+
+impl<T: Wire> Wire for Addressed<T> {
+    const KIND: u16 = T::KIND;
+    const LEVEL: u32 = T::LEVEL;
+    const FIELD_LEVELS: &'static [u32] = T::FIELD_LEVELS;
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -141,23 +145,13 @@ pub(super) enum MessageError {
 
 /// Encodes `message` as a gRPC message.
 pub(super) fn encode<T: Wire>(from: u64, to: u64, message: T) -> Result<RaftMessage, WireError> {
-    let body = wire::seal(T::KIND, T::VERSION, &Addressed { from, to, message })?;
+    let body = wire::encode(&Addressed { from, to, message })?;
     Ok(RaftMessage { body: body.into() })
 }
 
 /// Decodes a gRPC message for the controller `here`; also returns the sender's id.
 pub(super) fn decode_from<T: Wire>(here: u64, message: &RaftMessage) -> Result<(u64, T), MessageError> {
-    let (envelope, rest) = Envelope::read(&message.body)?;
-    if !rest.is_empty() {
-        return Err(WireError::Malformed("bytes after its end").into());
-    }
-    if envelope.kind != T::KIND {
-        return Err(WireError::WrongKind { expected: T::KIND, found: envelope.kind }.into());
-    }
-    if envelope.version != T::VERSION {
-        return Err(WireError::TooNew { kind: envelope.kind, version: envelope.version }.into());
-    }
-    let addressed: Addressed<T> = envelope.decode()?;
+    let addressed: Addressed<T> = wire::decode(&message.body)?;
     if addressed.to == here {
         Ok((addressed.from, addressed.message))
     } else {

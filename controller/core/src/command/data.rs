@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pontoon_model::settings::as_json;
-use pontoon_model::{AppName, HostName, Link, Location, Secret, VolumeAction, VolumeSnapshot};
+use pontoon_model::{AppName, HostName, Link, Location, Secret, VolumeAction, VolumeSnapshot, wire};
 use serde::{Deserialize, Serialize};
 
 /// Sets aside a volume that no servo uses.
+#[wire(kind = 222, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveVolume {
     pub app: AppName,
@@ -14,6 +14,7 @@ pub struct RemoveVolume {
 }
 
 /// Chooses the host for the volumes of an app that has none yet.
+#[wire(kind = 223, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlaceVolumes {
     pub app: AppName,
@@ -21,19 +22,21 @@ pub struct PlaceVolumes {
 }
 
 /// Asks the leader to do something with the volumes of an app. The task's id is the index of the entry.
+#[wire(kind = 224, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartVolumeTask {
     pub app: AppName,
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub action: VolumeAction,
 }
 
 /// Refused unless `attempt` is the current one of the app's task.
+#[wire(kind = 225, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdvanceVolumeTask {
     pub app: AppName,
     pub attempt: u64,
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub step: TaskStep,
 }
 
@@ -59,6 +62,7 @@ pub enum TaskStep {
 }
 
 /// Has the leader delete an app's leftovers, and with `snapshots` also its snapshots.
+#[wire(kind = 226, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PruneVolumes {
     pub app: AppName,
@@ -66,18 +70,20 @@ pub struct PruneVolumes {
 }
 
 /// Records that a leftover was deleted.
+#[wire(kind = 227, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForgetLeftover {
     pub app: AppName,
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub location: Location,
 }
 
 /// Changes the links of an app together with their variables, and replaces its servos if they need new names or values.
+#[wire(kind = 228, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeLinks {
     pub app: AppName,
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub set: BTreeMap<String, Link>,
     pub unset: Vec<String>,
     /// The values of the variables of `set`.

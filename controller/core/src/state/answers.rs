@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use imbl::{OrdMap, Vector};
 use pontoon_model::wire::WireError;
-use pontoon_model::{IdempotencyKey, Timestamp};
+use pontoon_model::{IdempotencyKey, Timestamp, wire};
 use serde::{Deserialize, Serialize};
 
 use super::recent::{Limits, RecentAnswers};
@@ -63,6 +63,7 @@ pub(crate) enum KeyStatus {
 }
 
 /// One answer in a snapshot.
+#[wire(kind = 191, level = 1, legacy_duplicate)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AnsweredRow {
     key: IdempotencyKey,

@@ -2,21 +2,18 @@
 //!
 //! Times cannot do that: the clocks of hosts differ, and the old servos may still print after the new app was created.
 
-use pontoon_model::AppName;
+use pontoon_model::{AppName, wire};
 use serde::{Deserialize, Serialize};
 
 use super::State;
 use crate::level;
 
+#[wire(kind = 250, level = 5)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FirstIdRow {
     pub app: AppName,
     /// No servo or build of the app has a lower id, and all those of earlier apps with its name have.
     pub id: u64,
-}
-
-pontoon_model::wire! {
-    250, 1 => FirstIdRow;
 }
 
 impl State {

@@ -23,7 +23,7 @@ use pontoon_model::{
     ApiToken, App, AppName, AutoscaleRow, BackupsRow, Balancer, BalancerName, Build, BuildId, ChosenTiming, Controller,
     ControllerId, CopiesRow, Deployment, DeploymentId, Digest, Host, HostName, JobsRow, LinksRow, LogDrainsRow,
     PoolRow, Release, ReleaseNumber, RouteVersion, Servo, ServoId, Timestamp, TokenId, UndoRow, VolumesRow,
-    WebhooksRow,
+    WebhooksRow, wire,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -82,6 +82,7 @@ pub struct State {
 }
 
 /// The scalar part of the state.
+#[wire(kind = 190, level = 1, legacy_duplicate)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Header {
     /// Raft index of the last applied entry.

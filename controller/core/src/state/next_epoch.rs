@@ -13,7 +13,6 @@ use pontoon_model::wire::Wire;
 use pontoon_model::{EdgeStamp, Host, Machine, MachineRole, RevokedKey, RouteVersion, Timestamp};
 
 use super::State;
-use crate::level;
 
 /// New ids start at the multiple of this after the next one. A cluster assigns fewer ids between two backups, and the numbers
 /// stay readable.
@@ -45,7 +44,7 @@ impl State {
         let newer = |host: &Host| Arc::new(Host { generation: index, ..host.clone() });
         self.hosts = self.hosts.iter().map(|(name, host)| (name.clone(), newer(host))).collect();
         // Likewise balancers with the edge table. It has no version before the feature level allows that.
-        if self.header.feature_level >= level::needed(EdgeStamp::KIND, EdgeStamp::VERSION) {
+        if self.header.feature_level >= EdgeStamp::LEVEL {
             self.change_edge(|_| ());
         }
         let time = self.header.time;

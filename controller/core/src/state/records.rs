@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pontoon_model::wire::{self, Envelope, Wire, WireError};
+use pontoon_model::wire::{self, Envelope, Wire, WireError, decode_envelope};
 use pontoon_model::{
     AccessRow, AcmeRow, ApiToken, App, AuthorityRow, AutoscaleRow, BackupsRow, Balancer, Build, Certificate, Challenge,
     ChosenTiming, Controller, CopiesRow, Deployment, DomainRow, EdgeKeys, EdgeStamp, Founding, Host, JobsRow,
@@ -15,22 +15,16 @@ use super::interner::Interner;
 use super::{FirstIdRow, Header, State};
 use crate::level;
 
-pontoon_model::wire! {
-    190, 1 => Header;
-    191, 1 => AnsweredRow;
-}
-
 fn rows<T: Wire + 'static>(
     rows: impl Iterator<Item = Arc<T>>,
     level: u32,
 ) -> impl Iterator<Item = Result<Vec<u8>, WireError>> {
-    let version = level::version_at(T::KIND, T::VERSION, level);
-    rows.map(move |row| row.seal_as(version))
+    rows.map(move |row| wire::encode_at(&*row, level))
 }
 
 impl State {
-    /// Every row in its own envelope, in a fixed order, and in the version that the feature level allows. So equal states give
-    /// equal bytes, and every member can read them.
+    /// Every row in its own envelope, in a fixed order, and in the format of the feature level. So equal states give equal bytes,
+    /// and every member can read them. Servos and answers, of which there may be a million, stay bincode where they can.
     pub fn to_records(&self) -> impl Iterator<Item = Result<Vec<u8>, WireError>> + '_ {
         let level = self.header.feature_level;
         let header = Header { answers_forgotten_upto: self.answers.forgotten_upto(), ..self.header.clone() };
@@ -39,18 +33,18 @@ impl State {
             .chain(rows(self.releases.values().cloned(), level))
             .chain(rows(self.builds.values().cloned(), level))
             .chain(rows(self.deployments.values().cloned(), level))
-            .chain(rows(self.servos.values().cloned(), level))
+            .chain(self.servos.values().map(|servo| wire::encode(&**servo)))
             .chain(rows(self.hosts.values().cloned(), level))
             .chain(rows(self.balancers.values().cloned(), level))
             .chain(rows(self.controllers.values().cloned(), level))
-            .chain(self.trust.founding.iter().map(wire::encode))
+            .chain(self.trust.founding.iter().map(move |row| wire::encode_at(row, level)))
             .chain(rows(self.trust.authorities.values().cloned(), level))
             .chain(rows(self.trust.tokens.values().cloned(), level))
             .chain(rows(self.trust.machines.values().cloned(), level))
             .chain(rows(self.trust.revoked.values().cloned(), level))
             .chain(rows(self.trust.sealing.values().cloned(), level))
             .chain(rows(self.api_tokens.values().cloned(), level))
-            .chain(self.timing.iter().map(wire::encode))
+            .chain(self.timing.iter().map(move |row| wire::encode_at(row, level)))
             .chain(rows(self.edge.domains.values().cloned(), level))
             .chain(rows(self.edge.traffic.values().cloned(), level))
             .chain(rows(self.edge.access.values().cloned(), level))
@@ -102,7 +96,7 @@ impl State {
         }
         match envelope.kind {
             Header::KIND => {
-                let mut header = Header::open(&envelope)?;
+                let mut header = decode_envelope::<Header>(&envelope)?;
                 if header.feature_level > level::NEWEST {
                     return Err(WireError::LevelTooNew { level: header.feature_level });
                 }
@@ -111,160 +105,160 @@ impl State {
                 self.header = header;
             }
             App::KIND => {
-                let row = interner.intern_app(App::open(&envelope)?);
+                let row = interner.intern_app(decode_envelope::<App>(&envelope)?);
                 self.apps.insert(row.name.clone(), Arc::new(row));
             }
             Release::KIND => {
-                let row = interner.intern_release(Release::open(&envelope)?);
+                let row = interner.intern_release(decode_envelope::<Release>(&envelope)?);
                 self.releases.insert((row.app.clone(), row.number), Arc::new(row));
             }
             Build::KIND => {
-                let row = Build::open(&envelope)?;
+                let row = decode_envelope::<Build>(&envelope)?;
                 self.builds.insert(row.id, Arc::new(row));
             }
             Deployment::KIND => {
-                let row = Deployment::open(&envelope)?;
+                let row = decode_envelope::<Deployment>(&envelope)?;
                 self.deployments.insert(row.id, Arc::new(row));
             }
             Servo::KIND => {
-                let row = interner.intern_servo(Servo::open(&envelope)?);
+                let row = interner.intern_servo(decode_envelope::<Servo>(&envelope)?);
                 self.servos.insert(row.id, Arc::new(row));
             }
             Host::KIND => {
-                let row = interner.intern_host(Host::open(&envelope)?);
+                let row = interner.intern_host(decode_envelope::<Host>(&envelope)?);
                 self.hosts.insert(row.name.clone(), Arc::new(row));
             }
             Balancer::KIND => {
-                let row = Balancer::open(&envelope)?;
+                let row = decode_envelope::<Balancer>(&envelope)?;
                 self.balancers.insert(row.name.clone(), Arc::new(row));
             }
             Controller::KIND => {
-                let row = Controller::open(&envelope)?;
+                let row = decode_envelope::<Controller>(&envelope)?;
                 self.controllers.insert(row.id, Arc::new(row));
             }
             Founding::KIND => {
-                let row = Founding::open(&envelope)?;
+                let row = decode_envelope::<Founding>(&envelope)?;
                 self.change_trust(|trust| trust.founding = Some(row));
             }
             AuthorityRow::KIND => {
-                let row = AuthorityRow::open(&envelope)?;
+                let row = decode_envelope::<AuthorityRow>(&envelope)?;
                 self.change_trust(|trust| trust.authorities.insert(row.fingerprint, row.into()));
             }
             JoinToken::KIND => {
-                let row = JoinToken::open(&envelope)?;
+                let row = decode_envelope::<JoinToken>(&envelope)?;
                 self.change_trust(|trust| trust.tokens.insert(row.secret, row.into()));
             }
             Machine::KIND => {
-                let row = Machine::open(&envelope)?;
+                let row = decode_envelope::<Machine>(&envelope)?;
                 self.change_trust(|trust| trust.machines.insert((row.role, row.name.clone()), row.into()));
             }
             RevokedKey::KIND => {
-                let row = RevokedKey::open(&envelope)?;
+                let row = decode_envelope::<RevokedKey>(&envelope)?;
                 self.change_trust(|trust| trust.revoked.insert(row.key, row.into()));
             }
             SealingKey::KIND => {
-                let row = SealingKey::open(&envelope)?;
+                let row = decode_envelope::<SealingKey>(&envelope)?;
                 self.change_trust(|trust| trust.sealing.insert(row.id, row.into()));
             }
             ApiToken::KIND => {
-                let row = ApiToken::open(&envelope)?;
+                let row = decode_envelope::<ApiToken>(&envelope)?;
                 self.api_tokens.insert(row.id, Arc::new(row));
             }
-            ChosenTiming::KIND => self.timing = Some(ChosenTiming::open(&envelope)?),
+            ChosenTiming::KIND => self.timing = Some(decode_envelope::<ChosenTiming>(&envelope)?),
             DomainRow::KIND => {
-                let row = DomainRow::open(&envelope)?;
+                let row = decode_envelope::<DomainRow>(&envelope)?;
                 self.change_edge(|edge| edge.put_domain(row.into()));
             }
             TrafficRow::KIND => {
-                let row = TrafficRow::open(&envelope)?;
+                let row = decode_envelope::<TrafficRow>(&envelope)?;
                 self.change_edge(|edge| edge.traffic.insert(row.app.clone(), row.into()));
             }
             AccessRow::KIND => {
-                let row = AccessRow::open(&envelope)?;
+                let row = decode_envelope::<AccessRow>(&envelope)?;
                 self.change_edge(|edge| edge.access.insert(row.app.clone(), row.into()));
             }
             Certificate::KIND => {
-                let row = Certificate::open(&envelope)?;
+                let row = decode_envelope::<Certificate>(&envelope)?;
                 self.change_edge(|edge| edge.certificates.insert(row.fingerprint, row.into()));
             }
             EdgeKeys::KIND => {
-                let row = EdgeKeys::open(&envelope)?;
+                let row = decode_envelope::<EdgeKeys>(&envelope)?;
                 self.change_edge(|edge| edge.keys = Some(row.into()));
             }
             Challenge::KIND => {
-                let row = Challenge::open(&envelope)?;
+                let row = decode_envelope::<Challenge>(&envelope)?;
                 self.change_edge(|edge| edge.challenges.insert(row.host.clone(), row.into()));
             }
             AcmeRow::KIND => {
-                let row = AcmeRow::open(&envelope)?;
+                let row = decode_envelope::<AcmeRow>(&envelope)?;
                 self.change_acme(|acme| acme.row = Some(row.into()));
             }
             OrderRow::KIND => {
-                let row = OrderRow::open(&envelope)?;
+                let row = decode_envelope::<OrderRow>(&envelope)?;
                 self.change_acme(|acme| acme.orders.insert(row.host.clone(), row.into()));
             }
             PeerRow::KIND => {
-                let row = PeerRow::open(&envelope)?;
+                let row = decode_envelope::<PeerRow>(&envelope)?;
                 self.change_edge(|edge| edge.peers.insert(row.name.clone(), row.into()));
             }
             SourcesRow::KIND => {
-                let row = SourcesRow::open(&envelope)?;
+                let row = decode_envelope::<SourcesRow>(&envelope)?;
                 self.change_firewall(|firewall| firewall.sources.insert(row.balancer.clone(), row.into()));
             }
             OpenPortsRow::KIND => {
-                let row = OpenPortsRow::open(&envelope)?;
+                let row = decode_envelope::<OpenPortsRow>(&envelope)?;
                 self.change_firewall(|firewall| firewall.open_ports.insert(row.host.clone(), row.into()));
             }
             JobsRow::KIND => {
-                let row = JobsRow::open(&envelope)?;
+                let row = decode_envelope::<JobsRow>(&envelope)?;
                 self.jobs.insert(row.app.clone(), row.into());
             }
-            WebhooksRow::KIND => self.webhooks = Some(WebhooksRow::open(&envelope)?.into()),
-            BackupsRow::KIND => self.backups = Some(BackupsRow::open(&envelope)?.into()),
+            WebhooksRow::KIND => self.webhooks = Some(decode_envelope::<WebhooksRow>(&envelope)?.into()),
+            BackupsRow::KIND => self.backups = Some(decode_envelope::<BackupsRow>(&envelope)?.into()),
             AutoscaleRow::KIND => {
-                let row = AutoscaleRow::open(&envelope)?;
+                let row = decode_envelope::<AutoscaleRow>(&envelope)?;
                 self.autoscale.insert(row.app.clone(), row.into());
             }
             PoolRow::KIND => {
-                let row = PoolRow::open(&envelope)?;
+                let row = decode_envelope::<PoolRow>(&envelope)?;
                 self.pools.insert(row.name.clone(), row.into());
             }
             VolumesRow::KIND => {
-                let row = VolumesRow::open(&envelope)?;
+                let row = decode_envelope::<VolumesRow>(&envelope)?;
                 self.volumes.insert(row.app.clone(), row.into());
             }
             CopiesRow::KIND => {
-                let row = CopiesRow::open(&envelope)?;
+                let row = decode_envelope::<CopiesRow>(&envelope)?;
                 self.copies.insert(row.app.clone(), row.into());
             }
             FirstIdRow::KIND => {
-                let row = FirstIdRow::open(&envelope)?;
+                let row = decode_envelope::<FirstIdRow>(&envelope)?;
                 self.first_ids.insert(row.app.clone(), row.into());
             }
             LinksRow::KIND => {
-                let row = LinksRow::open(&envelope)?;
+                let row = decode_envelope::<LinksRow>(&envelope)?;
                 self.links.insert(row.app.clone(), row.into());
             }
             UndoRow::KIND => {
-                let row = UndoRow::open(&envelope)?;
+                let row = decode_envelope::<UndoRow>(&envelope)?;
                 self.undo.insert(row.deployment, row.into());
             }
-            LogDrainsRow::KIND => self.log_drains = Some(LogDrainsRow::open(&envelope)?.into()),
+            LogDrainsRow::KIND => self.log_drains = Some(decode_envelope::<LogDrainsRow>(&envelope)?.into()),
             PortRow::KIND => {
-                let row = PortRow::open(&envelope)?;
+                let row = decode_envelope::<PortRow>(&envelope)?;
                 self.change_edge(|edge| edge.ports.insert((row.app.clone(), row.process.clone()), row.into()));
             }
             SideReleasesRow::KIND => {
-                let row = SideReleasesRow::open(&envelope)?;
+                let row = decode_envelope::<SideReleasesRow>(&envelope)?;
                 // Not `change_edge`: most changes of side releases do not concern the edge table.
                 Arc::make_mut(&mut self.edge).beside.insert(row.app.clone(), row.into());
             }
             // Comes after the rows of the edge part and overwrites the version that inserting them has set.
             EdgeStamp::KIND => {
-                let EdgeStamp { version } = EdgeStamp::open(&envelope)?;
+                let EdgeStamp { version } = decode_envelope::<EdgeStamp>(&envelope)?;
                 self.change_edge(|edge| edge.version = version);
             }
-            AnsweredRow::KIND => self.answers.put_row(AnsweredRow::open(&envelope)?)?,
+            AnsweredRow::KIND => self.answers.put_row(decode_envelope::<AnsweredRow>(&envelope)?)?,
             kind => return Err(WireError::TooNew { kind, version: envelope.version }),
         }
         Ok(())

@@ -421,7 +421,7 @@ impl World {
                     }
                     // It starts when the servo before it has ended.
                     (Desired::Run, ServoStatus::Placed | ServoStatus::Starting | ServoStatus::Prepared)
-                        if spec.replaces().is_some() =>
+                        if spec.replaces.is_some() =>
                     {
                         self.report(spec.id, ServoStatus::Prepared)
                     }

@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use pontoon_core::{State, Trust};
 use pontoon_kit::file::Private;
 use pontoon_kit::{SealKey, UnsealError, file};
-use pontoon_model::wire::{self, WireError};
+use pontoon_model::wire;
+use pontoon_model::wire::WireError;
 use pontoon_model::{AcmeRow, Certificate, Sealed, SealingKeyId, Secret, SecretPlace};
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +20,7 @@ const FILE: &str = "sealing.keys";
 const MAX_OFFERED: usize = 4;
 
 /// The content of the file.
+#[wire(kind = 640, level = 1)]
 #[derive(Debug, Serialize, Deserialize)]
 struct KeysRecord {
     keys: Vec<KeyRecord>,
@@ -34,10 +36,6 @@ impl std::fmt::Debug for KeyRecord {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("KeyRecord { key: [hidden] }")
     }
-}
-
-pontoon_model::wire! {
-    640, 1 => KeysRecord;
 }
 
 /// Why this controller cannot seal or open a value.

@@ -1,22 +1,19 @@
 //! The gRPC service for agents: a session registers the host, receives heartbeats and reports, and sends the host's
 //! assignment.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::Stream;
 use pontoon_core::{KeyedCommand, State, command, internal, level, view};
 use pontoon_kit::{CancellationToken, Peer, Role, rpc};
-use pontoon_model::{BuildFacts, HostFacts, HostName, Incarnation, MachineRole, RuntimeKind};
-use pontoon_proto::known::{
-    ARCHITECTURE, BLOBS_AT, CLONE, DOCKER_SILENT, INSTANCE, NO_MEMORY_LIMITS, OF_AGENTS, READS,
-};
+use pontoon_model::{BuildFacts, HostName, MachineRole, RuntimeKind, wire};
 use pontoon_proto::services::agents_server::Agents;
 use pontoon_proto::{
     AgentDirective, AgentHello, AgentMessage, AppList, BalancerSources, BlobPart, BlobRequest, BlobStored, LogChunk,
     LogPushed, TerminalPart, TunnelAnswer, TunnelPart,
 };
+use pontoon_proto::{legacy, session};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -25,7 +22,6 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::agent_blobs::BlobAccess;
 use super::clones::Newcomer;
-use super::connected::version_of;
 use super::directory::Outbox;
 use super::known::{self, Capabilities};
 use super::reports::PendingReports;
@@ -71,27 +67,12 @@ pub struct AgentsService {
     pub shutdown: CancellationToken,
 }
 
-/// What the headers of an agent's session say about its machine.
-struct MachineFacts {
-    /// Its kernel cannot limit the memory of servos.
-    unlimited: bool,
-    facts: HostFacts,
-    version: Option<String>,
-    address: Option<IpAddr>,
-    /// It was refused as a clone before.
-    is_clone: bool,
-}
-
-fn header_of<T: std::str::FromStr, B>(request: &Request<B>, name: &str) -> Option<T> {
-    request.metadata().get(name)?.to_str().ok()?.parse().ok()
-}
-
 type RpcResult<T> = Result<Response<T>, Status>;
 type BoxStream<T> = std::pin::Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl Agents for AgentsService {
-    type SessionStream = ReceiverStream<Result<AgentDirective, Status>>;
+    type SessionStream = session::Directives<AgentDirective>;
     type GetBlobStream = BoxStream<BlobPart>;
     type TunnelStream = TunnelAnswer;
     type TerminalStream = ReceiverStream<Result<TerminalPart, Status>>;
@@ -99,26 +80,12 @@ impl Agents for AgentsService {
     async fn session(&self, request: Request<Streaming<AgentMessage>>) -> RpcResult<Self::SessionStream> {
         let peer = rpc::caller(&request, Role::Agent)?;
         let trust_updates = TrustUpdates::new(MachineRole::Agent, &peer.id, key_of(&request));
-        let capabilities = Capabilities::from_request(&request);
-        let machine = MachineFacts {
-            unlimited: request.metadata().contains_key(NO_MEMORY_LIMITS),
-            facts: HostFacts {
-                architecture: header_of(&request, ARCHITECTURE),
-                blobs_at: header_of(&request, BLOBS_AT),
-                docker_silent: request.metadata().contains_key(DOCKER_SILENT),
-                privileged: capabilities.privileged,
-                instance: header_of(&request, INSTANCE),
-                ..HostFacts::default()
-            },
-            version: version_of(&request),
-            address: rpc::anybody(&request).and_then(|caller| caller.address()).map(|ip| ip.to_canonical()),
-            is_clone: request.metadata().contains_key(CLONE),
-        };
+        let level = session::level_of(request.metadata());
         let (outbox, receiver) = mpsc::channel(OUTBOX_CAPACITY);
         let service = self.clone();
         tokio::spawn(async move {
             let ended = tokio::select! {
-                ended = service.serve(&peer, (capabilities, trust_updates, machine), request.into_inner(), &outbox) => ended,
+                ended = service.serve(&peer, trust_updates, request, &outbox) => ended,
                 () = service.shutdown.cancelled() => Err(Status::unavailable("this controller is stopping")),
             };
             if let Err(status) = ended {
@@ -127,8 +94,8 @@ impl Agents for AgentsService {
                 let _ = outbox.try_send(Err(status));
             }
         });
-        let mut response = Response::new(ReceiverStream::new(receiver));
-        response.metadata_mut().insert(READS, MetadataValue::from_static(OF_AGENTS));
+        let mut response = session::response(receiver, level);
+        response.metadata_mut().insert(legacy::READS, MetadataValue::from_static(legacy::OF_AGENTS));
         Ok(response)
     }
 
@@ -193,28 +160,32 @@ impl AgentsService {
     async fn serve(
         &self,
         peer: &Peer,
-        (capabilities, trust_updates, machine): (Capabilities, TrustUpdates, MachineFacts),
-        mut inbound: Streaming<AgentMessage>,
+        trust_updates: TrustUpdates,
+        request: Request<Streaming<AgentMessage>>,
         outbox: &Outbox,
     ) -> Result<(), Status> {
-        let hello = read_hello(peer, &mut inbound).await?;
+        let address = rpc::anybody(&request).and_then(|caller| caller.address()).map(|ip| ip.to_canonical());
+        let (headers, _, mut inbound) = request.into_parts();
+        let mut hello = read_hello(peer, &mut inbound).await?;
+        legacy::agent_hello_from_headers(&mut hello, &headers);
+        let capabilities = Capabilities { privileged: hello.facts.privileged, ..Capabilities::of(&headers) };
         let newcomer = Newcomer {
             host: &hello.host,
             incarnation: hello.incarnation,
-            instance: machine.facts.instance,
-            address: machine.address,
-            is_known_clone: machine.is_clone,
+            instance: hello.facts.instance,
+            address,
+            is_known_clone: hello.is_clone,
         };
         // First, because a session replaces the one that the host has.
         tokio::select! {
             admitted = self.admit(&newcomer) => admitted?,
             () = outbox.closed() => return Ok(()),
         }
-        let _connected = self.connected.register(MachineRole::Agent, &peer.id, machine.version.clone());
+        let _connected = self.connected.register(MachineRole::Agent, &peer.id, hello.version.clone());
         let guard = self.directory.register(hello.host.clone(), outbox.clone(), capabilities);
         // Read once: the feature level can rise while the registration is being committed.
-        let with_facts = self.has_facts();
-        let index = self.register(&hello, &machine, with_facts).await?;
+        let cluster_level = self.feed.look(State::feature_level);
+        let index = self.register(&hello, cluster_level).await?;
         tracing::info!(host = %hello.host, site = %hello.site, incarnation = %hello.incarnation, "an agent is connected");
         let reports = Arc::new(PendingReports::default());
         let (open_ports, reported) = watch::channel(None);
@@ -223,11 +194,11 @@ impl AgentsService {
             ended = self.receive(&hello, &mut inbound, &reports, &open_ports) => ended,
             ended = self.push_balancer_sources(index, outbox), if capabilities.sources => ended,
             () = peering::keep_recorded(&self.feed, &self.proposer, reported, update) => Ok(()),
-            ended = self.push_assignments(&hello.host, hello.incarnation, index, outbox) => ended,
+            ended = self.push_assignments(&hello, session::level_of(&headers), index, outbox) => ended,
             ended = push_trust(self.feed.trust(), trust_updates, outbox, AgentDirective::Trust), if capabilities.trust => ended,
             ended = self.push_internal(&hello.host, index, outbox), if capabilities.privileged => ended,
             ended = self.push_controllers(outbox), if capabilities.controllers => ended,
-            ended = self.describe_after_upgrade(&hello, &machine), if !with_facts => ended,
+            ended = self.register_after_upgrades(&hello, cluster_level) => ended,
             why = reports.commit_all(&hello.host, hello.incarnation, &self.proposer, &self.feed) => {
                 Err(Status::unavailable(format!("reports cannot be committed: {why}")))
             }
@@ -241,17 +212,20 @@ impl AgentsService {
         }
     }
 
-    /// Registers the host; returns the log index at which the state has this start of the agent.
-    async fn register(&self, hello: &AgentHello, machine: &MachineFacts, with_facts: bool) -> Result<u64, Status> {
+    /// Registers the host with the facts that the cluster's level has; returns the log index at which the state has this start of the
+    /// agent.
+    async fn register(&self, hello: &AgentHello, cluster_level: u32) -> Result<u64, Status> {
+        let with_facts = cluster_level >= level::FACTS;
         let register = command::RegisterHost {
             name: hello.host.clone(),
             site: hello.site.clone(),
             incarnation: hello.incarnation,
             capacity: hello.capacity,
-            runtime: if machine.unlimited && with_facts { RuntimeKind::UnlimitedDocker } else { hello.runtime },
+            runtime: if hello.no_memory_limits && with_facts { RuntimeKind::UnlimitedDocker } else { hello.runtime },
         };
         let (host, incarnation) = (hello.host.clone(), hello.incarnation);
-        let describe = command::DescribeHost { host, incarnation, facts: machine.facts.clone() };
+        let describe = command::DescribeHost { host, incarnation, facts: hello.facts.clone() };
+        let describe = wire::downgrade(describe, cluster_level).map_err(internal_error)?;
         // In one entry, so that no servo is placed on the host before its architecture is known.
         let commands = std::iter::once(register.into()).chain(with_facts.then(|| describe.into()));
         let stamped = commands.map(|command| KeyedCommand { key: self.proposer.fresh_key(), command }).collect();
@@ -264,18 +238,17 @@ impl AgentsService {
         Ok(index)
     }
 
-    /// Whether every controller can decode more about a host than its registration.
-    fn has_facts(&self) -> bool {
-        self.feed.look(|state| state.feature_level() >= level::FACTS)
-    }
-
-    /// Registers the host again once every controller can decode everything about it.
-    async fn describe_after_upgrade(&self, hello: &AgentHello, machine: &MachineFacts) -> Result<(), Status> {
+    /// Registers the host again whenever the cluster reaches a level that has more facts about it.
+    async fn register_after_upgrades(&self, hello: &AgentHello, mut registered_at: u32) -> Result<(), Status> {
         let mut feed = self.feed.clone();
-        while !self.has_facts() {
-            feed.changed().await;
+        while registered_at < wire::level_of(&AgentMessage::Hello(hello.clone())).max(level::FACTS) {
+            let mut level = self.feed.look(State::feature_level);
+            while level <= registered_at.max(level::FACTS - 1) {
+                level = feed.changed().await.feature_level();
+            }
+            self.register(hello, level).await?;
+            registered_at = level;
         }
-        self.register(hello, machine, true).await?;
         std::future::pending().await
     }
 
@@ -287,7 +260,8 @@ impl AgentsService {
         open_ports: &watch::Sender<Option<Option<String>>>,
     ) -> Result<(), Status> {
         while let Some(message) = inbound.message().await? {
-            match message {
+            // Reports become commands, which every controller must be able to read.
+            match wire::downgrade(message, self.feed.look(State::feature_level)).map_err(internal_error)? {
                 AgentMessage::Heartbeat(heartbeat) => {
                     self.heartbeats.note_agent(&hello.host, hello.incarnation, heartbeat)
                 }
@@ -362,8 +336,8 @@ impl AgentsService {
     /// from another controller.
     async fn push_assignments(
         &self,
-        host: &HostName,
-        incarnation: Incarnation,
+        AgentHello { host, incarnation, .. }: &AgentHello,
+        agent_level: u32,
         index: u64,
         outbox: &Outbox,
     ) -> Result<(), Status> {
@@ -374,7 +348,7 @@ impl AgentsService {
                 let Some(row) = state.host(host) else {
                     return Err(Status::not_found("the host was removed from the cluster"));
                 };
-                if row.incarnation > incarnation {
+                if row.incarnation > *incarnation {
                     return Err(Status::aborted("a later start of this host's agent has registered"));
                 }
                 if sent != Some(row.generation) {
@@ -384,7 +358,8 @@ impl AgentsService {
                         tracing::error!(%host, "{error}");
                         Status::unavailable(error.to_string())
                     })?;
-                    let assignment = AgentDirective::Assignment(assignment);
+                    let level = agent_level.min(assignment.level);
+                    let assignment = AgentDirective::Assignment(assignment.for_level(level).map_err(internal_error)?);
                     let pushed = outbox.send_timeout(Ok(assignment), SESSION_TIMEOUT).await;
                     pushed.map_err(|_| Status::deadline_exceeded("the agent does not read its assignment"))?;
                     sent = Some(row.generation);
@@ -393,6 +368,10 @@ impl AgentsService {
             state = feed.changed().await;
         }
     }
+}
+
+fn internal_error(error: wire::WireError) -> Status {
+    Status::internal(error.to_string())
 }
 
 async fn read_hello(peer: &Peer, inbound: &mut Streaming<AgentMessage>) -> Result<AgentHello, Status> {

@@ -5,17 +5,15 @@ use std::sync::Arc;
 
 use pontoon_core::{State, command};
 use pontoon_kit::{CancellationToken, Peer, Role, rpc};
-use pontoon_model::{AppName, BalancerName, EdgeTable, MachineRole, ProcessName, Reach, RouteTable, RouteVersion};
-use pontoon_proto::known::{OF_BALANCERS, READS};
+use pontoon_model::{AppName, BalancerName, EdgeTable, MachineRole, ProcessName, RouteTable, RouteVersion};
 use pontoon_proto::services::balancers_server::Balancers;
 use pontoon_proto::{BalancerDirective, BalancerHello, BalancerMessage, SourceReport};
+use pontoon_proto::{legacy, session};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::connected::version_of;
 use super::known::{self, Capabilities};
 use super::requests::RequestStats;
 use super::tails::{TailSource, Tails};
@@ -53,7 +51,7 @@ pub struct BalancersService {
 
 #[tonic::async_trait]
 impl Balancers for BalancersService {
-    type SessionStream = ReceiverStream<Result<BalancerDirective, Status>>;
+    type SessionStream = session::Directives<BalancerDirective>;
 
     async fn session(
         &self,
@@ -61,15 +59,12 @@ impl Balancers for BalancersService {
     ) -> Result<Response<Self::SessionStream>, Status> {
         let peer = rpc::caller(&request, Role::Balancer)?;
         let trust_updates = TrustUpdates::new(MachineRole::Balancer, &peer.id, key_of(&request));
-        let capabilities = Capabilities::from_request(&request);
-        let reach = peering::reach_of(&request);
-        let guard = self.connected.register(MachineRole::Balancer, &peer.id, version_of(&request));
+        let level = session::level_of(request.metadata());
         let (outbox, receiver) = mpsc::channel(OUTBOX_CAPACITY);
         let service = self.clone();
         tokio::spawn(async move {
-            let _guard = guard;
             let ended = tokio::select! {
-                ended = service.serve(&peer, (capabilities, trust_updates, reach), request.into_inner(), &outbox) => ended,
+                ended = service.serve(&peer, trust_updates, request, &outbox) => ended,
                 () = service.shutdown.cancelled() => Err(Status::unavailable("this controller is stopping")),
             };
             if let Err(status) = ended {
@@ -78,8 +73,8 @@ impl Balancers for BalancersService {
                 let _ = outbox.try_send(Err(status));
             }
         });
-        let mut response = Response::new(ReceiverStream::new(receiver));
-        response.metadata_mut().insert(READS, MetadataValue::from_static(OF_BALANCERS));
+        let mut response = session::response(receiver, level);
+        response.metadata_mut().insert(legacy::READS, MetadataValue::from_static(legacy::OF_BALANCERS));
         Ok(response)
     }
 }
@@ -88,11 +83,15 @@ impl BalancersService {
     async fn serve(
         &self,
         peer: &Peer,
-        (capabilities, trust_updates, reach): (Capabilities, TrustUpdates, Option<Reach>),
-        mut inbound: Streaming<BalancerMessage>,
+        trust_updates: TrustUpdates,
+        request: Request<Streaming<BalancerMessage>>,
         outbox: &Outbox,
     ) -> Result<(), Status> {
-        let hello = read_hello(peer, &mut inbound).await?;
+        let (headers, _, mut inbound) = request.into_parts();
+        let mut hello = read_hello(peer, &mut inbound).await?;
+        legacy::balancer_hello_from_headers(&mut hello, &headers);
+        let capabilities = Capabilities::of(&headers);
+        let _connected = self.connected.register(MachineRole::Balancer, &peer.id, hello.version.clone());
         let index = self.register(&hello).await?;
         tracing::info!(balancer = %hello.name, site = %hello.site, have = %hello.have, "a balancer is connected");
         let tail_source = capabilities.request_tails.then(|| self.tails.add_balancer(outbox));
@@ -108,7 +107,7 @@ impl BalancersService {
             ended = self.push_edge((index, capabilities.access), outbox), if capabilities.edge => ended,
             ended = push_trust(self.feed.trust(), trust_updates, outbox, BalancerDirective::Trust), if capabilities.trust => ended,
             ended = self.push_controllers(outbox), if capabilities.controllers => ended,
-            () = peering::keep_peer(self.feed.clone(), self.proposer.clone(), &hello.name, reach) => Ok(()),
+            () = peering::keep_peer(self.feed.clone(), self.proposer.clone(), &hello.name, hello.reach) => Ok(()),
             () = wait_until_leaderless(self.leadership.clone()) => {
                 // The session ends whether the balancer reads this or not.
                 let _ = outbox.try_send(Ok(BalancerDirective::Reconnect));

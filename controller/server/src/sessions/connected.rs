@@ -4,17 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use pontoon_model::MachineRole;
-use pontoon_proto::{ConnectedMachine, ConnectedReply, known};
-use tonic::Request;
+use pontoon_proto::{ConnectedMachine, ConnectedReply};
 
 /// Longest version string that is accepted, in bytes.
 const MAX_VERSION: usize = 64;
-
-/// The version of Pontoon that the client announces; older clients announce none.
-pub(super) fn version_of<T>(request: &Request<T>) -> Option<String> {
-    let version = request.metadata().get(known::VERSION)?.to_str().ok()?;
-    (!version.is_empty() && version.len() <= MAX_VERSION).then(|| version.to_owned())
-}
 
 /// The open sessions. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -31,6 +24,7 @@ struct Session {
 impl ConnectedMachines {
     /// Registers a session until the guard is dropped. A newer session of the same machine replaces it.
     pub(super) fn register(&self, role: MachineRole, name: &str, version: Option<String>) -> SessionGuard {
+        let version = version.filter(|version| (1..=MAX_VERSION).contains(&version.len()));
         let (epoch, key) = (rand::random(), (role, name.to_owned()));
         self.lock().insert(key.clone(), Session { epoch, version });
         SessionGuard { connected: self.clone(), key, epoch }
@@ -74,16 +68,16 @@ mod tests {
 
     #[test]
     fn a_machine_is_listed_with_its_version_while_it_is_connected() {
-        let mut opening = Request::new(());
-        assert_eq!(version_of(&opening), None, "an older client sends no version");
-        opening.metadata_mut().insert(known::VERSION, "0.2.0".parse().unwrap());
         let connected = ConnectedMachines::default();
         let old = connected.register(MachineRole::Agent, "h", None);
-        let new = connected.register(MachineRole::Agent, "h", version_of(&opening));
+        let new = connected.register(MachineRole::Agent, "h", Some("0.2.0".into()));
         drop(old);
         let row = ConnectedMachine { role: MachineRole::Agent, name: "h".into(), version: Some("0.2.0".into()) };
         assert_eq!(connected.list().machines, [row], "the end of the older session does not unregister the newer one");
         drop(new);
+        let long = connected.register(MachineRole::Agent, "h", Some("9".repeat(MAX_VERSION + 1)));
+        assert_eq!(connected.list().machines[0].version, None);
+        drop(long);
         assert!(connected.list().machines.is_empty());
     }
 }

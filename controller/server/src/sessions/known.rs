@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use pontoon_core::State;
 use pontoon_kit::CancellationToken;
-use pontoon_proto::{KnownController, known};
+use pontoon_proto::{KnownController, legacy};
 use tokio::sync::watch;
-use tonic::Request;
+use tonic::metadata::MetadataMap;
 
 use pontoon_consensus::StateFeed;
 
@@ -66,24 +66,24 @@ pub(super) struct Capabilities {
     pub(super) terminals: bool,
     /// The output of servos that are gone.
     pub(super) kept_logs: bool,
-    /// Tunnels and internal names.
+    /// Tunnels and internal names. The hello of an agent says that.
     pub(super) privileged: bool,
 }
 
 impl Capabilities {
-    pub(super) fn from_request<T>(request: &Request<T>) -> Self {
-        let has = |what| known::reads(request.metadata(), what);
+    pub(super) fn of(headers: &MetadataMap) -> Self {
+        let has = |what| legacy::reads(headers, what);
         Self {
-            controllers: has(known::CONTROLLERS),
-            trust: has(known::TRUST),
-            edge: has(known::EDGE),
-            request_tails: has(known::REQUESTS),
-            pieces: has(known::PIECES),
-            access: has(known::ACCESS),
-            sources: has(known::SOURCES),
-            terminals: has(known::TERMINALS),
-            kept_logs: has(known::KEPT_LOGS),
-            privileged: request.metadata().contains_key(known::PRIVILEGED),
+            controllers: has(legacy::CONTROLLERS),
+            trust: has(legacy::TRUST),
+            edge: has(legacy::EDGE),
+            request_tails: has(legacy::REQUESTS),
+            pieces: has(legacy::PIECES),
+            access: has(legacy::ACCESS),
+            sources: has(legacy::SOURCES),
+            terminals: has(legacy::TERMINALS),
+            kept_logs: has(legacy::KEPT_LOGS),
+            privileged: false,
         }
     }
 }

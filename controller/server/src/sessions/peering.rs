@@ -5,10 +5,8 @@ use std::time::Duration;
 
 use pontoon_core::{Command, State, command};
 use pontoon_model::{BalancerName, Reach};
-use pontoon_proto::known;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tonic::Request;
 
 use super::SESSION_TIMEOUT;
 use pontoon_consensus::{Proposer, StateFeed};
@@ -16,17 +14,6 @@ use pontoon_consensus::{Proposer, StateFeed};
 /// How often it is checked whether something is left to record: a new cluster reaches the feature level for it within
 /// seconds.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-
-/// How other sites' balancers reach the sender. An unknown format counts as none: they then dial its site's servos
-/// directly.
-pub(super) fn reach_of<T>(request: &Request<T>) -> Option<Reach> {
-    let value = request.metadata().get(known::PEER)?;
-    let reach = value.to_str().ok().and_then(|text| text.parse().ok());
-    if reach.is_none() {
-        tracing::warn!(?value, "a balancer reports its peer address in an unknown format; it is ignored");
-    }
-    reach
-}
 
 /// Keeps a balancer's peer address recorded, once every member can decode it. Never returns.
 pub(super) async fn keep_peer(feed: StateFeed, proposer: Proposer, name: &BalancerName, reach: Option<Reach>) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pontoon_kit::{Credentials, Role, rpc};
 use pontoon_model::{EdgeEntry, EdgeKey, RouteVersion};
 use pontoon_proto::services::balancers_client::BalancersClient;
-use pontoon_proto::{BalancerDirective, BalancerMessage, known};
+use pontoon_proto::{BalancerDirective, BalancerMessage, legacy};
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -35,9 +35,9 @@ impl Session {
         let (outbox, outbound) = mpsc::channel(4);
         outbox.send(BalancerMessage::Hello(hello(name, 0))).await.unwrap();
         let mut request = Request::new(ReceiverStream::new(outbound));
-        request.metadata_mut().insert(known::READS, known::EDGE.parse().unwrap());
+        request.metadata_mut().insert(legacy::READS, legacy::EDGE.parse().unwrap());
         if let Some(reach) = reach {
-            request.metadata_mut().insert(known::PEER, reach.parse().unwrap());
+            request.metadata_mut().insert(legacy::PEER, reach.parse().unwrap());
         }
         let inbound = BalancersClient::new(channel).session(request).await.unwrap().into_inner();
         let mut session = Self { _outbox: outbox, inbound, version: RouteVersion(0), entries: BTreeMap::new() };

@@ -1,4 +1,4 @@
-//! An agent that reports like a real one, but runs nothing.
+//! An agent that reports like one of a released version, but runs nothing.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -9,12 +9,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use pontoon_kit::{CancellationToken, Credentials, Role, rpc};
 use pontoon_model::{
-    BlobRef, BuildOutcome, BuildSpec, Capacity, CpuMillis, Desired, Digest, Incarnation, MemoryBytes, RuntimeKind,
-    ServoReport, ServoSpec, ServoStatus,
+    BlobRef, BuildOutcome, BuildSpec, Capacity, CpuMillis, Desired, Digest, HostFacts, Incarnation, MemoryBytes,
+    RuntimeKind, ServoReport, ServoSpec, ServoStatus,
 };
 use pontoon_proto::services::agents_client::AgentsClient;
 use pontoon_proto::{
-    AgentDirective, AgentHello, AgentMessage, BlobPart, BlobRequest, BuildReport, Heartbeat, LogChunk, LogLine, known,
+    AgentDirective, AgentHello, AgentMessage, BlobPart, BlobRequest, BuildReport, Heartbeat, LogChunk, LogLine, legacy,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -35,6 +35,10 @@ pub fn hello(host: &str) -> AgentHello {
         capacity: Capacity { memory: MemoryBytes::mib(8192), cpu: CpuMillis(4000) },
         runtime: RuntimeKind::Docker,
         generation: 0,
+        version: None,
+        facts: HostFacts::default(),
+        no_memory_limits: false,
+        is_clone: false,
     }
 }
 
@@ -96,7 +100,7 @@ async fn session(
     let (outbox, outbound) = mpsc::channel(64);
     outbox.send(AgentMessage::Hello(hello(host))).await.unwrap();
     let mut opening = Request::new(ReceiverStream::new(outbound));
-    opening.metadata_mut().insert(known::BLOBS_AT, blobs_at(host).parse().unwrap());
+    opening.metadata_mut().insert(legacy::BLOBS_AT, blobs_at(host).parse().unwrap());
     let mut inbound = client.session(opening).await?.into_inner();
     let mut beat = tokio::time::interval(Duration::from_millis(500));
     let mut sequence = 0;
@@ -112,6 +116,7 @@ async fn session(
         };
         match directive {
             Some(AgentDirective::Assignment(assignment)) => {
+                assert_eq!(pontoon_model::wire::level_of(&assignment), 1, "a released agent cannot read it");
                 let reports = assignment.servos.iter().map(report).collect();
                 let _ = outbox.send(AgentMessage::Servos(reports)).await;
                 for spec in &assignment.builds {

@@ -28,6 +28,8 @@ pub fn hello(name: &str, have: u64) -> BalancerHello {
         site: "test.0".parse().unwrap(),
         listen: "127.0.0.1:8000".parse().unwrap(),
         have: RouteVersion(have),
+        version: None,
+        reach: None,
     }
 }
 

@@ -10,7 +10,7 @@ use pontoon_enrol::{Renewal, apply_trust};
 use pontoon_kit::{CancellationToken, Credentials, Identity, Role, rpc};
 use pontoon_proto::services::agents_client::AgentsClient;
 use pontoon_proto::services::balancers_client::BalancersClient;
-use pontoon_proto::{AgentDirective, AgentMessage, BalancerDirective, BalancerMessage, known};
+use pontoon_proto::{AgentDirective, AgentMessage, BalancerDirective, BalancerMessage, legacy};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming};
@@ -111,7 +111,7 @@ async fn opening<M: std::fmt::Debug>(hello: M) -> (mpsc::Sender<M>, Request<Rece
     let (outbox, outbound) = mpsc::channel(64);
     outbox.send(hello).await.unwrap();
     let mut opening = Request::new(ReceiverStream::new(outbound));
-    opening.metadata_mut().insert(known::READS, known::ALL.parse().unwrap());
+    opening.metadata_mut().insert(legacy::READS, legacy::ALL.parse().unwrap());
     (outbox, opening)
 }
 

@@ -17,7 +17,7 @@ use fake_balancer::FakeBalancer;
 use nodes::{Cluster, archive, until};
 use pontoon_controller::ControllerError;
 use pontoon_kit::{CancellationToken, LockError, Role};
-use pontoon_proto::{AgentMessage, BalancerMessage, known, services};
+use pontoon_proto::{AgentMessage, BalancerMessage, legacy, services};
 use serde_json::{Value, json};
 use tokio_stream::StreamExt;
 use tonic::Request;
@@ -119,7 +119,7 @@ async fn a_host_that_cannot_limit_memory_says_so_before_it_runs_anything() {
     let channel = pontoon_kit::rpc::channel(cluster.grpc(0), Role::Controller, &credentials).unwrap();
     let hello = tokio_stream::iter([AgentMessage::Hello(fake_agent::hello("pi"))]).chain(tokio_stream::pending());
     let mut opening = Request::new(hello);
-    opening.metadata_mut().insert(known::NO_MEMORY_LIMITS, "true".parse().unwrap());
+    opening.metadata_mut().insert(legacy::NO_MEMORY_LIMITS, "true".parse().unwrap());
     let _session = services::agents_client::AgentsClient::new(channel).session(opening).await.unwrap();
     until("the host to be known as one without limits", async || {
         let host = cluster.get(0, "/v1/hosts").await[0].clone();

@@ -5,7 +5,7 @@ use pontoon_model::{ServoId, Timestamp};
 use pontoon_proto::services::balancers_client::BalancersClient;
 use pontoon_proto::{
     AppReport, BalancerDirective, BalancerMessage, RequestCounts, RequestLine, RequestReport, ServoLoad, TailChunk,
-    TailRequest, known,
+    TailRequest, legacy,
 };
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -28,9 +28,9 @@ impl Session {
         let (outbox, outbound) = mpsc::channel(16);
         outbox.send(BalancerMessage::Hello(hello(name, 0))).await.unwrap();
         let mut request = Request::new(ReceiverStream::new(outbound));
-        request.metadata_mut().insert(known::READS, known::REQUESTS.parse().unwrap());
+        request.metadata_mut().insert(legacy::READS, legacy::REQUESTS.parse().unwrap());
         let opened = BalancersClient::new(channel).session(request).await.unwrap();
-        assert!(known::reads(opened.metadata(), known::REQUESTS), "the controller says what it reads");
+        assert!(legacy::reads(opened.metadata(), legacy::REQUESTS), "the controller says what it reads");
         Self { outbox, inbound: opened.into_inner() }
     }
 

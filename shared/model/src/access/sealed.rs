@@ -7,7 +7,7 @@ use std::str::FromStr;
 use data_encoding::BASE64_NOPAD;
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, Digest, Secret, Timestamp};
+use crate::{AppName, Digest, Secret, Timestamp, wire};
 
 /// Prefix of sealed values. It begins with NUL, which plain values cannot contain.
 const PREFIX: &str = "\0sealed1:";
@@ -44,6 +44,7 @@ impl FromStr for SealingKeyId {
 }
 
 /// A current or former sealing key. The key itself is in a file on every controller, never in the state.
+#[wire(kind = 25, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SealingKey {
     pub id: SealingKeyId,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{AppName, Digest, Timestamp, TokenId};
+use crate::{AppName, Digest, Timestamp, TokenId, wire};
 
 /// What a token gives access to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -58,6 +58,7 @@ impl<'de> Deserialize<'de> for Scope {
 }
 
 /// A token with which clients authenticate to the REST API.
+#[wire(kind = 30, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiToken {
     /// Never reused within a cluster.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Digest, SiteName, Timestamp};
+use crate::{Digest, SiteName, Timestamp, wire};
 
 /// The role of a machine in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
@@ -54,6 +54,7 @@ impl FromStr for MachineRole {
 }
 
 /// What is fixed when a cluster gets its own certificate authority.
+#[wire(kind = 20, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Founding {
     /// The name of the cluster. Agents of several clusters can share a Docker engine, because its objects are labelled with this.
@@ -74,6 +75,7 @@ impl fmt::Debug for Secret {
 }
 
 /// A current or former certificate authority of the cluster.
+#[wire(kind = 21, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuthorityRow {
     /// sha256 of its certificate.
@@ -90,6 +92,7 @@ pub struct AuthorityRow {
 }
 
 /// A token with which machines enrol. Only the hash of its secret is stored.
+#[wire(kind = 22, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
     /// sha256 of the secret.
@@ -113,6 +116,7 @@ impl JoinToken {
 }
 
 /// A machine that has enrolled.
+#[wire(kind = 23, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Machine {
     pub role: MachineRole,
@@ -125,10 +129,12 @@ pub struct Machine {
     pub signed_by: Digest,
     pub certificate_ends: Timestamp,
     /// If its token was for one site, it may register only there.
+    #[since(3)]
     pub site: Option<SiteName>,
 }
 
 /// A revoked key. All its certificates are refused.
+#[wire(kind = 24, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevokedKey {
     /// sha256 of the public key.

@@ -5,9 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::labels::Labels;
-use crate::{AppName, CpuMillis, DeploymentId, MemoryBytes, ProcessName, ReleaseNumber, Secret, SiteName, Timestamp};
+use crate::{
+    AppName, CpuMillis, DeploymentId, MemoryBytes, ProcessName, ReleaseNumber, Secret, SiteName, Timestamp, wire,
+};
 
 /// An app, with its configuration and its wanted number of servos.
+#[wire(kind = 1, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct App {
     /// Unique in the cluster.
@@ -28,9 +31,11 @@ pub struct App {
     /// The deployment in progress, if any.
     pub deployment: Option<DeploymentId>,
     /// Notes of users and programs. Pontoon itself does not use them.
+    #[since(2)]
     pub labels: Labels,
     /// Stands in for a field of a later Pontoon version; exists only in test builds.
     #[cfg(feature = "next-level")]
+    #[since(6)]
     pub note: String,
 }
 

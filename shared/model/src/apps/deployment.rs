@@ -4,9 +4,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, DeploymentId, ReleaseNumber, ServoId, Timestamp};
+use crate::{AppName, DeploymentId, ReleaseNumber, ServoId, Timestamp, wire};
 
 /// Moves an app to a release, or to new servos of the same release.
+#[wire(kind = 8, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deployment {
     /// Never reused.

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::settings::as_json;
-use crate::{AppName, Exit, Servo, ServoId, Timestamp};
+use crate::{AppName, Exit, Servo, ServoId, Timestamp, wire};
 
 /// `[cron.NAME]` of the manifest.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,11 +29,12 @@ impl Job {
 }
 
 /// The runs of an app's jobs.
+#[wire(kind = 67, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobsRow {
     pub app: AppName,
     /// The newest runs of each job, oldest first. JSON, so that a run can have more fields later.
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub runs: BTreeMap<String, Vec<JobRun>>,
 }
 

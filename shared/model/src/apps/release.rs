@@ -7,12 +7,13 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::settings::as_json;
 use crate::{
     AppName, Architecture, BlobRef, BuildId, ProcessName, ReleaseNumber, ReleaseSettings, Runtime, Secret, Timestamp,
+    wire,
 };
 
 /// A numbered version of an app: a bundle with the configuration it runs with.
+#[wire(kind = 2, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
     pub app: AppName,
@@ -29,7 +30,8 @@ pub struct Release {
     pub health: HealthCheck,
     pub reason: ReleaseReason,
     /// The other settings of the manifest.
-    #[serde(with = "as_json")]
+    #[since(4)]
+    #[legacy_json]
     pub settings: ReleaseSettings,
 }
 

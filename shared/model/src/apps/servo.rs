@@ -6,9 +6,10 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, DeploymentId, HostName, ProcessName, ReleaseNumber, ServoId, SiteName, Size, Timestamp};
+use crate::{AppName, DeploymentId, HostName, ProcessName, ReleaseNumber, ServoId, SiteName, Size, Timestamp, wire};
 
 /// One container of one release on one host.
+#[wire(kind = 3, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Servo {
     /// Never reused.

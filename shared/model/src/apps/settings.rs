@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Architecture, AutoscaleRules, BlobRef, Digest, Job, Language, MemoryBytes, ProcessName, Runtime, Scale, Secret,
-    ServiceSettings, SnapshotSchedule, VolumeSettings,
+    ServiceSettings, SnapshotSchedule, VolumeSettings, wire,
 };
 
-/// Settings of a release. They are stored as JSON text ([`as_json`]), so that a setting can be added without a new layout of the
-/// rows and commands that contain them.
+/// Settings of a release.
+#[wire]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReleaseSettings {
@@ -79,6 +79,9 @@ pub struct ReleaseSettings {
     /// Variables for its build besides those of the app.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub build_env: BTreeMap<String, String>,
+    /// `[build] variables = false`: its build does not get the app's variables.
+    #[since(5)]
+    pub build_without_variables: bool,
     /// `[cron]`: commands that run on a schedule, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub jobs: BTreeMap<String, Job>,
@@ -101,15 +104,12 @@ pub struct ReleaseSettings {
     /// Only of builds that have ended: their output.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub build_log: Option<BlobRef>,
-    /// `[scale]`, only of builds: applied with their release, as long as the app has never been live. From feature level 5 on.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    /// `[scale]`, only of builds: applied with their release, as long as the app has never been live.
+    #[since(5)]
     pub initial_scale: BTreeMap<ProcessName, Scale>,
-    /// `[autoscale]`: becomes the app's rules when a deploy of this release goes live. From feature level 5 on.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    /// `[autoscale]`: becomes the app's rules when a deploy of this release goes live.
+    #[since(5)]
     pub autoscale: BTreeMap<ProcessName, AutoscaleRules>,
-    /// Settings of newer versions of Pontoon. They are kept, because controllers of different versions must store the same.
-    #[serde(flatten)]
-    pub newer: BTreeMap<String, serde_json::Value>,
 }
 
 /// A canary that gets a larger share of the requests in steps, and goes live after the last one, as long as it does no worse than the
@@ -131,7 +131,7 @@ impl Default for CanaryPlan {
 
 /// Which hosts the servos of a release use.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub struct PlacementRules {
     /// Only hosts that have all these labels.
     pub labels: BTreeMap<String, String>,
@@ -141,9 +141,6 @@ pub struct PlacementRules {
     pub balance: bool,
     /// Who gets its servos back first where there is not enough room for all.
     pub priority: Priority,
-    /// As in [`ReleaseSettings`].
-    #[serde(flatten)]
-    pub newer: BTreeMap<String, serde_json::Value>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -209,37 +206,5 @@ impl ReleaseSettings {
     /// How long the release command may run. Migrations of large tables take minutes.
     pub fn release_timeout(&self) -> Duration {
         Duration::from_secs(self.release_timeout_secs.unwrap_or(15 * 60).into())
-    }
-}
-
-/// For `#[serde(with)]`: stores a field as JSON text.
-pub mod as_json {
-    use serde::de::{DeserializeOwned, Error as _};
-    use serde::ser::Error as _;
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    pub fn serialize<T: Serialize, S: Serializer>(value: &T, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&serde_json::to_string(value).map_err(S::Error::custom)?)
-    }
-
-    pub fn deserialize<'de, T: DeserializeOwned, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
-        serde_json::from_str(&String::deserialize(deserializer)?).map_err(D::Error::custom)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn settings_of_a_newer_version_are_kept() {
-        let text = r#"{"watch_secs":5,"colour":"green","weights":[1,2]}"#;
-        let settings: ReleaseSettings = serde_json::from_str(text).unwrap();
-        assert_eq!(settings.watch(), Duration::from_secs(5));
-        assert_eq!(
-            serde_json::from_str::<serde_json::Value>(&serde_json::to_string(&settings).unwrap()).unwrap(),
-            serde_json::from_str::<serde_json::Value>(text).unwrap()
-        );
-        assert_eq!(serde_json::to_string(&ReleaseSettings::default()).unwrap(), "{}");
     }
 }

@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, BuildId, DeploymentId, ReleaseNumber, Timestamp};
+use crate::{AppName, BuildId, DeploymentId, ReleaseNumber, Timestamp, wire};
 
 /// The side releases of an app.
+#[wire(kind = 59, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SideReleasesRow {
     pub app: AppName,

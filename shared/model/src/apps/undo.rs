@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::settings::as_json;
-use crate::{AppName, AutoscaleRules, Count, DeploymentId, Link, ProcessName, Secret, Size};
+use crate::{AppName, AutoscaleRules, Count, DeploymentId, Link, ProcessName, Secret, Size, wire};
 
 /// The settings that a deployment in progress has changed. The row is removed when the deployment can no longer fail.
+#[wire(kind = 76, level = 5)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UndoRow {
     pub deployment: DeploymentId,
     pub app: AppName,
-    #[serde(with = "as_json")]
     pub undo: Undo,
 }
 

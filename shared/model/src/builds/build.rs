@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::settings::as_json;
 use crate::{
     AppName, BlobRef, BuildId, HealthCheck, HostName, Language, MemoryBytes, Process, ProcessName, ReleaseSettings,
-    Timestamp,
+    Timestamp, wire,
 };
 
 /// One run of a build.
+#[wire(kind = 7, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Build {
     /// Never reused.
@@ -29,14 +29,12 @@ pub struct Build {
     pub host: Option<HostName>,
     pub state: BuildState,
     /// The other settings of the manifest.
-    #[serde(with = "as_json")]
+    #[since(4)]
+    #[legacy_json]
     pub settings: ReleaseSettings,
 }
 
 impl Build {
-    /// The variable of a build with a number that tells the app's build cache from that of a destroyed app with the same name.
-    pub const CACHE_ID: &str = "PONTOON_CACHE_ID";
-
     /// How much memory it reserves on its host.
     pub fn reserved_memory(&self) -> MemoryBytes {
         // What every build reserved before there was this setting.
@@ -82,7 +80,7 @@ pub enum BuildOutcome {
     },
 }
 
-/// What else an agent reports of a build that has ended. Stored as JSON text, like [`ReleaseSettings`].
+/// What else an agent reports of a build that has ended.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BuildFacts {
@@ -95,7 +93,4 @@ pub struct BuildFacts {
     /// The parts of an image, without which its bundle is useless. They are stored like the bundle.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<BlobRef>,
-    /// Facts of newer versions of Pontoon. They are kept, because controllers of different versions must store the same.
-    #[serde(flatten)]
-    pub newer: BTreeMap<String, serde_json::Value>,
 }

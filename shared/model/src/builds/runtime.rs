@@ -1,6 +1,5 @@
 //! Runtimes: what an app is built with and runs in.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -14,20 +13,13 @@ use crate::{Digest, Language};
 pub struct Runtime(String);
 
 impl Runtime {
-    /// The environment variable that names the runtime in the specs of servos and builds. Without it, the language does.
-    pub const VARIABLE: &str = "PONTOON_RUNTIME";
-    /// The environment variable with the path of the Dockerfile, in the specs of builds.
+    /// The build variable under which a release stores the path of its Dockerfile.
     pub const DOCKERFILE: &str = "PONTOON_DOCKERFILE";
     /// The path of the Dockerfile that is generated for a service of a compose file.
     pub const COMPOSE_DOCKERFILE: &str = "pontoon.Dockerfile";
 
     pub fn new(name: &str, packages: &[String]) -> Self {
         Self([&[name.to_owned()], packages].concat().join(","))
-    }
-
-    /// The runtime of a spec.
-    pub fn of(language: Language, env: &BTreeMap<String, String>) -> Self {
-        env.get(Self::VARIABLE).map_or_else(|| language.into(), |name| Self(name.clone()))
     }
 
     /// The name without packages.
@@ -77,6 +69,12 @@ impl From<Language> for Runtime {
     }
 }
 
+impl From<String> for Runtime {
+    fn from(name: String) -> Self {
+        Self(name)
+    }
+}
+
 impl fmt::Display for Runtime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&self.0)
@@ -99,9 +97,11 @@ mod tests {
     }
 
     #[test]
-    fn a_spec_without_the_variable_has_the_runtime_of_its_language() {
-        let env = BTreeMap::from([(Runtime::VARIABLE.to_owned(), "php-8.4".to_owned())]);
-        assert_eq!(Runtime::of(Language::Procfile, &env).run_image(), "pontoon/run-php-8.4:1");
-        assert_eq!(Runtime::of(Language::Node, &BTreeMap::new()).run_image(), "pontoon/run-node:1");
+    fn a_spec_without_a_runtime_has_that_of_its_language() {
+        let blob = crate::BlobRef { digest: Digest([1; 32]), size: crate::MemoryBytes(1) };
+        let spec = crate::ServoSpec::new(crate::ServoId(1), "shop".parse().unwrap(), blob, "serve");
+        let php = crate::ServoSpec { runtime: Some(Runtime::new("php-8.4", &[])), ..spec.clone() };
+        assert_eq!(php.runtime().run_image(), "pontoon/run-php-8.4:1");
+        assert_eq!(crate::ServoSpec { language: Language::Node, ..spec }.runtime().run_image(), "pontoon/run-node:1");
     }
 }

@@ -5,8 +5,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::settings::as_json;
-use crate::{Secret, Timestamp, Trouble};
+use crate::{Secret, Timestamp, Trouble, wire};
 
 /// Where the cluster stores its backups, and how often it makes one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,11 +48,12 @@ pub struct StoredBackup {
 }
 
 /// The cluster's own backups. JSON, so that it can have more fields later.
+#[wire(kind = 69, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupsRow {
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub target: BackupTarget,
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub progress: BackupProgress,
 }
 

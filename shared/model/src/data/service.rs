@@ -6,6 +6,7 @@ use crate::Link;
 
 /// `[service]`. The commands are lines as in a Procfile.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct ServiceSettings {
     /// For example `postgres`. A dump can only be restored into a service of the same kind.
     pub kind: String,
@@ -25,9 +26,6 @@ pub struct ServiceSettings {
     /// Makes a standby the primary, in its running servo.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promote: Option<String>,
-    /// As in [`ReleaseSettings`](crate::ReleaseSettings).
-    #[serde(flatten)]
-    pub newer: std::collections::BTreeMap<String, serde_json::Value>,
 }
 
 impl ServiceSettings {
@@ -57,9 +55,6 @@ impl ServiceSettings {
     }
 
     pub fn check(&self) -> Result<(), String> {
-        if let Some(key) = self.newer.keys().next() {
-            return Err(format!("has no key {key}; there are kind, variable, url, connect, dump, restore and promote"));
-        }
         if !self.url.contains("{host}") {
             return Err("url must contain {host}, as in \"redis://:{password}@{host}:6379\"".into());
         }

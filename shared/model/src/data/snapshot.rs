@@ -7,8 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::settings::as_json;
-use crate::{AppName, Digest, HostName, ServoId, Timestamp};
+use crate::{AppName, Digest, HostName, ServoId, Timestamp, wire};
 
 /// `[snapshots]`
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,6 +102,7 @@ pub struct Leftover {
 }
 
 /// What a task does with the volumes of an app.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "action", rename_all = "snake_case")]
 pub enum VolumeAction {
@@ -122,7 +122,7 @@ pub enum VolumeAction {
     Failover {
         /// The standby is only promoted once it has every write; otherwise the task fails, and the primary goes on. The cluster sets
         /// this whenever the primary is a running PostgreSQL server. If a client sets it, other failovers are refused.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        #[since(5)]
         lossless: bool,
     },
 }
@@ -168,10 +168,11 @@ pub struct EndedTask {
 }
 
 /// The copies of an app's volumes. They are kept when the app is destroyed.
+#[wire(kind = 74, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopiesRow {
     pub app: AppName,
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub copies: Copies,
 }
 

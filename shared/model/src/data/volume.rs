@@ -5,21 +5,17 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::settings::as_json;
-use crate::{AppName, HostName, MemoryBytes, Timestamp};
+use crate::{AppName, HostName, MemoryBytes, Timestamp, wire};
 
 /// `[volumes] NAME`
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(expecting = "a table such as { path = \"/data\" }")]
+#[serde(deny_unknown_fields, expecting = "a table such as { path = \"/data\" }")]
 pub struct VolumeSettings {
     /// Where servos find it.
     pub path: String,
     /// The size that it is expected to stay below, as in `10G`. It is not enforced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<String>,
-    /// As in [`ReleaseSettings`](crate::ReleaseSettings).
-    #[serde(flatten)]
-    pub newer: BTreeMap<String, serde_json::Value>,
 }
 
 impl VolumeSettings {
@@ -59,10 +55,7 @@ impl VolumeSettings {
         if let Some(Err(why)) = self.size.as_ref().map(|size| size.parse::<MemoryBytes>()) {
             return Err(format!("{name} has an invalid size: {why}"));
         }
-        match self.newer.keys().next() {
-            Some(key) => Err(format!("{name} has no key {key}; there are path and size")),
-            None => Ok(()),
-        }
+        Ok(())
     }
 }
 
@@ -78,11 +71,12 @@ pub struct Volume {
 }
 
 /// The volumes of an app, all on one host. They are kept when the app is destroyed.
+#[wire(kind = 73, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumesRow {
     pub app: AppName,
     pub host: HostName,
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub volumes: BTreeMap<String, Volume>,
 }
 

@@ -5,12 +5,15 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::legacy::{self, InvalidInstruction};
+use crate::wire::{JSON_LEVEL, WireError};
 use crate::{
     AppName, BlobRef, BuildId, DeploymentId, Desired, HealthCheck, HostName, Language, MemoryBytes, ProcessName,
-    ReleaseNumber, ServoId, Size,
+    ReleaseNumber, Runtime, ServoId, Size, wire,
 };
 
 /// Everything that one host should run. The agent removes what is not listed.
+#[wire(kind = 9, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assignment {
     pub host: HostName,
@@ -20,9 +23,32 @@ pub struct Assignment {
     pub servos: Vec<ServoSpec>,
     /// Ordered by id.
     pub builds: Vec<BuildSpec>,
+    /// The feature level that it was sent at; 0 up to level 4.
+    #[since(5)]
+    pub level: u32,
+}
+
+impl Assignment {
+    /// The assignment as it is sent at `level`, without the instructions of later levels.
+    pub fn for_level(mut self, level: u32) -> Result<Self, WireError> {
+        self.level = level;
+        if level < JSON_LEVEL {
+            legacy::instructions_to_env(&mut self);
+        }
+        wire::downgrade(self, level.max(legacy::LEVEL))
+    }
+
+    /// The reverse of [`Self::for_level`].
+    pub fn received(mut self) -> Result<Self, InvalidInstruction> {
+        if self.level < JSON_LEVEL {
+            legacy::instructions_from_env(&mut self)?;
+        }
+        Ok(self)
+    }
 }
 
 /// Everything an agent needs to run a servo.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServoSpec {
     pub id: ServoId,
@@ -35,7 +61,7 @@ pub struct ServoSpec {
     pub bundle: BlobRef,
     /// As in [`Process`](crate::Process).
     pub command: String,
-    /// The whole environment except PORT, which the agent adds.
+    /// The app's environment, except PORT, which the agent adds.
     pub env: BTreeMap<String, String>,
     pub size: Size,
     /// Only used if `listens`.
@@ -48,98 +74,93 @@ pub struct ServoSpec {
     pub desired: Desired,
     /// Time between SIGTERM and SIGKILL.
     pub grace: Duration,
+    /// `None`: that of its language.
+    #[since(5)]
+    pub runtime: Option<Runtime>,
+    /// The host name that an HTTP health check sends. `None`: a TCP connect is enough.
+    #[since(5)]
+    pub check_host: Option<String>,
+    /// `[health] command`.
+    #[since(5)]
+    pub health_command: Option<String>,
+    /// How long a servo without a health check must run before it is ready.
+    #[since(5)]
+    pub min_uptime: Option<Duration>,
+    /// The signal that asks it to exit, if that is not SIGTERM.
+    #[since(5)]
+    pub stop_signal: Option<String>,
+    /// The servo that must have exited before this one starts, as there is no memory for both.
+    #[since(5)]
+    pub replaces: Option<ServoId>,
+    /// `[limits] tasks`: how many processes and threads it may have.
+    #[since(5)]
+    pub max_tasks: Option<u32>,
+    /// `[limits] disk`: how much it may write into its container.
+    #[since(5)]
+    pub max_disk: Option<MemoryBytes>,
+    /// The contents of the files that it gets in memory, by path.
+    #[since(5)]
+    pub files: BTreeMap<String, String>,
+    /// By the path inside the servo.
+    #[since(5)]
+    pub volumes: BTreeMap<String, VolumeMount>,
+    /// The internal names that it can connect to.
+    #[since(5)]
+    pub names: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeMount {
+    /// Relative to the host's folder of volumes.
+    pub folder: String,
+    /// It has had files. If it is missing, the servo must not start with an empty one.
+    pub must_exist: bool,
 }
 
 impl ServoSpec {
-    /// The environment variable with a host name of the app, which HTTP health checks send. If it is not set, a TCP connect is
-    /// enough: controllers of the first Pontoon release never set it, later ones not if `[health] type` is `tcp`.
+    /// The variable that tells an app one of its host names, unless `[health] type` is `tcp`.
     pub const DOMAIN: &str = "PONTOON_DOMAIN";
 
-    /// The environment variable with `[limits] tasks` of pontoon.toml.
-    pub const MAX_TASKS: &str = "PONTOON_MAX_TASKS";
-
-    /// The environment variable with `[limits] disk` of pontoon.toml, in bytes.
-    pub const MAX_DISK: &str = "PONTOON_MAX_DISK";
-
-    /// The variable with the signal that asks it to end, if that is not SIGTERM. It is for the agent and not passed on.
-    pub const STOP_SIGNAL: &str = "PONTOON_STOP_SIGNAL";
-
-    /// The variable with the files that it gets in memory, as JSON: paths and contents. It is for the agent and not passed on.
-    pub const FILES: &str = "PONTOON_FILES";
-
-    /// The variable with the id of the servo in whose place this one starts. It is for the agent and not passed on.
-    pub const REPLACES: &str = "PONTOON_REPLACES";
-
-    /// The variable with its volumes, as JSON: paths, and their folders on the host. It is for the agent and not passed on.
-    pub const VOLUMES: &str = "PONTOON_VOLUMES";
-
-    /// The variable with the folders of volumes that must exist, separated by commas. It is for the agent and not passed on.
-    pub const EXISTING_VOLUMES: &str = "PONTOON_EXISTING_VOLUMES";
-
-    /// The variable with its internal names, separated by commas. It is for the agent and not passed on.
-    pub const NAMES: &str = "PONTOON_NAMES";
-
-    /// The variable with `[health] command`. It is for the agent and not passed on.
-    pub const HEALTH_COMMAND: &str = "PONTOON_HEALTH_COMMAND";
-
-    /// The variable with [`Self::min_uptime`], in milliseconds. It is for the agent and not passed on.
-    pub const MIN_UPTIME: &str = "PONTOON_MIN_UPTIME";
-
-    /// How long a servo without a health check must run before it is ready.
-    pub fn min_uptime(&self) -> Option<Duration> {
-        self.env.get(Self::MIN_UPTIME)?.parse().ok().map(Duration::from_millis)
-    }
-
-    pub fn add_volumes(env: &mut BTreeMap<String, String>, folders: &BTreeMap<String, String>) {
-        if !folders.is_empty() {
-            env.insert(Self::VOLUMES.to_owned(), serde_json::to_string(folders).unwrap_or_default());
+    /// A servo of `web` that listens, with the default size and health check and no further instructions.
+    pub fn new(id: ServoId, app: AppName, bundle: BlobRef, command: &str) -> Self {
+        Self {
+            id,
+            app,
+            process: ProcessName::web(),
+            release: ReleaseNumber(1),
+            deployment: DeploymentId(1),
+            language: Language::Procfile,
+            bundle,
+            command: command.to_owned(),
+            env: BTreeMap::new(),
+            size: Size::default(),
+            health: HealthCheck::default(),
+            listens: true,
+            one_off: false,
+            desired: Desired::Run,
+            grace: Duration::from_secs(30),
+            runtime: None,
+            check_host: None,
+            health_command: None,
+            min_uptime: None,
+            stop_signal: None,
+            replaces: None,
+            max_tasks: None,
+            max_disk: None,
+            files: BTreeMap::new(),
+            volumes: BTreeMap::new(),
+            names: Vec::new(),
         }
     }
 
-    /// The folders of its volumes, by the path inside.
-    pub fn volumes(&self) -> BTreeMap<String, String> {
-        self.env.get(Self::VOLUMES).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
-    }
-
-    /// The servo that must have ended before this one starts, as there is no memory for both.
-    pub fn replaces(&self) -> Option<ServoId> {
-        self.env.get(Self::REPLACES)?.parse().ok()
-    }
-
-    /// The files that it gets in memory, by path.
-    pub fn files(&self) -> BTreeMap<String, String> {
-        self.env.get(Self::FILES).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
-    }
-
-    /// Moves variables out of an environment into files; `files` has the variable for each path.
-    pub fn move_to_files(env: &mut BTreeMap<String, String>, files: &BTreeMap<String, String>) {
-        let contents: BTreeMap<&String, String> =
-            files.iter().filter_map(|(path, name)| Some((path, env.get(name)?.clone()))).collect();
-        if !contents.is_empty() {
-            let text = serde_json::to_string(&contents).unwrap_or_default();
-            env.retain(|name, _| !files.values().any(|moved| moved == name));
-            env.insert(Self::FILES.to_owned(), text);
-        }
-    }
-
-    /// How many processes and threads it may have, if the app says that.
-    pub fn max_tasks(&self) -> Option<u32> {
-        self.env.get(Self::MAX_TASKS)?.parse().ok()
-    }
-
-    /// How much it may write into its container, if the app says that.
-    pub fn max_disk(&self) -> Option<MemoryBytes> {
-        self.env.get(Self::MAX_DISK)?.parse().ok().map(MemoryBytes)
-    }
-
-    /// The host name for the HTTP health check; `None` if the check is a TCP connect.
-    pub fn check_host(&self) -> Option<&str> {
-        let speaks_http = self.process == ProcessName::web();
-        self.env.get(Self::DOMAIN).map(String::as_str).filter(|_| speaks_http)
+    /// What it runs in.
+    pub fn runtime(&self) -> Runtime {
+        self.runtime.clone().unwrap_or_else(|| self.language.into())
     }
 }
 
 /// Everything an agent needs to run a build.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BuildSpec {
     pub id: BuildId,
@@ -152,12 +173,29 @@ pub struct BuildSpec {
     pub size: Size,
     /// The build fails if it takes longer.
     pub timeout: Duration,
+    /// `None`: that of its language.
+    #[since(5)]
+    pub runtime: Option<Runtime>,
+    /// The path of its Dockerfile in the source, if it has one.
+    #[since(5)]
+    pub dockerfile: Option<String>,
+    /// Tells the app's build cache from that of a destroyed app with the same name. `None` for apps from before level 5.
+    #[since(5)]
+    pub cache_id: Option<u64>,
 }
 
 impl BuildSpec {
     /// The environment variable with logins for registries, in the form of Docker's `config.json`. GitLab knows it by this name, too.
     pub const REGISTRY_LOGINS: &str = "DOCKER_AUTH_CONFIG";
 
-    /// The build variable that stands for `[build] variables = false`: the build does not get the app's variables.
-    pub const NO_VARIABLES: &str = "PONTOON_NO_VARIABLES";
+    /// A build with the default size and no further instructions.
+    pub fn new(id: BuildId, app: AppName, source: BlobRef, language: Language, timeout: Duration) -> Self {
+        let (env, size) = (BTreeMap::new(), Size::default());
+        Self { id, app, source, language, env, size, timeout, runtime: None, dockerfile: None, cache_id: None }
+    }
+
+    /// What it is built with.
+    pub fn runtime(&self) -> Runtime {
+        self.runtime.clone().unwrap_or_else(|| self.language.into())
+    }
 }

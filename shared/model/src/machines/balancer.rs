@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BalancerName, SiteName, Timestamp};
+use crate::{BalancerName, SiteName, Timestamp, wire};
 
 /// A registered balancer. A servo is stopped only after every balancer has acknowledged a route version without it.
+#[wire(kind = 5, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Balancer {
     /// Unique in the cluster.

@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ControllerId, ControllerName, SiteName};
+use crate::{ControllerId, ControllerName, SiteName, wire};
 
 /// A controller that has announced itself.
+#[wire(kind = 6, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Controller {
     pub id: ControllerId,

@@ -1,6 +1,5 @@
 //! Hosts: machines with an agent.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -9,14 +8,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::labels::Labels;
-use crate::settings::as_json;
-use crate::{Architecture, Digest, HostName, Incarnation, MemoryBytes, SiteName, Timestamp};
+use crate::{Architecture, Digest, HostName, Incarnation, MemoryBytes, SiteName, Timestamp, wire};
 
 /// Advice for machines whose kernel has the memory cgroup disabled, as in Raspberry Pi OS.
 pub const MEMORY_CGROUP_OFF: &str = "this machine's kernel has its memory cgroup off; on a Raspberry Pi, add \
     `cgroup_enable=memory cgroup_memory=1` to the end of the line in /boot/firmware/cmdline.txt and reboot";
 
 /// A machine with an agent, in a site.
+#[wire(kind = 4, level = 1)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Host {
     /// Unique in the cluster.
@@ -33,11 +32,13 @@ pub struct Host {
     pub state: HostState,
     pub capacity: Capacity,
     pub runtime: RuntimeKind,
-    #[serde(with = "as_json")]
+    #[since(4)]
+    #[legacy_json]
     pub facts: HostFacts,
 }
 
-/// What else a host's agent says about its machine. Stored as JSON text, like [`crate::ReleaseSettings`].
+/// What else a host's agent says about its machine.
+#[wire]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HostFacts {
@@ -59,16 +60,12 @@ pub struct HostFacts {
     /// Its agent runs as root and uses Docker, which it needs to copy volumes and to carry internal connections.
     #[serde(skip_serializing_if = "is_false")]
     pub privileged: bool,
-    /// Identifies the machine, its boot and the data folder that the agent runs on. Only one agent can have it at a time. Declared
-    /// after the facts of level 4, so that controllers which keep it in `newer` store the same bytes.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    /// Identifies the machine, its boot and the data folder that the agent runs on. Only one agent can have it at a time.
+    #[since(5)]
     pub instance: Option<Digest>,
-    /// The last clone of this host that was refused. From feature level 5 on.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    /// The last clone of this host that was refused.
+    #[since(5)]
     pub refused_clone: Option<HostClone>,
-    /// Facts of newer versions of Pontoon. They are kept, because controllers of different versions must store the same.
-    #[serde(flatten)]
-    pub newer: BTreeMap<String, serde_json::Value>,
 }
 
 /// A second machine with the name and key of a host, such as one that was started from a copy of its disk.

@@ -5,9 +5,10 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BalancerName, HostName};
+use crate::{BalancerName, HostName, wire};
 
 /// The source addresses of a balancer's connections to servos.
+#[wire(kind = 63, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourcesRow {
     pub balancer: BalancerName,
@@ -21,6 +22,7 @@ impl SourcesRow {
 }
 
 /// A host whose servo ports are open to everybody, not only to balancers.
+#[wire(kind = 64, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenPortsRow {
     pub host: HostName,

@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::wire;
+
 /// Chosen from measured round trips and flush times.
+#[wire(kind = 40, level = 3)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChosenTiming {
     /// Interval of the leader's heartbeats, in milliseconds. The election timeout is 3 to 5 times as long.

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::settings::as_json;
-use crate::{AppName, Secret, Timestamp, Trouble};
+use crate::{AppName, Secret, Timestamp, Trouble, wire};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogDrain {
@@ -28,9 +27,10 @@ pub struct LogDrain {
 }
 
 /// All log drains, by name. JSON, so that they can have more fields later.
+#[wire(kind = 70, level = 4)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogDrainsRow {
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub drains: BTreeMap<String, LogDrain>,
 }
 

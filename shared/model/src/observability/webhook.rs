@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::settings::as_json;
-use crate::{AppName, Secret, Timestamp, Trouble};
+use crate::{AppName, Secret, Timestamp, Trouble, wire};
 
 /// Something that people want to hear of.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,15 +72,16 @@ impl Webhook {
 }
 
 /// The webhooks of the cluster, and the notices that some of them lack. JSON, so that both can have more fields later.
+#[wire(kind = 68, level = 4)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebhooksRow {
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub hooks: BTreeMap<String, Webhook>,
     /// Oldest first.
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub notices: Vec<Notice>,
     /// Notices that may come only once, by their key, and when they came.
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub told: BTreeMap<String, Timestamp>,
 }
 

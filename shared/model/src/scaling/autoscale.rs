@@ -6,8 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::settings::as_json;
-use crate::{AppName, ProcessName, Timestamp};
+use crate::{AppName, ProcessName, Timestamp, wire};
 
 /// The rules of one process type. Each target is what one servo may have; the one that needs most servos decides.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -134,15 +133,16 @@ pub struct ScaleDecision {
 }
 
 /// What an app has for scaling by itself. JSON, so that it can have more fields later.
+#[wire(kind = 71, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AutoscaleRow {
     pub app: AppName,
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub rules: BTreeMap<ProcessName, AutoscaleRules>,
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub metrics: BTreeMap<String, Reported>,
     /// Oldest first.
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub decisions: VecDeque<ScaleDecision>,
 }
 

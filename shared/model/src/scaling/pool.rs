@@ -6,8 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::settings::as_json;
-use crate::{HostName, Secret, SiteName, Timestamp, Trouble};
+use crate::{HostName, Secret, SiteName, Timestamp, Trouble, wire};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
@@ -123,21 +122,22 @@ pub struct PoolEvent {
 }
 
 /// A pool with its machines. JSON, so that it can have more fields later.
+#[wire(kind = 72, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PoolRow {
     pub name: String,
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub settings: PoolSettings,
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub machines: Vec<PoolMachine>,
     /// Why the provider gives no machine at the moment.
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub trouble: Option<Trouble>,
     /// Why the provider does not list or end machines.
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub unreachable: Option<String>,
     /// Oldest first.
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub events: VecDeque<PoolEvent>,
 }
 

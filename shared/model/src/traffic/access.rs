@@ -1,14 +1,10 @@
 //! Access settings of an app: redirects between its host names, a login, and what it may take of the cluster.
 
-use std::collections::BTreeMap;
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::settings::as_json;
-use crate::{AppName, MemoryBytes};
+use crate::{AppName, MemoryBytes, wire};
 
-/// Stored as JSON text, so that a setting can be added without new layouts (docs/decisions/0028).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Access {
@@ -21,9 +17,6 @@ pub struct Access {
     /// What the app may take of the cluster. Only admins change it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<AppLimits>,
-    /// Settings of newer versions of Pontoon. They are kept, because controllers of different versions must store the same.
-    #[serde(flatten)]
-    pub newer: BTreeMap<String, serde_json::Value>,
 }
 
 /// Limits of all servos of an app together, without those that a deployment replaces.
@@ -56,10 +49,11 @@ pub struct Login {
 }
 
 /// The access settings of an app that has any.
+#[wire(kind = 66, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessRow {
     pub app: AppName,
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub access: Access,
     /// Raft index of the last change.
     pub version: u64,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Secret, Timestamp};
+use crate::{Secret, Timestamp, wire};
 
 /// Where certificates are ordered, and with which account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +39,7 @@ pub struct AcmeAccount {
 }
 
 /// The ACME settings and the state of the account.
+#[wire(kind = 55, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcmeRow {
     pub settings: AcmeSettings,
@@ -62,6 +63,7 @@ pub struct Trouble {
 }
 
 /// A certificate order that is in progress, or failed and will be retried. Host names that need no certificate have none.
+#[wire(kind = 57, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OrderRow {
     pub host: String,
@@ -74,6 +76,7 @@ pub struct OrderRow {
 }
 
 /// The answer of balancers to an ACME challenge, which proves that the cluster controls a host name.
+#[wire(kind = 56, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Challenge {
     /// Each host name has at most one challenge at a time.

@@ -3,9 +3,10 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Digest, Secret, Timestamp};
+use crate::{Digest, Secret, Timestamp, wire};
 
 /// A certificate with its chain and key.
+#[wire(kind = 52, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
     /// sha256 of the certificate itself, in DER.

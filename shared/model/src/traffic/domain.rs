@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, Timestamp};
+use crate::{AppName, Timestamp, wire};
 
 /// A host name and a path at which an app is reached. Unique in the cluster.
 ///
@@ -131,6 +131,7 @@ impl fmt::Display for Domain {
 }
 
 /// A domain that an app has.
+#[wire(kind = 50, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DomainRow {
     pub domain: Domain,

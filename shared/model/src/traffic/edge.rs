@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::settings::as_json;
 use crate::{
     Access, AppName, BalancerName, Certificate, Challenge, Digest, Domain, PeerRow, PortSettings, RouteVersion, Secret,
-    Timestamp, Traffic,
+    Timestamp, Traffic, wire,
 };
 
 /// The edge table at one version. Entries are ordered by [`EdgeEntry::key`], and each key occurs at most once.
@@ -19,6 +18,7 @@ pub struct EdgeTable {
 }
 
 /// An entry of the edge table. New variants must be added at the end.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EdgeEntry {
     /// A domain of an app.
@@ -58,7 +58,7 @@ pub enum EdgeEntry {
     /// The access settings of an app: redirects between its host names, and a login.
     Access {
         app: AppName,
-        #[serde(with = "as_json")]
+        #[legacy_json]
         access: Access,
     },
 }
@@ -97,6 +97,7 @@ impl EdgeEntry {
 }
 
 /// The keys of cookies and TLS session tickets, as the controllers store them.
+#[wire(kind = 53, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EdgeKeys {
     /// Newest first.
@@ -106,6 +107,7 @@ pub struct EdgeKeys {
 }
 
 /// The version of the edge table, as the controllers store it.
+#[wire(kind = 54, level = 3)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EdgeStamp {
     /// Raft index of the last change.

@@ -6,8 +6,7 @@ use std::net::SocketAddr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::settings::as_json;
-use crate::{AppName, HostName, ProcessName, ServoId};
+use crate::{AppName, HostName, ProcessName, ServoId, wire};
 
 /// Where an internal name leads.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -46,17 +45,19 @@ impl Link {
 }
 
 /// The links of an app, by name.
+#[wire(kind = 75, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinksRow {
     pub app: AppName,
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub links: BTreeMap<String, Link>,
 }
 
 /// What an agent needs to carry internal connections, for each app with a servo on its host.
+#[wire(kind = 304, level = 4)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InternalTable {
-    #[serde(with = "as_json")]
+    #[legacy_json]
     pub apps: BTreeMap<AppName, InternalRoutes>,
 }
 

@@ -6,9 +6,10 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BalancerName, SiteName};
+use crate::{BalancerName, SiteName, wire};
 
 /// A balancer that accepts requests from balancers of other sites.
+#[wire(kind = 60, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerRow {
     /// Its certificate must have this name.

@@ -7,9 +7,10 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, ProcessName, Timestamp, Traffic};
+use crate::{AppName, ProcessName, Timestamp, Traffic, wire};
 
 /// A port on every balancer whose connections go to one process type of an app. A process type has at most one port.
+#[wire(kind = 58, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PortRow {
     pub port: u16,

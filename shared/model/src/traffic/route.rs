@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, ProcessName, ReleaseNumber, RouteVersion, ServoId, SiteName, Traffic};
+use crate::{AppName, ProcessName, ReleaseNumber, RouteVersion, ServoId, SiteName, Traffic, wire};
 
 /// All routes at one version.
+#[wire(kind = 10, level = 1)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RouteTable {
     /// Raft index of the last change of any route.

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::AppName;
+use crate::{AppName, wire};
 
 /// The traffic settings of an app. The defaults suit most apps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -92,6 +92,7 @@ impl Traffic {
 }
 
 /// The traffic settings of an app, if they differ from the defaults.
+#[wire(kind = 51, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrafficRow {
     pub app: AppName,

@@ -1,0 +1,67 @@
+//! Commands for the cluster as a whole.
+
+use pontoon_model::{BackupTarget, StoredBackup, Trouble, wire};
+use serde::{Deserialize, Serialize};
+
+use crate::plan::Op;
+
+/// A batch of the planner's decisions. Ops that no longer fit the state are dropped and planned again.
+#[wire(kind = 120, level = 1)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ApplyPlan {
+    pub ops: Vec<Op>,
+}
+
+#[wire(kind = 115, level = 1)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeSettings {
+    /// Default host names are `APP.BASE_DOMAIN`.
+    pub base_domain: String,
+}
+
+/// Sets the Raft timing of all controllers whose configuration does not fix it.
+#[wire(kind = 160, level = 3)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetTiming {
+    /// Interval of the leader's heartbeats, in milliseconds.
+    pub heartbeat_ms: u32,
+}
+
+/// Raises the feature level to one that every member can read: see [`crate::level`].
+#[wire(kind = 117, level = 1)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RaiseFeatureLevel {
+    /// One above the current level.
+    pub to: u32,
+}
+
+/// Sets where the cluster stores its own backups.
+#[wire(kind = 210, level = 4)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetBackups {
+    /// `None`: it makes none.
+    #[legacy_json]
+    pub target: Option<BackupTarget>,
+}
+
+/// Asks for a backup at once.
+#[wire(kind = 211, level = 4)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskBackup {}
+
+/// Records how a backup went.
+#[wire(kind = 212, level = 4)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteBackup {
+    pub stored: Option<StoredBackup>,
+    pub trouble: Option<Trouble>,
+}
+
+/// Stands in for a command of a later Pontoon version; exists only in test builds.
+#[cfg(feature = "next-level")]
+#[wire(kind = 290, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NextLevelProbe {
+    pub app: pontoon_model::AppName,
+    pub note: String,
+}
