@@ -31,6 +31,8 @@ fn guestbook_is_deployed_changed_and_deployed_again_without_a_failed_request() -
     let (_, body) = cluster.get(0, "guestbook.localhost", "/")?;
     ensure!(body.contains("a changed page") && body.contains("v2"), "{body:.400}");
     cluster.until_containers(2)?;
+    let named = docker::containers(cluster.name(), &["name=-guestbook.web$"])?;
+    ensure!(named.len() == 2, "`docker ps` names the app of {} containers", named.len());
     // Changes of the configuration and rollbacks are deployed in the same way.
     cluster.run(&["env", "set", "COLOR=blue", "--app", "guestbook"])?.ok()?;
     cluster.until_serves("guestbook.localhost", "v3")?;

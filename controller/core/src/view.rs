@@ -130,6 +130,7 @@ fn servo_spec<E>(
         files,
         volumes: BTreeMap::new(),
         names: Vec::new(),
+        container_suffix: Some(format!("{}.{}", servo.app, servo.process)),
     };
     add_volumes(state, release, servo, &mut spec);
     if host.facts.privileged {

@@ -225,6 +225,7 @@ fn level_5(text: &mut String) {
         files: [("/run/key".into(), "secret".into())].into(),
         volumes: [("/data".into(), VolumeMount { folder: "web/data.7".into(), must_exist: true })].into(),
         names: vec!["db".into()],
+        container_suffix: Some("web.web".into()),
         ..servo()
     };
     let build = BuildSpec { runtime, dockerfile: Some("Dockerfile".into()), cache_id: Some(4), ..build_spec() };

@@ -13,6 +13,7 @@ mod log_gaps;
 mod logs;
 #[cfg(test)]
 mod mock;
+mod names;
 mod network;
 mod own_image;
 mod pulled;
@@ -82,6 +83,7 @@ pub struct DockerSettings {
 pub struct DockerRuntime {
     engine: Docker,
     settings: Arc<DockerSettings>,
+    names: names::ContainerNames,
     images: image::Images,
     image_builder: image_builder::ImageBuilder,
     /// The id of the network, which changes if somebody removes it and it is created again.
@@ -124,6 +126,7 @@ impl DockerRuntime {
         let image_builder = image_builder::ImageBuilder::new(settings.image_builder.clone());
         Ok(Self {
             engine,
+            names: names::ContainerNames::new(&settings.cluster),
             settings: Arc::new(settings),
             images: image::Images::default(),
             image_builder,

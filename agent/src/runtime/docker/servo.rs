@@ -42,7 +42,7 @@ pub(super) struct Program {
 
 impl DockerRuntime {
     pub(super) fn servo_name(&self, servo: ServoId) -> String {
-        format!("pontoon-{}-{servo}", self.settings.cluster)
+        self.names.of(servo)
     }
 
     pub(super) async fn list_servos(&self) -> Result<Vec<Found>, RuntimeError> {
@@ -52,6 +52,9 @@ impl DockerRuntime {
         for container in containers {
             let labels = container.labels.clone().unwrap_or_default();
             let Some(servo) = labels::servo(&labels) else { continue };
+            if let Some(name) = container.names.iter().flatten().next() {
+                self.names.found(servo, name);
+            }
             if container.state == Some(ContainerSummaryStateEnum::PAUSED) && !self.paused().contains(&servo) {
                 self.resume(servo).await;
             }
@@ -195,7 +198,7 @@ impl DockerRuntime {
             }
             None => program,
         };
-        let options = CreateContainerOptionsBuilder::default().name(&self.servo_name(spec.id)).build();
+        let options = CreateContainerOptionsBuilder::default().name(&self.names.choose(spec)).build();
         let mounts = [self.provide_files(spec)?, self.provide_volumes(spec, &image, program.own_image).await?].concat();
         let mut body = self.body(launch, image, program);
         body.host_config.get_or_insert_default().mounts = Some(mounts);
@@ -300,6 +303,7 @@ impl DockerRuntime {
             .await
             .map_err(|error| RuntimeError::Stop { servo, why: describe(&error) })?;
         files::remove(&self.settings, servo);
+        self.names.forget(servo);
         Ok(())
     }
 

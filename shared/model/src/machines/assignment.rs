@@ -107,6 +107,10 @@ pub struct ServoSpec {
     /// The internal names that it can connect to.
     #[since(5)]
     pub names: Vec<String>,
+    /// Ends the name of its container, so that `docker ps` shows whose it is. A released agent would not find such a container, so
+    /// there is none while the agent can still be downgraded.
+    #[since(5)]
+    pub container_suffix: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -150,6 +154,7 @@ impl ServoSpec {
             files: BTreeMap::new(),
             volumes: BTreeMap::new(),
             names: Vec::new(),
+            container_suffix: None,
         }
     }
 
