@@ -46,7 +46,7 @@ impl AccessLogConfig {
         let folder = self.path.parent().filter(|folder| !folder.as_os_str().is_empty());
         match folder {
             Some(folder) if !folder.is_dir() => {
-                Err(io::Error::new(io::ErrorKind::NotFound, format!("there is no folder {}", folder.display())))
+                Err(io::Error::new(io::ErrorKind::NotFound, format!("the folder {} does not exist", folder.display())))
             }
             _ => Ok(()),
         }

@@ -124,6 +124,6 @@ impl Running {
 fn notify_systemd(process: Option<u32>) {
     let Some(process) = process else { return };
     if let Err(error) = sd_notify::notify(false, &[sd_notify::NotifyState::MainPid(process)]) {
-        tracing::warn!(%error, "cannot tell systemd that process {process} is the balancer now");
+        tracing::warn!(%error, "cannot notify systemd that process {process} is the balancer now");
     }
 }

@@ -115,7 +115,11 @@ impl Admin {
                 (status, "text/plain", text)
             }
             "/metrics" => (StatusCode::OK, metrics::CONTENT_TYPE, self.metrics()),
-            _ => (StatusCode::NOT_FOUND, "text/plain", "here are /healthz, /healthz/site and /metrics\n".to_owned()),
+            _ => (
+                StatusCode::NOT_FOUND,
+                "text/plain",
+                "available paths: /healthz, /healthz/site and /metrics\n".to_owned(),
+            ),
         };
         let mut response = Response::new(Full::from(text));
         *response.status_mut() = status;

@@ -261,13 +261,13 @@ impl Balancer {
             ended = proxy.ended(&self.signals.serving) => ended.err().unwrap_or(BalancerError::Ended { part: "the proxy" }),
             ended = ports => {
                 if let Err(error) = ended {
-                    tracing::error!(%error, "a task ended");
+                    tracing::error!(%error, "a task stopped");
                 }
-                BalancerError::Ended { part: "what listens on ports" }
+                BalancerError::Ended { part: "the TCP port listener" }
             }
             ended = tasks.join_next() => {
                 if let Some(Err(error)) = ended {
-                    tracing::error!(%error, "a task ended");
+                    tracing::error!(%error, "a task stopped");
                 }
                 BalancerError::Ended { part: "the session, store or admin task" }
             }

@@ -127,23 +127,25 @@ impl Config {
             return invalid(format!("workers is {workers}; use 1 to {MAX_WORKERS}"));
         }
         if let Some(sample) = self.access_log.as_ref().map(|log| log.sample).filter(|s| !(*s > 0.0 && *s <= 1.0)) {
-            return invalid(format!("the sample of access_log is {sample}; it may be above 0 and up to 1"));
+            return invalid(format!("the sample of access_log is {sample}; it must be above 0 and at most 1"));
         }
         match (self.peer_listen, self.peer_advertised) {
             (None, Some(_)) => {
-                return invalid("peer_advertised is where others reach peer_listen, which is not given".into());
+                return invalid("peer_advertised is set without peer_listen; set both or neither".into());
             }
             (Some(listen), None) if listen.ip().is_unspecified() => {
                 return invalid(format!(
-                    "peer_listen is {listen}; give peer_advertised, where the other balancers reach it"
+                    "peer_listen is {listen}; set peer_advertised to the address at which the other balancers reach it"
                 ));
             }
             (Some(_), Some(advertised)) if advertised.ip().is_unspecified() || advertised.port() == 0 => {
-                return invalid(format!("peer_advertised is {advertised}, which nobody can dial"));
+                return invalid(format!("peer_advertised is {advertised}, which other balancers cannot connect to"));
             }
             (Some(_), _) if self.dial_out == Some(true) => {
                 return invalid(
-                    "dial_out is for a balancer that nobody can dial; leave out peer_listen, or dial_out".into(),
+                    "dial_out is for a balancer that accepts no peer connections; remove either peer_listen or \
+                     dial_out"
+                        .into(),
                 );
             }
             _ => {}
@@ -230,17 +232,17 @@ mod tests {
             (
                 "listen = \"0.0.0.0:80\"",
                 "listen = \"0.0.0.0:80\"\n[access_log]\npath = \"-\"\nsample = 0.0",
-                "above 0 and up to 1",
+                "above 0 and at most 1",
             ),
             ("listen = ", "listen_tls = \"0.0.0.0:80\"\nlisten = ", "listen and listen_tls are both"),
-            ("listen = ", "peer_advertised = \"10.0.0.1:7720\"\nlisten = ", "peer_listen, which is not given"),
-            ("listen = ", "peer_listen = \"0.0.0.0:7720\"\nlisten = ", "give peer_advertised"),
+            ("listen = ", "peer_advertised = \"10.0.0.1:7720\"\nlisten = ", "set without peer_listen"),
+            ("listen = ", "peer_listen = \"0.0.0.0:7720\"\nlisten = ", "set peer_advertised"),
             (
                 "listen = ",
                 "peer_listen = \"0.0.0.0:7720\"\npeer_advertised = \"10.0.0.1:0\"\nlisten = ",
-                "nobody can dial",
+                "other balancers cannot connect to",
             ),
-            ("listen = ", "peer_listen = \"10.0.0.1:7720\"\ndial_out = true\nlisten = ", "leave out peer_listen"),
+            ("listen = ", "peer_listen = \"10.0.0.1:7720\"\ndial_out = true\nlisten = ", "remove either peer_listen"),
         ] {
             let error = load(&GOOD.replacen(from, to, 1)).unwrap_err().to_string();
             assert!(error.contains(says), "{to}: {error}");

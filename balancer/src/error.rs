@@ -19,8 +19,8 @@ pub enum BalancerError {
     DataDir { path: PathBuf, source: io::Error },
     /// Another balancer runs on the data folder, or that cannot be ruled out.
     #[error("{}", .0.in_words(
-        "this balancer's data folder is not free: stop the balancer that runs on it, or give this one a `data_dir`, a name and \
-         an address of its own"
+        "this balancer's data folder is in use: stop the balancer that uses it, or give this one its own `data_dir`, \
+         name and address"
     ))]
     Lock(#[from] LockError),
     /// The running process did not hand over.
@@ -30,16 +30,16 @@ pub enum BalancerError {
     )]
     Handover(#[from] HandoverError),
     #[error(
-        "this balancer's key and certificate (its `tls_dir`) cannot be used; where one of the files is lost or damaged, \
-         `pontoon balancer join ADDR --token TOKEN` with the same --data-dir gets another certificate, and leaves the \
-         configuration as it is"
+        "this balancer's key and certificate (its `tls_dir`) cannot be used; if a file is lost or damaged, run \
+         `pontoon balancer join ADDR --token TOKEN` with the same --data-dir to get a new certificate and keep the \
+         configuration"
     )]
     Identity(#[source] PkiError),
     /// The cluster no longer accepts its certificate.
     #[error(
-        "balancer {name} was revoked, and does not belong to its cluster any more: it hears of no change, so what it routed by was \
-         given up, certificates of domains included. To use this machine again, let it join with a new token: `pontoon balancer \
-         join ADDR --token TOKEN`"
+        "balancer {name} was revoked and no longer belongs to its cluster: it receives no updates, so its routes and \
+         domain certificates were deleted. To use this machine again, let it join with a new token: `pontoon \
+         balancer join ADDR --token TOKEN`"
     )]
     Revoked { name: BalancerName },
     #[error("cannot open the access log {}", path.display())]
@@ -53,6 +53,6 @@ pub enum BalancerError {
         source: io::Error,
     },
     /// A part ended that must run as long as the process. The process ends too and is restarted.
-    #[error("{part} ended unexpectedly; the log above says why, and a restart is safe")]
+    #[error("{part} stopped unexpectedly; the log above says why, and a restart is safe")]
     Ended { part: &'static str },
 }

@@ -45,7 +45,7 @@ use pontoon_kit::CancellationToken;
 pub async fn run(config: Config, respawn: Option<Respawn>, shutdown: CancellationToken) -> Result<(), BalancerError> {
     let balancer = Balancer::start_as(config, respawn).await?;
     if let Err(error) = sd_notify::notify(false, &[sd_notify::NotifyState::Ready]) {
-        tracing::warn!(%error, "cannot tell systemd that the balancer is ready");
+        tracing::warn!(%error, "cannot notify systemd that the balancer is ready");
     }
     tokio::select! {
         biased;

@@ -17,7 +17,7 @@ const CACHE_TIME: Duration = Duration::from_secs(1);
 pub(crate) enum NotReady {
     #[error("this balancer is stopping")]
     Stopping,
-    #[error("this balancer has not heard of any routes yet")]
+    #[error("this balancer has not received any routes yet")]
     NoRoutes,
     #[error("no servo of any app can be reached from here")]
     NoServo,

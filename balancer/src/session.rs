@@ -94,11 +94,11 @@ enum Ended {
     Status(#[from] tonic::Status),
     #[error("the controller closed the session")]
     Closed,
-    #[error("this controller has lost the others")]
+    #[error("this controller has lost its connection to the other controllers")]
     Reconnect,
     #[error(
-        "it belongs to an earlier cluster (epoch {}, version {given}), and this balancer's table is of what the cluster \
-         has become since (epoch {}, version {known}); or it is far behind",
+        "it belongs to an earlier cluster (epoch {}, version {given}), and this balancer's table is from a later one \
+         (epoch {}, version {known}); or it is far behind",
         epoch_of(*given), epoch_of(*known)
     )]
     Former {
@@ -127,7 +127,7 @@ impl Session {
             let was_linked = self.link.controller().is_some();
             self.link.set(None);
             if was_linked || matches!(ended, Ended::Resync(_)) {
-                tracing::info!(%controller, "session ended: {ended}");
+                tracing::info!(%controller, "session closed: {ended}");
             } else {
                 tracing::debug!(%controller, "no session: {ended}");
             }

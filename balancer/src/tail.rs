@@ -35,7 +35,7 @@ impl Tails {
         let mut all = self.lock();
         if all.len() >= MAX_READERS {
             return tracing::warn!(
-                "refused a reader of live requests of {}: there are {MAX_READERS} already",
+                "refused to stream the live requests of {}: the limit of {MAX_READERS} readers is reached",
                 request.app
             );
         }

@@ -73,7 +73,7 @@ fn a_balancer_is_renewed_under_load_without_a_refused_connection() -> Result<()>
     let good = fs::read_to_string(&config)?;
     fs::write(&config, format!("admin_listen = \"{}\"\n{good}", cluster.listen[1]))?;
     let why = cluster.run(&["balancer", "reload", "--config", &config])?.failed(1)?;
-    ensure!(why.contains("goes on as it was") && why.contains("exit status: 1"), "{why}");
+    ensure!(why.contains("keeps running unchanged") && why.contains("exit status: 1"), "{why}");
     fs::write(&config, &good)?;
 
     let address = cluster.listen[0];

@@ -24,7 +24,7 @@ impl Link {
             let now = progress.now();
             if now != reported {
                 if let Err(error) = self.channel.send(&HandoverReply::Ack(now), &[]).await {
-                    return tracing::warn!(%error, "cannot report to the process that has taken over");
+                    return tracing::warn!(%error, "cannot report to the new process");
                 }
                 reported = now;
             }
@@ -35,8 +35,8 @@ impl Link {
                         // A predecessor of this process follows the tables too.
                         store.announce_written();
                     }
-                    Ok(request) => tracing::debug!("unexpected message from the process that has taken over: {request:?}"),
-                    Err(error) => return tracing::warn!(%error, "the process that has taken over has ended"),
+                    Ok(request) => tracing::debug!("unexpected message from the new process: {request:?}"),
+                    Err(error) => return tracing::warn!(%error, "the new process has exited"),
                 },
                 () = progress.changed() => {}
             }
@@ -59,6 +59,6 @@ async fn follow_disk(table: &Arc<Table>, store: &Store) {
     };
     let read: Result<std::io::Result<()>, _> = tokio::task::spawn_blocking(read).await;
     if let Ok(Err(error)) = read {
-        tracing::warn!(%error, "cannot load the tables of the process that has taken over");
+        tracing::warn!(%error, "cannot load the tables of the new process");
     }
 }

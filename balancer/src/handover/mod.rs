@@ -50,7 +50,7 @@ pub enum HandoverError {
     #[error("the other process did not answer within {} s", .0.as_secs())]
     Slow(Duration),
     /// The table on disk is older than that of the running process.
-    #[error("the table on disk has version {have}, and the running process routes by {wanted}: is the disk full?")]
+    #[error("the table on disk has version {have}, and the running process uses version {wanted}: is the disk full?")]
     Behind {
         have: RouteVersion,
         /// In the memory of the running process.

@@ -86,24 +86,24 @@ impl Predecessor {
             tokio::select! {
                 reply = self.channel.receive() => match reply {
                     Ok(HandoverReply::Ack(ack)) => progress.set(Some(ack)),
-                    Ok(reply) => tracing::debug!("unexpected message from the former process: {reply:?}"),
+                    Ok(reply) => tracing::debug!("unexpected message from the old process: {reply:?}"),
                     Err(HandoverError::Closed) => {
-                        tracing::info!("the former process has ended");
+                        tracing::info!("the old process has exited");
                         break;
                     }
                     Err(error) => {
-                        tracing::warn!(%error, "lost the connection to the former process");
+                        tracing::warn!(%error, "lost the connection to the old process");
                         break;
                     }
                 },
                 changed = written.changed() => {
                     if changed.is_err() || self.channel.send(&HandoverRequest::Written, &[]).await.is_err() {
-                        tracing::debug!("cannot tell the former process about a new table");
+                        tracing::debug!("cannot notify the old process of a new table");
                         break;
                     }
                 }
                 () = longest.as_mut() => {
-                    tracing::warn!("the former process has not ended within {MAX_WAIT:?}; acknowledging without it");
+                    tracing::warn!("the old process has not exited within {MAX_WAIT:?}; acknowledging without it");
                     break;
                 }
                 () = stop.cancelled() => return,

@@ -32,11 +32,11 @@ impl Respawn {
 #[derive(Debug, thiserror::Error)]
 pub enum ReloadError {
     #[error(
-        "no balancer that can hand over runs on {}: start it, or restart it if it is an old version",
+        "no balancer that supports reloading runs on {}: start it, or restart it if it is an old version",
         folder.display()
     )]
     NotRunning { folder: PathBuf, source: std::io::Error },
-    #[error("the balancer on {} was not reloaded and goes on as it was", folder.display())]
+    #[error("the balancer on {} was not reloaded and keeps running unchanged", folder.display())]
     Failed { folder: PathBuf, source: HandoverError },
 }
 
@@ -90,7 +90,7 @@ async fn start(respawn: &Respawn, mut taken_over: watch::Receiver<Option<u32>>) 
             Err(_) => Err("it is stopping".to_owned()),
         },
         ended = child.wait() => Err(match ended {
-            Ok(status) => format!("the new process ended ({status}) before it could take over; the balancer's log says why"),
+            Ok(status) => format!("the new process exited ({status}) before it could take over; the balancer's log says why"),
             Err(error) => format!("cannot wait for the new process: {error}"),
         }),
         () = tokio::time::sleep(PREPARE_TIMEOUT) => {

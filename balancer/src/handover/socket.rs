@@ -156,7 +156,7 @@ impl Shared {
             return channel.send(&HandoverReply::Refused { why }, &[]).await;
         }
         let Ok(permit) = self.permit.clone().try_acquire_owned() else {
-            let why = "another process is just taking over".to_owned();
+            let why = "another process is already taking over".to_owned();
             return channel.send(&HandoverReply::Refused { why }, &[]).await;
         };
         let lock = (Purpose::Lock, self.offer.lock.as_fd());

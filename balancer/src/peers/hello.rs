@@ -81,7 +81,7 @@ async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<(u8, u16)> {
     if bytes[..8] != *NAME {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            "the other side does not speak the protocol between balancers",
+            "the other side does not speak the balancer peer protocol",
         ));
     }
     Ok((bytes[8], u16::from_be_bytes([bytes[9], bytes[10]])))

@@ -85,7 +85,7 @@ async fn keep_one(
                 let (until, ended) = oneshot::channel();
                 worker_senders.give(worker, PeerConnection::Serve { stream: Box::new(stream), _until: until });
                 let _ = ended.await;
-                tracing::debug!(peer = %peer.name, worker, "a connection offered to a peer has ended");
+                tracing::debug!(peer = %peer.name, worker, "a connection offered to a peer was closed");
                 if started.elapsed() > GOOD_CONNECTION {
                     backoff.reset();
                 }

@@ -185,7 +185,7 @@ impl Proxy {
             match ended {
                 Ok(Ok(())) if shutdown.is_cancelled() => {}
                 Ok(Err(error)) => {
-                    tracing::error!(%error, "a worker ended");
+                    tracing::error!(%error, "a worker stopped");
                     return Err(BalancerError::Ended { part: "a worker" });
                 }
                 _ => return Err(BalancerError::Ended { part: "a worker" }),

@@ -309,7 +309,7 @@ impl Worker {
         self.connections.close();
         if time::timeout(DRAIN_TIMEOUT, self.connections.wait()).await.is_err() {
             tracing::warn!(
-                "closed {} connection(s) whose requests did not end within {DRAIN_TIMEOUT:?}",
+                "closed {} connection(s) whose requests did not finish within {DRAIN_TIMEOUT:?}",
                 self.connections.len()
             );
         }

@@ -58,10 +58,10 @@ use crate::secrets::Secrets;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
     /// The delta does not start at the current version.
-    #[error("a delta from version {from} does not fit the table of version {have}; the whole table is needed")]
+    #[error("a delta from version {from} does not apply to table version {have}; the full table is needed")]
     Gap { from: RouteVersion, have: RouteVersion },
     /// The table is older than the current one, because its sender is behind.
-    #[error("a table of version {given} is older than version {have}, which is held")]
+    #[error("a table of version {given} is older than the current version {have}")]
     Older { given: RouteVersion, have: RouteVersion },
 }
 

@@ -210,7 +210,7 @@ pub enum Failure {
 impl std::fmt::Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::Unreached => "a servo accepts no connection",
+            Self::Unreached => "a servo does not accept connections",
             Self::Broken => "a servo closed a connection before it had responded",
             Self::TimedOut => "a servo did not begin to respond in time",
             Self::Ended => "a servo closed a connection before sending a byte",

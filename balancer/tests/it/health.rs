@@ -26,7 +26,7 @@ async fn a_site_is_healthy_while_it_can_reach_a_servo() {
     };
     let at_first = said("").await;
     assert_eq!((at_first.0, at_first.1), (503, 503));
-    assert!(at_first.2.contains("not heard of any routes"), "{at_first:?}");
+    assert!(at_first.2.contains("not received any routes"), "{at_first:?}");
     here.route(1, routed(&[]));
     assert_eq!(said("").await.2, "no servo of any app can be reached from here");
 

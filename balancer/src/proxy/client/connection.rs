@@ -76,7 +76,7 @@ pub(crate) async fn serve(
         }
     };
     if let Err(error) = served.await {
-        tracing::debug!(%peer, %error, "client connection ended before its first request");
+        tracing::debug!(%peer, %error, "client connection closed before its first request");
     }
     worker.unregister(&activity);
 }
@@ -181,7 +181,7 @@ async fn serve_with_hyper<S: fast::Stream>(
     // Clients disconnect and send garbage all the time.
     let ended = |ended: hyper::Result<()>| {
         if let Err(error) = ended {
-            tracing::debug!(client = %who.address, %error, "client connection ended");
+            tracing::debug!(client = %who.address, %error, "client connection closed");
             if error.is_parse() {
                 log_unreadable(worker, &who, &error);
             }

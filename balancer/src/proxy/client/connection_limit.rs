@@ -38,7 +38,7 @@ impl ConnectionLimit {
     pub(crate) fn of_this_process() -> Self {
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
         if current != maximum && setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).is_ok() {
-            tracing::debug!(?current, ?maximum, "the limit of open files was raised");
+            tracing::debug!(?current, ?maximum, "the open file limit was raised");
         }
         // No limit of the process: the kernel's applies.
         Self::for_files(getrlimit(Resource::Nofile).current.unwrap_or(u64::from(u32::MAX)))

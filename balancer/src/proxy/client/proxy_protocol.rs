@@ -40,10 +40,7 @@ async fn read(stream: &mut TcpStream) -> io::Result<Option<ProxiedClient>> {
             continue;
         }
         let (taken, source) = parts(&header).ok_or_else(|| {
-            io::Error::new(
-                io::ErrorKind::InvalidData,
-                "the connection does not begin with a header of the PROXY protocol",
-            )
+            io::Error::new(io::ErrorKind::InvalidData, "the connection does not begin with a PROXY protocol header")
         })?;
         // All of it was peeked, so this returns at once.
         stream.read_exact(&mut begin[..taken]).await?;

@@ -37,7 +37,7 @@ pub(super) struct Answer {
 pub(super) enum BadAnswer {
     #[error("{0}")]
     Head(httparse::Error),
-    #[error("Content-Length or Transfer-Encoding do not say where the body ends")]
+    #[error("Content-Length or Transfer-Encoding does not give a valid body length")]
     Framing,
 }
 

@@ -115,7 +115,7 @@ impl Links {
         {
             Ok(made) => made,
             Err(error) => {
-                return tracing::debug!(peer = %peer.name, %error, "a connection opened by a peer ended at once");
+                return tracing::debug!(peer = %peer.name, %error, "a connection opened by a peer closed immediately");
             }
         };
         let open_link = OpenLink::new(peer.clone(), sender.clone());
@@ -134,7 +134,7 @@ impl Links {
         };
         tokio::select! {
             ended = connection => if let Err(error) = ended {
-                tracing::debug!(peer = %peer.name, %error, "a connection opened by a peer ended");
+                tracing::debug!(peer = %peer.name, %error, "a connection opened by a peer closed");
             },
             error = asking => tracing::info!(peer = %peer.name, %error, "closing a connection opened by a peer: the peer does not respond"),
             () = listening => {}
@@ -193,7 +193,7 @@ fn start_dialling(peer: Arc<Peer>, credentials: Credentials) -> Dialling {
         tokio::task::spawn_local(async move {
             tokio::select! {
                 ended = connection => if let Err(error) = ended {
-                    tracing::debug!(peer = %peer.name, %error, "a connection to a peer ended");
+                    tracing::debug!(peer = %peer.name, %error, "a connection to a peer closed");
                 },
                 () = listening => {}
             }

@@ -122,7 +122,7 @@ async fn serve(worker: &Rc<Worker>, stream: Stream, activity: &Arc<Activity>) {
     });
     let connection = pin!(worker.http2_for_peers.serve_connection(TokioIo::new(stream), service));
     if let Err(error) = drive(connection, activity, |connection| connection.graceful_shutdown()).await {
-        tracing::debug!(%error, "a peer's connection ended");
+        tracing::debug!(%error, "a peer's connection closed");
     }
 }
 

@@ -39,7 +39,7 @@ async fn carry(shared: &Shared, mut client: TcpStream, peer: SocketAddr) {
             Ok(Ok(client)) if client.address != peer.ip() => from = SocketAddr::new(client.address, 0),
             Ok(Ok(_)) => {}
             Ok(Err(error)) => {
-                return tracing::debug!(port, %peer, %error, "client connection ended before its first byte");
+                return tracing::debug!(port, %peer, %error, "client connection closed before its first byte");
             }
             Err(_) => return tracing::debug!(port, %peer, "the client's PROXY header did not arrive in time"),
         }
@@ -67,7 +67,7 @@ async fn carry(shared: &Shared, mut client: TcpStream, peer: SocketAddr) {
     }
     let (upstream, in_flight) = match reached {
         Ok(reached) => reached,
-        Err(why) => return tracing::debug!(port, %peer, "connection ended: {why}"),
+        Err(why) => return tracing::debug!(port, %peer, "connection closed: {why}"),
     };
     let servo = in_flight.servo().clone();
     let progress = Progress::new();
@@ -77,10 +77,10 @@ async fn carry(shared: &Shared, mut client: TcpStream, peer: SocketAddr) {
         tokio::select! {
             copied = copy_bidirectional(&mut client, &mut upstream) => if let Err(error) = copied {
                 // Many connections end without a proper close.
-                tracing::debug!(port, %peer, servo = %servo.id, %error, "connection ended");
+                tracing::debug!(port, %peer, servo = %servo.id, %error, "connection closed");
             },
             why = must_close(&servo, &entry.settings, &progress, DRAIN_TIMEOUT) => {
-                tracing::debug!(port, %peer, servo = %servo.id, "connection cut: {why}");
+                tracing::debug!(port, %peer, servo = %servo.id, "connection aborted: {why}");
             }
             () = shared.recent_senders.follow(servo.id, &progress, CHECK_INTERVAL) => {}
         }

@@ -147,7 +147,7 @@ impl Ports {
             engine.connections.close();
             if time::timeout(DRAIN_TIMEOUT, engine.connections.wait()).await.is_err() {
                 tracing::warn!(
-                    "closed {} connection(s) to ports that did not end within {DRAIN_TIMEOUT:?}",
+                    "closed {} connection(s) to TCP ports that did not finish within {DRAIN_TIMEOUT:?}",
                     engine.connections.len()
                 );
                 engine.cut.cancel();

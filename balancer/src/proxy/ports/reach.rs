@@ -43,8 +43,8 @@ pub(super) async fn servo(
         let until = patience.until(&found, hold);
         let why = match found {
             Picked::Empty(reason) => reason,
-            Picked::Gone => return Err("the port is no longer there".to_owned()),
-            _ => format!("none of {} servos accepts connections and keeps them", tried.len()),
+            Picked::Gone => return Err("the port was removed".to_owned()),
+            _ => format!("none of {} servos accepts connections and keeps them open", tried.len()),
         };
         if Instant::now() >= until {
             return Err(why);
@@ -62,7 +62,7 @@ pub(super) async fn servo(
         tried.clear();
         match parts.table.route(&route.host) {
             Some(newer) => *route = newer,
-            None => return Err("the port is no longer there".to_owned()),
+            None => return Err("the port was removed".to_owned()),
         }
     }
 }

@@ -17,9 +17,9 @@ pub(crate) enum BadTarget {
     Malformed,
     #[error("the request line and the Host header name different hosts")]
     Contradiction,
-    #[error("CONNECT is not offered here: this is no forward proxy")]
+    #[error("CONNECT is not supported: this is not a forward proxy")]
     Connect,
-    #[error("a header's value begins or ends with a blank, which HTTP/2 does not allow")]
+    #[error("a header's value begins or ends with whitespace, which HTTP/2 does not allow")]
     PaddedValue,
 }
 

@@ -133,8 +133,8 @@ impl Page {
             Self::BodyCut => "The request's body ended before it was complete.\n".into(),
             Self::BodyStalled => "The rest of the request's body did not arrive in time.\n".into(),
             Self::UnknownHost(host) => format!(
-                "No app answers for {host} here.\n\nIf it is yours: `pontoon routes` lists the host names that have an app, \
-                 `pontoon app list` the apps.\n"
+                "No app is configured for {host}.\n\nIf it is yours: `pontoon routes` lists the host names that have \
+                 an app, `pontoon app list` the apps.\n"
             ),
             Self::NoServo { host, reason } if reason.is_empty() => {
                 format!("{host} has no running servo at the moment.\n\n`pontoon ps` shows its servos.\n")
@@ -173,7 +173,9 @@ impl Page {
             Self::TimedOut { host, millis } => {
                 format!("A servo of {host} did not begin to respond within {} s.\n", f64::from(*millis) / 1_000.0)
             }
-            Self::UnaskedUpgrade { host } => format!("A servo of {host} changed the protocol without being asked.\n"),
+            Self::UnaskedUpgrade { host } => {
+                format!("A servo of {host} switched protocols without an upgrade request.\n")
+            }
             Self::Unreadable { host } => format!(
                 "The response of {host} is not valid HTTP, so it was not passed on. The balancer's log says what is wrong with it.\n"
             ),

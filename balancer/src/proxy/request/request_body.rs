@@ -160,9 +160,9 @@ impl RequestBody {
 pub(crate) enum BodyError {
     #[error("the client did not send the whole body")]
     Client(#[source] hyper::Error),
-    #[error("the client sent more than the app takes")]
+    #[error("the client sent more than the app's body size limit")]
     TooLarge,
-    #[error("the request is tried with another servo")]
+    #[error("the request is retried on another servo")]
     Superseded,
 }
 

@@ -57,9 +57,9 @@ pub(crate) fn open(
         tokio::select! {
             copied = copy_bidirectional(&mut client, &mut upstream) => if let Err(error) = copied {
                 // Most of these connections end without a proper close.
-                tracing::debug!(servo = %id, %error, "tunnel ended");
+                tracing::debug!(servo = %id, %error, "tunnel closed");
             },
-            () = replaced => tracing::debug!(servo = %id, "tunnel ended: its servo was replaced and it was idle"),
+            () = replaced => tracing::debug!(servo = %id, "tunnel closed: its servo was replaced and it was idle"),
             () = end.cancelled() => {}
         }
         drop(upstream);

@@ -304,7 +304,7 @@ impl Pool {
         let ended = move |result: Result<(), hyper::Error>| {
             if let Err(error) = result {
                 // The request's sender gets the error too; this is only for debugging.
-                tracing::debug!(%address, %error, "connection to a servo ended");
+                tracing::debug!(%address, %error, "connection to a servo closed");
             }
         };
         if protocol == Protocol::Http1 {
