@@ -328,7 +328,7 @@ fn answer_all(responders: Vec<(usize, oneshot::Sender<Answer>)>, result: &Answer
     for (commands, answer) in responders {
         let own = result.as_ref().map_err(Clone::clone).and_then(|(outcomes, index)| {
             let outcomes = outcomes.get(at..at + commands).map(<[Outcome]>::to_vec);
-            let why = "an entry was answered with too few outcomes".to_owned();
+            let why = "an entry returned too few outcomes".to_owned();
             outcomes.map(|outcomes| (outcomes, *index)).ok_or(LocalProposeError::Ended { why })
         });
         at += commands;

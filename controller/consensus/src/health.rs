@@ -24,8 +24,8 @@ impl Health {
             self.set_disk_full(match *disk.borrow_and_update() {
                 DiskHealth::Fine => None,
                 DiskHealth::Full { free, needed } => Some(format!(
-                    "the disk of controller {name} is full: {} MiB are free and {} MiB are needed; nothing is lost, and \
-                     writes continue by themselves when there is space",
+                    "the disk of controller {name} is full: {} MiB are free and {} MiB are needed; nothing is lost, \
+                     and writes continue automatically when there is space",
                     free / MIB,
                     needed.div_ceil(MIB)
                 )),

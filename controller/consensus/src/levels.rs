@@ -94,7 +94,7 @@ impl LevelTask {
         let held_back: Vec<String> = answers.into_iter().filter_map(Result::err).collect();
         if !held_back.is_empty() {
             return Err(format!(
-                "held back by {}; it rises by itself once all of them run a newer version",
+                "held back by {}; it rises automatically once all of them run a newer version",
                 held_back.join(", ")
             ));
         }

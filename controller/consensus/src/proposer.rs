@@ -49,7 +49,7 @@ pub enum ProposeError {
     #[error(transparent)]
     Rejected(#[from] Rejected),
     /// No controller leads. The commands may have been applied in an earlier attempt.
-    #[error("no controller leads: a majority of the controllers must run and reach each other ({last})")]
+    #[error("the cluster has no leader: a majority of the controllers must run and reach each other ({last})")]
     NoLeader {
         /// Result of the last attempt.
         last: String,
@@ -320,7 +320,7 @@ impl Proposer {
                 error => Attempt::Failed(error.into()),
             },
             Err(_) => {
-                let why = "this controller leads but does not reach a majority".to_owned();
+                let why = "this controller is the leader but cannot reach a majority".to_owned();
                 Attempt::Retry { why, leader_hint: None, maybe_applied: true }
             }
         }
@@ -368,7 +368,7 @@ fn attempt_from(reply: ProposeReply) -> Attempt {
             }
         }
         ProposeReply::NotLeader { leader } => Attempt::Retry {
-            why: "the controller that was asked does not lead".to_owned(),
+            why: "the controller that was asked is not the leader".to_owned(),
             leader_hint: leader,
             maybe_applied: false,
         },

@@ -37,7 +37,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// No controller leads, or the leader cannot be reached.
-    #[error("no controller leads, or it cannot be reached ({last}); `?consistency=stale` still answers")]
+    #[error("the cluster has no leader, or it cannot be reached ({last}); `?consistency=stale` still works")]
     NoLeader {
         /// Result of the last attempt.
         last: String,
@@ -77,7 +77,7 @@ impl Reads {
             let reply = if leader == self.id { self.here().await } else { self.ask_leader(leader).await };
             last = match reply {
                 Ok(ReadIndexReply::Index(index)) => return Ok(index),
-                Ok(ReadIndexReply::NotLeader { .. }) => "the controller that was asked does not lead".to_owned(),
+                Ok(ReadIndexReply::NotLeader { .. }) => "the controller that was asked is not the leader".to_owned(),
                 Ok(ReadIndexReply::Unavailable { reason }) => reason,
                 Err(error) => return Err(error),
             };

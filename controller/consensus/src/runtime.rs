@@ -63,7 +63,7 @@ mod seam {
             // The caller may have stopped waiting.
             let _ = done.send(work());
         })?;
-        result.await.map_err(|_| io::Error::other("a thread in the background panicked"))
+        result.await.map_err(|_| io::Error::other("a background thread panicked"))
     }
 
     /// Waits until `watched` changes.
@@ -94,7 +94,7 @@ const NICE: i32 = 10;
 fn give_way() {
     // On Linux this sets the priority of the calling thread, not of the whole process.
     if let Err(error) = rustix::process::setpriority_process(None, NICE) {
-        tracing::debug!(%error, "a thread in the background keeps its priority");
+        tracing::debug!(%error, "could not lower the priority of a background thread");
     }
 }
 

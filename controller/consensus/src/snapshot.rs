@@ -154,7 +154,7 @@ impl Incoming {
 
     pub(super) fn add(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
         if self.store.transfer.load(Ordering::SeqCst) != self.transfer {
-            let source = io::Error::other("a newer transfer has taken its place");
+            let source = io::Error::other("a newer transfer has replaced it");
             return Err(SnapshotError::Io { doing: "receive", path: self.path.clone(), source });
         }
         let written = self.file.write_all_at(bytes, self.at);
@@ -187,7 +187,7 @@ impl SnapshotStore {
     /// Opens or creates the folder, and removes files that a crash left half written.
     pub fn open(folder: &Path) -> Result<Self, SnapshotError> {
         let wrap = |doing| move |source| SnapshotError::Io { doing, path: folder.to_owned(), source };
-        fs::create_dir_all(folder).map_err(wrap("make the folder of"))?;
+        fs::create_dir_all(folder).map_err(wrap("create the folder of"))?;
         for entry in fs::read_dir(folder).map_err(wrap("list the folder of"))? {
             let path = entry.map_err(wrap("list the folder of"))?.path();
             if path.extension().is_some_and(|extension| extension == "tmp") {

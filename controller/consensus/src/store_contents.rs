@@ -49,7 +49,7 @@ pub async fn read_store(data_dir: &Path, id: ControllerId) -> Result<StoreConten
     let folder = data_dir.join("raft");
     let identity = identity_in(&folder)?;
     let Some(identity) = identity else {
-        return Err(start_error(id, format!("there is no store of a controller in {}", folder.display())));
+        return Err(start_error(id, format!("there is no controller store in {}", folder.display())));
     };
     let Stores { mut log, loaded, .. } = open_stores(folder, identity.id(), true).await?;
     let contents =

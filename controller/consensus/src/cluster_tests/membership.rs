@@ -200,7 +200,7 @@ async fn one_controller_becomes_three_and_five_and_three_and_one_and_no_acknowle
     let rows: Vec<_> = cluster.consensus(4).feed().snapshot().controllers().map(|row| row.id).collect();
     assert_eq!(rows, [cluster.members[4].id], "those that left are forgotten");
     let last = cluster.ask(4, Ask::Remove { name: cluster.named(4), force: true }).await.unwrap_err();
-    assert!(matches!(&last, MembersError::Refused(why) if why.contains("only controller that votes")), "{last}");
+    assert!(matches!(&last, MembersError::Refused(why) if why.contains("is the only voter")), "{last}");
     cluster.shut_down().await;
 }
 
@@ -214,7 +214,7 @@ async fn a_learner_can_be_promoted_and_does_not_join_again_after_a_restart() {
     cluster.until_vote(&[0, 1, 2]).await;
     let name = cluster.named(new);
     let refused = cluster.ask(new, Ask::Transfer { to: Some(name.clone()) }).await.unwrap_err();
-    assert!(matches!(&refused, MembersError::Refused(why) if why.contains("does not vote")), "{refused}");
+    assert!(matches!(&refused, MembersError::Refused(why) if why.contains("is not a voter")), "{refused}");
 
     cluster.ask((leader + 1) % 3, Ask::Promote { name: name.clone() }).await.unwrap();
     cluster.until_vote(&[0, 1, 2, 3]).await;
@@ -278,7 +278,7 @@ async fn a_controller_that_has_just_died_counts_for_no_majority_and_cannot_lead(
     // It answered only a moment ago.
     let to = Some(cluster.named(dead));
     let refused = cluster.ask(leader, Ask::Transfer { to }).await.unwrap_err();
-    assert!(matches!(&refused, MembersError::Refused(why) if why.contains("cannot lead")), "{refused}");
+    assert!(matches!(&refused, MembersError::Refused(why) if why.contains("cannot become the leader")), "{refused}");
     assert!(cluster.consensus(leader).leadership().borrow().leading, "nothing was handed over");
     cluster.shut_down().await;
 
@@ -287,7 +287,7 @@ async fn a_controller_that_has_just_died_counts_for_no_majority_and_cannot_lead(
     let (dead, lives) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.nodes[dead].take().unwrap().vanish().await;
     let refused = cluster.ask(leader, cluster.remove(lives)).await.unwrap_err();
-    assert!(matches!(&refused, MembersError::Refused(why) if why.contains("2 of them must live")), "{refused}");
+    assert!(matches!(&refused, MembersError::Refused(why) if why.contains("2 of them must be up")), "{refused}");
     cluster.consensus(leader).proposer().propose(create("goes-on")).await.unwrap();
     cluster.shut_down().await;
 }
@@ -346,7 +346,7 @@ async fn a_removal_that_leaves_no_living_majority_is_refused_unless_forced_but_a
     wait_for("the leader to notice that one is dead", noticed).await;
     let refused = cluster.ask(other, cluster.remove(other)).await.unwrap_err();
     let MembersError::Refused(why) = refused else { panic!("{refused}") };
-    assert!(why.contains("--force") && why.contains("2 of them must live"), "{why}");
+    assert!(why.contains("--force") && why.contains("2 of them must be up"), "{why}");
     cluster.until_vote(&[0, 1, 2]).await;
     cluster.ask(other, cluster.remove(dead)).await.unwrap();
     let mut stay = vec![leader, other];

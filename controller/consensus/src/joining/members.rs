@@ -104,7 +104,7 @@ impl Members {
     /// Asks the leader until the change is done, for `patience` at most.
     pub async fn carry_out(&self, request: &MembershipRequest, patience: Duration) -> Result<(), MembersError> {
         let deadline = Instant::now() + patience;
-        let mut how_far = "no controller leads, or none that can be reached".to_owned();
+        let mut how_far = "there is no leader, or it cannot be reached".to_owned();
         let (mut asked, mut accepted_by) = (None, None);
         loop {
             // A controller that is being removed no longer hears of a leader: it asks the last one it knew.

@@ -25,7 +25,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Why a controller that lost its store does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum RejoinError {
-    #[error("this controller's store is lost or damaged ({loss}), and it may not rejoin by itself: {why}")]
+    #[error("this controller's store is lost or damaged ({loss}), and it may not rejoin automatically: {why}")]
     Refused {
         loss: String,
         /// The answer of the other controllers.

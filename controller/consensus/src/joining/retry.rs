@@ -42,13 +42,13 @@ pub(crate) async fn ask_until_done<Asked: Future<Output = Result<Reply, String>>
                 Ok(Reply::Refused(why)) => return Err(format!("{name}: {why}")),
                 Ok(Reply::Wait(why)) | Err(why) => heard.push(format!("{name}: {why}")),
                 Ok(Reply::NotLeader(leader)) => {
-                    heard.push(format!("{name} does not lead"));
+                    heard.push(format!("{name} is not the leader"));
                     hint::follow(&mut others, leader.filter(|leader| *leader != own));
                 }
             }
         }
         if round % ROUNDS_PER_LOG_LINE == 0 {
-            tracing::warn!(others = heard.join("; "), "this controller {not_yet}; it keeps asking");
+            tracing::warn!(others = heard.join("; "), "this controller {not_yet}; retrying");
         }
         sleep(backoff.wait()).await;
     }

@@ -120,7 +120,7 @@ impl Database {
 
     fn with<T>(&self, operation: impl FnOnce(&Opened) -> Result<T, DiskError>) -> Result<T, DiskError> {
         let opened = self.opened.read().unwrap_or_else(PoisonError::into_inner);
-        let closed = || DiskError { doing: "using the log", why: "it could not be opened anew".into(), full: false };
+        let closed = || DiskError { doing: "using the log", why: "it could not be reopened".into(), full: false };
         operation(opened.as_ref().ok_or_else(closed)?)
     }
 }
@@ -236,7 +236,7 @@ impl Disk for Database {
 
     fn space(&self) -> Result<Space, DiskError> {
         let found = nix::sys::statvfs::fstatvfs(&self.journal);
-        let found = found.map_err(|error| failed("looking for space")(error.into()))?;
+        let found = found.map_err(|error| failed("checking free space")(error.into()))?;
         let bytes = |blocks: nix::libc::fsblkcnt_t| blocks * found.fragment_size();
         Ok(Space { free: bytes(found.blocks_available()), total: bytes(found.blocks()) })
     }

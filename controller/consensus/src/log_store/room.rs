@@ -89,7 +89,7 @@ impl Room {
                 tracing::error!(
                     free,
                     needed,
-                    "the disk of the Raft log is full: nothing is appended until there is room"
+                    "the disk of the Raft log is full: nothing is appended until there is free space"
                 );
             }
             (DiskHealth::Full { .. }, DiskHealth::Fine) => tracing::info!("the disk of the Raft log has space again"),

@@ -116,8 +116,8 @@ impl Change {
                 let stays = |id: u64| !ids.contains(&id);
                 (!membership.voter_ids().any(stays)).then(|| {
                     Progress::Refused(format!(
-                        "{name} is the only controller that votes, and without it nobody has the cluster's state; let \
-                         another join first, or stop this one if the cluster is to end"
+                        "{name} is the only voter and has the only copy of the cluster's state; let another join \
+                         first, or stop this one to shut the cluster down"
                     ))
                 })
             }
@@ -129,7 +129,8 @@ impl Change {
                 }
                 (!ids.iter().any(|id| votes(membership, *id))).then(|| {
                     Progress::Refused(format!(
-                        "{name} does not vote, so it cannot lead; `pontoon controller promote {name}` makes it a voter"
+                        "{name} is not a voter, so it cannot become the leader; `pontoon controller promote {name}` \
+                         makes it a voter"
                     ))
                 })
             }
@@ -170,9 +171,9 @@ impl Joining {
         let (id, name) = (self.id, &self.name);
         if let Some(other) = ids_of(membership, name).into_iter().find(|known| *known != id.0) {
             return refuse(format!(
-                "{name} is already a member, with the id {other} and not {id}, and names must be unique. If this machine \
-                 takes its place, first `pontoon controller remove {name}`; if it is the same one, give it its data \
-                 folder back"
+                "{name} is already a member, with the id {other} and not {id}, and names must be unique. If this \
+                 machine takes its place, first `pontoon controller remove {name}`; if it is the same one, restore \
+                 its data folder"
             ));
         }
         if let Some(peer) = membership.get_node(&id.0).filter(|peer| peer.name != *name) {
@@ -216,7 +217,7 @@ pub(in super::super) fn votes(membership: &Membership, id: u64) -> bool {
 }
 
 fn no_member(name: &ControllerName) -> String {
-    format!("{name} is no member of this cluster; `pontoon controllers` lists them")
+    format!("{name} is not a member of this cluster; `pontoon controllers` lists them")
 }
 
 pub(super) fn unknown(name: &ControllerName) -> Progress {
@@ -294,7 +295,10 @@ mod tests {
         assert_eq!(moved(1, 1, 2).check(&three), None, "the one who was there may have moved too");
         assert_eq!(moved(1, 1, 1).check(&three), Some(Progress::Done));
         assert!(refusal(&moved(1, 2, 9), &three).contains("id of c1"));
-        assert!(refusal(&moved(9, 1, 9), &three).contains("no member"), "a store that was replaced does not come back");
+        assert!(
+            refusal(&moved(9, 1, 9), &three).contains("not a member"),
+            "a store that was replaced does not come back"
+        );
     }
 
     #[test]
@@ -303,10 +307,10 @@ mod tests {
         assert_eq!(Change::Promote { name: name(1) }.check(&three), Some(Progress::Done));
         assert_eq!(Change::Promote { name: name(4) }.check(&three), None);
         assert_eq!(Change::Promote { name: name(1) }.check(&joint), None, "a change that is half done comes first");
-        assert!(refusal(&Change::Promote { name: name(9) }, &three).contains("no member"));
+        assert!(refusal(&Change::Promote { name: name(9) }, &three).contains("not a member"));
         let remove = |id| Change::Remove { name: name(id), force: true };
-        assert!(refusal(&remove(9), &three).contains("no member"));
-        assert!(refusal(&remove(1), &membership(&[&[1]], 1..=4)).contains("only controller that votes"));
+        assert!(refusal(&remove(9), &three).contains("not a member"));
+        assert!(refusal(&remove(1), &membership(&[&[1]], 1..=4)).contains("is the only voter"));
         assert_eq!(remove(4).check(&membership(&[&[1]], 1..=4)), None, "a learner may always go");
         assert!(refusal(&Change::Transfer { to: Some(name(4)) }, &three).contains("promote c4"));
         assert_eq!(Change::Transfer { to: Some(name(2)) }.check(&three), None);

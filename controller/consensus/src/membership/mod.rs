@@ -106,7 +106,7 @@ impl MembershipQueue {
         let ids = ids_of(&membership, name);
         if ids.is_empty() {
             return Err(Progress::Refused(format!(
-                "{name} is no member of this cluster; to add its machine again, run `pontoon controller join` in an empty folder"
+                "{name} is not a member of this cluster; to add its machine again, run `pontoon controller join` in an empty folder"
             )));
         }
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
@@ -127,7 +127,7 @@ impl MembershipQueue {
         let membership = current(&self.raft);
         let decided = change.check(&membership).or_else(|| match self.check_quorum(change, &membership) {
             Some(Progress::Refused(_)) if !self.status.lock().doubt.confirm(change, self.recent()) => {
-                Some(Progress::Wait("the leader is finding out which controllers answer".into()))
+                Some(Progress::Wait("the leader is checking which controllers respond".into()))
             }
             progress => progress,
         });
@@ -144,14 +144,14 @@ impl MembershipQueue {
             return Progress::Wait(how_far.clone());
         }
         let why = match status.failed.as_ref().filter(|(failed, _)| failed == change) {
-            Some((_, why)) => format!("the last attempt failed ({why}); it is tried again"),
+            Some((_, why)) => format!("the last attempt failed ({why}); retrying"),
             None => "it waits for its turn".to_owned(),
         };
         if status.waiting.contains(change) {
             return Progress::Wait(why);
         }
         if self.queue.try_send(change.clone()).is_err() {
-            return Progress::Wait("other changes of the membership come first".to_owned());
+            return Progress::Wait("other membership changes come first".to_owned());
         }
         status.waiting.push(change.clone());
         Progress::Wait(why)
@@ -211,10 +211,10 @@ impl MembershipQueue {
                 let (alive, needed) = (self.count_alive(stay.iter().copied()), stay.len() / 2 + 1);
                 (alive < needed).then(|| {
                     Progress::Refused(format!(
-                        "without {name}, {} controllers vote and {needed} of them must live, but {alive} do: nothing could \
-                         be changed any more. Bring the others back first. With --force it is removed anyway: \
-                         writes then stop until {needed} of those that stay live, and what only {name} and stores that \
-                         are lost held is lost with them",
+                        "without {name}, {} controllers vote and {needed} of them must be up, but {alive} are: the \
+                         cluster would lose its quorum. Bring the others back first. With --force it is removed \
+                         anyway: writes then stop until {needed} of the remaining voters are up, and data held only \
+                         by {name} and by lost stores is lost",
                         stay.len()
                     ))
                 })
@@ -227,8 +227,9 @@ impl MembershipQueue {
     fn check_successor(&self, to: Option<&ControllerName>, membership: &Membership) -> Option<Progress> {
         let Some(name) = to else {
             let none = handover::successor(&self.raft, self.recent()).is_none();
-            return none
-                .then(|| Progress::Refused("no other voter has answered recently, so none can lead".to_owned()));
+            return none.then(|| {
+                Progress::Refused("no other voter has responded recently, so none can become the leader".to_owned())
+            });
         };
         let ids = ids_of(membership, name);
         if ids.contains(self.raft.node_id()) {
@@ -236,12 +237,14 @@ impl MembershipQueue {
         }
         let id = ids.into_iter().find(|id| votes(membership, *id))?;
         if self.count_alive(std::iter::once(id)) == 0 {
-            return Some(Progress::Refused(format!("{name} has not answered recently, so it cannot lead")));
+            return Some(Progress::Refused(format!(
+                "{name} has not responded recently, so it cannot become the leader"
+            )));
         }
         let (matched, last) = worker::progress_of(&self.raft, id);
         let lacks = last.saturating_sub(matched.unwrap_or(0));
         (lacks > worker::MAX_LAG).then(|| {
-            Progress::Refused(format!("{name} lacks {lacks} entries of the log; try again when it has caught up"))
+            Progress::Refused(format!("{name} is {lacks} log entries behind; try again when it has caught up"))
         })
     }
 

@@ -78,7 +78,7 @@ impl Worker {
         {
             let mut status = self.status.lock();
             status.waiting.retain(|waiting| *waiting != change);
-            status.under_way = Some((change.clone(), "it has begun".to_owned()));
+            status.under_way = Some((change.clone(), "it has started".to_owned()));
         }
         let result = match change.check(&current(&self.raft)) {
             Some(Progress::Refused(why) | Progress::Unknown(why)) => Err(why),
@@ -119,7 +119,7 @@ impl Worker {
         let new = replacement.new.0;
         self.add_learner(new, &replacement.name, replacement.grpc).await?;
         self.wait_until_caught_up(new).await?;
-        self.report("it is taking the place of its old id");
+        self.report("it is replacing its old id");
         let membership = current(&self.raft);
         let (old_voters, old_learners) = by_role(&membership, replacement.old_ids(&membership));
         let mut steps = Vec::new();
@@ -153,7 +153,7 @@ impl Worker {
         let ids = ids_of(&current(&self.raft), name);
         match ids.first() {
             Some(id) => self.make_voter(*id).await,
-            None => Err(format!("{name} is no member any more")),
+            None => Err(format!("{name} is no longer a member")),
         }
     }
 
@@ -178,7 +178,7 @@ impl Worker {
         let membership = current(&self.raft);
         let ids = ids_of(&membership, name);
         if ids.contains(self.raft.node_id()) {
-            self.report("it leads: leadership goes to another first");
+            self.report("it is the leader: leadership is transferred first");
             return self.transfer(None).await;
         }
         self.report("it is being removed");
@@ -212,12 +212,12 @@ impl Worker {
                 handover::successor(&self.raft, since.elapsed())
             }
         };
-        let target = target.ok_or("no other voter has answered recently, so none can lead")?;
-        self.report(format!("leadership is being handed to {}", ControllerId(target)));
+        let target = target.ok_or("no other voter has responded recently, so none can become the leader")?;
+        self.report(format!("leadership is being transferred to {}", ControllerId(target)));
         let leader = handover::transfer(&self.raft, &self.leadership, &self.pace, target).await?;
         match to {
             Some(_) if leader != ControllerId(target) => {
-                Err(format!("{} did not take over: {leader} leads now", ControllerId(target)))
+                Err(format!("{} did not take over: {leader} is the leader now", ControllerId(target)))
             }
             _ => Ok(()),
         }
@@ -234,7 +234,7 @@ impl Worker {
     /// do.
     async fn clean_up(&self) -> bool {
         if let Err(why) = self.finish_joint().await {
-            tracing::warn!(why, "a change of the membership that an earlier leader began is not finished yet");
+            tracing::warn!(why, "a membership change that an earlier leader began is not finished yet");
             return true;
         }
         let Some(membership) = is_settled(&self.raft) else { return true };
@@ -252,7 +252,7 @@ impl Worker {
         });
         for (id, name) in gone {
             if let Err(error) = self.proposer.propose(RemoveController { id }.into()).await {
-                tracing::warn!(%name, %id, %error, "the entry of a controller that was removed is not removed yet");
+                tracing::warn!(%name, %id, %error, "the entry of a removed controller is not deleted yet");
                 return true;
             }
             tracing::info!(%name, %id, "a controller was removed");
@@ -291,7 +291,7 @@ impl Worker {
         let mut moved = (None, Instant::now());
         loop {
             if !self.leadership.borrow().leading {
-                return Err("another controller leads now".to_owned());
+                return Err("another controller is the leader now".to_owned());
             }
             let (matched, last) = progress_of(&self.raft, id);
             if matched.is_some_and(|matched| matched + MAX_LAG >= last) {

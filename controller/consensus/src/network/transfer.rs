@@ -176,7 +176,7 @@ fn map_error<T, E: std::fmt::Display>(done: Result<Result<T, SnapshotError>, E>)
 }
 
 fn cut_short() -> Status {
-    Status::invalid_argument("the snapshot was cut short")
+    Status::invalid_argument("the snapshot was truncated")
 }
 
 async fn next(parts: &mut Streaming<RaftMessage>) -> Result<Option<RaftMessage>, Status> {

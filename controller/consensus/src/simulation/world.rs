@@ -83,9 +83,9 @@ impl Step {
             Self::AddLearner => "being added as a learner",
             Self::CatchUp => "is catching up",
             Self::MakeVoter => "being made a voter",
-            Self::TakePlace => "taking the place of its old id",
+            Self::TakePlace => "replacing its old id",
             Self::Remove => "is being removed",
-            Self::HandOver => "leadership is being handed",
+            Self::HandOver => "leadership is being transferred",
         }
     }
 }

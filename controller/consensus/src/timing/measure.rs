@@ -151,13 +151,13 @@ fn too_short(timing: Timing, auto: bool, measured: &Measured) -> Option<String> 
         return None;
     }
     let remedy = match auto {
-        true => "this is the longest that is ever chosen: a faster network or disk is needed",
-        false => "set `timing = \"auto\"`, or longer times, in its configuration and start it again",
+        true => "this is the longest automatic timing: a faster network or disk is needed",
+        false => "set `timing = \"auto\"`, or longer times, in its configuration and restart it",
     };
     if heartbeat < needed {
         return Some(format!(
-            "its heartbeat of {} ms is shorter than a round trip and a slow flush of the log ({} + {} ms), so leaders may be \
-             replaced without need; {remedy}",
+            "its heartbeat of {} ms is shorter than a round trip and a slow flush of the log ({} + {} ms), so \
+             leaders may be replaced unnecessarily; {remedy}",
             heartbeat.as_millis(),
             ms(measured.round_trip),
             ms(measured.flush)
@@ -286,8 +286,9 @@ mod tests {
         assert_eq!(too_short(Timing::lan(), false, &measured(40, 60)), None);
         assert_eq!(
             too_short(Timing::lan(), false, &measured(80, 30)).unwrap(),
-            "its heartbeat of 100 ms is shorter than a round trip and a slow flush of the log (80.0 + 30.0 ms), so leaders \
-             may be replaced without need; set `timing = \"auto\"`, or longer times, in its configuration and start it again"
+            "its heartbeat of 100 ms is shorter than a round trip and a slow flush of the log (80.0 + 30.0 ms), so \
+             leaders may be replaced unnecessarily; set `timing = \"auto\"`, or longer times, in its configuration \
+             and restart it"
         );
         let hasty = Timing { election_min: Duration::from_millis(200), ..Timing::lan() };
         let said = too_short(hasty, false, &measured(1, 2)).unwrap();
