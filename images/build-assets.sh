@@ -5,10 +5,10 @@ set -euo pipefail
 . /pontoon/build-lib.sh
 
 if [ "$(npm pkg get scripts.build)" = '{}' ]; then
-    note "package.json has no build script: files for browsers must be in the source"
+    note "package.json has no build script: frontend assets must be in the source"
     exit
 fi
-step "Making the files for browsers"
-NODE_ENV=production YARN_NODE_LINKER=node-modules /pontoon/build-node 2>&1 | indent || fail "package.json's files for browsers could not be made; the reason is above"
+step "Building frontend assets"
+NODE_ENV=production YARN_NODE_LINKER=node-modules /pontoon/build-node 2>&1 | indent || fail "the frontend assets of package.json could not be built; the reason is above"
 # The app itself is not in JavaScript.
 rm -rf node_modules

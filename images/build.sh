@@ -385,7 +385,7 @@ main() {
     local -a runtimes=()
     while [ $# -gt 0 ]; do
         case $1 in
-            --runtime) [ $# -ge 2 ] || die "--runtime wants a name of a runtime"; runtimes+=("$2"); shift ;;
+            --runtime) [ $# -ge 2 ] || die "--runtime needs the name of a runtime"; runtimes+=("$2"); shift ;;
             --runtime=*) runtimes+=("${1#*=}") ;;
             --force) force=true ;;
             -h | --help) usage; exit 0 ;;
@@ -401,7 +401,7 @@ main() {
         [ "${runtimes[i]}" != base ] || runtimes[i]=procfile
         read -r language version suite < <(facts "${runtimes[i]}") ||
             die "unknown runtime '${runtimes[i]}': there are $(awk '!/^#/ { printf "%s%s", comma, $1; comma = ", " }' "$here/runtimes")"
-        [[ ${runtimes[i]} =~ ^[a-z0-9.,+-]+$ ]] || die "'${runtimes[i]}' has what no package name has"
+        [[ ${runtimes[i]} =~ ^[a-z0-9.,+-]+$ ]] || die "'${runtimes[i]}' contains characters that are not valid in a package name"
         is_official "$suite" || suites[$suite]=
     done
 

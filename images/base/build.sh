@@ -6,7 +6,7 @@ set -euo pipefail
 
 if [ -x bin/build ] && [ -f bin/build ]; then
     step "Running bin/build"
-    ./bin/build 2>&1 | indent || fail "bin/build ended with an error; its output is above"
+    ./bin/build 2>&1 | indent || fail "bin/build failed; its output is above"
 elif [ -e bin/build ]; then
     fail "bin/build is not executable: run 'chmod +x bin/build' and deploy again"
 else

@@ -19,7 +19,7 @@ echo making; echo made > made'
     output_has '       making'
     [ "$(cat "$tree/made")" = made ] || fail "bin/build did not run"
     printf 'exit 3\n' >>"$source/bin/build"
-    build_fails base "$source" 'bin/build ended with an error'
+    build_fails base "$source" 'bin/build failed'
 }
 
 test_procfile

@@ -39,13 +39,13 @@ run_buildpack() { # FOLDER ADDRESS
     local name
     [ -f "$1/bin/detect" ] || {
         [ ! -f "$1/buildpack.toml" ] || fail "$2 is a Cloud Native Buildpack, and only classic ones, with bin/detect and bin/compile, can be used"
-        fail "$2 is no buildpack: it has no bin/detect"
+        fail "$2 is not a buildpack: it has no bin/detect"
     }
     chmod +x "$1"/bin/*
     name=$("$1/bin/detect" /app) || fail "the buildpack $2 says that it cannot build this app: ${name:-it gives no reason}"
     step "$name ($2)"
     mkdir -p "$pack_cache"
-    "$1/bin/compile" /app "$pack_cache" "$environment" 2>&1 || fail "the buildpack $2 ended with an error; its output is above"
+    "$1/bin/compile" /app "$pack_cache" "$environment" 2>&1 || fail "the buildpack $2 failed; its output is above"
     # What it sets for the buildpacks after it.
     # shellcheck source=/dev/null
     [ ! -f "$1/export" ] || { set +u; . "$1/export"; set -u; }
@@ -70,7 +70,7 @@ for i in "${!listed[@]}"; do
 done
 # The last one says how the app starts.
 if [ -f "$packs/$i/bin/release" ]; then
-    "$packs/$i/bin/release" /app >"$HOME/release" || fail "bin/release of ${listed[i]} ended with an error"
+    "$packs/$i/bin/release" /app >"$HOME/release" || fail "bin/release of ${listed[i]} failed"
     section default_process_types <"$HOME/release" >.default_process_types
     mkdir -p .profile.d
     # Variables of the app come before those of the buildpack.

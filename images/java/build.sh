@@ -43,7 +43,7 @@ maven() {
 }
 
 gradle() {
-    [ -f gradlew ] || fail "there is no gradlew: run 'gradle wrapper', and add the files that it makes to the source"
+    [ -f gradlew ] || fail "there is no gradlew: run 'gradle wrapper', and add the generated files to the source"
     # The plugin `application` packs its program twice; what is needed is the unpacked one.
     cat >"$HOME/init.gradle" <<'INIT'
 allprojects {
@@ -114,7 +114,7 @@ write_start() { # SCRIPT
         1) ;;
         0) fail "there is nothing to start: no executable JAR, no WAR. Let spring-boot-maven-plugin or maven-shade-plugin make one," \
             "or say how the app starts in pontoon.toml, under [processes]" ;;
-        *) fail "there are several programs: ${programs[*]#./}. Say which one answers requests in pontoon.toml, under [processes]:" \
+        *) fail "there are several programs: ${programs[*]#./}. Choose the one that serves requests in pontoon.toml, under [processes]:" \
             "web = \"java -Dserver.port=\$PORT -jar ${programs[0]#./}\"" ;;
     esac
     local program=${programs[0]#./}

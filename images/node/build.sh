@@ -32,7 +32,7 @@ is() { [ "$(package "Boolean($1)")" = true ]; } # EXPRESSION
 run_script() { # NAME
     is "p.scripts?.['$1']" || return 1
     step "Running $manager run $1"
-    "$manager" run "$1" 2>&1 | indent || fail "the $1 script of package.json ended with an error; its output is above"
+    "$manager" run "$1" 2>&1 | indent || fail "the $1 script of package.json failed; its output is above"
 }
 
 # ---- the package manager -------------------------------------------------------------------------
@@ -261,7 +261,7 @@ put_packages
 # As on Heroku, heroku-postbuild runs instead of build.
 if ! run_script heroku-postbuild && ! run_script build && [ -n "${PONTOON_BUILD:-}" ]; then
     step "Running $PONTOON_BUILD"
-    sh -c "$PONTOON_BUILD" 2>&1 | indent || fail "$PONTOON_BUILD ended with an error; its output is above"
+    sh -c "$PONTOON_BUILD" 2>&1 | indent || fail "$PONTOON_BUILD failed; its output is above"
 fi
 if [ -n "${PONTOON_SITE:-}" ]; then
     keep_site

@@ -45,7 +45,7 @@ test_node() {
     pass "node: C++ is compiled without a download"
 
     source_with package.json '{"scripts": {"build": "echo broken; exit 3"}}'
-    build_fails node-24 "$source" 'the build script of package.json ended with an error'
+    build_fails node-24 "$source" 'the build script of package.json failed'
     source_with package.json '{"dependencies": '
     build_fails node-24 "$source" 'package.json is not valid JSON'
     source_with package.json '{"packageManager": "vlt@1.0.0"}'

@@ -48,7 +48,7 @@ stopping=
 # Apache closes its port and lets requests in flight end.
 trap 'stopping=yes; kill -WINCH "$apache"' TERM INT
 wait -n "$apache" "$fpm" || true
-[ -n "$stopping" ] || die "Apache or PHP-FPM has ended; its last lines are above"
+[ -n "$stopping" ] || die "Apache or PHP-FPM has exited; its last lines are above"
 wait "$apache" || true
 kill "$fpm"
 wait "$fpm" || true

@@ -34,7 +34,7 @@ names_local_files() {
 }
 
 # The venv holds no pip of its own: it would triple the bundle of a small app.
-make_venv() { [ -d .venv ] || $python -m venv --without-pip .venv || fail "could not make the virtual environment /app/.venv"; }
+make_venv() { [ -d .venv ] || $python -m venv --without-pip .venv || fail "could not create the virtual environment /app/.venv"; }
 
 into_venv() { # PIP_ARGUMENTS...
     $python -m pip --python .venv install --quiet "$@" 2>&1 | indent
@@ -60,7 +60,7 @@ install_with_uv() {
     get_tool uv
     step "Installing packages with uv"
     [ ! -f uv.lock ] || uv lock --check >/dev/null 2>&1 ||
-        note "uv.lock does not match pyproject.toml, so versions are chosen anew: run 'uv lock' and commit it"
+        note "uv.lock does not match pyproject.toml, so versions are resolved again: run 'uv lock' and commit it"
     uv sync --no-dev --no-editable 2>&1 | indent || fail "uv could not install the packages of pyproject.toml; its message is above"
 }
 
@@ -76,7 +76,7 @@ install_with_pipenv() {
     step "Installing the packages of Pipfile with pip"
     export PIPENV_VERBOSITY=-1 PIPENV_PYTHON=$python
     if [ ! -f Pipfile.lock ]; then
-        note "there is no Pipfile.lock, so versions are chosen anew: run 'pipenv lock' and commit it"
+        note "there is no Pipfile.lock, so versions are resolved again: run 'pipenv lock' and commit it"
         pipenv lock 2>&1 | indent || fail "pipenv could not read Pipfile; its message is above"
     fi
     pipenv requirements --hash >"$HOME/requirements.txt" || fail "pipenv could not read Pipfile.lock"

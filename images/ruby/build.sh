@@ -37,7 +37,7 @@ install_gems() {
         add_platform
         export BUNDLE_FROZEN=true
     else
-        note "no Gemfile.lock: the newest gems are installed that the Gemfile allows"
+        note "no Gemfile.lock: installing the newest gems that the Gemfile allows"
     fi
     step "Installing gems with bundle install"
     bundle install 2>&1 | indent || fail "Bundler could not install the gems; its message is above"
@@ -55,7 +55,7 @@ make_assets() {
     fi
     if [[ $tasks = *'rake assets:precompile'* ]]; then
         step "Running rake assets:precompile"
-        bundle exec rake assets:precompile 2>&1 | indent || fail "rake assets:precompile ended with an error; its output is above"
+        bundle exec rake assets:precompile 2>&1 | indent || fail "rake assets:precompile failed; its output is above"
         rm -rf node_modules
     elif [ -f package.json ]; then
         /pontoon/build-assets
@@ -67,8 +67,8 @@ step "Ruby app, Ruby $ruby"
 [ -f Gemfile ] || fail "there is no Gemfile"
 install_gems
 if [ -n "${PONTOON_SITE:-}" ]; then
-    step "Making the site with jekyll build"
-    JEKYLL_ENV=production bundle exec jekyll build --destination "$PONTOON_SITE" 2>&1 | indent || fail "jekyll build ended with an error; its output is above"
+    step "Building the site with jekyll build"
+    JEKYLL_ENV=production bundle exec jekyll build --destination "$PONTOON_SITE" 2>&1 | indent || fail "jekyll build failed; its output is above"
     # Only files are served.
     rm -rf vendor/bundle
 else

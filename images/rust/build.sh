@@ -20,7 +20,7 @@ compile() { # JOBS
 }
 
 step "Rust app, $(rustc --version)"
-[ -f Cargo.lock ] || note "there is no Cargo.lock: taking the newest versions that Cargo.toml allows"
+[ -f Cargo.lock ] || note "there is no Cargo.lock: using the newest versions that Cargo.toml allows"
 # Programs of earlier builds. Cargo puts those back that still belong to the app.
 mkdir -p "$CARGO_TARGET_DIR/release"
 programs -delete
@@ -32,7 +32,7 @@ if ! compile 2; then
     step "Out of memory, continuing with one compiler at a time"
     compile 1 || fail "cargo could not compile the app; its message is above"
 fi
-[ -n "$(programs)" ] || fail "cargo made no program, only a library. In a workspace, default-members says what it compiles"
+[ -n "$(programs)" ] || fail "cargo built no program, only a library. In a workspace, default-members says what it compiles"
 mkdir -p bin
 programs -exec cp -t bin {} +
 # Where the Procfiles of other platforms look for them.

@@ -38,7 +38,7 @@ test_rust() {
     build_fails rust-1.96 "$source" 'cargo could not compile the app'
     output_has 'cannot find function `nothing`'
     source_with Cargo.toml $'[package]\nname = "shop"' src/lib.rs ''
-    build_fails rust-1.96 "$source" 'cargo made no program'
+    build_fails rust-1.96 "$source" 'cargo built no program'
 }
 
 test_rust
