@@ -134,7 +134,8 @@ fn append<R: Read>(tar: &mut Tar<'_>, mut entry: ZipFile<'_, R>) -> io::Result<(
     let is_unix = entry.system() == System::Unix;
     // Some programs on Windows write its separators.
     let name = if is_unix { entry.name()?.into_owned() } else { entry.name()?.replace('\\', "/") };
-    let refused = |why| io::Error::other(SourceError::Bad(format!("the entry {name:?} {why}; it is refused")));
+    let refused =
+        |why| io::Error::other(SourceError::Bad(format!("the entry {name:?} {why}; the archive is rejected")));
     let path = inside(name.as_bytes()).map_err(refused)?.join("/");
     if path.is_empty() || name.starts_with(FINDER) {
         return Ok(());
@@ -163,7 +164,7 @@ fn append<R: Read>(tar: &mut Tar<'_>, mut entry: ZipFile<'_, R>) -> io::Result<(
     tar.append_data(&mut header, path, &mut content)?;
     // The checksum is compared at the end of the entry.
     if content.limit() > 0 || entry.read(&mut [0])? > 0 {
-        return Err(refused("has another size than its header says".to_owned()));
+        return Err(refused("does not have the size given in its header".to_owned()));
     }
     Ok(())
 }

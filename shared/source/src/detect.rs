@@ -52,8 +52,7 @@ pub fn detect(files: &Inspection, history: &History) -> Result<Detected, SourceE
     let is_image = Runtime::new(version.name, &[]).is_image();
     if is_image && !manifest.build.packages.is_empty() {
         return Err(SourceError::Bad(
-            "pontoon.toml: [build] packages cannot be added to an image of your own; install them in its Dockerfile"
-                .into(),
+            "pontoon.toml: [build] packages cannot be added to a custom image; install them in its Dockerfile".into(),
         ));
     }
     let packages = if is_image { Vec::new() } else { packages(files, &manifest, &version)? };
@@ -116,8 +115,8 @@ pub fn detect(files: &Inspection, history: &History) -> Result<Detected, SourceE
 fn check_line_ends<'a>(files: &'a Inspection, commands: impl Iterator<Item = &'a str>) -> Result<(), SourceError> {
     let Some(script) = files.windows_script(commands) else { return Ok(()) };
     Err(SourceError::Bad(format!(
-        "{script} has Windows line ends (CRLF), with which Linux cannot run it. Convert it, for example with \
-         `sed -i 's/\\r$//' {script}`, and write `{script} text eol=lf` to .gitattributes, so that git keeps it so"
+        "{script} has Windows line endings (CRLF), so Linux cannot run it. Convert it, for example with `sed -i \
+         's/\\r$//' {script}`, and add `{script} text eol=lf` to .gitattributes, so that git keeps the LF endings"
     )))
 }
 

@@ -169,8 +169,8 @@ impl Inspection {
                     self.kinds.insert(path.clone(), wanted);
                 }
                 Some(Kind::Folder) if wanted == Kind::Folder => {}
-                Some(Kind::Link) if !last => return Err(format!("lies below {path:?}, which is a link")),
-                Some(Kind::File) if !last => return Err(format!("lies below {path:?}, which is a file")),
+                Some(Kind::Link) if !last => return Err(format!("is inside {path:?}, which is a link")),
+                Some(Kind::File) if !last => return Err(format!("is inside {path:?}, which is a file")),
                 Some(_) => return Err("is in the archive twice".into()),
             }
         }
@@ -246,7 +246,7 @@ pub fn inspect(archive: impl BufRead) -> Result<Inspection, SourceError> {
 }
 
 fn too_large(limit: MemoryBytes) -> String {
-    format!("the archive unpacks to more than {limit}; list what is not source in .pontoonignore")
+    format!("the archive unpacks to more than {limit}; exclude files with .pontoonignore")
 }
 
 fn inspect_within(mut archive: impl BufRead, max_expanded: MemoryBytes) -> Result<Inspection, SourceError> {
@@ -284,11 +284,11 @@ fn read_entries<R: Read>(tar: &mut Archive<R>) -> Result<Inspection, SourceError
         count += 1;
         if count > MAX_ENTRIES {
             return Err(SourceError::TooLarge(format!(
-                "the archive has more than {MAX_ENTRIES} entries; list what is not source in .pontoonignore"
+                "the archive has more than {MAX_ENTRIES} entries; exclude files with .pontoonignore"
             )));
         }
         read_entry(&mut inspection, &mut entry).map_err(|fault| match fault {
-            Fault::Refused(why) => SourceError::Bad(format!("the entry {name:?} {why}; it is refused")),
+            Fault::Refused(why) => SourceError::Bad(format!("the entry {name:?} {why}; the archive is rejected")),
             Fault::Unreadable(error) => unreadable(Some(&name), &error),
         })?;
         last = Some(name);
@@ -341,7 +341,9 @@ fn read_entry<R: Read>(inspection: &mut Inspection, entry: &mut Entry<'_, R>) ->
             let target = entry.link_name_bytes().unwrap_or_default().into_owned();
             let target = inside(&target).map_err(|why| format!("is a hard link whose target {why}"))?.join("/");
             if inspection.kinds.get(&target) != Some(&Kind::File) {
-                return Err(Fault::Refused(format!("is a hard link to {target:?}, which is no file before it")));
+                return Err(Fault::Refused(format!(
+                    "is a hard link to {target:?}, which is not an earlier file in the archive"
+                )));
             }
             Ok(inspection.add(&parts, Kind::File)?)
         }
@@ -356,7 +358,7 @@ fn read_entry<R: Read>(inspection: &mut Inspection, entry: &mut Entry<'_, R>) ->
 /// after it.
 fn only_comments<R: Read>(entry: &mut Entry<'_, R>) -> Result<(), Fault> {
     if entry.size() > MAX_GLOBAL_HEADER {
-        return Err(Fault::Refused("is too large a header".into()));
+        return Err(Fault::Refused("is an oversized header".into()));
     }
     let Some(extensions) = entry.pax_extensions().map_err(Fault::Unreadable)? else { return Ok(()) };
     for extension in extensions {
@@ -392,7 +394,7 @@ fn check_end(mut rest: impl Read) -> Result<(), SourceError> {
         match rest.read(&mut buffer) {
             Ok(0) => return Ok(()),
             Ok(n) if buffer[..n].iter().all(|byte| *byte == 0) => {}
-            Ok(_) => return Err(SourceError::Bad("the archive goes on after its end; it is refused".into())),
+            Ok(_) => return Err(SourceError::Bad("the archive has trailing data and is rejected".into())),
             Err(error) => return Err(unreadable(None, &error)),
         }
     }
@@ -401,7 +403,7 @@ fn check_end(mut rest: impl Read) -> Result<(), SourceError> {
 fn unreadable(near: Option<&str>, error: &io::Error) -> SourceError {
     let place = near.map(|name| format!(" at or after the entry {name:?}")).unwrap_or_default();
     let why = match error.kind() {
-        io::ErrorKind::UnexpectedEof => "it is cut short".to_owned(),
+        io::ErrorKind::UnexpectedEof => "it is truncated".to_owned(),
         _ => error.to_string(),
     };
     SourceError::Bad(format!("the upload cannot be read as a tar.gz archive{place}: {why}"))

@@ -63,8 +63,8 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
     let wrapper = ["gradlew", "gradle/wrapper/gradle-wrapper.jar"];
     if let Some(missing) = wrapper.into_iter().find(|file| with_gradle && !files.has_file(file)) {
         return Err(SourceError::Bad(format!(
-            "this app is built with Gradle, but {missing} of the Gradle wrapper is missing. Run `gradle wrapper`, and add the \
-             files that it makes to the source, also if .gitignore names *.jar"
+            "this app is built with Gradle, but {missing} of the Gradle wrapper is missing. Run `gradle wrapper`, \
+             and add the generated files to the source, even if .gitignore excludes *.jar"
         )));
     }
     Ok(Web {

@@ -200,8 +200,8 @@ fn unknown(files: &Inspection) -> SourceError {
     let names = |rules: &Rules| [rules.manifests, rules.files].concat().join(", ");
     let looked_for: Vec<String> = ALL.iter().map(|rules| format!("{} ({})", names(rules), rules.language)).collect();
     SourceError::Bad(format!(
-        "cannot tell what this app is written in. Looked in the source's top folder for {}, a Dockerfile, and a Procfile. \
-         Add one of these, or say [build] runtime in pontoon.toml",
+        "cannot detect this app's language. Looked in the source's top folder for {}, a Dockerfile, and a Procfile. \
+         Add one of these, or set [build] runtime in pontoon.toml",
         looked_for.join("; ")
     ))
 }

@@ -128,17 +128,17 @@ fn monorepo(files: &Inspection) -> SourceError {
         .find_map(|path| path.strip_suffix("/package.json"))
         .unwrap_or("apps/web");
     SourceError::Bad(format!(
-        "this is a monorepo, and the package.json at its top does not say what to start. Name one of its packages in \
-         pontoon.toml: under [processes], web = \"cd {folder} && npm start\"; or, if it is built into files, under [static], \
-         root = \"{folder}/dist\". The script `build` at the top builds it"
+        "this is a monorepo, and the package.json at its root does not say what to start. Name one of its packages \
+         in pontoon.toml: under [processes], web = \"cd {folder} && npm start\"; or, if it is a static site, under \
+         [static], root = \"{folder}/dist\". The script `build` at the top builds it"
     ))
 }
 
 fn unknown() -> SourceError {
     SourceError::Bad(
-        "this is a Node app, but not how it starts: looked for a Procfile, for [processes] in pontoon.toml, for a start or \
-         build script, main and a known framework in package.json, and for server.js, index.js and app.js. Add for example \
-         \"scripts\": {\"start\": \"node server.js\"} to package.json"
+        "this is a Node app, but it has no start command: looked for a Procfile, for [processes] in pontoon.toml, \
+         for a start or build script, main and a known framework in package.json, and for server.js, index.js and \
+         app.js. Add for example \"scripts\": {\"start\": \"node server.js\"} to package.json"
             .into(),
     )
 }

@@ -36,11 +36,11 @@ fn of_saved(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
     match saved_images(files) {
         1 => Ok(own_command(Vec::new())),
         0 => Err(SourceError::Bad(
-            "the source is not an image as `docker save` writes it: it has no manifest.json that lists layers. Load it into Docker, \
-             and save it with `docker save`"
+            "the source is not an image in the format of `docker save`: it has no manifest.json that lists layers. \
+             Load it into Docker, and save it with `docker save`"
                 .into(),
         )),
-        many => Err(SourceError::Bad(format!("the archive holds {many} images; save only the one of the app"))),
+        many => Err(SourceError::Bad(format!("the archive holds {many} images; save only the app's image"))),
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) fn link_stays_inside(link: &[&str], target: &[u8]) -> Result<(), Stri
     let parts: Vec<&str> = text.split('/').filter(|part| !part.is_empty() && *part != ".").collect();
     let ups = parts.iter().take_while(|part| **part == "..").count();
     if ups >= link.len() || parts[ups..].contains(&"..") {
-        return Err(format!("is a link to {text:?}, which may lead out of the source"));
+        return Err(format!("is a link to {text:?}, which may point outside the source"));
     }
     Ok(())
 }
@@ -44,7 +44,7 @@ fn text(bytes: &[u8]) -> Result<&str, String> {
         return Err("has a zero byte in its name".into());
     }
     if text.len() > MAX_PATH || text.split('/').any(|part| part.len() > MAX_NAME) {
-        return Err(format!("has too long a path ({MAX_PATH} bytes, {MAX_NAME} per name)"));
+        return Err(format!("has a path that is too long ({MAX_PATH} bytes, {MAX_NAME} per name)"));
     }
     Ok(text)
 }

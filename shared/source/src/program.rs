@@ -21,8 +21,8 @@ pub(super) fn choose(programs: &[String], package: Option<&str>, manifest: &Mani
             build: Vec::new(),
         }),
         (None, Some(first)) => Err(SourceError::Bad(format!(
-            "this app has several programs, and none is named like the app: {}. Say which one answers requests in \
-             pontoon.toml, under [processes]: web = \"bin/{first}\"",
+            "this app has several programs, and none is named like the app: {}. Choose the one that serves requests \
+             in pontoon.toml, under [processes]: web = \"bin/{first}\"",
             programs.join(", ")
         ))),
         (None, None) => Err(SourceError::Bad(

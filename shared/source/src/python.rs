@@ -93,10 +93,10 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
         // A program that listens on $PORT by itself.
         let script = script.ok_or_else(|| {
             SourceError::Bad(
-                "this is a Python app, but not how it starts: looked for a Procfile, for [processes] in pontoon.toml, for a WSGI \
-                 or ASGI object `app` or `application` in app.py, main.py, wsgi.py, asgi.py, server.py, app/main.py or \
-                 FOLDER/wsgi.py beside manage.py, and for a program main.py or app.py. Write a Procfile with a line like \
-                 `web: gunicorn --bind 0.0.0.0:$PORT app:app`"
+                "this is a Python app, but it has no start command: looked for a Procfile, for [processes] in \
+                 pontoon.toml, for a WSGI or ASGI object `app` or `application` in app.py, main.py, wsgi.py, \
+                 asgi.py, server.py, app/main.py or FOLDER/wsgi.py beside manage.py, and for a program main.py or \
+                 app.py. Write a Procfile with a line like `web: gunicorn --bind 0.0.0.0:$PORT app:app`"
                     .into(),
             )
         })?;

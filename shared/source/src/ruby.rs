@@ -79,14 +79,15 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
         });
     }
     // Sinatra listens on $PORT by itself.
-    let program = ["app.rb", "main.rb", "server.rb"].into_iter().find(|file| files.has_file(file)).ok_or_else(|| {
-        SourceError::Bad(
-            "this is a Ruby app, but not how it starts: looked for a Procfile, for [processes] in pontoon.toml, for config.ru \
-             (Rails, Sinatra …), for _config.yml (Jekyll), and for a program app.rb, main.rb or server.rb. Write a Procfile with \
-             a line like `web: bundle exec puma --port $PORT`"
-                .into(),
-        )
-    })?;
+    let program =
+        ["app.rb", "main.rb", "server.rb"].into_iter().find(|file| files.has_file(file)).ok_or_else(|| {
+            SourceError::Bad(
+                "this is a Ruby app, but it has no start command: looked for a Procfile, for [processes] in \
+             pontoon.toml, for config.ru (Rails, Sinatra …), for _config.yml (Jekyll), and for a program app.rb, \
+             main.rb or server.rb. Write a Procfile with a line like `web: bundle exec puma --port $PORT`"
+                    .into(),
+            )
+        })?;
     Ok(Web {
         command: format!("bundle exec ruby {program}"),
         because: program.into(),

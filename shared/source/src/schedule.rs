@@ -28,12 +28,12 @@ impl Schedule {
                 CronError::InvalidPattern(why) | CronError::IllegalCharacters(why) | CronError::ComponentError(why) => why,
                 other => other.to_string(),
             };
-            format!("has the schedule {:?}, which cannot be read: {why} Write minute, hour, day, month and weekday, as in \"0 3 * * *\"", job.schedule)
+            format!("has the schedule {:?}, which is not valid: {why} Write minute, hour, day, month and weekday, as in \"0 3 * * *\"", job.schedule)
         })?;
         let schedule = Self { cron, zone };
         match schedule.next(Timestamp(0)) {
             Some(_) => Ok(schedule),
-            None => Err(format!("has the schedule {:?}, which never comes", job.schedule)),
+            None => Err(format!("has the schedule {:?}, which never matches a date", job.schedule)),
         }
     }
 
@@ -104,9 +104,9 @@ mod tests {
         for (schedule, zone, part) in [
             ("0 3 * *", None, "minute, hour"),
             ("0 25 * * *", None, "0 25 * * *"),
-            ("* * * * * *", None, "cannot be read"),
-            ("soon", None, "cannot be read"),
-            ("0 0 30 2 *", None, "never comes"),
+            ("* * * * * *", None, "is not valid"),
+            ("soon", None, "is not valid"),
+            ("0 0 30 2 *", None, "never matches a date"),
             ("@reboot", None, "@reboot"),
             ("@daily", Some("Berlin"), "Europe/Berlin"),
         ] {

@@ -34,7 +34,7 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
         let root = normalized(root);
         if !files.has_folder(root) {
             return Err(SourceError::Bad(format!(
-                "{from} is {root:?}, but the source has no such folder, and no package.json with a script `build` that could make it"
+                "{from} is {root:?}, but the source has no such folder, and no package.json with a script `build` that could create it"
             )));
         }
         return serve(root, from);
@@ -45,8 +45,8 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
         }
     }
     Err(SourceError::Bad(
-        "this is a static site, but there is nothing to serve: looked for index.html and public/index.html. Add one, or \
-         say [static] root in pontoon.toml"
+        "this is a static site, but there is nothing to serve: looked for index.html and public/index.html. Add one, \
+         or set [static] root in pontoon.toml"
             .into(),
     ))
 }

@@ -49,8 +49,8 @@ pub(super) fn choose(language: &str, wanted: Option<&Wanted>, last: Option<&Runt
     let there_are: Vec<String> = known.iter().map(Known::label).collect();
     let Wanted { text, from } = wanted.cloned().unwrap_or_else(|| Wanted::new("", "the source"));
     Err(SourceError::Bad(format!(
-        "{from} asks for {language} {text}, which Pontoon does not have. There are {}: ask for one of them there, or with \
-         [build] runtime in pontoon.toml, which comes first",
+        "{from} asks for {language} {text}, which Pontoon does not have. Available: {}. Choose one there, or with \
+         [build] runtime in pontoon.toml, which takes precedence",
         there_are.join(", ")
     )))
 }

@@ -101,7 +101,7 @@ fn a_folder_around_everything_is_left_out() {
     assert_eq!(names(&tar_of(&[("public/index.html", "", 0o644)])).unwrap(), ["public/index.html"]);
     // The message is about what is in the folder.
     let error = names(&tar_of(&[("shop-main/README", "", 0o644)])).unwrap_err().to_string();
-    assert!(error.contains("cannot tell what this app is written in"), "{error}");
+    assert!(error.contains("cannot detect this app's language"), "{error}");
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn malicious_and_damaged_archives_are_refused_with_the_reason() {
         (unix(&[("a/../../up", "", 0o644)]), "`..`"),
         (unix(&[("/etc/passwd", "", 0o644)]), "absolute"),
         (unix(&[("index.html", "", 0o644), ("out", "/etc", 0o777)]), "\"out\" is a link to the absolute path"),
-        (unix(&[("d", "index.html", 0o777), ("d/x", "", 0o644)]), "below \"d\", which is a link"),
+        (unix(&[("d", "index.html", 0o777), ("d/x", "", 0o644)]), "inside \"d\", which is a link"),
         (replace(&twice, b"two", b"one"), "\"one\" is in the archive twice"),
         (whole[..whole.len() - 9].to_vec(), "zip file cannot be read"),
         (replace(&whole, b"hello", b"jello"), "zip file cannot be read"),

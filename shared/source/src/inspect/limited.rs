@@ -65,7 +65,9 @@ pub(crate) fn excess(expanded: u64, compressed: u64, limit: MemoryBytes) -> Opti
     if expanded > limit.0 {
         Some(too_large(limit))
     } else if expanded > RATIO_COUNTS_FROM.0 && expanded / compressed.max(1) > MAX_RATIO {
-        Some(format!("the archive unpacks to more than {MAX_RATIO} times its size: a decompression bomb is refused"))
+        Some(format!(
+            "the archive unpacks to more than {MAX_RATIO} times its size and is rejected as a decompression bomb"
+        ))
     } else {
         None
     }

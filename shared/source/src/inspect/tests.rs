@@ -105,12 +105,16 @@ fn entries_that_leave_the_tree_are_refused_by_name() {
         ("../up", file().file("../up", b"x"), "`..`"),
         ("a/../../up", file().file("a/../../up", b"x"), "`..`"),
         ("out", file().link("out", "/etc"), "absolute path"),
-        ("out", file().link("out", "../.."), "out of the source"),
-        ("m", file().link("p/q/s", "../..").link("m", "p/q/s/../x"), "out of the source"),
+        ("out", file().link("out", "../.."), "outside the source"),
+        ("m", file().link("p/q/s", "../..").link("m", "p/q/s/../x"), "outside the source"),
         ("hard", file().entry(EntryType::Link, "hard", "/etc/shadow", b""), "absolute"),
         ("hard", file().entry(EntryType::Link, "hard", "../x", b""), "`..`"),
-        ("hard", file().entry(EntryType::Link, "hard", "later", b"").file("later", b"x"), "no file before it"),
-        ("hard", file().link("l", "a").entry(EntryType::Link, "hard", "l", b""), "no file before it"),
+        (
+            "hard",
+            file().entry(EntryType::Link, "hard", "later", b"").file("later", b"x"),
+            "not an earlier file in the archive",
+        ),
+        ("hard", file().link("l", "a").entry(EntryType::Link, "hard", "l", b""), "not an earlier file in the archive"),
     ];
     for (name, archive, why) in cases {
         let message = refused(&archive.gz());
@@ -135,11 +139,11 @@ fn entries_of_other_kinds_are_refused_by_name() {
 #[test]
 fn a_later_entry_cannot_go_through_or_replace_an_earlier_one() {
     let cases = [
-        ("d/x", Tar::new().file("real/a", b"").link("d", "real").file("d/x", b"evil"), "below \"d\", which is a link"),
+        ("d/x", Tar::new().file("real/a", b"").link("d", "real").file("d/x", b"evil"), "inside \"d\", which is a link"),
         ("d", Tar::new().file("d/x", b"").link("d", "elsewhere"), "twice"),
         ("l", Tar::new().link("l", "a").file("l", b"evil"), "twice"),
         ("./l", Tar::new().file("l", b"one").file("./l", b"two"), "twice"),
-        ("f/x", Tar::new().file("f", b"").file("f/x", b""), "below \"f\", which is a file"),
+        ("f/x", Tar::new().file("f", b"").file("f/x", b""), "inside \"f\", which is a file"),
     ];
     for (name, archive, why) in cases {
         let message = refused(&archive.gz());
@@ -165,7 +169,7 @@ fn sparse_files_are_refused_however_they_are_written() {
 fn long_names_in_extended_headers_are_limited_too() {
     let body = format!("{}\0", "y/".repeat(700));
     let long = Tar::new().entry(EntryType::GNULongName, "././@LongLink", "", body.as_bytes()).file("short", b"x");
-    assert!(refused(&long.gz()).contains("too long a path"));
+    assert!(refused(&long.gz()).contains("a path that is too long"));
 }
 
 #[test]
@@ -183,7 +187,7 @@ fn a_truncated_archive_is_refused() {
     let whole = Tar::new().file("a", b"x").file("noise", &noise).gz();
     for cut in [whole.len() - 1, whole.len() - 8, whole.len() / 2, 100, 12] {
         let message = refused(&whole[..cut]);
-        assert!(message.contains("cut short") || message.contains("cannot be read"), "{cut}: {message}");
+        assert!(message.contains("truncated") || message.contains("cannot be read"), "{cut}: {message}");
     }
     // The gzip stream is complete, but the archive in it is not.
     let tar = Tar::new().file("a", b"x").file("noise", &noise).bytes();
@@ -195,7 +199,7 @@ fn a_truncated_archive_is_refused() {
 fn bytes_after_the_end_are_refused() {
     let mut tar = Tar::new().file("a", b"x").bytes();
     tar.extend(Tar::new().file("../evil", b"x").bytes());
-    assert!(refused(&gz(&tar)).contains("goes on after its end"));
+    assert!(refused(&gz(&tar)).contains("has trailing data"));
 
     let mut two = Tar::new().file("a", b"x").gz();
     two.extend(b"garbage");
