@@ -57,7 +57,7 @@ impl Writer {
             None => {
                 self.left = 0;
                 let cut =
-                    format!("… the output is longer than {} MiB; the rest is left out", MAX_BYTES / (1024 * 1024));
+                    format!("… the output is longer than {} MiB; the rest is truncated", MAX_BYTES / (1024 * 1024));
                 text = LogLine { text: cut, ..line.clone() }.to_text() + "\n";
             }
         }
@@ -147,6 +147,6 @@ mod tests {
         }
         let lines = Reader::new(&path).read().await.unwrap();
         assert_eq!(lines.len(), 2, "{lines:?}");
-        assert!(lines[1].text.contains("left out"), "{lines:?}");
+        assert!(lines[1].text.contains("truncated"), "{lines:?}");
     }
 }

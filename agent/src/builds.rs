@@ -170,7 +170,7 @@ impl Builds {
     /// Stores a file on the controllers, which takes no time if they have it already. Returns where it is on this host.
     async fn store(&self, file: PathBuf, cancel: &CancellationToken) -> Result<(BlobRef, PathBuf), String> {
         let adopted = self.blobs.adopt(file).await;
-        let (blob, path) = adopted.map_err(|error| format!("cannot keep the bundle: {error}"))?;
+        let (blob, path) = adopted.map_err(|error| format!("cannot store the bundle: {error}"))?;
         retry(STORE_TIMEOUT, cancel, || self.controllers.put_blob(blob, &path)).await?;
         Ok((blob, path))
     }
@@ -189,8 +189,7 @@ impl Builds {
             self.controllers.put_blob(blob, &path).await.map_err(|error| error.to_string())?;
             Ok::<_, String>(blob)
         };
-        let stored =
-            tokio::time::timeout(LOG_TIMEOUT, storing).await.unwrap_or_else(|_| Err("it took too long".into()));
+        let stored = tokio::time::timeout(LOG_TIMEOUT, storing).await.unwrap_or_else(|_| Err("it timed out".into()));
         stored.inspect_err(|why| tracing::warn!(%build, why, "the log of a build stays on this host only")).ok()
     }
 }

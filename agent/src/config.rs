@@ -96,7 +96,7 @@ impl TryFrom<String> for PortRange {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        let invalid = || format!("{text:?} is not a range of ports; write for example \"20000-20999\"");
+        let invalid = || format!("{text:?} is not a port range; write for example \"20000-20999\"");
         let (first, last) = text.split_once('-').ok_or_else(invalid)?;
         let (first, last): (u16, u16) = match (first.trim().parse(), last.trim().parse()) {
             (Ok(first), Ok(last)) => (first, last),
@@ -104,7 +104,7 @@ impl TryFrom<String> for PortRange {
         };
         if first < 1024 || first > last {
             return Err(format!(
-                "the range of ports {text:?} must begin at 1024 or above, and must not end before it begins"
+                "the port range {text:?} must begin at 1024 or above, and must not end before it begins"
             ));
         }
         Ok(Self(first..=last))

@@ -113,7 +113,7 @@ impl Controllers {
 
     /// Asks a question about a blob, which `header` and its value express, and returns the value of the same header in the answer.
     pub(crate) async fn ask(&self, digest: Digest, header: &'static str, value: &str) -> Result<String, String> {
-        let value: AsciiMetadataValue = value.parse().map_err(|_| format!("{value:?} does not fit into a header"))?;
+        let value: AsciiMetadataValue = value.parse().map_err(|_| format!("{value:?} is not a valid header value"))?;
         let mut last = "no controller is configured".to_owned();
         for address in self.list.addresses().into_iter().take(MOST_ASKED) {
             let mut request = Request::new(BlobRequest { digest });
@@ -122,7 +122,7 @@ impl Controllers {
             last = match answer {
                 Ok(Ok(answer)) => match answer.metadata().get(header).and_then(|value| value.to_str().ok()) {
                     Some(answer) => return Ok(answer.to_owned()),
-                    None => format!("{address} has an earlier version of Pontoon"),
+                    None => format!("{address} runs an older version of Pontoon"),
                 },
                 Ok(Err(status)) if status.code() == Code::PermissionDenied => return Err(describe(address, &status)),
                 Ok(Err(status)) => describe(address, &status),

@@ -55,9 +55,10 @@ pub(crate) fn check_room(folder: &Path, bytes: u64) -> io::Result<()> {
     let disk = statvfs(folder)?;
     let left = disk.blocks_available().saturating_sub(bytes / disk.fragment_size());
     match is_low(left, disk.blocks(), disk.fragment_size(), true) {
-        true => {
-            Err(io::Error::new(io::ErrorKind::StorageFull, "its disk has no room for the copy; free some space there"))
-        }
+        true => Err(io::Error::new(
+            io::ErrorKind::StorageFull,
+            "its disk has too little free space for the copy; free some space there",
+        )),
         false => Ok(()),
     }
 }

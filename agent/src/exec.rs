@@ -46,7 +46,7 @@ impl Exec {
                 Some(_) => {}
                 None => {
                     let next = self.entered.output.next().await;
-                    let next = next.ok_or_else(|| io::Error::other("the servo ended before the command did"))?;
+                    let next = next.ok_or_else(|| io::Error::other("the servo exited before the command did"))?;
                     self.frames.add(&next.map_err(io::Error::other)?);
                 }
             }

@@ -72,11 +72,11 @@ impl Garbage {
             Ok(deleted) => {
                 for app in deleted {
                     if let Err(error) = caches::expire(&self.caches, &self.cluster, &app) {
-                        tracing::warn!(%app, %error, "the build cache of a deleted app stays until it is old");
+                        tracing::warn!(%app, %error, "the build cache of a deleted app is kept until it expires");
                     }
                 }
             }
-            Err(why) => tracing::debug!(why, "the build caches of deleted apps stay until they are old"),
+            Err(why) => tracing::debug!(why, "the build caches of deleted apps are kept until they expire"),
         }
     }
 }

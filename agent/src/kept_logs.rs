@@ -48,7 +48,7 @@ impl KeptLogs {
         }
         drop(sender);
         if let Err(error) = writing.await.map_err(io::Error::other).flatten() {
-            tracing::warn!(%servo, %error, "the output of a servo could not be kept");
+            tracing::warn!(%servo, %error, "the output of a servo could not be stored");
         }
     }
 

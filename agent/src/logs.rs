@@ -58,7 +58,7 @@ impl LogReader {
         };
         let pushing = client.push_log(ReceiverStream::new(receiver));
         if let (Err(status), ()) = tokio::join!(pushing, reading) {
-            tracing::debug!(why = status.message(), "the reader of a log has gone");
+            tracing::debug!(why = status.message(), "the reader of a log has disconnected");
         }
     }
 
@@ -169,7 +169,7 @@ impl LogReader {
             Ok::<_, std::io::Error>(())
         });
         let read = reading.await.map_err(|error| error.to_string())?;
-        read.map_err(|error| format!("the output of servos that are gone cannot be read: {error}"))
+        read.map_err(|error| format!("the output of removed servos cannot be read: {error}"))
     }
 
     fn build_ended(&self, build: BuildId) -> Option<bool> {

@@ -85,7 +85,7 @@ pub enum AgentError {
     )]
     Revoked { host: HostName },
     /// A task ended that must run as long as the agent.
-    #[error("a part of the agent ended unexpectedly: {0}")]
+    #[error("a task of the agent stopped unexpectedly: {0}")]
     PartEnded(String),
 }
 

@@ -251,13 +251,13 @@ impl Open<'_> {
                         Some(why) => return why.into(),
                         None => true,
                     },
-                    Ok(None) => return "the controller ended the session".into(),
+                    Ok(None) => return "the controller closed the session".into(),
                     Err(status) if status.code() == Code::AlreadyExists => return End::RefusedAsClone,
                     Err(status) => return status.message().into(),
                 },
             };
             if !sent {
-                return "the stream broke".into();
+                return "the stream was interrupted".into();
             }
         }
     }

@@ -19,7 +19,7 @@ impl Tunnels {
     pub(crate) async fn call_back(self, mut client: Client, stream: u64, purpose: Purpose) {
         match Tunnel::call(TunnelPart::Callback { stream }, |parts| client.tunnel(parts)).await {
             Ok(tunnel) => self.serve(purpose, tunnel).await,
-            Err(status) => tracing::debug!(why = status.message(), "the caller of a tunnel has gone"),
+            Err(status) => tracing::debug!(why = status.message(), "the caller of a tunnel has disconnected"),
         }
     }
 

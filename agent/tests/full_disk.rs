@@ -70,7 +70,8 @@ async fn a_servo_that_writes_more_than_its_app_allows_gets_a_new_container() {
             _ => None,
         });
         let expected =
-            "stopped, as [limits] disk of pontoon.toml allows 500M, and it had written 600M into its container";
+            "stopped, as it exceeded its disk quota of 500M ([limits] disk in pontoon.toml), and it had written 600M \
+             into its container";
         assert_eq!(exits.collect::<Vec<_>>(), [expected]);
     });
 }

@@ -158,7 +158,7 @@ fn publish(report: &watch::Sender<FirewallReport>, why: Option<String>) {
     if let Some(why) = &why
         && !matches!(&*report.borrow(), Some(AgentMessage::OpenPorts { why: Some(known) }) if known == why)
     {
-        tracing::warn!("everybody can connect to this host's servos, bypassing the balancers: {why}");
+        tracing::warn!("anyone can connect to this host's servos, bypassing the balancers: {why}");
     }
     let message = Some(AgentMessage::OpenPorts { why });
     report.send_if_modified(|known| {

@@ -100,7 +100,7 @@ impl Internal {
         };
         let result = tokio::select! {
             result = carry(stream, &mut tunnel, None) => result,
-            () = unlinked => Err(io::Error::other("the name no longer leads to this servo")),
+            () = unlinked => Err(io::Error::other("the name no longer points to this servo")),
         };
         tunnel.close(result).await;
         Ok(())

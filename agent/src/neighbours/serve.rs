@@ -76,7 +76,7 @@ impl Server {
                 .add_service(service)
                 .serve_with_incoming(tls::incoming(listener, credentials));
             if let Some(Err(error)) = shutdown.run_until_cancelled(serving).await {
-                tracing::warn!(%error, "this host serves no images to others any more; restart the agent");
+                tracing::warn!(%error, "this host no longer serves images to other hosts; restart the agent");
             }
         }
         shutdown.cancelled().await;
@@ -92,7 +92,7 @@ impl Server {
         self.controllers.ask(digest, legacy::FOR_HOST, host).await.map_err(Status::permission_denied)?;
         let push = async |part| {
             let pushed = to.send_timeout(Ok(part), STALLED).await;
-            pushed.map_err(|_| Status::cancelled("the other host does not read it any more"))
+            pushed.map_err(|_| Status::cancelled("the other host stopped reading"))
         };
         if self.own_name.as_str() < host {
             let coming = tokio::time::timeout(WAIT_FOR, self.blobs.until_here(digest));
@@ -126,7 +126,9 @@ impl Neighbours for Server {
         request.check_agent(&caller)?;
         // Hosts in different sites may have the same private address.
         let tunnels = self.tunnels.clone().filter(|_| request.host == self.own_name);
-        tokio::spawn(tunnels.ok_or_else(|| Status::not_found("this is another host"))?.serve(request.purpose, tunnel));
+        tokio::spawn(
+            tunnels.ok_or_else(|| Status::not_found("the request is for another host"))?.serve(request.purpose, tunnel),
+        );
         Ok(answer)
     }
 
@@ -138,7 +140,7 @@ impl Neighbours for Server {
         tokio::spawn(async move {
             let sent = match server.places.try_acquire() {
                 Ok(_place) => server.send(digest, &host, &sender).await,
-                Err(_) => Err(Status::resource_exhausted("it sends enough blobs already")),
+                Err(_) => Err(Status::resource_exhausted("it is already sending too many blobs")),
             };
             if let Err(status) = sent {
                 tracing::debug!(host, %digest, why = status.message(), "did not send a blob");

@@ -385,7 +385,11 @@ impl Reconciler {
         self.measuring = false;
         for (servo, bytes) in written {
             if let Some(limit) = self.spec(*servo).and_then(|spec| spec.max_disk).filter(|limit| bytes > limit) {
-                self.replace_writer(*servo, *bytes, &format!("as [limits] disk of pontoon.toml allows {limit}"));
+                self.replace_writer(
+                    *servo,
+                    *bytes,
+                    &format!("as it exceeded its disk quota of {limit} ([limits] disk in pontoon.toml)"),
+                );
             }
         }
     }
@@ -436,7 +440,7 @@ impl Reconciler {
                     && track.attempt == attempt
                     && matches!(track.phase, Phase::Ended { .. })
                 {
-                    tracing::info!(%servo, reason = exit.reason, "servo ended");
+                    tracing::info!(%servo, reason = exit.reason, "servo exited");
                     track.report.status = ServoStatus::exited(exit);
                 }
             }

@@ -120,7 +120,7 @@ pub(super) fn exit(state: FoundState, ran: Option<Duration>, spec: Option<&Servo
             let limit = spec.map_or_else(String::new, |spec| format!(" of {}", spec.size.memory));
             format!("used more than its memory limit{limit} and was killed{after}")
         }
-        None => "ended while the agent was not running, or was never started".into(),
+        None => "exited while the agent was not running, or was never started".into(),
         Some(code @ 129..=192) => format!("killed by signal {}{after}", code - 128),
         Some(127) => format!("exited with code 127{after}: its command was not found"),
         Some(code) => format!("exited with code {code}{after}"),

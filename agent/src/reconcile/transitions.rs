@@ -266,7 +266,7 @@ impl Reconciler {
     pub(super) fn vanished(&mut self, servo: ServoId) {
         let spent = self.journal.memory().begun.get(&servo).cloned();
         let Some(track) = self.tracks.get_mut(&servo) else { return };
-        tracing::warn!(%servo, "the container of a servo was removed by somebody else");
+        tracing::warn!(%servo, "the container of a servo was removed outside Pontoon");
         track.probe = None;
         track.report.address = None;
         track.attempt += 1;

@@ -59,11 +59,11 @@ impl Sessions {
                 Ok(None)
             }
             None if !request.resumes => Err(format!(
-                "host {} has {MOST} terminal sessions, which is the most; end one, and try again",
+                "host {} has {MOST} terminal sessions, which is the limit; close one and try again",
                 request.host
             )),
             _ => Err(format!(
-                "the session has ended: the connection was lost for more than {} s, or Pontoon was restarted on host {}",
+                "the session was closed: the connection was lost for more than {} s, or Pontoon was restarted on host {}",
                 PATIENCE.as_secs(),
                 request.host
             )),
@@ -96,7 +96,7 @@ impl Terminals {
         let from_client = match client.terminal(ReceiverStream::new(parts)).await {
             Ok(answer) => answer.into_inner(),
             Err(status) => {
-                tracing::debug!(why = status.message(), "the client of a terminal session has gone");
+                tracing::debug!(why = status.message(), "the client of a terminal session has disconnected");
                 return;
             }
         };
@@ -105,18 +105,18 @@ impl Terminals {
         let (connection, refused) = match self.sessions.find_or_add(&request, &connections) {
             Ok(Some(known)) => match known.send(connection).await {
                 Ok(()) => return,
-                Err(unsent) => (unsent.0, "the session has just ended".to_owned()),
+                Err(unsent) => (unsent.0, "the session was just closed".to_owned()),
             },
             Ok(None) => {
                 let _registered = Registered { sessions: self.sessions.clone(), id: request.session };
                 let TerminalRequest { servo, command, terminal, ends_servo, .. } = request;
                 match self.runtime.enter(Entry { servo, command, terminal, ends_servo }).await {
                     Ok(entered) => {
-                        tracing::info!(%servo, "a terminal session begins");
+                        tracing::info!(%servo, "a terminal session was opened");
                         // If the client has already connected again, that connection counts.
                         let _ = connections.try_send(connection);
                         session::run(entered, accepted, PATIENCE).await;
-                        tracing::info!(%servo, "a terminal session has ended");
+                        tracing::info!(%servo, "a terminal session was closed");
                         return;
                     }
                     Err(error) => (connection, error.to_string()),

@@ -119,7 +119,7 @@ impl Read for Timed {
 fn check(deadline: Option<Instant>) -> io::Result<()> {
     match deadline.is_some_and(|deadline| Instant::now() >= deadline) {
         true => Err(io::Error::other(
-            "so much changed that the app would be paused for too long; try again when it is quieter",
+            "so much changed that the app would be paused for too long; try again when it writes less",
         )),
         false => Ok(()),
     }

@@ -93,7 +93,8 @@ async fn follow(response: Response<Incoming>, job: &BuildJob) -> Result<String, 
     }
     let reader = StreamReader::new(response.into_body().map_err(io::Error::other).into_data_stream());
     let mut messages = FramedRead::new(reader, LinesCodec::new_with_max_length(MAX_MESSAGE));
-    let (mut progress, mut result) = (Progress::default(), Err("Docker did not say which image it has built".into()));
+    let (mut progress, mut result) =
+        (Progress::default(), Err("Docker did not report which image it has built".into()));
     while let Some(message) = messages.next().await {
         let message: Value = serde_json::from_str(&message?)?;
         if let Some(error) = message["error"].as_str() {

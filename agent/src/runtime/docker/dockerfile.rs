@@ -65,7 +65,7 @@ impl DockerRuntime {
             return self.build_classic(path, context, &dockerfile.arguments, job).await;
         }
         // Through this API, BuildKit gets no registry logins and does not say what it pulls.
-        say(job, "-----> Getting the base images").await;
+        say(job, "-----> Pulling the base images").await;
         let base_images = tempfile::tempfile_in(&self.settings.temporary)
             .and_then(|file| append(file, path, &dockerfile.base_images()))
             .map_err(|error| failed(format!("cannot write a temporary file: {error}")))?;
@@ -101,7 +101,7 @@ impl DockerRuntime {
                 }
             }
         }
-        image.ok_or_else(|| failed("Docker did not say which image it has built".into()))
+        image.ok_or_else(|| failed("Docker did not report which image it has built".into()))
     }
 
     fn build_options(&self, path: &str, declared: &BTreeSet<String>, spec: &BuildSpec) -> BuildImageOptions {
@@ -140,7 +140,7 @@ impl DockerRuntime {
         let tag = format!("build-{}-{}-{stage}", self.settings.cluster, spec.id);
         let options = TagImageOptionsBuilder::default().repo(REPOSITORY).tag(&tag).build();
         if let Err(error) = self.engine.tag_image(id, Some(options)).await {
-            tracing::debug!(id, why = describe(&error), "cannot name an image of a build");
+            tracing::debug!(id, why = describe(&error), "cannot tag a build's image");
         }
     }
 }
@@ -279,8 +279,9 @@ impl Output {
     fn explain(&self, error: String, memory: MemoryBytes) -> String {
         match self.instruction.split_once(' ') {
             Some(("FROM", _)) => format!(
-                "Docker cannot get the image of `{}`: {error}. Name one that this host has or can pull (a private one after `pontoon \
-                 registry login`), or let Pontoon build the app without its Dockerfile, with [build] runtime in pontoon.toml",
+                "Docker cannot pull the image of `{}`: {error}. Name one that this host has or can pull (a private \
+                 one after `pontoon registry login`), or let Pontoon build the app without its Dockerfile, with \
+                 [build] runtime in pontoon.toml",
                 self.instruction
             ),
             Some(("ADD" | "COPY", _)) if error.contains("not found") || error.contains("no such file") => {

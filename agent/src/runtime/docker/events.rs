@@ -86,7 +86,7 @@ async fn follow(
                 }
             }
             Some(Err(error)) => {
-                tracing::warn!(error = describe(&error), "lost the connection to the events of Docker");
+                tracing::warn!(error = describe(&error), "lost the connection to the Docker event stream");
                 return;
             }
             None => return,

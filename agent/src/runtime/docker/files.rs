@@ -80,7 +80,7 @@ fn folder(settings: &DockerSettings) -> io::Result<PathBuf> {
             Err(error) => refused = Some(io::Error::new(error.kind(), format!("{}: {error}", folder.display()))),
         }
     }
-    Err(refused.unwrap_or_else(|| io::Error::other("there is no folder in memory")))
+    Err(refused.unwrap_or_else(|| io::Error::other("there is no in-memory (tmpfs) folder")))
 }
 
 /// Makes a folder that only this user can enter. Containers do not pass through it: their mounts begin at the files.

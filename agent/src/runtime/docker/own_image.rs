@@ -45,8 +45,8 @@ impl DockerRuntime {
         let Some(digest) = packed else {
             let size = MemoryBytes(image.size.and_then(|size| size.try_into().ok()).unwrap_or_default());
             return Err(failed(format!(
-                "the image has {size}, which is more than {} compressed, the limit for a release. Begin with a smaller image, as in \
-                 `FROM python:3.13-slim`, or copy only what the app needs into a last build stage",
+                "the image is {size}, which is more than {} compressed, the limit for a release. Use a smaller base \
+                 image, as in `FROM python:3.13-slim`, or copy only what the app needs into a final build stage",
                 BlobRef::MAX_SIZE
             )));
         };
@@ -106,7 +106,7 @@ fn check_platform(image: &ImageInspect) -> Result<(), String> {
 
 /// Loads the image of a bundle. Layers that Docker has already are neither fetched nor loaded.
 async fn load_bundle(engine: &Docker, launch: &Launch) -> Result<(), String> {
-    let (bundle, blobs) = (launch.bundle.clone(), launch.blobs.as_ref().ok_or("its parts cannot be fetched")?);
+    let (bundle, blobs) = (launch.bundle.clone(), launch.blobs.as_ref().ok_or("its layers cannot be fetched")?);
     let reading = tokio::task::spawn_blocking(move || SavedImage::read(&bundle));
     let image = reading.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
     let image = Arc::new(image);

@@ -27,7 +27,7 @@ pub(super) fn note(settings: &DockerSettings, line: &str) {
     // A name may have slashes.
     let file = folder.join(Digest::of(image.as_bytes()).short());
     if let Err(error) = fs::create_dir_all(&folder).and_then(|()| fs::write(file, image)) {
-        tracing::warn!(%error, image, "cannot note that a build has pulled this image; Docker keeps it");
+        tracing::warn!(%error, image, "cannot record that a build has pulled this image; Docker keeps it");
     }
 }
 

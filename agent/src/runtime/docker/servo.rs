@@ -112,8 +112,8 @@ impl DockerRuntime {
     /// Continues a servo that somebody has paused with other tools.
     async fn resume(&self, servo: ServoId) {
         match self.engine.unpause_container(&self.servo_name(servo)).await {
-            Ok(()) => tracing::warn!(%servo, "the container of a servo was paused by somebody else; it continues"),
-            Err(error) => tracing::warn!(%servo, error = describe(&error), "cannot continue a paused servo"),
+            Ok(()) => tracing::warn!(%servo, "the container of a servo was paused outside Pontoon; unpausing it"),
+            Err(error) => tracing::warn!(%servo, error = describe(&error), "cannot unpause a servo"),
         }
     }
 

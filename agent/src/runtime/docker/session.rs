@@ -59,7 +59,7 @@ impl DockerRuntime {
                 );
                 Ok(Entered { input, output: frames.boxed() })
             }
-            StartExecResults::Detached => Err(failed("Docker has not connected it".into())),
+            StartExecResults::Detached => Err(failed("Docker has not attached to it".into())),
         }
     }
 
