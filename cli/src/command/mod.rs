@@ -1,7 +1,8 @@
 //! The command tree: joins the commands of all features, and runs the one that was typed.
 
 mod completions;
-#[cfg(test)]
+mod help;
+#[cfg(all(test, feature = "server"))]
 mod tests;
 
 use clap::{CommandFactory, Parser, Subcommand};
@@ -25,7 +26,7 @@ const FIRST_STEP: &str =
 /// Run applications on your own machines
 #[derive(Debug, Parser)]
 #[command(name = "pontoon", version, max_term_width = 100)]
-#[command(after_help = FIRST_STEP)]
+#[command(help_template = help::template(), after_help = FIRST_STEP)]
 pub struct Cli {
     #[command(flatten)]
     global: GlobalArgs,
@@ -33,6 +34,7 @@ pub struct Cli {
     command: Command,
 }
 
+/// Each variant is a group in [`help::GROUPS`].
 #[derive(Debug, Subcommand)]
 enum Command {
     #[command(flatten)]

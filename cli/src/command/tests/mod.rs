@@ -1,7 +1,14 @@
-use clap::CommandFactory;
-use clap::error::ErrorKind;
+mod help;
 
-use super::*;
+use clap::error::ErrorKind;
+use clap::{Command, CommandFactory, Parser};
+
+use super::Cli;
+
+/// The subcommands that users see, without clap's own `help`.
+fn visible(command: &Command) -> impl Iterator<Item = &Command> {
+    command.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "help")
+}
 
 fn parse(line: &str) -> Result<Cli, clap::Error> {
     Cli::try_parse_from(std::iter::once("pontoon").chain(line.split_whitespace()))

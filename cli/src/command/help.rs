@@ -1,0 +1,63 @@
+//! Groups the commands by task, for `pontoon --help` and the reference in the manual.
+
+use std::fmt::Write as _;
+
+use clap::builder::Styles;
+use clap::{Command, Subcommand};
+
+use super::Other;
+use crate::verb::{access, apps, builds, data, machines, observability, scaling, traffic};
+
+pub(super) struct Group {
+    pub(super) title: &'static str,
+    /// Adds the group's commands to another command.
+    add: fn(Command) -> Command,
+}
+
+pub(super) const GROUPS: [Group; 9] = [
+    Group::of::<builds::Command>("Build and deploy"),
+    Group::of::<apps::Command>("Manage apps"),
+    Group::of::<traffic::Command>("Domains, HTTPS and traffic"),
+    Group::of::<scaling::Command>("Scaling"),
+    Group::of::<data::Command>("Databases, volumes and backups"),
+    Group::of::<observability::Command>("Logs and monitoring"),
+    Group::of::<machines::Command>("Operate the cluster"),
+    Group::of::<access::Command>("Logins and tokens"),
+    Group::of::<Other>("Other commands"),
+];
+
+impl Group {
+    const fn of<S: Subcommand>(title: &'static str) -> Self {
+        Self { title, add: S::augment_subcommands }
+    }
+
+    /// The name and summary of each command that is not hidden.
+    pub(super) fn commands(&self) -> Vec<(String, String)> {
+        let parent = (self.add)(Command::new("pontoon"));
+        let entry = |command: &Command| {
+            (command.get_name().to_owned(), command.get_about().map(ToString::to_string).unwrap_or_default())
+        };
+        parent.get_subcommands().filter(|command| !command.is_hide_set()).map(entry).collect()
+    }
+}
+
+/// The help template of `pontoon` itself. Clap can list subcommands under one heading only, so the list is part of the
+/// template. Clap removes the styles if the output is not a terminal.
+pub(super) fn template() -> String {
+    let styles = Styles::default();
+    let (heading, literal) = (styles.get_header(), styles.get_literal());
+    let groups = GROUPS.map(|group| (group.title, group.commands()));
+    let width = groups.iter().flat_map(|(_, commands)| commands).map(|(name, _)| name.len()).max().unwrap_or(0);
+
+    let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
+    for (title, commands) in &groups {
+        // Writing to a string cannot fail.
+        let _ = writeln!(template, "\n{heading}{title}:{heading:#}");
+        for (name, summary) in commands {
+            let _ = writeln!(template, "  {literal}{name:width$}{literal:#}  {summary}");
+        }
+    }
+    format!("{template}\n{heading}Options:{heading:#}\n{{options}}\n\n{MORE}{{after-help}}")
+}
+
+const MORE: &str = "Run `pontoon help COMMAND` for the subcommands and options of a command.";
