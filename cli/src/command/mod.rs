@@ -105,7 +105,7 @@ fn run_other(command: Other, global: &GlobalArgs) -> anyhow::Result<()> {
         Other::Dev(args) => dev::run(args, global.output),
         #[cfg(not(feature = "server"))]
         Other::ServerOnly(_) => Err(Usage(
-            "this binary is only the client; to run a cluster, install the full Pontoon on Linux (docs/operating.md)"
+            "this binary is only the client; to run a cluster, install the full Pontoon on Linux (docs/cluster/install.md)"
                 .into(),
         )
         .into()),
