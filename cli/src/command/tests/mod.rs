@@ -1,9 +1,17 @@
 mod help;
+mod released;
 
 use clap::error::ErrorKind;
 use clap::{Command, CommandFactory, Parser};
 
 use super::Cli;
+
+/// The definition with what clap adds before it parses: global options in every command, `--help` and `help`.
+fn built() -> Command {
+    let mut pontoon = Cli::command();
+    pontoon.build();
+    pontoon
+}
 
 /// The subcommands that users see, without clap's own `help`.
 fn visible(command: &Command) -> impl Iterator<Item = &Command> {
