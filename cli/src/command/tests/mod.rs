@@ -1,5 +1,8 @@
 mod help;
+mod reference;
 mod released;
+
+use std::path::{Path, PathBuf};
 
 use clap::error::ErrorKind;
 use clap::{Command, CommandFactory, Parser};
@@ -16,6 +19,10 @@ fn built() -> Command {
 /// The subcommands that users see, without clap's own `help`.
 fn visible(command: &Command) -> impl Iterator<Item = &Command> {
     command.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "help")
+}
+
+fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
 fn parse(line: &str) -> Result<Cli, clap::Error> {
