@@ -325,9 +325,6 @@ impl Client {
         if let Some(tail) = query.tail {
             call = call.with("tail", tail);
         }
-        if let Some(since) = query.since {
-            call = call.with("since", since);
-        }
         self.open(call).await
     }
 

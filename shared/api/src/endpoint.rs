@@ -1,304 +1,460 @@
-//! All REST endpoints, with the access that each needs. The server builds its router from this table, so an endpoint without a
-//! row cannot be reached, and a row without a handler does not compile. `GET /v1/openapi.json` describes it to programs.
+//! All REST endpoints: the only place that spells a method and a path. The server's router, the functions in [`call`], the
+//! OpenAPI document and `docs/reference/rest.md` are made from this table. So an endpoint without a row cannot be reached,
+//! and a row without a handler does not compile. The comments of the rows are written for users of the API.
+//!
+//! The file is long because it is one table.
+
+mod generate;
+mod needs;
 
 use std::collections::BTreeMap;
 
 use pontoon_model::labels::Labels;
-use pontoon_model::{AppLimits, AutoscaleRules, Link, ProcessName, StoredBackup, VolumeAction};
-use schemars::SchemaGenerator;
+use pontoon_model::{
+    AppLimits, AppName, AutoscaleRules, BuildId, ControllerName, DeploymentId, Digest, HostName, Link, MachineRole,
+    ProcessName, ReleaseNumber, ServoId, StoredBackup, TokenId, VolumeAction,
+};
 use serde_json::Value;
 
-use crate::autoscale::Autoscale;
-use crate::backups::{Backups, BackupsSet, SetBackups};
-use crate::dns::DnsCheck;
-use crate::history::{AppPoint, History, HostPoint};
-use crate::jobs::Job;
-use crate::log_drains::{LogDrain, PutLogDrain};
-use crate::openapi::{Binary, Events, File, Git, Json, Lines, Metrics, OptionalJson, Part as _, Query, Tar, WebSocket};
-use crate::pools::{Pool, PutPool};
+use crate::media::{Archive, Binary, Events, Git, Lines, List, Log, Progress, PushEvent, Tar, Text, WebSocket};
 use crate::query::*;
-use crate::requests::{AppRequests, TailLine};
-use crate::services::{ChangeLinks, CreateService, CreatedService, Service, ServiceUrl};
-use crate::usage::Usage;
-use crate::volumes::{AppData, Prune, Volume};
-use crate::webhooks::{PutWebhook, Webhook, WebhookAdded};
 use crate::*;
 
-/// The access that the token of a request must give.
-///
-/// | | `admin` | `read` | `deploy:APP` |
-/// |---|---|---|---|
-/// | `Any` | yes | yes | yes, but the response contains only what belongs to APP |
-/// | `Read` | yes | yes | no |
-/// | `ReadApp` | yes | yes | if the path names APP |
-/// | `OwnApp` | yes | no | if the path names APP |
-/// | `OwnApps` | yes | no | if every app of the body is APP |
-/// | `Admin` | yes | no | no |
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Needs {
-    /// Any valid token. If it is for one app, the response contains only what belongs to that.
-    Any,
-    /// Read access to the cluster, such as its machines.
-    Read,
-    /// Read access to the app in the path.
-    ReadApp,
-    /// Full access to the app in the path, including its environment.
-    OwnApp,
-    /// Full access to every app in the body; the handler checks this.
-    OwnApps,
-    /// Full access to the cluster.
-    Admin,
-}
+pub use needs::Needs;
 
-impl Needs {
-    /// For the description of an endpoint.
-    pub(crate) fn text(self) -> &'static str {
-        match self {
-            Self::Any => "any; one for single apps gets only what belongs to these",
-            Self::Read => "`read` or `admin`",
-            Self::ReadApp => "`read`, `deploy:APP` or `admin`",
-            Self::OwnApp | Self::OwnApps => "`deploy:APP` or `admin`",
-            Self::Admin => "`admin`",
-        }
+generate::endpoints! {
+    /// Apps, their configuration and their servos.
+    Apps {
+        /// The apps, each with only its default host name.
+        ListApps: GET "/v1/apps", Any,
+            list_apps() => List<App>;
+        /// Creates an app without a release.
+        CreateApp: POST "/v1/apps", Admin,
+            create_app(), body CreateApp => App;
+        /// An app's host names, URLs, live release, scale and labels.
+        ShowApp: GET "/v1/apps/{app}", ReadApp,
+            show_app(app: &AppName) => App;
+        /// Removes an app with all that belongs to it. Its volumes and snapshots are kept.
+        DestroyApp: DELETE "/v1/apps/{app}", Admin,
+            destroy_app(app: &AppName) => Changed;
+        /// Replaces all servos.
+        Restart: POST "/v1/apps/{app}/restart", OwnApp,
+            restart(app: &AppName) => Changed;
+        /// The environment variables, with their values.
+        ShowEnv: GET "/v1/apps/{app}/env", OwnApp,
+            show_env(app: &AppName) => BTreeMap<String, String>;
+        /// Sets and removes environment variables. With `stage`, the change takes effect with the next release.
+        ChangeEnv: PATCH "/v1/apps/{app}/env", OwnApp,
+            change_env(app: &AppName), body ChangeEnv => Changed;
+        /// An app's labels.
+        ShowLabels: GET "/v1/apps/{app}/labels", ReadApp,
+            show_labels(app: &AppName) => Labels;
+        /// Sets and removes labels of an app.
+        ChangeLabels: PATCH "/v1/apps/{app}/labels", OwnApp,
+            change_labels(app: &AppName), body ChangeLabels => Changed;
+        /// Makes 1 to 1,000 changes of labels. The response has a result for each, in the same order. The token must cover
+        /// every app.
+        ChangeManyLabels: PATCH "/v1/labels", OwnApps,
+            change_many_labels(), body Vec<LabelItem> => Vec<ItemChanged>;
+        /// An app's servos. A `read` token sees `(hidden)` instead of the command of a one-off.
+        ListServos: GET "/v1/apps/{app}/servos", ReadApp,
+            list_servos(app: &AppName) => List<Servo>;
+        /// One servo. A one-off can still be read for a while after it has exited.
+        ShowServo: GET "/v1/apps/{app}/servos/{servo}", ReadApp,
+            show_servo(app: &AppName, servo: ServoId) => Servo;
+        /// Replaces one servo.
+        RestartServo: POST "/v1/apps/{app}/servos/{servo}/restart", OwnApp,
+            restart_servo(app: &AppName, servo: ServoId) => Changed;
+        /// Runs a command in a new one-off servo. With `terminal`, the servo waits up to a minute for a terminal session,
+        /// which runs the command.
+        RunOneOff: POST "/v1/apps/{app}/run", OwnApp,
+            run_one_off(app: &AppName), body RunOneOff => Servo;
+        /// Stops a one-off servo. Other servos cannot be stopped this way.
+        EndOneOff: DELETE "/v1/apps/{app}/servos/{servo}", OwnApp,
+            end_one_off(app: &AppName, servo: ServoId) => Changed;
+        /// Runs a command in the servo, over a WebSocket. `docs/reference/terminal-protocol.md` describes the protocol.
+        OpenTerminal: GET "/v1/apps/{app}/servos/{servo}/terminal", OwnApp,
+            open_terminal(app: &AppName, servo: ServoId) => WebSocket;
+        /// The cron jobs of the live release, when they run next, and their last runs.
+        ListJobs: GET "/v1/apps/{app}/jobs", ReadApp,
+            list_jobs(app: &AppName) => Vec<jobs::Job>;
+        /// Runs a cron job now.
+        RunJob: POST "/v1/apps/{app}/jobs/{job}", OwnApp,
+            run_job(app: &AppName, job: &ProcessName) => Servo;
+    }
+
+    /// Sources, builds, releases and deployments.
+    Builds {
+        /// Uploads a source as tar.gz, zip, tar or tar.zst. The response has what was detected, and the `digest` with which
+        /// a build is started.
+        UploadSource: POST "/v1/apps/{app}/source", OwnApp,
+            upload_source(app: &AppName), query UploadQuery, upload Archive => Source;
+        /// Has the controller download a source from a URL.
+        DownloadSource: POST "/v1/apps/{app}/source/download", OwnApp,
+            download_source(app: &AppName), body DownloadSource => Source;
+        /// Builds a source and deploys the result: as the live release, or with `beside` as a preview or canary. Poll the
+        /// build until it names its deployment, then poll that.
+        StartBuild: POST "/v1/apps/{app}/builds", OwnApp,
+            start_build(app: &AppName), body StartBuild => Build;
+        /// The builds of all apps or of one, newest first.
+        ListBuilds: GET "/v1/builds", Any,
+            list_builds(), query AppQuery => List<Build>;
+        /// The state of a build, and why it waits or failed.
+        ShowBuild: GET "/v1/apps/{app}/builds/{build}", ReadApp,
+            show_build(app: &AppName, build: BuildId) => Build;
+        /// Cancels a build.
+        CancelBuild: DELETE "/v1/apps/{app}/builds/{build}", OwnApp,
+            cancel_build(app: &AppName, build: BuildId) => Changed;
+        /// The output of a build. With `follow`, the stream ends with the build.
+        BuildLog: GET "/v1/apps/{app}/builds/{build}/log", ReadApp,
+            build_log(app: &AppName, build: BuildId), query OutputQuery => Log;
+        /// An app's deployments, newest first.
+        ListDeployments: GET "/v1/apps/{app}/deployments", ReadApp,
+            list_deployments(app: &AppName) => List<Deployment>;
+        /// The state of a deployment, and why it waits or failed.
+        ShowDeployment: GET "/v1/apps/{app}/deployments/{deployment}", ReadApp,
+            show_deployment(app: &AppName, deployment: DeploymentId) => Deployment;
+        /// Cancels a deployment that has not gone live.
+        CancelDeployment: DELETE "/v1/apps/{app}/deployments/{deployment}", OwnApp,
+            cancel_deployment(app: &AppName, deployment: DeploymentId) => Changed;
+        /// An app's releases, newest first.
+        ListReleases: GET "/v1/apps/{app}/releases", ReadApp,
+            list_releases(app: &AppName) => List<Release>;
+        /// Deploys an older release again; by default the one that was live before.
+        Rollback: POST "/v1/apps/{app}/rollback", OwnApp,
+            rollback(app: &AppName), optional_body Rollback => Changed;
+        /// An app's canaries and previews, including those that are still being built.
+        ListBeside: GET "/v1/apps/{app}/beside", ReadApp,
+            list_beside(app: &AppName) => Vec<side_release::SideRelease>;
+        /// Starts a canary or changes its share of the requests. A share of 0 makes it a preview.
+        SetBeside: PUT "/v1/apps/{app}/beside/{release}", OwnApp,
+            set_beside(app: &AppName, release: ReleaseNumber), body side_release::SetSideRelease => Changed;
+        /// Makes a canary or preview the live release.
+        PromoteBeside: POST "/v1/apps/{app}/beside/{release}/promote", OwnApp,
+            promote_beside(app: &AppName, release: ReleaseNumber), optional_body side_release::Promote => Changed;
+        /// Stops a canary or preview.
+        StopBeside: DELETE "/v1/apps/{app}/beside/{release}", OwnApp,
+            stop_beside(app: &AppName, release: ReleaseNumber) => Changed;
+        /// The first request of `git push`, in git's smart HTTP protocol. `app` may end with `.git`. The token is the
+        /// password, and errors are plain text.
+        BeginPush: GET "/git/{app}/info/refs", OwnApp,
+            begin_push(app: &AppName), query GitServiceQuery => Git;
+        /// The second request of `git push`, which sends the commits and deploys them. The body is in git's smart HTTP
+        /// protocol.
+        Push: POST "/git/{app}/git-receive-pack", OwnApp,
+            push(app: &AppName) => Git;
+        /// For the push webhook of GitHub, GitLab, Gitea, Forgejo or Bitbucket: fetches and deploys the branch that the event
+        /// names. The token is the password, and errors are plain text.
+        Pull: POST "/git/{app}/pull", OwnApp,
+            pull(app: &AppName), query PullQuery, upload PushEvent => Progress<Text>;
+    }
+
+    /// Domains, certificates, ports, and how balancers treat requests.
+    Traffic {
+        /// The domains of all apps or of one, with the state of their certificates.
+        ListDomains: GET "/v1/domains", Any,
+            list_domains(), query AppQuery => List<edge::Domain>;
+        /// Adds a domain to an app.
+        AddDomain: POST "/v1/apps/{app}/domains", OwnApp,
+            add_domain(app: &AppName), body edge::AddDomain => edge::DomainAdded;
+        /// Removes a domain from an app.
+        RemoveDomain: DELETE "/v1/apps/{app}/domains", OwnApp,
+            remove_domain(app: &AppName), query DomainQuery => Changed;
+        /// Whether a host name resolves to the balancers, as seen from this controller.
+        CheckDns: GET "/v1/dns/{name}", Any,
+            check_dns(name: &str) => dns::DnsCheck;
+        /// An app's traffic settings, and their `version`.
+        ShowTraffic: GET "/v1/apps/{app}/traffic", ReadApp,
+            show_traffic(app: &AppName) => edge::Traffic;
+        /// Changes the traffic settings that the body names; null restores the default. With `version`, the change is refused
+        /// if the settings have changed since.
+        ChangeTraffic: PATCH "/v1/apps/{app}/traffic", OwnApp,
+            change_traffic(app: &AppName), body edge::ChangeTraffic => Changed;
+        /// An app's `www` redirect and its basic auth user.
+        ShowAccess: GET "/v1/apps/{app}/access", ReadApp,
+            show_access(app: &AppName) => edge::Access;
+        /// Changes the `www` redirect or basic auth. Absent fields stay as they are; null removes a setting.
+        ChangeAccess: PATCH "/v1/apps/{app}/access", OwnApp,
+            change_access(app: &AppName), body edge::ChangeAccess => Changed;
+        /// The TCP ports of all apps or of one.
+        ListPorts: GET "/v1/ports", Any,
+            list_ports(), query AppQuery => List<ports::Port>;
+        /// Exposes a process type on a TCP port of every balancer.
+        AddPort: POST "/v1/apps/{app}/ports", OwnApp,
+            add_port(app: &AppName), body ports::AddPort => ports::Port;
+        /// Closes a TCP port.
+        RemovePort: DELETE "/v1/apps/{app}/ports/{port}", OwnApp,
+            remove_port(app: &AppName, port: u16) => Changed;
+        /// The host names and the servos behind each.
+        ListRoutes: GET "/v1/routes", Any,
+            list_routes(), query RoutesQuery => List<Route>;
+        /// The TLS certificates, without their keys.
+        ListCertificates: GET "/v1/certificates", Read,
+            list_certificates() => List<edge::Certificate>;
+        /// Uploads a TLS certificate.
+        PutCertificate: POST "/v1/certificates", Admin,
+            put_certificate(), body edge::PutCertificate => edge::Certificate;
+        /// Removes a TLS certificate.
+        RemoveCertificate: DELETE "/v1/certificates/{fingerprint}", Admin,
+            remove_certificate(fingerprint: &Digest) => Changed;
+        /// The ACME settings, and the state of each host name's certificate.
+        ShowAcme: GET "/v1/acme", Read,
+            show_acme() => acme::Acme;
+        /// Turns on ordering of certificates with ACME, or changes its settings.
+        SetAcme: PUT "/v1/acme", Admin,
+            set_acme(), body acme::SetAcme => Changed;
+        /// Turns off ordering. Existing certificates are used until they expire.
+        EndAcme: DELETE "/v1/acme", Admin,
+            end_acme() => Changed;
+        /// Retries failed orders now.
+        RetryOrders: POST "/v1/acme/retry", Admin,
+            retry_orders(), body acme::RetryOrders => Changed;
+    }
+
+    /// Volumes, snapshots, services such as databases, links between apps, and backups of the cluster.
+    Data {
+        /// All volumes, including those of destroyed apps.
+        ListVolumes: GET "/v1/volumes", Read,
+            list_volumes() => List<volumes::Volume>;
+        /// Sets aside a volume that no servo uses. Its files stay on the host.
+        RemoveVolume: DELETE "/v1/apps/{app}/volumes/{volume}", OwnApp,
+            remove_volume(app: &AppName, volume: &str) => Changed;
+        /// The volumes and snapshots of all apps that have any.
+        ListData: GET "/v1/data", Read,
+            list_data() => List<volumes::AppData>;
+        /// An app's volumes, snapshots, unused files, and its current and last tasks; also after the app was destroyed.
+        ShowData: GET "/v1/apps/{app}/data", ReadApp,
+            show_data(app: &AppName) => volumes::AppData;
+        /// Starts a snapshot, move, restore, destroy or failover. The `index` of the response is the id of the task. `destroy`
+        /// and `failover` need `admin`.
+        StartVolumeTask: POST "/v1/apps/{app}/data/task", OwnApp,
+            start_volume_task(app: &AppName), body VolumeAction => Changed;
+        /// Cancels the current task, and leaves the volumes as they were.
+        CancelVolumeTask: DELETE "/v1/apps/{app}/data/task", OwnApp,
+            cancel_volume_task(app: &AppName) => Changed;
+        /// Deletes the files that were set aside.
+        PruneVolumes: POST "/v1/apps/{app}/data/prune", Admin,
+            prune_volumes(app: &AppName), body volumes::Prune => Changed;
+        /// An app's links, by internal name.
+        ListLinks: GET "/v1/apps/{app}/links", ReadApp,
+            list_links(app: &AppName) => BTreeMap<String, Link>;
+        /// Adds and removes links. A link with a `variable` attaches a service. The token must also cover the apps that new
+        /// links lead to.
+        ChangeLinks: PATCH "/v1/apps/{app}/links", OwnApp,
+            change_links(app: &AppName), body services::ChangeLinks => Changed;
+        /// The services, and the apps that they are attached to.
+        ListServices: GET "/v1/services", Any,
+            list_services() => List<services::Service>;
+        /// Creates a service. A service is an app, so all endpoints of apps apply to it. A repeated request gets 409.
+        CreateService: POST "/v1/services", Admin,
+            create_service(), body services::CreateService => services::CreatedService;
+        /// The URL of a service, with its password.
+        ShowServiceUrl: GET "/v1/apps/{app}/service-url", OwnApp,
+            show_service_url(app: &AppName) => services::ServiceUrl;
+        /// The whole state at one index, as an unencrypted tar archive. `pontoon backup` encrypts it.
+        Backup: GET "/v1/backup", Admin,
+            backup(), query BackupQuery => Tar;
+        /// The settings of scheduled backups, and how the last one went; null if they are off.
+        ShowBackups: GET "/v1/backups", Read,
+            show_backups() => Option<backups::Backups>;
+        /// Turns on scheduled backups, or changes their settings. The response has the passphrase that opens them.
+        SetBackups: PUT "/v1/backups", Admin,
+            set_backups(), body backups::SetBackups => backups::BackupsSet;
+        /// Turns off scheduled backups. The stored ones stay.
+        EndBackups: DELETE "/v1/backups", Admin,
+            end_backups() => Changed;
+        /// The stored backups, oldest first.
+        ListStoredBackups: GET "/v1/backups/stored", Read,
+            list_stored_backups() => List<StoredBackup>;
+        /// Starts a backup now. `GET /v1/backups` shows how it went.
+        MakeBackup: POST "/v1/backups/stored", Admin,
+            make_backup() => Changed;
+    }
+
+    /// The number and size of servos, autoscaling, quotas and cloud pools.
+    Scaling {
+        /// Changes the number or size of the servos of one process type.
+        SetScale: PUT "/v1/apps/{app}/scale", OwnApp,
+            set_scale(app: &AppName), body SetScale => Changed;
+        /// An app's autoscaling rules, its load, why it is or is not being scaled, the last decisions and the forecast.
+        ShowAutoscale: GET "/v1/apps/{app}/autoscale", ReadApp,
+            show_autoscale(app: &AppName) => autoscale::Autoscale;
+        /// Replaces the autoscaling rules of all process types. `{}` turns autoscaling off, and the number of servos stays.
+        SetAutoscale: PUT "/v1/apps/{app}/autoscale", OwnApp,
+            set_autoscale(app: &AppName), body BTreeMap<ProcessName, AutoscaleRules> => Changed;
+        /// Reports custom metrics by name, such as the length of a queue, for the app's autoscaling rules.
+        ReportMetrics: POST "/v1/apps/{app}/metrics", OwnApp,
+            report_metrics(app: &AppName), body BTreeMap<String, u64> => Changed;
+        /// An app's quota.
+        ShowLimits: GET "/v1/apps/{app}/limits", ReadApp,
+            show_limits(app: &AppName) => AppLimits;
+        /// Sets an app's quota. `{}` removes it.
+        SetLimits: PUT "/v1/apps/{app}/limits", Admin,
+            set_limits(app: &AppName), body AppLimits => Changed;
+        /// The cloud pools, with what was done and why.
+        ListPools: GET "/v1/pools", Read,
+            list_pools() => List<pools::Pool>;
+        /// Adds or changes a cloud pool. With another template, its machines are replaced one by one.
+        PutPool: PUT "/v1/pools/{pool}", Admin,
+            put_pool(pool: &str), body pools::PutPool => Changed;
+        /// Removes a cloud pool that has no machines.
+        RemovePool: DELETE "/v1/pools/{pool}", Admin,
+            remove_pool(pool: &str) => Changed;
+        /// The binary `pontoon`, for new machines of a pool.
+        LoadProgram: GET "/v1/program", Any,
+            load_program(), query ProgramQuery => Binary;
+    }
+
+    /// Hosts, controllers and balancers.
+    Machines {
+        /// The hosts, with their state and capacity.
+        ListHosts: GET "/v1/hosts", Read,
+            list_hosts() => List<Host>;
+        /// The app whose restart would spread servos more evenly. Changes nothing.
+        NextToBalance: GET "/v1/hosts/balance", Read,
+            next_to_balance(), query BalanceQuery => NextToBalance;
+        /// Moves a host's servos to other hosts. Its state is `draining`, then `drained`.
+        DrainHost: POST "/v1/hosts/{host}/drain", Admin,
+            drain_host(host: &HostName) => Changed;
+        /// Lets a drained host have servos again.
+        UndrainHost: DELETE "/v1/hosts/{host}/drain", Admin,
+            undrain_host(host: &HostName) => Changed;
+        /// Sets and removes labels of a host.
+        LabelHost: PATCH "/v1/hosts/{host}/labels", Admin,
+            label_host(host: &HostName), body ChangeLabels => Changed;
+        /// The controllers, with their role, lag, clock, disk and version.
+        ListControllers: GET "/v1/controllers", Read,
+            list_controllers() => Vec<Controller>;
+        /// Removes a controller and revokes its key. Repeat the request until it is `done`.
+        RemoveController: DELETE "/v1/controllers/{controller}", Admin,
+            remove_controller(controller: &ControllerName), query RemoveControllerQuery => Progress<MembershipChanged>;
+        /// Makes a learner a voter. Repeat the request until it is `done`.
+        PromoteController: POST "/v1/controllers/{controller}/promote", Admin,
+            promote_controller(controller: &ControllerName) => Progress<MembershipChanged>;
+        /// Transfers leadership. Repeat the request until it is `done`.
+        TransferLeader: POST "/v1/leader", Admin,
+            transfer_leader(), body TransferLeader => Progress<MembershipChanged>;
+        /// The balancers.
+        ListBalancers: GET "/v1/balancers", Read,
+            list_balancers() => List<Balancer>;
+        /// The versions of all machines, and what blocks an upgrade of Pontoon.
+        CheckUpgrade: GET "/v1/upgrade", Read,
+            check_upgrade() => Upgrade;
+    }
+
+    /// Status, logs, metrics, events, log drains and webhooks.
+    Observability {
+        /// A summary of the cluster, with its problems.
+        ShowStatus: GET "/v1/status", Any,
+            show_status() => Status;
+        /// The output of all servos of an app. With `follow`, also of those that start later.
+        AppLogs: GET "/v1/apps/{app}/logs", ReadApp,
+            app_logs(app: &AppName), query LogQuery => Log;
+        /// The output of one servo. With `follow`, the stream ends with the servo.
+        ServoLog: GET "/v1/apps/{app}/servos/{servo}/log", ReadApp,
+            servo_log(app: &AppName, servo: ServoId), query OutputQuery => Log;
+        /// An app's request rates, statuses and response times over the last five minutes.
+        ShowRequests: GET "/v1/apps/{app}/requests", ReadApp,
+            show_requests(app: &AppName) => requests::AppRequests;
+        /// An app's requests, as they are answered.
+        TailRequests: GET "/v1/apps/{app}/requests/tail", ReadApp,
+            tail_requests(app: &AppName), query TailQuery => Lines<requests::TailLine>;
+        /// CPU, memory, disk and network use of hosts and servos over the last ten seconds.
+        ShowUsage: GET "/v1/usage", Any,
+            show_usage() => usage::Usage;
+        /// An app's requests, response times, CPU and memory over time; by default of the last day.
+        AppHistory: GET "/v1/apps/{app}/history", ReadApp,
+            app_history(app: &AppName), query HistoryQuery => history::History<history::AppPoint>;
+        /// A host's CPU, memory and free disk space over time; by default of the last day.
+        HostHistory: GET "/v1/hosts/{host}/history", Read,
+            host_history(host: &HostName), query HistoryQuery => history::History<history::HostPoint>;
+        /// Metrics of hosts, apps and servos for Prometheus.
+        ShowMetrics: GET "/v1/metrics", Read,
+            show_metrics() => Text;
+        /// The changes of the state, as server-sent events. `docs/reference/events.md` describes them.
+        FollowEvents: GET "/v1/events", Any,
+            follow_events(), query EventQuery => Events;
+        /// The log drains, and how far each has got.
+        ListLogDrains: GET "/v1/log-drains", Read,
+            list_log_drains() => List<log_drains::LogDrain>;
+        /// Adds a log drain, or replaces the one of this name.
+        PutLogDrain: PUT "/v1/log-drains/{drain}", Admin,
+            put_log_drain(drain: &str), body log_drains::PutLogDrain => Changed;
+        /// Removes a log drain.
+        RemoveLogDrain: DELETE "/v1/log-drains/{drain}", Admin,
+            remove_log_drain(drain: &str) => Changed;
+        /// The webhooks, and why a delivery failed.
+        ListWebhooks: GET "/v1/webhooks", Read,
+            list_webhooks() => List<webhooks::Webhook>;
+        /// Adds a webhook, or replaces the one of this name. Only this response contains its signing key.
+        PutWebhook: PUT "/v1/webhooks/{webhook}", Admin,
+            put_webhook(webhook: &str), body webhooks::PutWebhook => webhooks::WebhookAdded;
+        /// Removes a webhook.
+        RemoveWebhook: DELETE "/v1/webhooks/{webhook}", Admin,
+            remove_webhook(webhook: &str) => Changed;
+        /// Sends a test event to a webhook.
+        TestWebhook: POST "/v1/webhooks/{webhook}/test", Admin,
+            test_webhook(webhook: &str) => ();
+    }
+
+    /// API tokens, join tokens, the certificates of machines, and the audit log.
+    Access {
+        /// The API token that the request has sent.
+        ShowOwnToken: GET "/v1/token", Any,
+            show_own_token() => Token;
+        /// The API tokens, without their secrets.
+        ListTokens: GET "/v1/tokens", Admin,
+            list_tokens() => List<Token>;
+        /// Creates an API token. Only this response contains the token itself.
+        CreateToken: POST "/v1/tokens", Admin,
+            create_token(), body CreateToken => CreatedToken;
+        /// Revokes an API token.
+        RevokeToken: DELETE "/v1/tokens/{token}", Admin,
+            revoke_token(token: TokenId) => Changed;
+        /// The tokens with which machines can join, without their secrets.
+        ListJoinTokens: GET "/v1/join-tokens", Admin,
+            list_join_tokens() => List<trust::JoinToken>;
+        /// Creates a token with which machines join. Only this response contains the token itself.
+        CreateJoinToken: POST "/v1/join-tokens", Admin,
+            create_join_token(), body trust::CreateJoinToken => trust::JoinToken;
+        /// Revokes a join token.
+        RevokeJoinToken: DELETE "/v1/join-tokens/{id}", Admin,
+            revoke_join_token(id: &str) => Changed;
+        /// All machines, with their certificates.
+        ListMachines: GET "/v1/machines", Read,
+            list_machines() => List<trust::Machine>;
+        /// Revokes a machine. Its certificates are refused from then on.
+        RevokeMachine: DELETE "/v1/machines/{role}/{name}", Admin,
+            revoke_machine(role: MachineRole, name: &str) => Changed;
+        /// The trusted certificate authorities, and the machines that still have a certificate of an older one.
+        ShowCa: GET "/v1/ca", Read,
+            show_ca() => trust::Ca;
+        /// Creates a new certificate authority, which signs from now on.
+        RotateCa: POST "/v1/ca/rotate", Admin,
+            rotate_ca() => Changed;
+        /// Stops trusting the previous certificate authority.
+        RetireCa: POST "/v1/ca/retire", Admin,
+            retire_ca(), body trust::RetireAuthority => Changed;
+        /// The audit log: changes and refused tokens of the last 90 days.
+        ShowAudit: GET "/v1/audit", Admin,
+            show_audit(), query AuditQuery => Audit;
+        /// This API in the format OpenAPI 3.1.
+        ShowOpenApi: GET "/v1/openapi.json", Any,
+            show_open_api() => Value;
     }
 }
 
 impl Endpoint {
-    /// The first part of the path, by which endpoints are grouped.
-    pub fn group(self) -> &'static str {
-        self.path().trim_start_matches("/v1").split('/').nth(1).unwrap_or_default()
+    /// Whether the header `Idempotency-Key` has an effect. Sources and commits are identified by their content, and a
+    /// repeated promotion or transfer reports its progress.
+    pub fn takes_idempotency_key(self) -> bool {
+        use Endpoint::{CreateService, DownloadSource, PromoteController, Pull, Push, TransferLeader, UploadSource};
+        let ignores_it = matches!(
+            self,
+            UploadSource | DownloadSource | Push | Pull | CreateService | PromoteController | TransferLeader
+        );
+        self.method() != "GET" && !ignores_it
     }
-}
-
-macro_rules! endpoints {
-    ($($(#[doc = $doc:literal])* $name:ident: $method:ident $path:literal, $needs:ident, $request:ty => $answer:ty;)*) => {
-        /// A method of a path.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-        pub enum Endpoint {
-            $($(#[doc = $doc])* #[doc = concat!("`", stringify!($method), " ", $path, "`")] $name,)*
-        }
-
-        impl Endpoint {
-            pub const ALL: &[Self] = &[$(Self::$name,)*];
-
-            /// The name in audit records.
-            pub fn name(self) -> &'static str {
-                match self { $(Self::$name => stringify!($name),)* }
-            }
-
-            pub fn method(self) -> &'static str {
-                match self { $(Self::$name => stringify!($method),)* }
-            }
-
-            /// The path, with parameters in braces.
-            pub fn path(self) -> &'static str {
-                match self { $(Self::$name => $path,)* }
-            }
-
-            pub fn needs(self) -> Needs {
-                match self { $(Self::$name => Needs::$needs,)* }
-            }
-
-            /// What people should know besides the name; may be empty.
-            pub(crate) fn text(self) -> &'static str {
-                match self { $(Self::$name => concat!($($doc,)* ""),)* }
-            }
-
-            /// What requests and answers consist of.
-            pub(crate) fn describe(self, schemas: &mut SchemaGenerator) -> (Value, Value) {
-                match self { $(Self::$name => (<$request>::describe(schemas), <$answer>::describe(schemas)),)* }
-            }
-        }
-    };
-}
-
-endpoints! {
-    ShowStatus: GET "/v1/status", Any, () => Json<Status>;
-    ListApps: GET "/v1/apps", Any, () => Json<Vec<App>>;
-    CreateApp: POST "/v1/apps", Admin, Json<CreateApp> => Json<App>;
-    ShowApp: GET "/v1/apps/{app}", ReadApp, () => Json<App>;
-    /// With all that belongs to it.
-    DestroyApp: DELETE "/v1/apps/{app}", Admin, () => Json<Changed>;
-    /// tar.gz, zip, tar or tar.zst. To deploy it, start a build.
-    UploadSource: POST "/v1/apps/{app}/source", OwnApp, File<UploadQuery> => Json<Source>;
-    DownloadSource: POST "/v1/apps/{app}/source/download", OwnApp, Json<DownloadSource> => Json<Source>;
-    StartBuild: POST "/v1/apps/{app}/builds", OwnApp, Json<StartBuild> => Json<Build>;
-    ShowBuild: GET "/v1/apps/{app}/builds/{build}", ReadApp, () => Json<Build>;
-    /// The newest first.
-    ListDeployments: GET "/v1/apps/{app}/deployments", ReadApp, () => Json<Vec<Deployment>>;
-    CancelDeployment: DELETE "/v1/apps/{app}/deployments/{deployment}", OwnApp, () => Json<Changed>;
-    ListJobs: GET "/v1/apps/{app}/jobs", ReadApp, () => Json<Vec<Job>>;
-    /// Runs a job now.
-    RunJob: POST "/v1/apps/{app}/jobs/{job}", OwnApp, () => Json<Servo>;
-    /// Of all apps or of one, the newest first.
-    ListBuilds: GET "/v1/builds", Any, Query<AppQuery> => Json<Vec<Build>>;
-    CancelBuild: DELETE "/v1/apps/{app}/builds/{build}", OwnApp, () => Json<Changed>;
-    BuildLog: GET "/v1/apps/{app}/builds/{build}/log", ReadApp, Query<LogQuery> => Lines<LogLine>;
-    /// Git asks here before it sends anything. `app` may end with `.git`.
-    BeginPush: GET "/git/{app}/info/refs", OwnApp, () => Git;
-    Push: POST "/git/{app}/git-receive-pack", OwnApp, Git => Git;
-    /// For webhooks of the repository's host.
-    Pull: POST "/git/{app}/pull", OwnApp, Git => Git;
-    ShowDeployment: GET "/v1/apps/{app}/deployments/{deployment}", ReadApp, () => Json<Deployment>;
-    /// The newest first.
-    ListReleases: GET "/v1/apps/{app}/releases", ReadApp, () => Json<Vec<Release>>;
-    Rollback: POST "/v1/apps/{app}/rollback", OwnApp, OptionalJson<Rollback> => Json<Changed>;
-    Restart: POST "/v1/apps/{app}/restart", OwnApp, () => Json<Changed>;
-    SetScale: PUT "/v1/apps/{app}/scale", OwnApp, Json<SetScale> => Json<Changed>;
-    /// Rules by which the number of servos follows the load, with the decisions and the forecast.
-    ShowAutoscale: GET "/v1/apps/{app}/autoscale", ReadApp, () => Json<Autoscale>;
-    /// The rules of all process types; without any, the number stays as it is.
-    SetAutoscale: PUT "/v1/apps/{app}/autoscale", OwnApp, Json<BTreeMap<ProcessName, AutoscaleRules>> => Json<Changed>;
-    /// Numbers of the app, such as the length of a queue, for its rules.
-    ReportMetrics: POST "/v1/apps/{app}/metrics", OwnApp, Json<BTreeMap<String, u64>> => Json<Changed>;
-    ShowEnv: GET "/v1/apps/{app}/env", OwnApp, () => Json<BTreeMap<String, String>>;
-    ChangeEnv: PATCH "/v1/apps/{app}/env", OwnApp, Json<ChangeEnv> => Json<Changed>;
-    ShowLabels: GET "/v1/apps/{app}/labels", ReadApp, () => Json<Labels>;
-    ChangeLabels: PATCH "/v1/apps/{app}/labels", OwnApp, Json<ChangeLabels> => Json<Changed>;
-    /// 1 to 1,000 changes; the answer has a result for each, in the same order.
-    ChangeManyLabels: PATCH "/v1/labels", OwnApps, Json<Vec<LabelItem>> => Json<Vec<ItemChanged>>;
-    RunOneOff: POST "/v1/apps/{app}/run", OwnApp, Json<RunOneOff> => Json<Servo>;
-    ListServos: GET "/v1/apps/{app}/servos", ReadApp, () => Json<Vec<Servo>>;
-    ShowServo: GET "/v1/apps/{app}/servos/{servo}", ReadApp, () => Json<Servo>;
-    /// Only a one-off.
-    EndOneOff: DELETE "/v1/apps/{app}/servos/{servo}", OwnApp, () => Json<Changed>;
-    RestartServo: POST "/v1/apps/{app}/servos/{servo}/restart", OwnApp, () => Json<Changed>;
-    ServoLog: GET "/v1/apps/{app}/servos/{servo}/log", ReadApp, Query<LogQuery> => Lines<LogLine>;
-    /// Runs a command in the servo, as `docs/rest.md` describes.
-    OpenTerminal: GET "/v1/apps/{app}/servos/{servo}/terminal", OwnApp, () => WebSocket;
-    /// The output of all servos.
-    AppLogs: GET "/v1/apps/{app}/logs", ReadApp, Query<LogQuery> => Lines<LogLine>;
-    ShowRequests: GET "/v1/apps/{app}/requests", ReadApp, () => Json<AppRequests>;
-    /// Requests as they are answered.
-    TailRequests: GET "/v1/apps/{app}/requests/tail", ReadApp, Query<TailQuery> => Lines<TailLine>;
-    /// The changes of the state, as `docs/rest.md` describes them.
-    FollowEvents: GET "/v1/events", Any, Query<EventQuery> => Events;
-    ListDomains: GET "/v1/domains", Any, Query<AppQuery> => Json<Vec<edge::Domain>>;
-    AddDomain: POST "/v1/apps/{app}/domains", OwnApp, Json<edge::AddDomain> => Json<edge::DomainAdded>;
-    RemoveDomain: DELETE "/v1/apps/{app}/domains", OwnApp, Query<DomainQuery> => Json<Changed>;
-    /// Where a host name leads, as this controller sees it.
-    CheckDns: GET "/v1/dns/{name}", Any, () => Json<DnsCheck>;
-    ShowTraffic: GET "/v1/apps/{app}/traffic", ReadApp, () => Json<edge::Traffic>;
-    /// Absent fields stay as they are.
-    ChangeTraffic: PATCH "/v1/apps/{app}/traffic", OwnApp, Json<edge::ChangeTraffic> => Json<Changed>;
-    ShowAccess: GET "/v1/apps/{app}/access", ReadApp, () => Json<edge::Access>;
-    /// Absent fields stay as they are; null removes a setting.
-    ChangeAccess: PATCH "/v1/apps/{app}/access", OwnApp, Json<edge::ChangeAccess> => Json<Changed>;
-    ShowLimits: GET "/v1/apps/{app}/limits", ReadApp, () => Json<AppLimits>;
-    SetLimits: PUT "/v1/apps/{app}/limits", Admin, Json<AppLimits> => Json<Changed>;
-    /// Canaries and previews.
-    ListBeside: GET "/v1/apps/{app}/beside", ReadApp, () => Json<Vec<side_release::SideRelease>>;
-    SetBeside: PUT "/v1/apps/{app}/beside/{release}", OwnApp, Json<side_release::SetSideRelease> => Json<Changed>;
-    PromoteBeside: POST "/v1/apps/{app}/beside/{release}/promote", OwnApp, OptionalJson<side_release::Promote> => Json<Changed>;
-    StopBeside: DELETE "/v1/apps/{app}/beside/{release}", OwnApp, () => Json<Changed>;
-    ListPorts: GET "/v1/ports", Any, Query<AppQuery> => Json<Vec<ports::Port>>;
-    AddPort: POST "/v1/apps/{app}/ports", OwnApp, Json<ports::AddPort> => Json<ports::Port>;
-    RemovePort: DELETE "/v1/apps/{app}/ports/{port}", OwnApp, () => Json<Changed>;
-    /// Never a key.
-    ListCertificates: GET "/v1/certificates", Read, () => Json<Vec<edge::Certificate>>;
-    PutCertificate: POST "/v1/certificates", Admin, Json<edge::PutCertificate> => Json<edge::Certificate>;
-    RemoveCertificate: DELETE "/v1/certificates/{fingerprint}", Admin, () => Json<Changed>;
-    /// The settings, and the certificate of each host name.
-    ShowAcme: GET "/v1/acme", Read, () => Json<acme::Acme>;
-    SetAcme: PUT "/v1/acme", Admin, Json<acme::SetAcme> => Json<Changed>;
-    /// Existing certificates are used until they expire.
-    EndAcme: DELETE "/v1/acme", Admin, () => Json<Changed>;
-    RetryOrders: POST "/v1/acme/retry", Admin, Json<acme::RetryOrders> => Json<Changed>;
-    /// What hosts and servos use.
-    ShowUsage: GET "/v1/usage", Any, () => Json<Usage>;
-    AppHistory: GET "/v1/apps/{app}/history", ReadApp, Query<HistoryQuery> => Json<History<AppPoint>>;
-    HostHistory: GET "/v1/hosts/{host}/history", Read, Query<HistoryQuery> => Json<History<HostPoint>>;
-    /// For Prometheus.
-    ShowMetrics: GET "/v1/metrics", Read, () => Metrics;
-    /// Pools of rented machines, with what was done and why.
-    ListPools: GET "/v1/pools", Read, () => Json<Vec<Pool>>;
-    /// With another template, the machines are replaced one by one.
-    PutPool: PUT "/v1/pools/{pool}", Admin, Json<PutPool> => Json<Changed>;
-    /// Only without machines.
-    RemovePool: DELETE "/v1/pools/{pool}", Admin, () => Json<Changed>;
-    /// The program `pontoon`, for new machines.
-    LoadProgram: GET "/v1/program", Any, Query<ProgramQuery> => Binary;
-    /// Also those of apps that were destroyed.
-    ListVolumes: GET "/v1/volumes", Read, () => Json<Vec<Volume>>;
-    /// Only without servos that use it. Its files stay on the host.
-    RemoveVolume: DELETE "/v1/apps/{app}/volumes/{volume}", OwnApp, () => Json<Changed>;
-    /// The volumes and snapshots of all apps that have any.
-    ListData: GET "/v1/data", Read, () => Json<Vec<AppData>>;
-    /// Volumes, snapshots and tasks; also of an app that was destroyed.
-    ShowData: GET "/v1/apps/{app}/data", ReadApp, () => Json<AppData>;
-    /// The `index` of the answer is the id of the task. `destroy` and `failover` need `admin`.
-    StartVolumeTask: POST "/v1/apps/{app}/data/task", OwnApp, Json<VolumeAction> => Json<Changed>;
-    /// Leaves the volumes as they were.
-    CancelVolumeTask: DELETE "/v1/apps/{app}/data/task", OwnApp, () => Json<Changed>;
-    /// Deletes the files that were set aside.
-    PruneVolumes: POST "/v1/apps/{app}/data/prune", Admin, Json<Prune> => Json<Changed>;
-    /// By internal name.
-    ListLinks: GET "/v1/apps/{app}/links", ReadApp, () => Json<BTreeMap<String, Link>>;
-    /// Also attaches and detaches services. The token must cover the apps that new links lead to.
-    ChangeLinks: PATCH "/v1/apps/{app}/links", OwnApp, Json<ChangeLinks> => Json<Changed>;
-    ListServices: GET "/v1/services", Any, () => Json<Vec<Service>>;
-    /// A service is an app, so all endpoints of apps apply to it.
-    CreateService: POST "/v1/services", Admin, Json<CreateService> => Json<CreatedService>;
-    ShowServiceUrl: GET "/v1/apps/{app}/service-url", OwnApp, () => Json<ServiceUrl>;
-    ListLogDrains: GET "/v1/log-drains", Read, () => Json<Vec<LogDrain>>;
-    PutLogDrain: PUT "/v1/log-drains/{drain}", Admin, Json<PutLogDrain> => Json<Changed>;
-    RemoveLogDrain: DELETE "/v1/log-drains/{drain}", Admin, () => Json<Changed>;
-    ListWebhooks: GET "/v1/webhooks", Read, () => Json<Vec<Webhook>>;
-    /// The only answer that contains the key.
-    PutWebhook: PUT "/v1/webhooks/{webhook}", Admin, Json<PutWebhook> => Json<WebhookAdded>;
-    RemoveWebhook: DELETE "/v1/webhooks/{webhook}", Admin, () => Json<Changed>;
-    /// Sends a test event.
-    TestWebhook: POST "/v1/webhooks/{webhook}/test", Admin, () => Json<()>;
-    ListHosts: GET "/v1/hosts", Read, () => Json<Vec<Host>>;
-    /// The app whose restart would spread servos more evenly. Changes nothing.
-    NextToBalance: GET "/v1/hosts/balance", Read, Query<BalanceQuery> => Json<NextToBalance>;
-    /// Moves its servos to other hosts.
-    DrainHost: POST "/v1/hosts/{host}/drain", Admin, () => Json<Changed>;
-    LabelHost: PATCH "/v1/hosts/{host}/labels", Admin, Json<ChangeLabels> => Json<Changed>;
-    /// It gets servos again.
-    UndrainHost: DELETE "/v1/hosts/{host}/drain", Admin, () => Json<Changed>;
-    ListControllers: GET "/v1/controllers", Read, () => Json<Vec<Controller>>;
-    /// Also revokes its key.
-    RemoveController: DELETE "/v1/controllers/{controller}", Admin, Query<RemoveControllerQuery> => Json<MembershipChanged>;
-    PromoteController: POST "/v1/controllers/{controller}/promote", Admin, () => Json<MembershipChanged>;
-    TransferLeader: POST "/v1/leader", Admin, Json<TransferLeader> => Json<MembershipChanged>;
-    ListBalancers: GET "/v1/balancers", Read, () => Json<Vec<Balancer>>;
-    ListRoutes: GET "/v1/routes", Any, Query<RoutesQuery> => Json<Vec<Route>>;
-    /// The one that was sent.
-    ShowOwnToken: GET "/v1/token", Any, () => Json<Token>;
-    ListTokens: GET "/v1/tokens", Admin, () => Json<Vec<Token>>;
-    /// The only answer that contains the token.
-    CreateToken: POST "/v1/tokens", Admin, Json<CreateToken> => Json<CreatedToken>;
-    ListJoinTokens: GET "/v1/join-tokens", Admin, () => Json<Vec<trust::JoinToken>>;
-    /// The only answer that contains the token.
-    CreateJoinToken: POST "/v1/join-tokens", Admin, Json<trust::CreateJoinToken> => Json<trust::JoinToken>;
-    RevokeJoinToken: DELETE "/v1/join-tokens/{id}", Admin, () => Json<Changed>;
-    ListMachines: GET "/v1/machines", Read, () => Json<Vec<trust::Machine>>;
-    /// Its certificates are refused from then on.
-    RevokeMachine: DELETE "/v1/machines/{role}/{name}", Admin, () => Json<Changed>;
-    ShowCa: GET "/v1/ca", Read, () => Json<trust::Ca>;
-    /// A new authority signs.
-    RotateCa: POST "/v1/ca/rotate", Admin, () => Json<Changed>;
-    /// The old authority is no longer trusted.
-    RetireCa: POST "/v1/ca/retire", Admin, Json<trust::RetireAuthority> => Json<Changed>;
-    /// Whether Pontoon can be upgraded.
-    CheckUpgrade: GET "/v1/upgrade", Read, () => Json<Upgrade>;
-    ShowAudit: GET "/v1/audit", Admin, Query<AuditQuery> => Json<Audit>;
-    /// The whole state at one index, unencrypted. `pontoon backup` encrypts it.
-    Backup: GET "/v1/backup", Admin, Query<BackupQuery> => Tar;
-    /// Where the cluster stores its own backups; null if it makes none.
-    ShowBackups: GET "/v1/backups", Read, () => Json<Option<Backups>>;
-    /// The answer has the passphrase that opens the backups.
-    SetBackups: PUT "/v1/backups", Admin, Json<SetBackups> => Json<BackupsSet>;
-    /// The stored ones stay.
-    EndBackups: DELETE "/v1/backups", Admin, () => Json<Changed>;
-    /// The oldest first.
-    ListStoredBackups: GET "/v1/backups/stored", Read, () => Json<Vec<StoredBackup>>;
-    /// Asks for a backup at once.
-    MakeBackup: POST "/v1/backups/stored", Admin, () => Json<Changed>;
-    RevokeToken: DELETE "/v1/tokens/{token}", Admin, () => Json<Changed>;
-    /// This description.
-    ShowOpenApi: GET "/v1/openapi.json", Any, () => Json<Value>;
 }
 
 #[cfg(test)]

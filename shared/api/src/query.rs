@@ -2,10 +2,28 @@
 
 use pontoon_model::AppName;
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
-/// Which output to send.
-#[derive(Debug, Clone, Copy, Default, Deserialize, JsonSchema)]
+use crate::list::ListQuery;
+use crate::log_filter::LogFilter;
+
+/// A group of parameters that the OpenAPI document describes. Handlers read no others.
+///
+/// A request may have several groups, so a group of a `GET` must not deny unknown fields.
+pub trait Parameters: Serialize + DeserializeOwned + JsonSchema {}
+
+macro_rules! parameters {
+    ($($name:ident)*) => { $(impl Parameters for $name {})* };
+}
+
+parameters! {
+    AppQuery AuditQuery BackupQuery BalanceQuery ConsistencyQuery DomainQuery EventQuery GitServiceQuery HistoryQuery ListQuery
+    LogFilter LogQuery OutputQuery ProgramQuery PullQuery RemoveControllerQuery RoutesQuery TailQuery UploadQuery
+}
+
+/// Which output of an app to read.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
 pub struct LogQuery {
     /// Continue with new lines until the client closes the connection.
     #[serde(default)]
@@ -15,53 +33,77 @@ pub struct LogQuery {
     /// Also the output of servos that are gone, as far as hosts keep it.
     #[serde(default)]
     pub past: bool,
-    /// Only lines from then on, in Unix milliseconds.
-    pub since: Option<u64>,
+}
+
+/// Which output of one build or servo to read.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
+pub struct OutputQuery {
+    /// Continue with new lines.
+    #[serde(default)]
+    pub follow: bool,
+    /// Begin with this many of the newest lines, and not with all that are stored.
+    pub tail: Option<u32>,
+}
+
+impl OutputQuery {
+    /// From the first line until the build or servo ends.
+    pub const FOLLOW: Self = Self { follow: true, tail: None };
 }
 
 /// Selects one app of a list.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct AppQuery {
+    /// Only those of this app.
     pub app: Option<AppName>,
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+impl AppQuery {
+    pub const ALL: Self = Self { app: None };
+
+    pub fn of(app: &AppName) -> Self {
+        Self { app: Some(app.clone()) }
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DomainQuery {
+    /// As it was added.
     pub domain: String,
 }
 
 /// Which requests to send.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct TailQuery {
     /// A status such as `404`, or a class such as `5xx`.
     pub status: Option<String>,
 }
 
-/// A part of the history, in Unix milliseconds; the last day by default.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+/// A part of the history.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct HistoryQuery {
+    /// The start, in Unix milliseconds; by default a day before `until`.
     pub since: Option<u64>,
+    /// The end, in Unix milliseconds; by default now.
     pub until: Option<u64>,
-    /// Number of points, up to 1,000.
+    /// At most this many points, from 1 to 1,500.
     pub points: Option<u64>,
 }
 
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct RoutesQuery {
-    /// Also tell the load of each route.
+    /// Add the requests in flight and per second.
     #[serde(default)]
     pub load: bool,
 }
 
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct BalanceQuery {
-    /// Names of apps that shall not move, separated by commas.
+    /// Names of apps that must not move, separated by commas.
     #[serde(default)]
     pub except: String,
 }
 
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RemoveControllerQuery {
     /// Remove it although too few others have all bundles, or too few would be left.
@@ -72,28 +114,30 @@ pub struct RemoveControllerQuery {
     pub keep_trust: bool,
 }
 
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct UploadQuery {
     /// Only inspect the source: the app need not exist, and nothing is stored.
     pub dry_run: bool,
 }
 
-/// Which records to send, in Unix milliseconds.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+/// Which audit records to send.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditQuery {
+    /// Only records from this time on, in Unix milliseconds.
     #[serde(default)]
     pub since: u64,
+    /// Only records up to this time.
     pub until: Option<u64>,
     /// At most this many: 100 by default, and up to 1,000.
     pub limit: Option<usize>,
-    /// Which ones if there are more than `limit`.
+    /// Which records to send if there are more than `limit`. They are always in chronological order.
     #[serde(default)]
     pub order: Order,
 }
 
 /// Which records an answer has if there are more than its limit. Records are always in chronological order.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Order {
     #[default]
@@ -101,32 +145,50 @@ pub enum Order {
     Oldest,
 }
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ProgramQuery {
     /// As `uname -m` prints it, such as `x86_64`.
     pub machine: String,
 }
 
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct BackupQuery {
-    /// Include sources and bundles.
+    /// Include sources and built apps.
     #[serde(default)]
     pub bundles: bool,
 }
 
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct EventQuery {
     /// Begin after this index; by default at the present.
     pub from: Option<u64>,
 }
 
+/// What git wants to do with a repository.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct GitServiceQuery {
+    /// Must be `git-receive-pack`: a repository only takes pushes.
+    pub service: Option<String>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct PullQuery {
+    /// The branch to deploy; by default `main` or `master`.
+    pub branch: Option<String>,
+}
+
 /// How new the state must be that an answer is made from. All `GET` requests take this.
-#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ConsistencyQuery {
     /// Wait until the controller has applied this index.
-    #[serde(default)]
-    pub at_index: u64,
+    pub at_index: Option<u64>,
     /// `stale`, the default: without waiting. `linearizable`: with every change that was acknowledged before.
-    #[schemars(extend("enum" = ["stale", "linearizable", null]))]
-    pub consistency: Option<String>,
+    pub consistency: Option<Consistency>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Consistency {
+    Stale,
+    Linearizable,
 }

@@ -75,7 +75,6 @@ pub async fn run(session: &Session, args: LogsArgs) -> anyhow::Result<()> {
         tail: args.tail.or(args.search.is_empty().then_some(DEFAULT_TAIL)),
         // Who searches also looks for servos that are gone.
         past: !args.search.is_empty(),
-        since: args.search.since.map(|since| now.saturating_sub(since.as_millis() as u64)),
     };
     let mut found = Vec::new();
     let mut seen = Seen::default();

@@ -14,7 +14,7 @@ use tonic::metadata::MetadataValue;
 use crate::audit::{MAX_READ, Span};
 use crate::rest::Api;
 use crate::rest::error::{ApiError, ApiResult};
-use crate::rest::extract::{Json, Query};
+use crate::rest::extract::{CaughtUp, Json, Query};
 use pontoon_consensus::Peer;
 
 /// Number of records if the request has no `limit`.
@@ -22,7 +22,11 @@ const DEFAULT_LIMIT: usize = 100;
 /// For a controller's answer. A slower one is listed as missing; reading a file of 16 MiB takes a fraction of this.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(crate) async fn show(Context(api): Context<Api>, Query(query): Query<AuditQuery>) -> ApiResult<Json<Audit>> {
+pub(crate) async fn show(
+    Context(api): Context<Api>,
+    Query(query): Query<AuditQuery>,
+    _: CaughtUp,
+) -> ApiResult<Json<Audit>> {
     let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
     if limit == 0 || limit > MAX_READ {
         return Err(ApiError::invalid(format!(

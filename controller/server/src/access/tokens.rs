@@ -15,18 +15,19 @@ use crate::rest::auth::TokenHash;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
-use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
+use crate::rest::extract::{CaughtUp, Json, Key, Path, Snapshot, state_at};
+use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::parse_id;
 use pontoon_consensus::StateFeed;
 
 const FIRST_TOKEN_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(crate) async fn own(Context(api): Context<Api>, caller: Caller) -> Json<Token> {
+pub(crate) async fn own(Context(api): Context<Api>, caller: Caller, _: CaughtUp) -> Json<Token> {
     Json(convert(&api.feed, caller.token()))
 }
 
-pub(crate) async fn list(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<Vec<Token>> {
-    Json(state.api_tokens().map(|token| convert(&api.feed, token)).collect())
+pub(crate) async fn list(Context(api): Context<Api>, paging: Paging<Token>, Snapshot(state): Snapshot) -> Paged<Token> {
+    paging.page(state.api_tokens().map(|token| convert(&api.feed, token)))
 }
 
 pub(crate) async fn create(

@@ -13,13 +13,19 @@ use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
 use crate::rest::large_response::json_on_worker;
+use crate::rest::paging::Paging;
 use crate::rest::params::find_app;
 
-pub(crate) async fn list(Context(api): Context<Api>, caller: Caller, Snapshot(state): Snapshot) -> ApiResult<Response> {
+pub(crate) async fn list(
+    Context(api): Context<Api>,
+    caller: Caller,
+    paging: Paging<App>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Response> {
     json_on_worker(move || {
         let waiting = api.wait_reasons.by_app(&state);
         let visible = state.apps().filter(|app| caller.can_read(&app.name));
-        visible.map(|app| convert::app(&state, app, &waiting)).collect::<Vec<App>>()
+        paging.page(visible.map(|app| convert::app(&state, app, &waiting)))
     })
     .await
 }

@@ -12,11 +12,16 @@ use super::convert;
 use crate::rest::Api;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
+use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::find_app;
 
-pub(crate) async fn list(Path(name): Path<AppName>, Snapshot(state): Snapshot) -> ApiResult<Json<Vec<Release>>> {
+pub(crate) async fn list(
+    Path(name): Path<AppName>,
+    paging: Paging<Release>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Paged<Release>> {
     let app = find_app(&state, &name)?;
-    Ok(Json(state.releases(&name).rev().map(|release| convert::release(&state, app, release)).collect()))
+    Ok(paging.page(state.releases(&name).rev().map(|release| convert::release(&state, app, release))))
 }
 
 pub(crate) async fn rollback(

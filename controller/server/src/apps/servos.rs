@@ -15,6 +15,7 @@ use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
 use crate::rest::large_response::json_on_worker;
+use crate::rest::paging::Paging;
 use crate::rest::params::{find_app, parse_id};
 
 /// Longest command of a one-off or a terminal session, in bytes.
@@ -39,10 +40,14 @@ fn visible_to(caller: &Caller, state: &State, servo: &model::Servo) -> Servo {
     Servo { one_off: shown.one_off.map(|command| command_line_for(caller, &servo.app, command)), ..shown }
 }
 
-pub(crate) async fn list(caller: Caller, Path(app): Path<AppName>, Snapshot(state): Snapshot) -> ApiResult<Response> {
+pub(crate) async fn list(
+    caller: Caller,
+    Path(app): Path<AppName>,
+    paging: Paging<Servo>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Response> {
     find_app(&state, &app)?;
-    json_on_worker(move || state.servos_of(&app).map(|servo| visible_to(&caller, &state, servo)).collect::<Vec<_>>())
-        .await
+    json_on_worker(move || paging.page(state.servos_of(&app).map(|servo| visible_to(&caller, &state, servo)))).await
 }
 
 pub(crate) async fn show(

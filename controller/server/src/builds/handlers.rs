@@ -23,6 +23,7 @@ use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Query, Snapshot, state_at};
+use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::{find_app, parse_id};
 use crate::scaling::autoscale;
 
@@ -246,14 +247,15 @@ pub(crate) async fn list(
     Context(api): Context<Api>,
     caller: Caller,
     Query(query): Query<AppQuery>,
+    paging: Paging<Build>,
     Snapshot(state): Snapshot,
-) -> ApiResult<Json<Vec<Build>>> {
+) -> ApiResult<Paged<Build>> {
     let is_selected = caller.selector(&query, &state)?;
     let waiting = api.wait_reasons.by_app(&state);
     let mut builds: Vec<Build> =
         state.builds().filter(|row| is_selected(&row.app)).map(|row| convert::build(&state, row, &waiting)).collect();
     builds.reverse();
-    Ok(Json(builds))
+    Ok(paging.page(builds))
 }
 
 pub(crate) async fn cancel(
@@ -277,11 +279,12 @@ pub(crate) async fn show(
 pub(crate) async fn deployments(
     Context(api): Context<Api>,
     Path(app): Path<AppName>,
+    paging: Paging<Deployment>,
     Snapshot(state): Snapshot,
-) -> ApiResult<Json<Vec<Deployment>>> {
+) -> ApiResult<Paged<Deployment>> {
     let (row, waiting) = (find_app(&state, &app)?, api.wait_reasons.by_app(&state));
     let of_app = state.deployments().rev().filter(|deployment| deployment.app == app);
-    Ok(Json(of_app.map(|deployment| apps::convert::deployment(&state, row, deployment, &waiting)).collect()))
+    Ok(paging.page(of_app.map(|deployment| apps::convert::deployment(&state, row, deployment, &waiting))))
 }
 
 pub(crate) async fn cancel_deployment(

@@ -17,13 +17,14 @@ use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
+use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::find_app;
 
 /// In bytes. The limit of some database clients.
 const MAX_PASSWORD: usize = 100;
 
-pub(crate) async fn list(caller: Caller, Snapshot(state): Snapshot) -> Json<Vec<Service>> {
-    Json(state.apps().filter(|app| caller.can_read(&app.name)).filter_map(|app| service(&state, &app.name)).collect())
+pub(crate) async fn list(caller: Caller, paging: Paging<Service>, Snapshot(state): Snapshot) -> Paged<Service> {
+    paging.page(state.apps().filter(|app| caller.can_read(&app.name)).filter_map(|app| service(&state, &app.name)))
 }
 
 fn service(state: &State, name: &AppName) -> Option<Service> {

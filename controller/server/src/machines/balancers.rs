@@ -15,22 +15,28 @@ use super::convert;
 use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::error::ApiResult;
-use crate::rest::extract::{Json, Query, Snapshot};
+use crate::rest::extract::{Query, Snapshot};
 use crate::rest::large_response::json_on_worker;
+use crate::rest::paging::{Paged, Paging};
 use crate::sessions::requests::{WINDOWS, rate};
 
-pub(crate) async fn list(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<Vec<Balancer>> {
+pub(crate) async fn list(
+    Context(api): Context<Api>,
+    paging: Paging<Balancer>,
+    Snapshot(state): Snapshot,
+) -> Paged<Balancer> {
     let shown = |balancer: &Arc<pontoon_model::Balancer>| {
         let reach = state.edge().peer(&balancer.name).map(|row| row.reach);
         convert::balancer(balancer, api.heartbeats.last_ack(&balancer.name), reach)
     };
-    Json(state.balancers().map(shown).collect())
+    paging.page(state.balancers().map(shown))
 }
 
 pub(crate) async fn routes(
     Context(api): Context<Api>,
     caller: Caller,
     Query(query): Query<RoutesQuery>,
+    paging: Paging<Route>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Response> {
     let load = if query.load { Some(api.requests.of_all(&api.consensus, None).await.0) } else { None };
@@ -41,7 +47,7 @@ pub(crate) async fn routes(
         if let Some(load) = load {
             add_load(&state, &mut routes, &load);
         }
-        routes
+        paging.page(routes)
     })
     .await
 }

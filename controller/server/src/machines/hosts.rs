@@ -16,13 +16,14 @@ use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Query, Snapshot};
 use crate::rest::large_response::json_on_worker;
+use crate::rest::paging::Paging;
 
-pub(crate) async fn list(Snapshot(state): Snapshot) -> ApiResult<Response> {
+pub(crate) async fn list(paging: Paging<Host>, Snapshot(state): Snapshot) -> ApiResult<Response> {
     json_on_worker(move || {
         // A revoked host is listed until its servos are gone.
         let shown =
             |host: &&Arc<pontoon_model::Host>| !host.is_shut_out() || state.servos_on(&host.name).next().is_some();
-        state.hosts().filter(shown).map(|host| convert::host(&state, host)).collect::<Vec<Host>>()
+        paging.page(state.hosts().filter(shown).map(|host| convert::host(&state, host)))
     })
     .await
 }
@@ -33,7 +34,7 @@ pub(crate) async fn next_to_balance(
 ) -> ApiResult<Response> {
     json_on_worker(move || {
         let may_move = |app: &App, _: &Release| !except.split(',').any(|name| name == app.name.as_str());
-        NextToBalance { app: balance::next(&state, &Bounds { may_move: &may_move, may_fill: &|_| true }) }
+        Json(NextToBalance { app: balance::next(&state, &Bounds { may_move: &may_move, may_fill: &|_| true }) })
     })
     .await
 }

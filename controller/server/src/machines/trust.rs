@@ -16,6 +16,7 @@ use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
+use crate::rest::paging::{Paged, Paging};
 use crate::trust::{SignError, next_authority};
 use pontoon_consensus::StateFeed;
 
@@ -45,8 +46,12 @@ pub(crate) async fn create_token(
     Ok(Applied { index, body: JoinToken { token: Some(text.to_string()), ..row } })
 }
 
-pub(crate) async fn tokens(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<Vec<JoinToken>> {
-    Json(state.trust().tokens().map(|row| token(&api.feed, row)).collect())
+pub(crate) async fn tokens(
+    Context(api): Context<Api>,
+    paging: Paging<JoinToken>,
+    Snapshot(state): Snapshot,
+) -> Paged<JoinToken> {
+    paging.page(state.trust().tokens().map(|row| token(&api.feed, row)))
 }
 
 pub(crate) async fn revoke_token(
@@ -57,8 +62,8 @@ pub(crate) async fn revoke_token(
     api.change(key, command::RevokeJoinToken { id }).await
 }
 
-pub(crate) async fn machines(Snapshot(state): Snapshot) -> Json<Vec<Machine>> {
-    Json(state.trust().machines().map(|row| machine(&state, row)).collect())
+pub(crate) async fn machines(paging: Paging<Machine>, Snapshot(state): Snapshot) -> Paged<Machine> {
+    paging.page(state.trust().machines().map(|row| machine(&state, row)))
 }
 
 pub(crate) async fn revoke_machine(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
+use std::future::ready;
 use std::io::Read as _;
 
 use axum::body::{Body, Bytes};
@@ -11,7 +12,8 @@ use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt, stream};
 use http::header::CONTENT_TYPE;
 use pontoon_api::LogLine;
-use pontoon_api::query::LogQuery;
+use pontoon_api::log_filter::LogFilter;
+use pontoon_api::query::{LogQuery, OutputQuery};
 use pontoon_core::State;
 use pontoon_model::{AppName, BuildId, BuildState, Digest, HostName, HostState, Phase, Servo, ServoId, Timestamp};
 use pontoon_proto::{LogChunk, LogLine as ProtoLine, LogRequest, LogSource};
@@ -32,7 +34,14 @@ const BUFFER: usize = 256;
 /// Longer than any log that an agent stores.
 const MAX_LOG: u64 = 16 * 1024 * 1024;
 
-fn request(query: LogQuery, host: HostName, source: LogSource) -> LogRequest {
+fn check(filter: &LogFilter, follow: bool) -> ApiResult<()> {
+    match follow && filter.until.is_some() {
+        true => Err(ApiError::invalid("`follow` waits for new lines, which `until` would hide; leave out one of them")),
+        false => Ok(()),
+    }
+}
+
+fn request(query: OutputQuery, host: HostName, source: LogSource) -> LogRequest {
     LogRequest { host, source, follow: query.follow, tail: query.tail }
 }
 
@@ -40,22 +49,24 @@ pub(crate) async fn build(
     Context(api): Context<Api>,
     caller: Caller,
     Path((app, build)): Path<(AppName, String)>,
-    Query(query): Query<LogQuery>,
+    Query(query): Query<OutputQuery>,
+    Query(filter): Query<LogFilter>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Response> {
+    check(&filter, query.follow)?;
     let id: BuildId = parse_id(&build)?;
     let name = format!("build.{id}");
     let row = find_build(&state, &app, id)?;
     if let Some(blob) = row.settings.build_log {
         let lines = stored_log(&api, blob.digest, query.tail).await?;
-        return Ok(ndjson(stream::iter(lines).map(move |line| log_line(&name, line))));
+        return Ok(ndjson(filter, stream::iter(lines).map(move |line| log_line(&name, line))));
     }
     if let Some(host) = &row.host {
         let log = api.logs.open(request(query, host.clone(), LogSource::Build(id))).await?;
-        return Ok(ndjson(until_stopped(&api, &caller, log.flat_map(move |chunk| lines(&name, chunk)))));
+        return Ok(ndjson(filter, until_stopped(&api, &caller, log.flat_map(move |chunk| lines(&name, chunk)))));
     }
     if !query.follow {
-        return Ok(ndjson(stream::empty()));
+        return Ok(ndjson(filter, stream::empty()));
     }
     // The build has not started: respond now, and send lines once it has.
     let pending = api.clone();
@@ -66,7 +77,7 @@ pub(crate) async fn build(
             Err(error) => stream::iter([note(&name, error.to_string())]).right_stream().right_stream(),
         }
     });
-    Ok(ndjson(until_stopped(&api, &caller, lines.flatten())))
+    Ok(ndjson(filter, until_stopped(&api, &caller, lines.flatten())))
 }
 
 /// The log of a build that has ended, as its agent has stored it.
@@ -103,13 +114,15 @@ pub(crate) async fn servo(
     Context(api): Context<Api>,
     caller: Caller,
     Path((app, servo)): Path<(AppName, String)>,
-    Query(query): Query<LogQuery>,
+    Query(query): Query<OutputQuery>,
+    Query(filter): Query<LogFilter>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Response> {
+    check(&filter, query.follow)?;
     let servo = find_servo(&state, &app, parse_id(&servo)?)?;
     let log = api.logs.open(request(query, servo.host.clone(), LogSource::Servo(servo.id))).await?;
     let name = source_name(servo);
-    Ok(ndjson(until_stopped(&api, &caller, log.flat_map(move |chunk| lines(&name, chunk)))))
+    Ok(ndjson(filter, until_stopped(&api, &caller, log.flat_map(move |chunk| lines(&name, chunk)))))
 }
 
 /// The output of all servos of an app; with `follow`, also of those that start later.
@@ -118,24 +131,27 @@ pub(crate) async fn app(
     caller: Caller,
     Path(app): Path<AppName>,
     Query(query): Query<LogQuery>,
+    Query(filter): Query<LogFilter>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Response> {
+    check(&filter, query.follow)?;
     find_app(&state, &app)?;
     let (sender, receiver) = mpsc::channel(BUFFER);
-    let reading = read_all(api.clone(), app, query, state, sender.clone());
+    let reading = read_all(api.clone(), app, query, filter.since, state, sender.clone());
     tokio::spawn(async move {
         tokio::select! {
             () = reading => {}
             () = sender.closed() => {}
         }
     });
-    Ok(ndjson(until_stopped(&api, &caller, ReceiverStream::new(receiver))))
+    Ok(ndjson(filter, until_stopped(&api, &caller, ReceiverStream::new(receiver))))
 }
 
 async fn read_all(
     api: Api,
     app: AppName,
     query: LogQuery,
+    since: Option<u64>,
     mut state: std::sync::Arc<State>,
     sender: mpsc::Sender<LogLine>,
 ) {
@@ -145,10 +161,10 @@ async fn read_all(
         }
     }
     if query.past {
-        read_kept(&api, &app, &state, query, &sender).await;
+        read_kept(&api, &app, &state, since, &sender).await;
     }
     let (mut feed, mut read) = (api.feed.clone(), BTreeSet::new());
-    let mut query = query;
+    let mut query = OutputQuery { follow: query.follow, tail: query.tail };
     let mut readers = tokio::task::JoinSet::new();
     loop {
         let there: BTreeSet<ServoId> = state.servos_of(&app).map(|servo| servo.id).collect();
@@ -173,8 +189,8 @@ async fn read_all(
 }
 
 /// The output of servos that are gone, from all hosts.
-async fn read_kept(api: &Api, app: &AppName, state: &State, query: LogQuery, sender: &mpsc::Sender<LogLine>) {
-    let since = Timestamp(query.since.unwrap_or_default());
+async fn read_kept(api: &Api, app: &AppName, state: &State, since: Option<u64>, sender: &mpsc::Sender<LogLine>) {
+    let since = Timestamp(since.unwrap_or_default());
     let hosts = state.hosts().filter(|host| host.state == HostState::Up).map(|host| host.name.clone());
     join_all(hosts.map(async |host| {
         // What an unreachable host has kept is missing, as its running servos are.
@@ -199,7 +215,7 @@ fn failed_deployment(state: &State, app: &AppName) -> Vec<LogLine> {
     lines
 }
 
-async fn read_one(api: Api, servo: Servo, query: LogQuery, sender: mpsc::Sender<LogLine>) {
+async fn read_one(api: Api, servo: Servo, query: OutputQuery, sender: mpsc::Sender<LogLine>) {
     let name = source_name(&servo);
     let opened = api.logs.open(request(query, servo.host.clone(), LogSource::Servo(servo.id))).await;
     let mut log = match opened {
@@ -211,8 +227,7 @@ async fn read_one(api: Api, servo: Servo, query: LogQuery, sender: mpsc::Sender<
         }
     };
     while let Some(chunk) = log.next().await {
-        let is_wanted = |line: &LogLine| query.since.is_none_or(|since| line.at.is_none_or(|at| at >= since));
-        for line in chunk_lines(&name, chunk).into_iter().filter(is_wanted) {
+        for line in chunk_lines(&name, chunk) {
             if sender.send(line).await.is_err() {
                 return;
             }
@@ -244,8 +259,8 @@ fn until_stopped<S: Stream>(api: &Api, caller: &Caller, lines: S) -> impl Stream
     lines.take_until(api.shutdown.clone().cancelled_owned()).take_until(Box::pin(api.until_revoked(caller)))
 }
 
-fn ndjson(lines: impl Stream<Item = LogLine> + Send + 'static) -> Response {
-    let encoded = lines.map(|line| {
+fn ndjson(filter: LogFilter, lines: impl Stream<Item = LogLine> + Send + 'static) -> Response {
+    let encoded = lines.filter(move |line| ready(filter.matches(line))).map(|line| {
         let mut bytes = serde_json::to_vec(&line)?;
         bytes.push(b'\n');
         Ok::<_, serde_json::Error>(Bytes::from(bytes))

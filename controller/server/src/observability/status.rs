@@ -20,7 +20,7 @@ use crate::peers::{connected_all, requests_all};
 use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::error::ApiResult;
-use crate::rest::extract::Snapshot;
+use crate::rest::extract::{Json, Snapshot};
 use crate::rest::large_response::json_on_worker;
 use crate::sessions::requests::merge;
 
@@ -33,7 +33,7 @@ pub(crate) async fn show(
 ) -> ApiResult<Response> {
     let reports = if caller.can_read_all() { gather(&api, &state).await } else { MachineReports::default() };
     // On a blocking thread, because it looks at every servo.
-    json_on_worker(move || summary(&api, &times, &caller, &state, &reports)).await
+    json_on_worker(move || Json(summary(&api, &times, &caller, &state, &reports))).await
 }
 
 /// All problems, for alerts and metrics.

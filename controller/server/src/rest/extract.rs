@@ -15,7 +15,7 @@ use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use pontoon_api::ErrorCode;
-use pontoon_api::query::ConsistencyQuery;
+use pontoon_api::query::{Consistency, ConsistencyQuery, Parameters};
 use pontoon_core::State;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -137,11 +137,11 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T>
     }
 }
 
-/// Parameters in the query.
+/// Parameters in the query. `T` must be in the endpoint's row; `router/tests.rs` checks that.
 #[derive(Debug)]
 pub(crate) struct Query<T>(pub(crate) T);
 
-impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
+impl<T: Parameters, S: Send + Sync> FromRequestParts<S> for Query<T> {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> ApiResult<Self> {
@@ -165,20 +165,34 @@ where
         let Query(ConsistencyQuery { at_index, consistency }) = Query::from_request_parts(parts, shared).await?;
         let api = Api::from_ref(shared);
         // At least what was committed when this controller started.
-        let mut index = at_index.max(api.consensus.recovered_at());
-        match consistency.as_deref() {
-            None | Some("stale") => {}
-            Some("linearizable") => index = index.max(api.consensus.reads().index().await?),
-            Some(other) => {
-                let message = format!("consistency {other:?} is not known: use stale or linearizable");
-                return Err(ApiError::invalid(message));
-            }
+        let mut index = at_index.unwrap_or_default().max(api.consensus.recovered_at());
+        if consistency == Some(Consistency::Linearizable) {
+            index = index.max(api.consensus.reads().index().await?);
         }
         let state = state_at(&api.feed, index).await?;
         if let Some(read_index) = parts.extensions.get::<ReadIndex>() {
             read_index.note(state.index());
         }
         Ok(Self(state))
+    }
+}
+
+/// Waits as [`Snapshot`] does, but only if the request asks for it. For handlers that do not read the state, and so also
+/// work on a controller that has not recovered it yet.
+pub(crate) struct CaughtUp;
+
+impl<S: Send + Sync> FromRequestParts<S> for CaughtUp
+where
+    Api: FromRef<S>,
+{
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, shared: &S) -> ApiResult<Self> {
+        let Query(ConsistencyQuery { at_index, consistency }) = Query::from_request_parts(parts, shared).await?;
+        if at_index.is_some() || consistency == Some(Consistency::Linearizable) {
+            Snapshot::from_request_parts(parts, shared).await?;
+        }
+        Ok(Self)
     }
 }
 

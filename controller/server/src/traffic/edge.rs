@@ -19,6 +19,7 @@ use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Query, Snapshot};
+use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::find_app;
 
 /// Number of tries for a change of settings that conflicts with others.
@@ -28,8 +29,9 @@ pub(crate) async fn domains(
     Context(api): Context<Api>,
     caller: Caller,
     Query(query): Query<AppQuery>,
+    paging: Paging<Domain>,
     Snapshot(state): Snapshot,
-) -> ApiResult<Json<Vec<Domain>>> {
+) -> ApiResult<Paged<Domain>> {
     let is_selected = caller.selector(&query, &state)?;
     let certificates: BTreeMap<_, _> = by_host(&api, &state).into_iter().collect();
     let shown = state.edge().domains().filter(|row| is_selected(&row.app)).filter_map(|row| {
@@ -40,7 +42,7 @@ pub(crate) async fn domains(
             certificate: certificates.get(row.domain.host())?.clone(),
         })
     });
-    Ok(Json(shown.collect()))
+    Ok(paging.page(shown))
 }
 
 pub(crate) async fn add_domain(
@@ -157,14 +159,18 @@ fn merge(now: &model::Traffic, changes: &ChangeTraffic) -> ApiResult<model::Traf
     Ok(traffic)
 }
 
-pub(crate) async fn certificates(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<Vec<Certificate>> {
+pub(crate) async fn certificates(
+    Context(api): Context<Api>,
+    paging: Paging<Certificate>,
+    Snapshot(state): Snapshot,
+) -> Paged<Certificate> {
     let hosts: BTreeMap<_, _> = by_host(&api, &state).into_iter().collect();
     let all = state.edge().certificates().map(|row| {
         let ordered = (row.origin == CertificateOrigin::Ordered).then(|| hosts.get(row.names.first()?)).flatten();
         let (next, error) = ordered.map(|host| (host.next, host.error.clone())).unwrap_or_default();
         Certificate { next, error, ..to_response(row) }
     });
-    Json(all.collect())
+    paging.page(all)
 }
 
 pub(crate) async fn put_certificate(

@@ -12,18 +12,20 @@ use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Query, Snapshot, state_at};
+use crate::rest::paging::{Paged, Paging};
 
 pub(crate) async fn list(
     Context(api): Context<Api>,
     caller: Caller,
     Query(query): Query<AppQuery>,
+    paging: Paging<Port>,
     Snapshot(state): Snapshot,
-) -> ApiResult<Json<Vec<Port>>> {
+) -> ApiResult<Paged<Port>> {
     let is_selected = caller.selector(&query, &state)?;
     let mut ports: Vec<Port> =
         state.edge().ports().filter(|row| is_selected(&row.app)).map(|row| to_response(&api, &state, row)).collect();
     ports.sort_by_key(|row| row.port);
-    Ok(Json(ports))
+    Ok(paging.page(ports))
 }
 
 pub(crate) async fn add(

@@ -13,8 +13,8 @@ use axum::Extension;
 use axum::extract::{FromRef, FromRequestParts, Request};
 use axum::response::Response;
 use http::request::Parts;
+use pontoon_api::query::GitServiceQuery;
 use pontoon_model::{App, AppName};
-use serde::Deserialize;
 use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio::sync::OwnedSemaphorePermit;
@@ -24,7 +24,7 @@ pub use repositories::{Repositories, remove_unused};
 
 use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
-use crate::rest::extract::{Path, Query};
+use crate::rest::extract::{CaughtUp, Path, Query};
 use crate::rest::params::find_app;
 use crate::rest::{Api, Rest, auth, serve};
 use backend::Running;
@@ -52,12 +52,6 @@ where
     }
 }
 
-/// What git wants to do with a repository.
-#[derive(Deserialize)]
-pub(crate) struct Service {
-    service: Option<String>,
-}
-
 /// `APP.git`, or just `APP`.
 fn app_of(name: &str) -> ApiResult<AppName> {
     let name = name.strip_suffix(".git").unwrap_or(name);
@@ -69,7 +63,8 @@ pub(crate) async fn references(
     git: Git,
     caller: Caller,
     Path(name): Path<String>,
-    Query(Service { service }): Query<Service>,
+    Query(GitServiceQuery { service }): Query<GitServiceQuery>,
+    _: CaughtUp,
     request: Request,
 ) -> ApiResult<Response> {
     if service.as_deref() != Some("git-receive-pack") {

@@ -8,6 +8,7 @@ use data_encoding::BASE64;
 use http::StatusCode;
 use http_body_util::{BodyExt, Limited};
 use pontoon_api::ErrorCode;
+use pontoon_api::query::PullQuery;
 use pontoon_kit::program;
 use pontoon_model::AppName;
 use serde::Deserialize;
@@ -32,12 +33,6 @@ const DEPLOY_TIMEOUT: Duration = Duration::from_secs(2 * 60 * 60);
 const PASSWORD: &str = "GIT_TOKEN";
 /// Bitbucket wants this user name with a token; others take any.
 const USER: &str = "x-token-auth";
-
-#[derive(Debug, Deserialize)]
-pub(crate) struct Wanted {
-    /// Deployed instead of `main` or `master`.
-    branch: Option<String>,
-}
 
 /// What GitHub, GitLab, Gitea, Forgejo and Bitbucket send after a push, as far as it is needed.
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
@@ -113,7 +108,7 @@ pub(crate) async fn pull(
     git: Git,
     Context(downloads): Context<Downloads>,
     Path(name): Path<String>,
-    Query(Wanted { branch }): Query<Wanted>,
+    Query(PullQuery { branch }): Query<PullQuery>,
     request: Request,
 ) -> ApiResult<(StatusCode, String)> {
     let app = app_of(&name)?;

@@ -16,7 +16,7 @@ use crate::audit::ChangeRequest;
 use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
-use crate::rest::extract::{Query, state_at};
+use crate::rest::extract::{CaughtUp, Query, state_at};
 use crate::rest::index_header::INDEX_HEADER;
 
 /// How long a client may read nothing.
@@ -27,6 +27,7 @@ pub(crate) async fn make(
     caller: Caller,
     Query(query): Query<BackupQuery>,
     uri: Uri,
+    _: CaughtUp,
 ) -> ApiResult<Response> {
     let permit = api.limits.backups.clone().try_acquire_owned();
     let permit = permit.map_err(|_| {

@@ -14,6 +14,7 @@ use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Snapshot, state_at};
+use crate::rest::paging::{Paged, Paging};
 use crate::sealing::WithToken;
 
 /// For the test of a new target. Shorter than the 15 s after which the CLI takes the controller for dead.
@@ -100,9 +101,12 @@ pub(crate) async fn make(Context(api): Context<Api>, key: Key) -> ApiResult<Appl
 /// The backups that are there, oldest first.
 pub(crate) async fn stored(
     Context(api): Context<Api>,
+    paging: Paging<StoredBackup>,
     Snapshot(state): Snapshot,
-) -> ApiResult<Json<Vec<StoredBackup>>> {
-    let (Some(row), Some(founding)) = (state.backups(), state.trust().founding()) else { return Ok(Json(Vec::new())) };
+) -> ApiResult<Paged<StoredBackup>> {
+    let (Some(row), Some(founding)) = (state.backups(), state.trust().founding()) else {
+        return Ok(paging.page(Vec::new()));
+    };
     let target = Target::of(&row.target, &api.sealing)?.map_err(ApiError::conflict)?;
-    target.list(Some(&founding.cluster)).await.map(Json).map_err(ApiError::conflict)
+    target.list(Some(&founding.cluster)).await.map(|all| paging.page(all)).map_err(ApiError::conflict)
 }

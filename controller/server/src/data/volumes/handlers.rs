@@ -15,11 +15,16 @@ use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
+use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::find_app;
 use crate::sessions::usage::volume_size;
 
-pub(crate) async fn list(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<Vec<Volume>> {
-    Json(all(&api, &state).await)
+pub(crate) async fn list(
+    Context(api): Context<Api>,
+    paging: Paging<Volume>,
+    Snapshot(state): Snapshot,
+) -> Paged<Volume> {
+    paging.page(all(&api, &state).await)
 }
 
 /// The volumes of all apps.
@@ -61,11 +66,15 @@ fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData {
     AppData { app: app.clone(), volumes, snapshots, leftovers, task, ended }
 }
 
-pub(crate) async fn list_data(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<Vec<AppData>> {
+pub(crate) async fn list_data(
+    Context(api): Context<Api>,
+    paging: Paging<AppData>,
+    Snapshot(state): Snapshot,
+) -> Paged<AppData> {
     let volumes = all(&api, &state).await;
     let apps: BTreeSet<&AppName> =
         volumes.iter().map(|volume| &volume.app).chain(state.copies().map(|row| &row.app)).collect();
-    Json(apps.into_iter().map(|app| data(&state, app, &volumes)).collect())
+    paging.page(apps.into_iter().map(|app| data(&state, app, &volumes)))
 }
 
 pub(crate) async fn show(

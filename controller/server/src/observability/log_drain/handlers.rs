@@ -11,11 +11,16 @@ use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
+use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::check_name;
 use crate::sealing::WithToken;
 
-pub(crate) async fn list(Context(api): Context<Api>, Snapshot(state): Snapshot) -> ApiResult<Json<Vec<LogDrain>>> {
-    let Some(row) = state.log_drains() else { return Ok(Json(Vec::new())) };
+pub(crate) async fn list(
+    Context(api): Context<Api>,
+    paging: Paging<LogDrain>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Paged<LogDrain>> {
+    let Some(row) = state.log_drains() else { return Ok(paging.page(Vec::new())) };
     let to_response = |(name, drain): (&String, &model::LogDrain)| {
         Ok(LogDrain {
             name: name.clone(),
@@ -27,7 +32,7 @@ pub(crate) async fn list(Context(api): Context<Api>, Snapshot(state): Snapshot) 
             error: drain.trouble.as_ref().map(|trouble| trouble.error.clone()),
         })
     };
-    Ok(Json(row.drains.iter().map(to_response).collect::<ApiResult<_>>()?))
+    Ok(paging.page(row.drains.iter().map(to_response).collect::<ApiResult<Vec<_>>>()?))
 }
 
 pub(crate) async fn put(

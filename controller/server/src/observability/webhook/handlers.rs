@@ -14,13 +14,18 @@ use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
+use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::check_name;
 
 /// A test must end before the CLI stops waiting, after 15 s.
 const TEST_TIMEOUT: Duration = Duration::from_secs(12);
 
-pub(crate) async fn list(Context(api): Context<Api>, Snapshot(state): Snapshot) -> ApiResult<Json<Vec<Webhook>>> {
-    let Some(row) = state.webhooks() else { return Ok(Json(Vec::new())) };
+pub(crate) async fn list(
+    Context(api): Context<Api>,
+    paging: Paging<Webhook>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Paged<Webhook>> {
+    let Some(row) = state.webhooks() else { return Ok(paging.page(Vec::new())) };
     let to_response = |(name, hook): (&String, &model::Webhook)| {
         let waits = |notice: &&Notice| notice.id > hook.upto && hook.wants(&notice.event, notice.app.as_ref());
         Ok(Webhook {
@@ -32,7 +37,7 @@ pub(crate) async fn list(Context(api): Context<Api>, Snapshot(state): Snapshot) 
             error: hook.trouble.as_ref().map(|trouble| trouble.error.clone()),
         })
     };
-    Ok(Json(row.hooks.iter().map(to_response).collect::<ApiResult<_>>()?))
+    Ok(paging.page(row.hooks.iter().map(to_response).collect::<ApiResult<Vec<_>>>()?))
 }
 
 pub(crate) async fn put(

@@ -16,18 +16,19 @@ use tokio_util::io::ReaderStream;
 use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
-use crate::rest::extract::{Json, Key, Path, Query, Snapshot};
+use crate::rest::extract::{CaughtUp, Json, Key, Path, Query, Snapshot};
+use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::check_name;
 use crate::sealing::WithToken;
 
-pub(crate) async fn list(Snapshot(state): Snapshot) -> Json<Vec<Pool>> {
+pub(crate) async fn list(paging: Paging<Pool>, Snapshot(state): Snapshot) -> Paged<Pool> {
     let to_response = |row: &Arc<PoolRow>| {
         let PoolRow { name, settings, machines, trouble, unreachable, events } = PoolRow::clone(row);
         let PoolSettings { template, min, max, account, dry_run, .. } = settings;
         let (error, events) = (unreachable.or(trouble.map(|trouble| trouble.error)), events.into());
         Pool { name, template, min, max, account, dry_run, machines, error, events }
     };
-    Json(state.pools().map(to_response).collect())
+    paging.page(state.pools().map(to_response))
 }
 
 pub(crate) async fn put(
@@ -87,7 +88,7 @@ pub(crate) async fn remove(
 }
 
 /// This program itself, for a new machine.
-pub(crate) async fn program(Query(ProgramQuery { machine }): Query<ProgramQuery>) -> ApiResult<Response> {
+pub(crate) async fn program(Query(ProgramQuery { machine }): Query<ProgramQuery>, _: CaughtUp) -> ApiResult<Response> {
     if machine != std::env::consts::ARCH {
         return Err(ApiError::not_found(format!(
             "this controller has the program for {} only; machines of pools need the same architecture",

@@ -1,0 +1,49 @@
+//! The key of each kind of item.
+
+use pontoon_model::{
+    AppName, BalancerName, BuildId, DeploymentId, Digest, HostName, ReleaseNumber, ServoId, StoredBackup, TokenId,
+};
+
+use super::Listed;
+use crate::client::Escaped;
+use crate::*;
+
+macro_rules! keys {
+    ($($item:ty: $key:ty = $of:expr $(, newest_first: $newest_first:literal)?;)*) => {$(
+        impl Listed for $item {
+            type Key = $key;
+            $(const NEWEST_FIRST: bool = $newest_first;)?
+
+            fn key(&self) -> $key {
+                let of: fn(&Self) -> $key = $of;
+                of(self)
+            }
+        }
+    )*};
+}
+
+keys! {
+    App: AppName = |app| app.name.clone();
+    Servo: ServoId = |servo| servo.id;
+    Build: BuildId = |build| build.id, newest_first: true;
+    Deployment: DeploymentId = |deployment| deployment.id, newest_first: true;
+    Release: ReleaseNumber = |release| release.number, newest_first: true;
+    // The path of a domain may be any text.
+    edge::Domain: String = |row| Escaped(&row.domain).to_string();
+    edge::Certificate: Digest = |certificate| certificate.fingerprint;
+    ports::Port: u16 = |row| row.port;
+    Route: String = |route| route.host.clone();
+    volumes::Volume: String = |volume| format!("{}/{}", volume.app, volume.name);
+    volumes::AppData: AppName = |data| data.app.clone();
+    services::Service: AppName = |service| service.name.clone();
+    // The name contains the time.
+    StoredBackup: String = |backup| backup.name.clone();
+    pools::Pool: String = |pool| pool.name.clone();
+    Host: HostName = |host| host.name.clone();
+    Balancer: BalancerName = |balancer| balancer.name.clone();
+    log_drains::LogDrain: String = |drain| drain.name.clone();
+    webhooks::Webhook: String = |webhook| webhook.name.clone();
+    Token: TokenId = |token| token.id;
+    trust::JoinToken: String = |token| token.id.clone();
+    trust::Machine: String = |machine| format!("{}/{}", machine.role, machine.name);
+}
