@@ -1,4 +1,4 @@
-//! Calls of the REST API on behalf of a visitor.
+//! The dashboard's transport for calls of the REST API: straight to the router, with the visitor's token.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -8,15 +8,14 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::{FromRequestParts, Request};
 use axum::response::{IntoResponse, Response};
-use form_urlencoded::byte_serialize;
 use futures_util::StreamExt as _;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
-use http::{Extensions, HeaderValue, Method, StatusCode};
+use http::{Extensions, HeaderValue, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::upgrade::OnUpgrade;
-use pontoon_api::LogLine;
-use serde::Serialize;
+use pontoon_api::media::{Lines, WebSocket};
+use pontoon_api::{Call, LogLine, Source, client};
 use serde::de::DeserializeOwned;
 use tokio_util::codec::{FramedRead, LinesCodec, LinesCodecError};
 use tokio_util::io::StreamReader;
@@ -59,19 +58,28 @@ impl Api {
         Self { origin, token }
     }
 
-    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Answer<T> {
-        read(&self.call(Method::GET, path, None, Body::empty()).await?)
+    pub(crate) async fn send<T: DeserializeOwned>(&self, call: Call<T>) -> Answer<T> {
+        self.send_once(call, None).await
     }
 
-    /// The newest `most` lines of a log that are `wanted`, in the order of their times.
-    pub(crate) async fn log(&self, path: &str, most: usize, wanted: impl Fn(&LogLine) -> bool) -> Answer<Log> {
-        let body = self.open(Method::GET, path, None, Body::empty()).await?;
+    /// Sends the change of a form. If the form is sent twice, its `key` has the change applied once.
+    pub(crate) async fn send_once<T: DeserializeOwned>(&self, call: Call<T>, key: Option<&str>) -> Answer<T> {
+        read(self.open(call.into_request(), key, None).await?).await
+    }
+
+    pub(crate) async fn upload(&self, call: Call<Source>, archive: Body) -> Answer<Source> {
+        read(self.open(call.into_request(), None, Some(archive)).await?).await
+    }
+
+    /// The newest `most` lines of a log, in the order of their times.
+    pub(crate) async fn log(&self, call: Call<Lines<LogLine>>, most: usize) -> Answer<Log> {
+        let body = self.open(call.into_request(), None, None).await?;
         let reader = StreamReader::new(body.map_err(io::Error::other).into_data_stream());
         let mut lines = FramedRead::new(reader, LinesCodec::new_with_max_length(MAX_ANSWER));
         let (mut newest, mut found, mut at) = (BTreeMap::new(), 0, 0);
         let reading = async {
             while let Some(line) = lines.next().await {
-                let Some(line) = serde_json::from_str::<LogLine>(&line?).ok().filter(&wanted) else { continue };
+                let Ok(line) = serde_json::from_str::<LogLine>(&line?) else { continue };
                 // A line without a time stays behind the one before it.
                 (at, found) = (line.at.unwrap_or(at), found + 1);
                 newest.insert((at, found), line);
@@ -85,24 +93,12 @@ impl Api {
         Ok(Log { lines: newest.into_values().collect(), found, is_complete })
     }
 
-    /// A change. If a form is sent twice, `key` has it applied once.
-    pub(crate) async fn change<T: DeserializeOwned>(
-        &self,
-        method: Method,
-        path: &str,
-        key: Option<&str>,
-        body: &impl Serialize,
-    ) -> Answer<T> {
-        let body = serde_json::to_vec(body).map_err(Failure::internal)?;
-        read(&self.call(method, path, key, body.into()).await?)
-    }
-
-    /// Connects a visitor's WebSocket to that of the API at `path`.
-    pub(crate) async fn connect(&self, path: &str, request: Request<Body>) -> Answer<Response> {
+    /// Connects a visitor's WebSocket to that of the API.
+    pub(crate) async fn connect(&self, call: Call<WebSocket>, request: Request<Body>) -> Answer<Response> {
         let (mut parts, body) = request.into_parts();
         let token = HeaderValue::try_from(format!("Bearer {}", self.token)).map_err(Failure::internal)?;
         parts.headers.insert(AUTHORIZATION, token);
-        parts.uri = path.parse().map_err(Failure::internal)?;
+        parts.uri = call.request().target().parse().map_err(Failure::internal)?;
         // Everything else belongs to the page's own address.
         let upgrade = parts.extensions.remove::<OnUpgrade>();
         parts.extensions = Extensions::new();
@@ -113,19 +109,18 @@ impl Api {
         Ok((self.origin.rest)(request, self.origin.from).await)
     }
 
-    pub(crate) async fn call(&self, method: Method, path: &str, key: Option<&str>, body: Body) -> Answer<Vec<u8>> {
-        collect(self.open(method, path, key, body).await?).await
-    }
-
     /// The body of a successful answer.
-    async fn open(&self, method: Method, path: &str, key: Option<&str>, body: Body) -> Answer<Body> {
-        let mut request =
-            Request::builder().method(method).uri(path).header(AUTHORIZATION, format!("Bearer {}", self.token));
-        request = request.header(CONTENT_TYPE, "application/json");
+    async fn open(&self, call: client::Request, key: Option<&str>, upload: Option<Body>) -> Answer<Body> {
+        let mut request = Request::builder().method(call.method()).uri(call.target());
+        request = request.header(AUTHORIZATION, format!("Bearer {}", self.token));
         if let Some(key) = key {
             request = request.header("idempotency-key", key);
         }
-        let request = request.body(body).map_err(Failure::internal)?;
+        let request = match call.body() {
+            Some(json) => request.header(CONTENT_TYPE, "application/json").body(json.to_vec().into()),
+            None => request.body(upload.unwrap_or_default()),
+        };
+        let request = request.map_err(Failure::internal)?;
         let answer = (self.origin.rest)(request, self.origin.from).await;
         let status = answer.status();
         if status.is_success() {
@@ -141,13 +136,8 @@ async fn collect(body: Body) -> Answer<Vec<u8>> {
     Ok(Limited::new(body, MAX_ANSWER).collect().await.map_err(Failure::internal)?.to_bytes().into())
 }
 
-fn read<T: DeserializeOwned>(body: &[u8]) -> Answer<T> {
-    serde_json::from_slice(body).map_err(Failure::internal)
-}
-
-/// A part of a path or query, percent-encoded.
-pub(crate) fn encoded(part: impl Display) -> String {
-    byte_serialize(part.to_string().as_bytes()).collect::<String>().replace('+', "%20")
+async fn read<T: DeserializeOwned>(body: Body) -> Answer<T> {
+    serde_json::from_slice(&collect(body).await?).map_err(Failure::internal)
 }
 
 impl Failure {

@@ -1,17 +1,16 @@
 //! Signing in: a session is an API token in a cookie that scripts cannot read and other sites cannot send.
 
 use axum::Extension;
-use axum::body::Body;
 use axum::extract::{Form, Query};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use http::header::{COOKIE, ORIGIN, SET_COOKIE};
 use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode};
 use maud::html;
-use pontoon_api::{CreateToken, CreatedToken, Token};
+use pontoon_api::{CreateToken, Token, call};
 use serde::Deserialize;
 
-use crate::api::{Answer, Api, Failure, encoded};
+use crate::api::{Answer, Api, Failure};
 use crate::{Origin, layout};
 
 const NAME: &str = "pontoon_session";
@@ -129,27 +128,27 @@ async fn check(origin: Origin, token: &str) -> Answer<String> {
     if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-') {
         return Err(Failure { status: StatusCode::UNAUTHORIZED, message: String::new() });
     }
-    Api::new(origin, token.to_owned()).get::<Token>("/v1/token").await.map(|_| token.to_owned())
+    Api::new(origin, token.to_owned()).send(call::show_own_token()).await.map(|_| token.to_owned())
 }
 
 /// A link's token is good for one session: it makes the token for that, and is revoked.
 async fn exchange(origin: Origin, link: &str) -> Answer<String> {
     let link = Api::new(origin.clone(), check(origin.clone(), link).await?);
-    let own: Token = link.get("/v1/token").await?;
+    let own = link.send(call::show_own_token()).await?;
     let session = CreateToken { name: Some(TOKEN_NAME.into()), scopes: own.scopes.clone(), ttl_seconds: Some(LIFE) };
-    let session: CreatedToken = link.change(Method::POST, "/v1/tokens", None, &session).await?;
+    let session = link.send(call::create_token(&session)).await?;
     revoke(&link, &own).await?;
     Ok(session.token)
 }
 
 async fn revoke(api: &Api, token: &Token) -> Answer<()> {
-    api.call(Method::DELETE, &format!("/v1/tokens/{}", encoded(token.id)), None, Body::empty()).await.map(drop)
+    api.send(call::revoke_token(token.id)).await.map(drop)
 }
 
 /// Also revokes a token that was made for this session, so that a copy of the cookie is worthless.
 pub(crate) async fn end(Extension(origin): Extension<Origin>, headers: HeaderMap) -> Response {
     if let Some(api) = token_of(&headers).map(|token| Api::new(origin, token))
-        && let Ok(own) = api.get::<Token>("/v1/token").await
+        && let Ok(own) = api.send(call::show_own_token()).await
         && own.name == TOKEN_NAME
         && own.expires_at.is_some_and(|at| at <= own.created_at + LIFE * 1000)
     {

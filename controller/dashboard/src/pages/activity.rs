@@ -1,14 +1,15 @@
 //! Who changed what.
 
 use maud::{Markup, html};
-use pontoon_api::{Audit, AuditRecord};
+use pontoon_api::query::AuditQuery;
+use pontoon_api::{AuditRecord, call};
 
 use crate::api::{Answer, Api};
 use crate::layout::{self, State, state};
 use crate::text::time;
 
 pub(crate) async fn show(api: Api) -> Answer<Markup> {
-    let audit: Audit = api.get("/v1/audit?limit=200").await?;
+    let audit = api.send(call::show_audit(&AuditQuery { limit: Some(200), ..AuditQuery::default() })).await?;
     Ok(layout::page(
         "Activity",
         "/activity",

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use axum::extract::{Form, Path};
 use axum::response::Redirect;
-use http::{HeaderMap, Method};
+use http::HeaderMap;
 use maud::{Markup, html};
 use pontoon_api::autoscale::Autoscale;
 use pontoon_api::history::{AppPoint, History};
+use pontoon_api::query::HistoryQuery;
 use pontoon_api::requests::AppRequests;
 use pontoon_api::usage::Usage;
-use pontoon_api::{App, AppScale, Servo, SetScale};
+use pontoon_api::{App, AppScale, Servo, SetScale, call};
 use pontoon_model::{AppName, CpuMillis, MemoryBytes, ProcessName};
 use serde::Deserialize;
 
@@ -22,16 +23,13 @@ use crate::text::{message, millis, time};
 use crate::{charts, session};
 
 pub(crate) async fn show(api: Api, Path(name): Path<AppName>, headers: HeaderMap) -> Answer<Markup> {
-    let base = format!("/v1/apps/{name}");
-    let [servos, requests, history, log] =
-        ["servos", "requests", "history?points=120", "logs?tail=15"].map(|path| format!("{base}/{path}"));
     let (app, servos, usage, requests, history, lines, latest) = tokio::join!(
-        api.get::<App>(&base),
-        api.get::<Vec<Servo>>(&servos),
-        api.get::<Usage>("/v1/usage"),
-        api.get::<AppRequests>(&requests),
-        api.get::<History<AppPoint>>(&history),
-        api.log(&log, 15, |_| true),
+        api.send(call::show_app(&name)),
+        api.send(call::list_servos(&name)),
+        api.send(call::show_usage()),
+        api.send(call::show_requests(&name)),
+        api.send(call::app_history(&name, &HistoryQuery { points: Some(120), ..HistoryQuery::default() })),
+        logs::newest(&api, &name, 15),
         deployments::latest(&api, &name),
     );
     let (app, servos) = (app?, servos?);
@@ -39,7 +37,7 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>, headers: HeaderMap
     // The answer takes weeks of history to compute, and no update shows it.
     let autoscale = match session::is_update(&headers) {
         true => Autoscale::default(),
-        false => api.get(&format!("{base}/autoscale")).await.unwrap_or_default(),
+        false => api.send(call::show_autoscale(&name)).await.unwrap_or_default(),
     };
     Ok(layout::app_page(
         &name,
@@ -209,7 +207,7 @@ pub(crate) async fn scale(api: Api, Path(name): Path<AppName>, Form(form): Form<
         form.count.trim().parse().map_err(|_| Failure::invalid("The number of servos is a whole number, as in 2."))?;
     let memory: MemoryBytes = form.memory.parse().map_err(Failure::invalid)?;
     let cpu: CpuMillis = form.cpu.parse().map_err(Failure::of)?;
-    let app: App = api.get(&format!("/v1/apps/{name}")).await?;
+    let app = api.send(call::show_app(&name)).await?;
     // A form that is sent twice finds its own values.
     let is_other =
         |now: &&AppScale| described(now) != form.seen && (now.count, now.memory, now.cpu) != (count, memory, cpu);
@@ -218,11 +216,9 @@ pub(crate) async fn scale(api: Api, Path(name): Path<AppName>, Form(form): Form<
     }
     let body =
         SetScale { process: Some(process), count: Some(count), sites: None, memory: Some(memory), cpu: Some(cpu) };
-    let path = format!("/v1/apps/{name}/scale");
-    then_watch(api.change(Method::PUT, &path, form.key.as_deref(), &body).await, &name, &format!("/apps/{name}"))
+    then_watch(api.send_once(call::set_scale(&name, &body), form.key.as_deref()).await, &name, &format!("/apps/{name}"))
 }
 
 pub(crate) async fn restart(api: Api, Path(name): Path<AppName>, Form(Once { key }): Form<Once>) -> Answer<Redirect> {
-    let path = format!("/v1/apps/{name}/restart");
-    then_watch(api.change(Method::POST, &path, key.as_deref(), &()).await, &name, &format!("/apps/{name}"))
+    then_watch(api.send_once(call::restart(&name), key.as_deref()).await, &name, &format!("/apps/{name}"))
 }

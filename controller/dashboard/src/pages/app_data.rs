@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::extract::Path;
 use maud::{Markup, html};
-use pontoon_api::Host;
+use pontoon_api::call;
 use pontoon_api::volumes::AppData;
 use pontoon_model::{AppName, Link, MemoryBytes};
 
@@ -16,10 +16,10 @@ use crate::layout::{self, State, state};
 use crate::text::time;
 
 pub(crate) async fn show(api: Api, Path(name): Path<AppName>) -> Answer<Markup> {
-    let data: AppData = api.get(&format!("/v1/apps/{name}/data")).await?;
+    let data = api.send(call::show_data(&name)).await?;
     // A destroyed app has no links, and a token for single apps may not read the hosts.
-    let links: BTreeMap<String, Link> = api.get(&format!("/v1/apps/{name}/links")).await.unwrap_or_default();
-    let mut hosts: Vec<Host> = api.get("/v1/hosts").await.unwrap_or_default();
+    let links = api.send(call::list_links(&name)).await.unwrap_or_default();
+    let mut hosts = api.send(call::list_hosts()).await.unwrap_or_default();
     hosts.retain(|host| host.state == "up" && data.volumes.first().is_some_and(|volume| volume.host != host.name));
     let service = services::section(&api, &name).await?;
     let latest = deployments::latest(&api, &name).await;

@@ -3,13 +3,12 @@
 use axum::body::Body;
 use axum::extract::{Form, Path, Query, Request};
 use axum::response::Redirect;
-use http::Method;
 use maud::{Markup, html};
+use pontoon_api::query::UploadQuery;
 use pontoon_api::side_release::SetSideRelease;
-use pontoon_api::{App, Build, CreateApp, Source, StartBuild};
+use pontoon_api::{App, CreateApp, StartBuild, call};
 use pontoon_model::AppName;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use crate::api::{Answer, Api, Failure};
 use crate::{layout, upload};
@@ -40,7 +39,7 @@ pub(crate) struct New {
 pub(crate) async fn create(api: Api, Form(form): Form<New>) -> Answer<Redirect> {
     let name: AppName = form.name.trim().parse().map_err(Failure::of)?;
     let body = CreateApp { name: name.clone() };
-    api.change::<IgnoredAny>(Method::POST, "/v1/apps", form.key.as_deref(), &body).await?;
+    api.send_once(call::create_app(&body), form.key.as_deref()).await?;
     Ok(Redirect::to(&format!("/apps/{name}")))
 }
 
@@ -85,12 +84,11 @@ pub(crate) async fn deploy(
     request: Request<Body>,
 ) -> Answer<Redirect> {
     // Nothing is written to the disk for a cookie that is not valid.
-    api.get::<IgnoredAny>(&format!("/v1/apps/{name}")).await?;
+    api.send(call::show_app(&name)).await?;
     let archive = upload::receive(request).await?;
-    let source = api.call(Method::POST, &format!("/v1/apps/{name}/source"), None, archive).await?;
-    let source: Source = serde_json::from_slice(&source).map_err(Failure::internal)?;
+    let source = api.upload(call::upload_source(&name, &UploadQuery::default()), archive).await?;
     let beside = preview.then(SetSideRelease::default);
     let body = StartBuild { source: source.digest, beside, version: None, canary: None, preview: None };
-    let build: Build = api.change(Method::POST, &format!("/v1/apps/{name}/builds"), None, &body).await?;
+    let build = api.send(call::start_build(&name, &body)).await?;
     Ok(Redirect::to(&format!("/apps/{name}/builds/{}", build.id.0)))
 }

@@ -2,12 +2,12 @@
 
 use axum::extract::Path;
 use maud::{Markup, html};
-use pontoon_api::side_release::SideRelease;
-use pontoon_api::{Build, Deployment};
+use pontoon_api::query::OutputQuery;
+use pontoon_api::{Build, call};
 use pontoon_model::AppName;
 
 use super::{deployments, logs};
-use crate::api::{Answer, Api, encoded};
+use crate::api::{Answer, Api, Failure};
 use crate::layout::{self, State, state};
 use crate::text::message;
 
@@ -15,14 +15,14 @@ use crate::text::message;
 const SHOWN: usize = 5_000;
 
 pub(crate) async fn show(api: Api, Path((name, build)): Path<(AppName, String)>) -> Answer<Markup> {
-    let path = format!("/v1/apps/{name}/builds/{}", encoded(&build));
-    let build: Build = api.get(&path).await?;
-    let log = api.log(&format!("{path}/log"), SHOWN, |_| true).await;
+    let id = build.parse().map_err(Failure::of)?;
+    let build = api.send(call::show_build(&name, id)).await?;
+    let log = api.log(call::build_log(&name, id, &OutputQuery::default()), SHOWN).await;
     let deployment = match build.deployment {
-        Some(id) => api.get::<Deployment>(&format!("/v1/apps/{name}/deployments/{}", id.0)).await.ok(),
+        Some(id) => api.send(call::show_deployment(&name, id)).await.ok(),
         None => None,
     };
-    let beside: Vec<SideRelease> = api.get(&format!("/v1/apps/{name}/beside")).await?;
+    let beside = api.send(call::list_beside(&name)).await?;
     let preview = beside.iter().find(|one| one.release == build.release && one.state == "serving");
     let is_over = build.state == "failed" || preview.is_some();
     let content = html! {

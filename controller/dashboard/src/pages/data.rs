@@ -1,8 +1,9 @@
 //! The services and volumes of all apps.
 
 use maud::{Markup, html};
+use pontoon_api::call;
 use pontoon_api::services::{Kind, Service};
-use pontoon_api::volumes::{AppData, Volume};
+use pontoon_api::volumes::Volume;
 use pontoon_model::{AppName, Timestamp};
 
 use crate::api::{Answer, Api};
@@ -10,7 +11,7 @@ use crate::layout::{self, State, state};
 use crate::text::time;
 
 pub(crate) async fn show(api: Api) -> Answer<Markup> {
-    let (services, all) = tokio::join!(api.get::<Vec<Service>>("/v1/services"), api.get::<Vec<AppData>>("/v1/data"));
+    let (services, all) = tokio::join!(api.send(call::list_services()), api.send(call::list_data()));
     let services = services?;
     let content = html! {
         h1 { "Data" }

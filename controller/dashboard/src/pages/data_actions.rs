@@ -2,8 +2,9 @@
 
 use axum::extract::{Form, Path, Query};
 use axum::response::Redirect;
-use http::Method;
 use maud::{Markup, html};
+use pontoon_api::call;
+use pontoon_api::client::Escaped;
 use pontoon_api::services::ChangeLinks;
 use pontoon_api::volumes::Prune;
 use pontoon_model::{AppName, VolumeAction};
@@ -11,7 +12,7 @@ use serde::Deserialize;
 
 use super::data::page_of;
 use super::then_watch;
-use crate::api::{Answer, Api, Failure, encoded};
+use crate::api::{Answer, Api, Failure};
 use crate::layout;
 
 #[derive(Clone, Copy, Deserialize)]
@@ -39,7 +40,7 @@ pub(crate) struct Subject {
 /// A link to the page that asks.
 pub(super) fn offer(app: &AppName, action: &str, item: &str, text: &str) -> Markup {
     html! {
-        a id={ (action) "-" (app) "-" (item) } href={ (page_of(app)) "/" (action) "?item=" (encoded(item)) } {
+        a id={ (action) "-" (app) "-" (item) } href={ (page_of(app)) "/" (action) "?item=" (Escaped(&item)) } {
             (text) @if !item.is_empty() { span.hidden { " " (item) } }
         }
     }
@@ -85,20 +86,17 @@ pub(crate) async fn act(
     Path((app, action)): Path<(AppName, Action)>,
     Form(Subject { key, item }): Form<Subject>,
 ) -> Answer<Redirect> {
-    let task = |action: VolumeAction| (Method::POST, "data/task".to_owned(), serde_json::json!(action));
-    let (method, path, body) = match action {
+    let task = |action: VolumeAction| call::start_volume_task(&app, &action);
+    let change = match action {
         Action::Snapshot => task(VolumeAction::Snapshot),
         Action::Restore => task(VolumeAction::Restore { snapshot: item.parse().map_err(Failure::of)?, to: None }),
         Action::Move => task(VolumeAction::Move { to: Some(item.parse().map_err(Failure::of)?) }),
         Action::Failover => task(VolumeAction::Failover { lossless: false }),
         Action::Destroy => task(VolumeAction::Destroy),
-        Action::Cancel => (Method::DELETE, "data/task".into(), serde_json::Value::Null),
-        Action::Remove => (Method::DELETE, format!("volumes/{}", encoded(item)), serde_json::Value::Null),
-        Action::Prune => (Method::POST, "data/prune".into(), serde_json::json!(Prune::default())),
-        Action::Detach => {
-            (Method::PATCH, "links".into(), serde_json::json!(ChangeLinks { unset: vec![item], ..Default::default() }))
-        }
+        Action::Cancel => call::cancel_volume_task(&app),
+        Action::Remove => call::remove_volume(&app, &item),
+        Action::Prune => call::prune_volumes(&app, &Prune::default()),
+        Action::Detach => call::change_links(&app, &ChangeLinks { unset: vec![item], ..ChangeLinks::default() }),
     };
-    let changed = api.change(method, &format!("/v1/apps/{app}/{path}"), key.as_deref(), &body).await;
-    then_watch(changed, &app, &page_of(&app))
+    then_watch(api.send_once(change, key.as_deref()).await, &app, &page_of(&app))
 }

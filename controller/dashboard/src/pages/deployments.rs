@@ -2,19 +2,21 @@
 
 use axum::extract::Path;
 use maud::{Markup, html};
-use pontoon_api::{Build, Deployment};
+use pontoon_api::list::ListQuery;
+use pontoon_api::query::AppQuery;
+use pontoon_api::{Build, Deployment, call};
 use pontoon_model::AppName;
 
-use crate::api::{Answer, Api, encoded};
+use crate::api::{Answer, Api, Failure};
 use crate::layout::{self, State, state};
 use crate::text::message;
 
 pub(crate) async fn show(api: Api, Path((name, id)): Path<(AppName, String)>) -> Answer<Markup> {
-    let path = format!("/v1/apps/{name}/deployments/{}", encoded(&id));
-    let deployment: Deployment = match api.get(&path).await {
+    let id = id.parse().map_err(Failure::of)?;
+    let deployment = match api.send(call::show_deployment(&name, id)).await {
         // This controller may not have applied the change that has started it yet.
         Err(failure) if failure.status == http::StatusCode::NOT_FOUND => {
-            api.get(&format!("{path}?consistency=linearizable")).await?
+            api.send(call::show_deployment(&name, id).linearizable()).await?
         }
         answer => answer?,
     };
@@ -78,8 +80,10 @@ pub(super) fn last_lines(lines: &[String]) -> Markup {
 
 /// The app's newest build or deployment, if it is in progress or has failed.
 pub(super) async fn latest(api: &Api, name: &AppName) -> Markup {
-    let (builds, deployments) = (format!("/v1/builds?app={name}"), format!("/v1/apps/{name}/deployments"));
-    let (builds, deployments) = tokio::join!(api.get::<Vec<Build>>(&builds), api.get::<Vec<Deployment>>(&deployments));
+    let (builds, deployments) = tokio::join!(
+        api.send(call::list_builds(&AppQuery::of(name)).page(&ListQuery::first(1))),
+        api.send(call::list_deployments(name).page(&ListQuery::first(1))),
+    );
     // A destroyed app still has a page for its data.
     let (builds, deployments) = (builds.unwrap_or_default(), deployments.unwrap_or_default());
     let is_newest = |build: &&Build| deployments.first().is_none_or(|row| row.id.0 < build.id.0);

@@ -2,16 +2,16 @@
 
 use axum::extract::{Form, Path, Query};
 use axum::response::Redirect;
-use http::Method;
 use maud::{Markup, html};
-use pontoon_api::dns::DnsCheck;
+use pontoon_api::call;
+use pontoon_api::client::Escaped;
 use pontoon_api::edge::{AddDomain, CertificateState, Domain, PutCertificate};
+use pontoon_api::query::{AppQuery, DomainQuery};
 use pontoon_model::AppName;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use super::then;
-use crate::api::{Answer, Api, encoded};
+use crate::api::{Answer, Api};
 use crate::layout::{self, State, state};
 use crate::text::time;
 
@@ -22,11 +22,11 @@ pub(crate) struct Check {
 }
 
 pub(crate) async fn show(api: Api, Path(name): Path<AppName>, Query(Check { dns }): Query<Check>) -> Answer<Markup> {
-    let checked: Option<DnsCheck> = match &dns {
-        Some(host) => Some(api.get(&format!("/v1/dns/{}", encoded(host))).await?),
+    let checked = match &dns {
+        Some(host) => Some(api.send(call::check_dns(host)).await?),
         None => None,
     };
-    let domains: Vec<Domain> = api.get(&format!("/v1/domains?app={name}")).await?;
+    let domains = api.send(call::list_domains(&AppQuery::of(&name))).await?;
     Ok(layout::app_page(
         &name,
         "/domains",
@@ -44,7 +44,7 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>, Query(Check { dns 
                                     th scope="row" { (domain.domain) }
                                     td { (certificate(domain)) }
                                     td {
-                                        a href={ "?dns=" (encoded(domain.domain.split('/').next().unwrap_or_default())) } { "Check DNS" span.hidden { " of " (domain.domain) } } " "
+                                        a href={ "?dns=" (Escaped(&domain.domain.split('/').next().unwrap_or_default())) } { "Check DNS" span.hidden { " of " (domain.domain) } } " "
                                         form.inline method="post" action={ "/apps/" (name) "/domains/remove" } {
                                             (layout::once())
                                             input type="hidden" name="domain" value=(domain.domain);
@@ -106,19 +106,12 @@ pub(crate) struct Named {
 
 pub(crate) async fn add(api: Api, Path(name): Path<AppName>, Form(form): Form<Named>) -> Answer<Redirect> {
     let body = AddDomain { domain: form.domain.trim().to_owned() };
-    let path = format!("/v1/apps/{name}/domains");
-    then(
-        api.change::<IgnoredAny>(Method::POST, &path, form.key.as_deref(), &body).await,
-        &format!("/apps/{name}/domains"),
-    )
+    then(api.send_once(call::add_domain(&name, &body), form.key.as_deref()).await, &format!("/apps/{name}/domains"))
 }
 
 pub(crate) async fn remove(api: Api, Path(name): Path<AppName>, Form(form): Form<Named>) -> Answer<Redirect> {
-    let path = format!("/v1/apps/{name}/domains?domain={}", encoded(&form.domain));
-    then(
-        api.change::<IgnoredAny>(Method::DELETE, &path, form.key.as_deref(), &()).await,
-        &format!("/apps/{name}/domains"),
-    )
+    let remove = call::remove_domain(&name, &DomainQuery { domain: form.domain });
+    then(api.send_once(remove, form.key.as_deref()).await, &format!("/apps/{name}/domains"))
 }
 
 #[derive(Deserialize)]
@@ -134,6 +127,6 @@ pub(crate) async fn upload_certificate(
     Form(form): Form<Pasted>,
 ) -> Answer<Redirect> {
     let body = PutCertificate { chain: form.chain, key: form.private };
-    let changed = api.change::<IgnoredAny>(Method::POST, "/v1/certificates", form.key.as_deref(), &body).await;
+    let changed = api.send_once(call::put_certificate(&body), form.key.as_deref()).await;
     then(changed, &format!("/apps/{name}/domains"))
 }

@@ -2,21 +2,18 @@
 
 use axum::extract::{Form, Path};
 use axum::response::Redirect;
-use http::Method;
 use maud::{Markup, html};
-use pontoon_api::trust::{CreateJoinToken, JoinToken};
-use pontoon_api::usage::Usage;
-use pontoon_api::{Controller, Host};
+use pontoon_api::call;
+use pontoon_api::trust::CreateJoinToken;
 use pontoon_model::{HostName, MachineRole};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use super::{Once, overview, then};
 use crate::api::{Answer, Api, Failure};
 use crate::layout;
 
 pub(crate) async fn show(api: Api) -> Answer<Markup> {
-    let (hosts, usage) = tokio::join!(api.get::<Vec<Host>>("/v1/hosts"), api.get::<Usage>("/v1/usage"));
+    let (hosts, usage) = tokio::join!(api.send(call::list_hosts()), api.send(call::show_usage()));
     let hosts = hosts?;
     Ok(layout::page(
         "Hosts",
@@ -78,9 +75,9 @@ pub(crate) async fn join(api: Api, Form(form): Form<Join>) -> Answer<Markup> {
     };
     let site = form.site.trim().parse().map_err(Failure::of)?;
     let body = CreateJoinToken { role, site: Some(site), ttl_s: None, uses: None };
-    let controllers: Vec<Controller> = api.get("/v1/controllers").await?;
+    let controllers = api.send(call::list_controllers()).await?;
     let address = controllers.iter().find(|row| row.reachable).map(|row| row.grpc.clone()).unwrap_or_default();
-    let made: JoinToken = api.change(Method::POST, "/v1/join-tokens", form.key.as_deref(), &body).await?;
+    let made = api.send_once(call::create_join_token(&body), form.key.as_deref()).await?;
     let token = made.token.unwrap_or_default();
     let (role, site) = (&form.role, form.site.trim());
     Ok(layout::page(
@@ -96,11 +93,9 @@ pub(crate) async fn join(api: Api, Form(form): Form<Join>) -> Answer<Markup> {
 }
 
 pub(crate) async fn drain(api: Api, Path(host): Path<HostName>, Form(Once { key }): Form<Once>) -> Answer<Redirect> {
-    let path = format!("/v1/hosts/{host}/drain");
-    then(api.change::<IgnoredAny>(Method::POST, &path, key.as_deref(), &()).await, "/hosts")
+    then(api.send_once(call::drain_host(&host), key.as_deref()).await, "/hosts")
 }
 
 pub(crate) async fn undrain(api: Api, Path(host): Path<HostName>, Form(Once { key }): Form<Once>) -> Answer<Redirect> {
-    let path = format!("/v1/hosts/{host}/drain");
-    then(api.change::<IgnoredAny>(Method::DELETE, &path, key.as_deref(), &()).await, "/hosts")
+    then(api.send_once(call::undrain_host(&host), key.as_deref()).await, "/hosts")
 }

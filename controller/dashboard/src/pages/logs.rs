@@ -2,7 +2,9 @@
 
 use axum::extract::{Path, Query};
 use maud::{Markup, html};
-use pontoon_api::LogLine;
+use pontoon_api::call;
+use pontoon_api::log_filter::LogFilter;
+use pontoon_api::query::LogQuery;
 use pontoon_kit::clock::{rfc3339, unix_millis};
 use pontoon_model::AppName;
 use serde::Deserialize;
@@ -30,20 +32,21 @@ impl Search {
     fn hours(&self) -> u64 {
         self.hours.unwrap_or(24)
     }
+
+    fn filter(&self) -> LogFilter {
+        let filled = |field: &str| Some(field.trim().to_owned()).filter(|text| !text.is_empty());
+        let since = unix_millis().saturating_sub(self.hours().saturating_mul(3_600_000));
+        LogFilter { since: Some(since), until: None, text: filled(&self.text), servo: filled(&self.servo) }
+    }
 }
 
 pub(crate) async fn show(api: Api, Path(name): Path<AppName>, Query(search): Query<Search>) -> Answer<Markup> {
     let output = if search.is_empty() {
-        let log = api.log(&format!("/v1/apps/{name}/logs?tail={SHOWN}"), SHOWN, |_| true).await?;
+        let log = newest(&api, &name, SHOWN).await?;
         layout::live("lines", 3, lines(&log))
     } else {
-        let since = unix_millis().saturating_sub(search.hours().saturating_mul(3_600_000));
-        let (text, servo) = (search.text.trim().to_lowercase(), search.servo.trim());
-        // Sources are called `web.s12`.
-        let is_of_servo =
-            |source: &str| servo.is_empty() || source == servo || source.split('.').any(|part| part == servo);
-        let wanted = |line: &LogLine| is_of_servo(&line.source) && line.text.to_lowercase().contains(&text);
-        let log = api.log(&format!("/v1/apps/{name}/logs?past=true&since={since}"), SHOWN, wanted).await?;
+        let all = LogQuery { past: true, ..LogQuery::default() };
+        let log = api.log(call::app_logs(&name, &all).filter(&search.filter()), SHOWN).await?;
         html! {
             p {
                 "Lines found: " (log.found) @if log.found > SHOWN { ", of which these are the newest " (SHOWN) } ". "
@@ -53,6 +56,12 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>, Query(search): Que
         }
     };
     Ok(layout::app_page(&name, "/logs", html! { (form(&search)) (output) }))
+}
+
+/// The newest lines of an app's running servos.
+pub(super) async fn newest(api: &Api, app: &AppName, count: usize) -> Answer<Log> {
+    let query = LogQuery { tail: u32::try_from(count).ok(), ..LogQuery::default() };
+    api.log(call::app_logs(app, &query), count).await
 }
 
 fn form(search: &Search) -> Markup {

@@ -4,8 +4,9 @@ use std::collections::HashMap;
 
 use maud::{Markup, html};
 use pontoon_api::problems::Severity;
+use pontoon_api::query::AuditQuery;
 use pontoon_api::usage::{HostUsage, Usage};
-use pontoon_api::{App, Audit, Host, Status};
+use pontoon_api::{App, Host, Status, call};
 use pontoon_model::ProcessName;
 
 use super::activity;
@@ -13,17 +14,17 @@ use crate::api::{Answer, Api};
 use crate::layout::{self, State, state};
 use crate::text::{message, time};
 
-const CHANGES: u32 = 8;
+const CHANGES: usize = 8;
 
 pub(crate) async fn show(api: Api) -> Answer<Markup> {
-    let changes = format!("/v1/audit?limit={CHANGES}");
+    let changes = AuditQuery { limit: Some(CHANGES), ..AuditQuery::default() };
     let (status, apps, hosts, usage, audit) = tokio::join!(
-        api.get::<Status>("/v1/status"),
-        api.get::<Vec<App>>("/v1/apps"),
+        api.send(call::show_status()),
+        api.send(call::list_apps()),
         // A token for single apps may not read these.
-        api.get::<Vec<Host>>("/v1/hosts"),
-        api.get::<Usage>("/v1/usage"),
-        api.get::<Audit>(&changes),
+        api.send(call::list_hosts()),
+        api.send(call::show_usage()),
+        api.send(call::show_audit(&changes)),
     );
     let (status, apps) = (status?, apps?);
     Ok(layout::page(

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use pontoon_api::call;
 use serde_json::Value;
 
 use crate::api::{Answer, Api};
@@ -11,7 +12,7 @@ use crate::layout;
 const TYPES: &str = "#/components/schemas/";
 
 pub(crate) async fn show(api: Api) -> Answer<Markup> {
-    let document: Value = api.get("/v1/openapi.json").await?;
+    let document = api.send(call::show_open_api()).await?;
     let mut groups: BTreeMap<&str, Vec<(&str, &str, &Value)>> = BTreeMap::new();
     for (path, methods) in members(&document["paths"]) {
         for (method, operation) in members(methods) {
@@ -25,7 +26,7 @@ pub(crate) async fn show(api: Api) -> Answer<Markup> {
             h1 { "API" }
             p {
                 "Every request needs the header " code { "Authorization: Bearer TOKEN" } ", with one of your " a href="/tokens" { "tokens" } ". "
-                code { "GET /v1/openapi.json" } " describes the same for programs."
+                code { (call::show_open_api().request()) } " describes the same for programs."
             }
             @for (group, operations) in &groups {
                 section aria-labelledby={ "group-" (group) } {
@@ -65,11 +66,12 @@ fn endpoint(path: &str, method: &str, operation: &Value) -> Markup {
 }
 
 fn content(part: &Value) -> Markup {
+    // Bytes are the last resort: they also stand beside media types that generators do not know.
+    let first = members(&part["content"]).min_by_key(|(media, _)| *media == "application/octet-stream");
     html! {
-        @for (media, content) in members(&part["content"]) {
+        @if let Some((media, content)) = first {
             code { (media) } @if content["schema"].as_object().is_some_and(|schema| !schema.is_empty()) { ": " (kind(&content["schema"])) }
-        }
-        @if part["content"].is_null() { "a WebSocket" }
+        } @else { "a WebSocket" }
     }
 }
 

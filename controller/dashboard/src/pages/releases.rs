@@ -2,25 +2,26 @@
 
 use axum::extract::{Form, Path};
 use axum::response::Redirect;
-use http::Method;
 use maud::{Markup, html};
+use pontoon_api::list::ListQuery;
+use pontoon_api::query::AppQuery;
 use pontoon_api::side_release::{Promote, SideRelease};
-use pontoon_api::{Build, Release, Rollback};
+use pontoon_api::{Build, Release, Rollback, call};
 use pontoon_model::{AppName, ReleaseNumber};
-use serde::de::IgnoredAny;
 
 use super::{Once, builds, then, then_watch};
 use crate::api::{Answer, Api};
 use crate::layout::{self, State, state};
 use crate::text::{message, time};
 
+/// How many of the newest builds are shown.
+const BUILDS: u32 = 20;
+
 pub(crate) async fn show(api: Api, Path(name): Path<AppName>) -> Answer<Markup> {
-    let [releases, beside] = ["releases", "beside"].map(|path| format!("/v1/apps/{name}/{path}"));
-    let builds = format!("/v1/builds?app={name}");
     let (releases, beside, builds) = tokio::join!(
-        api.get::<Vec<Release>>(&releases),
-        api.get::<Vec<SideRelease>>(&beside),
-        api.get::<Vec<Build>>(&builds)
+        api.send(call::list_releases(&name)),
+        api.send(call::list_beside(&name)),
+        api.send(call::list_builds(&AppQuery::of(&name)).page(&ListQuery::first(BUILDS))),
     );
     let (releases, beside, builds) = (releases?, beside?, builds?);
     Ok(layout::app_page(
@@ -104,7 +105,7 @@ fn builds_table(name: &AppName, builds: &[Build]) -> Markup {
                 caption { "Builds" }
                 thead { tr { th scope="col" { "Build" } th scope="col" { "Begun" } th scope="col" { "State" } th scope="col" { "Release" } } }
                 tbody {
-                    @for build in builds.iter().take(20) {
+                    @for build in builds {
                         tr {
                             th scope="row" { a #{ "build-" (build.id.0) } href={ "/apps/" (name) "/builds/" (build.id.0) } { (build.id) } }
                             td { (time(build.created_at)) }
@@ -122,8 +123,8 @@ type Chosen = Path<(AppName, ReleaseNumber)>;
 
 pub(crate) async fn roll_back(api: Api, Path((name, to)): Chosen, Form(Once { key }): Form<Once>) -> Answer<Redirect> {
     let body = Rollback { to: Some(to), keep_env: false };
-    let path = format!("/v1/apps/{name}/rollback");
-    then_watch(api.change(Method::POST, &path, key.as_deref(), &body).await, &name, &format!("/apps/{name}/releases"))
+    let changed = api.send_once(call::rollback(&name, &body), key.as_deref()).await;
+    then_watch(changed, &name, &format!("/apps/{name}/releases"))
 }
 
 pub(crate) async fn promote(
@@ -131,12 +132,10 @@ pub(crate) async fn promote(
     Path((name, release)): Chosen,
     Form(Once { key }): Form<Once>,
 ) -> Answer<Redirect> {
-    let path = format!("/v1/apps/{name}/beside/{}/promote", release.0);
-    let changed = api.change(Method::POST, &path, key.as_deref(), &Promote::default()).await;
+    let changed = api.send_once(call::promote_beside(&name, release, &Promote::default()), key.as_deref()).await;
     then_watch(changed, &name, &format!("/apps/{name}/releases"))
 }
 
 pub(crate) async fn stop(api: Api, Path((name, release)): Chosen, Form(Once { key }): Form<Once>) -> Answer<Redirect> {
-    let path = format!("/v1/apps/{name}/beside/{}", release.0);
-    then(api.change::<IgnoredAny>(Method::DELETE, &path, key.as_deref(), &()).await, &format!("/apps/{name}/releases"))
+    then(api.send_once(call::stop_beside(&name, release), key.as_deref()).await, &format!("/apps/{name}/releases"))
 }

@@ -2,13 +2,11 @@
 
 use axum::extract::{Form, Path};
 use axum::response::Redirect;
-use http::Method;
 use maud::{Markup, html};
-use pontoon_api::App;
+use pontoon_api::call;
 use pontoon_api::services::{ChangeLinks, CreateService, Service};
 use pontoon_model::AppName;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use super::data::{link, page_of, time_or_never};
 use super::data_actions::offer;
@@ -18,9 +16,9 @@ use crate::layout::{self, State, state};
 
 /// Empty if the app is not a service.
 pub(super) async fn section(api: &Api, name: &AppName) -> Answer<Markup> {
-    let services: Vec<Service> = api.get("/v1/services").await?;
+    let services = api.send(call::list_services()).await?;
     let Some(service) = services.iter().find(|service| service.name == *name) else { return Ok(html! {}) };
-    let mut apps: Vec<App> = api.get("/v1/apps").await?;
+    let mut apps = api.send(call::list_apps()).await?;
     apps.retain(|app| {
         services.iter().all(|other| other.name != app.name) && service.attached.iter().all(|to| to.app != app.name)
     });
@@ -80,7 +78,7 @@ pub(crate) async fn add_standby(api: Api, Path(primary): Path<AppName>) -> Answe
 }
 
 async fn send(api: &Api, service: CreateService) -> Answer<Redirect> {
-    then(api.change::<IgnoredAny>(Method::POST, "/v1/services", None, &service).await, &page_of(&service.name))
+    then(api.send(call::create_service(&service)).await, &page_of(&service.name))
 }
 
 #[derive(Deserialize)]
@@ -94,6 +92,6 @@ pub(crate) struct Attach {
 
 pub(crate) async fn attach(api: Api, Path(service): Path<AppName>, Form(form): Form<Attach>) -> Answer<Redirect> {
     let body = ChangeLinks { replace: form.replace, ..ChangeLinks::attach(&service, form.variable.trim().to_owned()) };
-    let path = format!("/v1/apps/{}/links", form.app);
-    then_watch(api.change(Method::PATCH, &path, form.key.as_deref(), &body).await, &form.app, &page_of(&service))
+    let changed = api.send_once(call::change_links(&form.app, &body), form.key.as_deref()).await;
+    then_watch(changed, &form.app, &page_of(&service))
 }

@@ -6,15 +6,15 @@ use axum::response::Response;
 use http::HeaderValue;
 use http::header::CONTENT_SECURITY_POLICY;
 use maud::{Markup, html};
-use pontoon_api::Servo;
+use pontoon_api::{Servo, call};
 use pontoon_model::AppName;
 
-use crate::api::{Answer, Api, Failure, encoded};
+use crate::api::{Answer, Api, Failure};
 use crate::guard::POLICY;
 use crate::{assets, layout};
 
 pub(crate) async fn show(api: Api, Path((app, servo)): Path<(AppName, String)>) -> Answer<Response> {
-    let servo: Servo = api.get(&format!("/v1/apps/{app}/servos/{}", encoded(&servo))).await?;
+    let servo = api.send(call::show_servo(&app, servo.parse().map_err(Failure::of)?)).await?;
     let nonce = format!("{:032x}", rand::random::<u128>());
     let page = axum::response::IntoResponse::into_response(page(&app, &servo, &nonce));
     let policy = POLICY.replace("style-src 'self'", &format!("style-src 'self' 'nonce-{nonce}'"));
@@ -46,5 +46,5 @@ pub(crate) async fn connect(
     Path((app, servo)): Path<(AppName, String)>,
     request: Request<Body>,
 ) -> Answer<Response> {
-    api.connect(&format!("/v1/apps/{app}/servos/{}/terminal", encoded(servo)), request).await
+    api.connect(call::open_terminal(&app, servo.parse().map_err(Failure::of)?), request).await
 }

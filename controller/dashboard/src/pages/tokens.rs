@@ -2,20 +2,18 @@
 
 use axum::extract::{Form, Path};
 use axum::response::Redirect;
-use http::Method;
 use maud::{Markup, html};
-use pontoon_api::{CreateToken, CreatedToken, Token};
+use pontoon_api::{CreateToken, call};
 use pontoon_model::Scope;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use super::{Once, then};
-use crate::api::{Answer, Api, Failure, encoded};
+use crate::api::{Answer, Api, Failure};
 use crate::layout;
 use crate::text::time;
 
 pub(crate) async fn show(api: Api) -> Answer<Markup> {
-    let (tokens, own) = tokio::join!(api.get::<Vec<Token>>("/v1/tokens"), api.get::<Token>("/v1/token"));
+    let (tokens, own) = tokio::join!(api.send(call::list_tokens()), api.send(call::show_own_token()));
     let (tokens, own) = (tokens?, own?);
     Ok(layout::page(
         "Tokens",
@@ -75,7 +73,7 @@ pub(crate) async fn create(api: Api, Form(form): Form<New>) -> Answer<Markup> {
     };
     let ttl_seconds = days.map(|days| u64::from(days) * 86_400);
     let body = CreateToken { name: Some(form.name.trim().to_owned()), scopes: [scope].into(), ttl_seconds };
-    let made: CreatedToken = api.change(Method::POST, "/v1/tokens", form.key.as_deref(), &body).await?;
+    let made = api.send_once(call::create_token(&body), form.key.as_deref()).await?;
     Ok(layout::page(
         "New token",
         "/tokens",
@@ -89,6 +87,6 @@ pub(crate) async fn create(api: Api, Form(form): Form<New>) -> Answer<Markup> {
 }
 
 pub(crate) async fn revoke(api: Api, Path(token): Path<String>, Form(Once { key }): Form<Once>) -> Answer<Redirect> {
-    let path = format!("/v1/tokens/{}", encoded(&token));
-    then(api.change::<IgnoredAny>(Method::DELETE, &path, key.as_deref(), &()).await, "/tokens")
+    let token = token.parse().map_err(Failure::of)?;
+    then(api.send_once(call::revoke_token(token), key.as_deref()).await, "/tokens")
 }

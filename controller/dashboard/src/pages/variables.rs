@@ -1,12 +1,9 @@
 //! The environment variables of an app.
 
-use std::collections::BTreeMap;
-
 use axum::extract::{Form, Path};
 use axum::response::Redirect;
-use http::Method;
 use maud::{Markup, html};
-use pontoon_api::ChangeEnv;
+use pontoon_api::{ChangeEnv, call};
 use pontoon_model::{AppName, Digest};
 use serde::Deserialize;
 
@@ -15,7 +12,7 @@ use crate::api::{Answer, Api, Failure};
 use crate::layout;
 
 pub(crate) async fn show(api: Api, Path(name): Path<AppName>) -> Answer<Markup> {
-    let variables: BTreeMap<String, String> = api.get(&format!("/v1/apps/{name}/env")).await?;
+    let variables = api.send(call::show_env(&name)).await?;
     let action = format!("/apps/{name}/variables");
     Ok(layout::app_page(
         &name,
@@ -85,8 +82,7 @@ pub(crate) async fn change(api: Api, Path(app): Path<AppName>, Form(form): Form<
         // Browsers send line ends as CR LF.
         None => drop(change.set.insert(form.name.trim().to_owned(), form.value.replace("\r\n", "\n"))),
     }
-    let path = format!("/v1/apps/{app}/env");
-    let now: BTreeMap<String, String> = api.get(&path).await?;
+    let now = api.send(call::show_env(&app)).await?;
     let mut overwritten = now
         .iter()
         .filter(|(name, value)| change.unset.contains(name) || change.set.get(*name).is_some_and(|new| new != *value));
@@ -94,7 +90,7 @@ pub(crate) async fn change(api: Api, Path(app): Path<AppName>, Form(form): Form<
         return Err(Failure::outdated(format!("Somebody has set {name}")));
     }
     then_watch(
-        api.change(Method::PATCH, &path, form.key.as_deref(), &change).await,
+        api.send_once(call::change_env(&app, &change), form.key.as_deref()).await,
         &app,
         &format!("/apps/{app}/variables"),
     )
