@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use anyhow::anyhow;
+use pontoon_api::call;
 use pontoon_model::{AppName, ReleaseNumber, check_version_name};
 
 use crate::session::Session;
@@ -36,7 +37,7 @@ impl ReleaseRef {
             Self::Number(number) => return Ok(number),
             Self::Version(version) => version,
         };
-        let releases = session.client.releases(app).await?;
+        let releases = session.client.send(call::list_releases(app)).await?;
         let found = releases.iter().find(|release| release.version.as_ref() == Some(&version));
         found
             .map(|release| release.number)

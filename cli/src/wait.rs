@@ -4,7 +4,8 @@ use std::future::Future;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use pontoon_api::{App, Changed, Deployment, LogLine};
+use pontoon_api::query::OutputQuery;
+use pontoon_api::{App, Changed, Deployment, LogLine, call};
 use pontoon_model::{AppName, DeploymentId, ProcessName, ReleaseNumber};
 
 use crate::args::{Format, WaitArg};
@@ -31,7 +32,7 @@ pub(crate) async fn deployment(
 ) -> anyhow::Result<Deployment> {
     let (mut log, mut followed) = (Follower::default(), None);
     loop {
-        let deployment = appeared(async || client.deployment(app, id).await).await?;
+        let deployment = appeared(async || client.send(call::show_deployment(app, id)).await).await?;
         if let Some(servo) = deployment.release_servo {
             // The postdeploy command comes after the release command.
             if followed.replace(servo).is_some_and(|before| before != servo) {
@@ -44,7 +45,9 @@ pub(crate) async fn deployment(
                 Ok(())
             };
             // Not fatal: only the result counts, and the log is unavailable while its host or a controller is down.
-            if let Err(FollowError::Log(error)) = log.follow(async || client.servo_log(app, servo).await, each).await {
+            if let Err(FollowError::Log(error)) =
+                log.follow(async || client.lines(call::servo_log(app, servo, &OutputQuery::FOLLOW)).await, each).await
+            {
                 tracing::debug!(%error, "cannot read the log of a deployment's command");
             }
             tokio::time::sleep(POLL).await;
@@ -53,7 +56,7 @@ pub(crate) async fn deployment(
         match deployment.state.as_str() {
             "done" => return Ok(deployment),
             "failed" => {
-                let is_live = client.app(app).await.is_ok_and(|app| app.live.is_some());
+                let is_live = client.send(call::show_app(app)).await.is_ok_and(|app| app.live.is_some());
                 return Err(failure(&deployment, is_live, progress));
             }
             _ => progress.now(&step(&deployment)),
@@ -72,7 +75,7 @@ pub(crate) async fn watched(
     while deployment.watched {
         progress.now(&format!("{} is live; watching whether it stays up", deployment.release));
         tokio::time::sleep(POLL).await;
-        deployment = appeared(async || client.deployment(app, deployment.id).await).await?;
+        deployment = appeared(async || client.send(call::show_deployment(app, deployment.id)).await).await?;
     }
     if deployment.state == "failed" {
         last_lines(progress, &deployment.last_lines);
@@ -162,7 +165,7 @@ pub(crate) async fn live(
 ) -> anyhow::Result<()> {
     let summary = match session.format {
         Format::Json => String::new(),
-        Format::Table => live_summary(deployment.release, &session.client.app(app).await?),
+        Format::Table => live_summary(deployment.release, &session.client.send(call::show_app(app)).await?),
     };
     drop(progress);
     output::print(session.format, deployment, |_| summary)?;

@@ -1,20 +1,15 @@
-//! The REST client: sends each call to a controller that answers.
+//! The CLI's transport for calls of the REST API: sends each to a controller that answers, with retries and TLS.
 
 mod calls;
-mod data;
-mod edge;
 mod error;
 mod event_stream;
 mod known_urls;
 mod log_stream;
-mod ports;
-mod side_release;
 mod terminal;
 pub(crate) mod tls;
-mod trust;
 mod tunnel;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -22,18 +17,16 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt};
-use pontoon_api::CONTROLLERS_HEADER;
+use pontoon_api::client::Request;
+use pontoon_api::source::DOWNLOAD_TIMEOUT;
+use pontoon_api::{CONTROLLERS_HEADER, Endpoint};
 use pontoon_kit::Backoff;
-use pontoon_model::AppName;
-use reqwest::{Method, Response, StatusCode};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use reqwest::{Response, StatusCode};
 use tokio_util::io::ReaderStream;
 
 use crate::context::Context;
 use crate::output;
 
-pub use calls::AuditSpan;
 pub use error::ClientError;
 pub use event_stream::{Event, EventStream};
 use known_urls::KnownUrls;
@@ -87,59 +80,39 @@ pub struct Client {
 }
 
 /// A request that can be sent several times.
-struct Call {
-    method: Method,
-    path: String,
-    query: Vec<(&'static str, String)>,
-    body: Body,
+struct Outgoing {
+    request: Request,
+    upload: Option<Upload>,
     /// Idempotency key: the change is applied once, however often it is sent.
     key: Option<String>,
     /// The key of a WebSocket, if the connection is to become one.
     websocket: Option<String>,
-    timeout: Duration,
 }
 
-enum Body {
-    Empty,
-    Json(Vec<u8>),
-    Archive { path: std::path::PathBuf, size: u64, on_sent: OnSent },
+/// A file as the body of a request.
+struct Upload {
+    path: PathBuf,
+    size: u64,
+    on_sent: OnSent,
 }
 
-impl Call {
-    fn get(path: String) -> Self {
-        Self::new(Method::GET, path, None)
+impl Outgoing {
+    fn new(request: Request) -> Self {
+        let key = request.endpoint().takes_idempotency_key().then(|| format!("{:032x}", rand::random::<u128>()));
+        Self { request, upload: None, key, websocket: None }
     }
 
-    fn change(method: Method, path: String) -> Self {
-        Self::new(method, path, Some(format!("{:032x}", rand::random::<u128>())))
+    fn is_change(&self) -> bool {
+        self.request.method() != "GET"
     }
 
-    fn new(method: Method, path: String, key: Option<String>) -> Self {
-        let (query, timeout) = (Vec::new(), ANSWER_TIMEOUT);
-        Self { method, path, query, body: Body::Empty, key, websocket: None, timeout }
-    }
-
-    fn json<T: Serialize>(mut self, body: &T) -> Self {
-        self.body = Body::Json(serde_json::to_vec(body).expect("bodies of the API have string keys only"));
-        self
-    }
-
-    fn with(mut self, name: &'static str, value: impl ToString) -> Self {
-        self.query.push((name, value.to_string()));
-        self
-    }
-
-    /// Asks for the rows of all apps, or of one.
-    fn of_app(self, app: Option<&AppName>) -> Self {
-        match app {
-            Some(app) => self.with("app", app),
-            None => self,
-        }
-    }
-
-    /// Method and path, for error messages.
-    fn describe(&self) -> String {
-        format!("{} {}", self.method, self.path)
+    fn timeout(&self) -> Duration {
+        let transfer = match &self.upload {
+            Some(upload) => Duration::from_secs(upload.size / UPLOAD_BYTES_PER_SECOND),
+            None if self.request.endpoint() == Endpoint::DownloadSource => DOWNLOAD_TIMEOUT,
+            None => Duration::ZERO,
+        };
+        ANSWER_TIMEOUT + transfer
     }
 }
 
@@ -218,42 +191,6 @@ impl Client {
         self
     }
 
-    /// Sends `call` and reads the whole response.
-    async fn fetch<T: DeserializeOwned>(&self, call: Call) -> Result<T, ClientError> {
-        self.until_answered(async |url| {
-            let response = self.send(url, &call, true).await?;
-            let status = response.status().as_u16();
-            let index = response.headers().get(INDEX_HEADER).and_then(|index| index.to_str().ok()?.parse().ok());
-            self.require_index(index.unwrap_or(0));
-            let bytes = response.bytes().await.map_err(|error| broken(&error))?;
-            serde_json::from_slice(&bytes).map_err(|_| ClientError::Foreign {
-                url: url.to_owned(),
-                status,
-                what: call.describe(),
-                hint: "client and cluster may not have the same version",
-            })
-        })
-        .await
-    }
-
-    /// Sends `call` and streams the lines of the response.
-    async fn open<T: DeserializeOwned>(&self, call: Call) -> Result<LineStream<T>, ClientError> {
-        self.until_answered(async |url| Ok(LineStream::new(self.send(url, &call, false).await?))).await
-    }
-
-    /// Sends `call` and streams the bytes of the response; if the connection breaks, the last item is an error.
-    async fn open_bytes(&self, call: Call) -> Result<ByteStream, ClientError> {
-        self.until_answered(async |url| {
-            let bytes = self.send(url, &call, false).await?.bytes_stream();
-            Ok(Box::pin(bytes.map_err(|error| broken(&error))) as ByteStream)
-        })
-        .await
-    }
-
-    async fn open_events(&self, call: Call) -> Result<EventStream, ClientError> {
-        self.until_answered(async |url| Ok(EventStream::new(self.send(url, &call, false).await?))).await
-    }
-
     /// Tries the controllers in turn, beginning with the one that answered last: each at least once, and repeatedly
     /// within the retry window.
     async fn until_answered<T>(&self, attempt: impl AsyncFn(&str) -> Result<T, ClientError>) -> Result<T, ClientError> {
@@ -307,17 +244,15 @@ impl Client {
         unreachable!("the loop ends only by returning")
     }
 
-    async fn send(&self, url: &str, call: &Call, whole: bool) -> Result<Response, ClientError> {
-        let mut request = self
-            .http
-            .request(call.method.clone(), format!("{url}/v1/{}", call.path))
-            .bearer_auth(&self.token)
-            .header(CONTROLLERS_HEADER, "?")
-            .query(&call.query);
-        let index = self.index.load(Ordering::Relaxed);
-        if call.method == Method::GET && index > 0 {
-            request = request.query(&[("at_index", index)]);
-        }
+    /// One attempt, with one controller.
+    async fn send_to(&self, url: &str, call: &Outgoing, whole: bool) -> Result<Response, ClientError> {
+        let sent = match self.index.load(Ordering::Relaxed) {
+            index if index > 0 && !call.is_change() => call.request.clone().at_index(index),
+            _ => call.request.clone(),
+        };
+        let method = sent.method().parse().expect("the table of endpoints has only HTTP methods");
+        let request = self.http.request(method, format!("{url}{}", sent.target()));
+        let mut request = request.bearer_auth(&self.token).header(CONTROLLERS_HEADER, "?");
         if let Some(key) = &call.key {
             request = request.header("Idempotency-Key", key);
         }
@@ -328,18 +263,16 @@ impl Client {
                 .header("Sec-WebSocket-Version", "13")
                 .header("Sec-WebSocket-Key", key);
         }
-        let mut timeout = call.timeout;
-        request = match &call.body {
-            Body::Empty => request,
-            Body::Json(bytes) => request.header("Content-Type", "application/json").body(bytes.clone()),
-            Body::Archive { path, size, on_sent } => {
-                timeout += Duration::from_secs(size / UPLOAD_BYTES_PER_SECOND);
-                request
-                    .header("Content-Type", "application/gzip")
-                    .header("Content-Length", *size)
-                    .body(archive_body(path, on_sent.clone()).await?)
-            }
-        };
+        if let Some(json) = sent.body() {
+            request = request.header("Content-Type", "application/json").body(json.to_vec());
+        }
+        if let Some(Upload { path, size, on_sent }) = &call.upload {
+            request = request
+                .header("Content-Type", "application/gzip")
+                .header("Content-Length", *size)
+                .body(archive_body(path, on_sent.clone()).await?);
+        }
+        let timeout = call.timeout();
         // For a streamed response the timeout covers only the headers.
         let answer = if whole {
             request.timeout(timeout).send().await
@@ -355,7 +288,7 @@ impl Client {
             return Ok(response);
         }
         let body = response.bytes().await.map_err(|error| broken(&error))?;
-        Err(ClientError::of_answer(url, &call.describe(), status.as_u16(), &body))
+        Err(ClientError::of_answer(url, &call.request.to_string(), status.as_u16(), &body))
     }
 
     fn unreachable(&self, reason: String) -> ClientError {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::stream::SplitStream;
 use futures_util::{SinkExt, StreamExt};
-use pontoon_api::{ErrorCode, OpenTerminal};
+use pontoon_api::{ErrorCode, OpenTerminal, call};
 use pontoon_model::{AppName, ServoId};
 use pontoon_terminal::Packet;
 use reqwest::Upgraded;
@@ -16,7 +16,7 @@ use tokio_tungstenite::tungstenite::handshake::client::generate_key;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
-use super::{Call, Client, ClientError, broken};
+use super::{Client, ClientError, Outgoing, broken};
 
 /// Packets that are not sent yet.
 const QUEUE: usize = 4;
@@ -57,19 +57,18 @@ impl Client {
         opening: &OpenTerminal,
         retry_window: Option<Duration>,
     ) -> Result<TerminalSocket, ClientError> {
-        let mut call = Call::get(format!("apps/{app}/servos/{servo}/terminal"));
         let key = generate_key();
         let accepted = derive_accept_key(key.as_bytes());
-        call.websocket = Some(key);
+        let call = Outgoing { websocket: Some(key), ..Outgoing::new(call::open_terminal(app, servo).into_request()) };
         let first = serde_json::to_string(opening).expect("bodies of the API have string keys only");
         let opened = self.answered_within(retry_window.unwrap_or(self.retry_window), async |url| {
-            let response = self.send(url, &call, false).await?;
+            let response = self.send_to(url, &call, false).await?;
             let answer = response.headers().get("Sec-WebSocket-Accept");
             if answer.is_none_or(|answer| answer.as_bytes() != accepted.as_bytes()) {
                 return Err(ClientError::Foreign {
                     url: url.to_owned(),
                     status: response.status().as_u16(),
-                    what: call.describe(),
+                    what: call.request.to_string(),
                     hint: "a proxy in front of the controller may not support WebSockets",
                 });
             }

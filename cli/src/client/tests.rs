@@ -7,8 +7,8 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
-use pontoon_api::query::LogQuery;
-use pontoon_api::{ErrorCode, SetScale};
+use pontoon_api::query::{LogQuery, UploadQuery};
+use pontoon_api::{CreateApp, ErrorCode, SetScale, call};
 use pontoon_kit::tls::TlsFailure;
 use pontoon_kit::{Authority, Identity, Role};
 use pontoon_model::AppName;
@@ -97,7 +97,7 @@ async fn a_refusal_is_the_controllers_own_words_and_is_not_repeated() {
         ("internal", 500, ErrorCode::Internal),
     ] {
         let fake = serve(move |_| (status, error_body(code, "in its own words"))).await;
-        let error = client(&[fake.address]).create_app(&app()).await.unwrap_err();
+        let error = client(&[fake.address]).send(call::create_app(&CreateApp { name: app() })).await.unwrap_err();
         assert_eq!((error.code(), error.to_string().as_str()), (Some(expected), "in its own words"));
         assert_eq!(fake.received().len(), 1, "{code}");
     }
@@ -106,7 +106,7 @@ async fn a_refusal_is_the_controllers_own_words_and_is_not_repeated() {
 #[tokio::test]
 async fn every_request_carries_the_token() {
     let fake = serve(|_| (401, error_body("unauthorized", "the token is not valid"))).await;
-    let error = client(&[fake.address]).status().await.unwrap_err();
+    let error = client(&[fake.address]).send(call::show_status()).await.unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::Unauthorized));
     assert_eq!(fake.received()[0].token, "Bearer secret");
 }
@@ -115,9 +115,9 @@ async fn every_request_carries_the_token() {
 async fn the_next_controller_is_tried_when_one_does_not_answer_and_then_kept() {
     let fake = serve(|_| (200, "[]".into())).await;
     let client = client(&[unused_address().await, fake.address]);
-    client.apps().await.unwrap();
+    client.send(call::list_apps()).await.unwrap();
     assert_eq!(client.current.load(Ordering::Relaxed), 1);
-    client.apps().await.unwrap();
+    client.send(call::list_apps()).await.unwrap();
     assert_eq!(fake.received().len(), 2);
 }
 
@@ -126,9 +126,9 @@ async fn the_next_controller_is_tried_when_the_disk_of_one_is_full() {
     let full = serve(|_| (507, error_body("disk_full", "the disk of north is full"))).await;
     let other = serve(|_| (200, "[]".into())).await;
     let client = client(&[full.address, other.address]);
-    assert!(client.apps().await.unwrap().is_empty());
+    assert!(client.send(call::list_apps()).await.unwrap().is_empty());
     let alone = self::client(&[full.address]).without_retries();
-    assert_eq!(alone.apps().await.unwrap_err().to_string(), "the disk of north is full");
+    assert_eq!(alone.send(call::list_apps()).await.unwrap_err().to_string(), "the disk of north is full");
 }
 
 #[tokio::test]
@@ -137,7 +137,8 @@ async fn a_change_is_repeated_with_the_same_key_while_there_is_no_leader() {
         |number| if number < 2 { (503, error_body("unavailable", "no leader")) } else { (200, CHANGED.into()) };
     let fake = serve(answer).await;
     let client = client(&[fake.address]);
-    let changed = client.set_scale(&app(), &SetScale { count: Some(2), ..SetScale::default() }).await.unwrap();
+    let changed =
+        client.send(call::set_scale(&app(), &SetScale { count: Some(2), ..SetScale::default() })).await.unwrap();
     assert_eq!(changed.index, 42);
     let received = fake.received();
     assert_eq!(received.len(), 3);
@@ -150,9 +151,9 @@ async fn a_change_is_repeated_with_the_same_key_while_there_is_no_leader() {
 async fn reads_after_a_change_are_at_least_as_new() {
     let fake = serve(|number| if number == 1 { (200, CHANGED.into()) } else { (200, "[]".into()) }).await;
     let client = client(&[fake.address]);
-    client.apps().await.unwrap();
-    client.restart(&app()).await.unwrap();
-    client.servos(&app()).await.unwrap();
+    client.send(call::list_apps()).await.unwrap();
+    client.send(call::restart(&app())).await.unwrap();
+    client.send(call::list_servos(&app())).await.unwrap();
     let lines: Vec<_> = fake.received().into_iter().map(|one| one.line).collect();
     assert_eq!(lines, ["GET /v1/apps", "POST /v1/apps/guestbook/restart", "GET /v1/apps/guestbook/servos?at_index=42"]);
 }
@@ -162,7 +163,7 @@ async fn after_the_retries_the_error_names_every_address() {
     let (one, other) = (unused_address().await, unused_address().await);
     let mut client = client(&[one, other]);
     client.retry_window = Duration::from_millis(200);
-    let error = client.apps().await.unwrap_err().to_string();
+    let error = client.send(call::list_apps()).await.unwrap_err().to_string();
     let named = error.contains(&one.to_string()) && error.contains(&other.to_string());
     assert!(named && error.contains("refused") && error.contains("pontoon dev"), "{error}");
 }
@@ -173,7 +174,7 @@ async fn a_controllers_response_is_reported_even_if_the_others_do_not_answer() {
     for addresses in [[fake.address, unused_address().await], [unused_address().await, fake.address]] {
         let mut client = client(&addresses);
         client.retry_window = Duration::from_millis(200);
-        let error = client.restart(&app()).await.unwrap_err();
+        let error = client.send(call::restart(&app())).await.unwrap_err();
         assert_eq!(error.to_string(), "it is not known that the change was made");
     }
     // Also if that controller no longer answers.
@@ -186,7 +187,7 @@ async fn a_controllers_response_is_reported_even_if_the_others_do_not_answer() {
     client.retry_window = Duration::from_millis(200);
     let tries = std::sync::atomic::AtomicUsize::new(0);
     let ended = client.until_answered(async |url| match tries.fetch_add(1, Ordering::Relaxed) {
-        0 => client.send(url, &Call::change(Method::POST, "apps".into()), true).await.map(drop),
+        0 => client.send_to(url, &Outgoing::new(call::restart(&app()).into_request()), true).await.map(drop),
         _ => Err(client.unreachable("refused".into())),
     });
     let error = ended.await.unwrap_err();
@@ -197,7 +198,7 @@ async fn a_controllers_response_is_reported_even_if_the_others_do_not_answer() {
 async fn a_server_that_is_not_pontoon_is_recognized() {
     for (status, body) in [(200, "<html>hello</html>"), (404, "not here")] {
         let fake = serve(move |_| (status, body.to_owned())).await;
-        let error = client(&[fake.address]).apps().await.unwrap_err();
+        let error = client(&[fake.address]).send(call::list_apps()).await.unwrap_err();
         assert!(matches!(error, ClientError::Foreign { status: answered, .. } if answered == status), "{error}");
     }
 }
@@ -214,7 +215,10 @@ async fn an_upload_is_sent_whole_and_reports_its_progress() {
     let sent = Arc::new(AtomicU64::new(0));
     let counter = sent.clone();
     let on_sent: OnSent = Arc::new(move |done| counter.store(done, Ordering::Relaxed));
-    client(&[fake.address]).upload(&app(), file.path(), 200_000, on_sent).await.unwrap();
+    client(&[fake.address])
+        .upload(call::upload_source(&app(), &UploadQuery::default()), file.path(), 200_000, on_sent)
+        .await
+        .unwrap();
     assert_eq!(sent.load(Ordering::Relaxed), 200_000);
     assert!(fake.received().iter().all(|one| one.body.len() == 200_000));
 }
@@ -229,7 +233,7 @@ async fn a_log_is_read_line_by_line() {
     );
     let fake = serve(move |_| (200, lines.to_owned())).await;
     let query = LogQuery { follow: true, tail: Some(5), ..LogQuery::default() };
-    let mut log = client(&[fake.address]).logs(&app(), &query).await.unwrap();
+    let mut log = client(&[fake.address]).lines(call::app_logs(&app(), &query)).await.unwrap();
     assert_eq!(log.next().await.unwrap().unwrap().text, "one");
     assert_eq!(log.next().await.unwrap().unwrap().text, "two");
     assert!(log.next().await.is_none());
@@ -323,7 +327,7 @@ async fn each_tls_failure_has_its_own_message_and_is_not_retried() {
         (in_plain.unwrap(), "does not speak plain HTTP", "begins with https://"),
     ] {
         let started = Instant::now();
-        let error = client.apps().await.unwrap_err();
+        let error = client.send(call::list_apps()).await.unwrap_err();
         assert!(error.to_string().contains(what) && error.to_string().contains(next), "{error}");
         assert!(started.elapsed() < RETRY_WINDOW / 2, "{error}: tried for {:?}", started.elapsed());
     }
@@ -336,14 +340,14 @@ async fn after_a_tls_failure_the_other_controllers_are_tried() {
     let url = vec![format!("https://{theirs}"), format!("https://{good}")];
     Client::new(&Context { url, token: "secret".into(), ca: Some(ca.clone()), known: Vec::new() })
         .unwrap()
-        .apps()
+        .send(call::list_apps())
         .await
         .unwrap();
     // If the others do not answer within the retry window, the TLS failure is reported.
     let url = vec![format!("https://{theirs}"), format!("https://{}", unused_address().await)];
     let mut client = Client::new(&Context { url, token: "secret".into(), ca: Some(ca), known: Vec::new() }).unwrap();
     client.retry_window = Duration::from_millis(200);
-    let error = client.apps().await.unwrap_err();
+    let error = client.send(call::list_apps()).await.unwrap_err();
     assert!(matches!(error, ClientError::Tls { failure: TlsFailure::UnknownAuthority, .. }), "{error}");
 }
 
@@ -353,18 +357,18 @@ async fn a_rotated_authority_is_learnt_from_a_controller() {
     let second = first.successor().unwrap();
     let address = serve_as(&second.issue(Role::Controller, "a").unwrap()).await;
     let client = secure(address, first.certificate());
-    client.apps().await.unwrap();
+    client.send(call::list_apps()).await.unwrap();
     let learnt = client.new_ca().expect("the second");
     // A controller with a certificate of the third one is trusted by clients that know the second, or only the first.
     let third = second.successor().unwrap();
     let address = serve_as(&third.issue(Role::Controller, "a").unwrap()).await;
     let client = secure(address, &learnt);
-    client.apps().await.unwrap();
+    client.send(call::list_apps()).await.unwrap();
     assert!(client.new_ca().is_some());
     let outdated = secure(address, first.certificate());
-    outdated.apps().await.unwrap();
+    outdated.send(call::list_apps()).await.unwrap();
     assert!(outdated.new_ca().is_some(), "it follows the chain from the first to the third");
-    secure(address, Authority::create().unwrap().certificate()).apps().await.unwrap_err();
+    secure(address, Authority::create().unwrap().certificate()).send(call::list_apps()).await.unwrap_err();
     assert_eq!(secure(address, third.certificate()).new_ca(), None, "nothing to learn");
 }
 
@@ -379,9 +383,9 @@ async fn over_https_only_a_controller_of_the_cluster_gets_the_token() {
         known: Vec::new(),
     };
     // The certificate does not contain the address, but the name that all controllers have.
-    Client::new(&context(Some(&ca))).unwrap().apps().await.unwrap();
+    Client::new(&context(Some(&ca))).unwrap().send(call::list_apps()).await.unwrap();
     assert!(matches!(Client::new(&context(None)), Err(ClientError::NoAuthority)));
-    let refused = Client::new(&context(Some(&other_ca))).unwrap().apps().await.unwrap_err();
+    let refused = Client::new(&context(Some(&other_ca))).unwrap().send(call::list_apps()).await.unwrap_err();
     assert!(matches!(refused, ClientError::Tls { failure: TlsFailure::UnknownAuthority, .. }), "{refused}");
 }
 
@@ -395,7 +399,7 @@ async fn an_authority_is_fetched_by_its_fingerprint() {
     let fetched = tls::fetch_authority(&url, given).await.unwrap();
     assert_eq!(CertificateDer::from_pem_slice(fetched.as_bytes()).unwrap(), der);
     let context = Context { url: vec![url.to_string()], token: "secret".into(), ca: Some(fetched), known: Vec::new() };
-    Client::new(&context).unwrap().apps().await.unwrap();
+    Client::new(&context).unwrap().send(call::list_apps()).await.unwrap();
     let error = tls::fetch_authority(&url, "0".repeat(64).parse().unwrap()).await.unwrap_err().to_string();
     assert!(error.contains("none of the certificates"), "{error}");
     assert!(tls::parse_fingerprint("abc").unwrap_err().contains("pontoon ca status"));

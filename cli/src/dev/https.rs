@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
 use anyhow::Context as _;
+use pontoon_api::call;
 use pontoon_api::edge::PutCertificate;
 use pontoon_kit::file;
 use pontoon_model::Digest;
@@ -74,16 +75,16 @@ impl Https {
     /// Replaces the certificate if the apps' host names are no longer `names`. Returns the current ones.
     async fn update(&self, client: &Client, names: &BTreeSet<String>) -> anyhow::Result<BTreeSet<String>> {
         let below = format!(".{BASE_DOMAIN}");
-        let all = client.apps().await?.into_iter().flat_map(|app| app.domains);
+        let all = client.send(call::list_apps()).await?.into_iter().flat_map(|app| app.domains);
         let wanted: BTreeSet<String> = all.filter(|name| name.ends_with(&below)).collect();
         if wanted == *names || wanted.is_empty() {
             return Ok(wanted);
         }
-        let made = client.put_certificate(&self.issue(&wanted)?).await?;
+        let made = client.send(call::put_certificate(&self.issue(&wanted)?)).await?;
         let before = file::read_if_there(&self.current)?.and_then(|text| String::from_utf8(text).ok());
         write(&self.current, made.fingerprint.to_string().as_bytes(), 0o600)?;
         if let Some(before) = before.and_then(|text| text.parse::<Digest>().ok())
-            && let Err(error) = client.remove_certificate(&before).await
+            && let Err(error) = client.send(call::remove_certificate(&before)).await
         {
             tracing::debug!(%error, "cannot remove the previous certificate for HTTPS");
         }

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
-use pontoon_api::App;
+use pontoon_api::{App, call};
 use pontoon_kit::{CancellationToken, FolderLock, LockError, file, telemetry};
 use pontoon_model::MemoryBytes;
 
@@ -171,7 +171,7 @@ async fn serve(
 /// and deploy again.
 async fn try_deploy(session: &Session, path: &Path) -> anyhow::Result<Option<App>> {
     match deploy::run(session, deploy::DeployArgs::for_dev(path.to_owned())).await {
-        Ok(name) => Ok(Some(session.client.app(&name).await?)),
+        Ok(name) => Ok(Some(session.client.send(call::show_app(&name)).await?)),
         Err(error) if error.is::<Interrupted>() => Err(error),
         Err(error) => {
             report(&error);

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail};
-use pontoon_api::{App, Host, Status};
+use pontoon_api::{App, Host, Status, call};
 use pontoon_model::AppName;
 use tokio::net::TcpStream;
 
@@ -50,16 +50,16 @@ pub(super) async fn until_ready(files: &ClusterFiles, progress: &Progress) -> an
 
 /// The cluster if it is ready, else the name of what is missing.
 async fn check(client: &Client, files: &ClusterFiles) -> Result<Result<Cluster, String>, ClientError> {
-    let status = client.status().await?;
+    let status = client.send(call::show_status()).await?;
     if status.leader.is_none() {
         return Ok(Err("the controllers to elect a leader".into()));
     }
-    let hosts = client.hosts().await?;
+    let hosts = client.send(call::list_hosts()).await?;
     let up = |name: &String| hosts.iter().any(|host| host.name.as_str() == name && host.state == "up");
     if let Some(missing) = files.agents.iter().map(|file| &file.name).find(|name| !up(name)) {
         return Ok(Err(missing.clone()));
     }
-    let balancers = client.balancers().await?;
+    let balancers = client.send(call::list_balancers()).await?;
     let registered = |name: &String| balancers.iter().any(|one| one.name.as_str() == name);
     for (name, listen) in files.balancers.iter().map(|file| &file.name).zip(&files.listen) {
         // The registration may be from an earlier start, so check that it accepts connections.
@@ -67,7 +67,7 @@ async fn check(client: &Client, files: &ClusterFiles) -> Result<Result<Cluster, 
             return Ok(Err(name.clone()));
         }
     }
-    let apps = client.apps().await?;
+    let apps = client.send(call::list_apps()).await?;
     Ok(Ok(Cluster { status, hosts, apps, starting: Vec::new() }))
 }
 

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use pontoon_api::{Audit, AuditRecord};
+use pontoon_api::query::{AuditQuery, Order};
+use pontoon_api::{Audit, AuditRecord, call};
 use pontoon_kit::clock;
 
 use crate::args::{Format, parse_duration};
-use crate::client::AuditSpan;
 use crate::error::Usage;
 use crate::output::{self, or_none, table};
 use crate::session::Session;
@@ -38,15 +38,21 @@ pub async fn run(session: &Session, args: AuditArgs) -> anyhow::Result<()> {
         let why = "--since is later than --until; both count back from now, so --since must be the longer duration";
         return Err(Usage(why.to_owned()).into());
     }
-    let mut span = AuditSpan { since, until, limit: args.limit, oldest: false };
+    let mut span =
+        AuditQuery { since: since.unwrap_or_default(), until, limit: Some(args.limit as usize), order: Order::Newest };
     let (mut rows, mut missing) = (Vec::new(), BTreeSet::new());
     if args.all {
         // Without an upper bound, records that are written meanwhile could keep this going.
-        span = AuditSpan { until: Some(until.unwrap_or(now)), limit: Audit::MOST, oldest: true, ..span };
+        span = AuditQuery {
+            until: Some(until.unwrap_or(now)),
+            limit: Some(Audit::MOST as usize),
+            order: Order::Oldest,
+            ..span
+        };
     }
     let mut pages = Pages::default();
     loop {
-        let audit = session.client.audit(&span).await?;
+        let audit = session.client.send(call::show_audit(&span)).await?;
         missing.extend(audit.missing);
         let full = audit.records.len() == Audit::MOST as usize;
         let new = pages.new_in(audit.records);
@@ -58,7 +64,7 @@ pub async fn run(session: &Session, args: AuditArgs) -> anyhow::Result<()> {
         if !(args.all && full) {
             break;
         }
-        span.since = pages.next_since();
+        span.since = pages.next_since().unwrap_or_default();
     }
     if session.format == Format::Table {
         output::line(&list(&rows))?;

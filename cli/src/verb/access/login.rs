@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::Args;
-use pontoon_api::Token;
+use pontoon_api::{Token, call};
 use pontoon_model::{Digest, Scope};
 
 use crate::args::Format;
@@ -88,7 +88,7 @@ pub async fn run(args: LoginArgs, global: Option<&str>, format: Format) -> anyho
             "warning: the token is sent unencrypted; for https, set `rest_tls` in the controllers' configuration",
         );
     }
-    let token = client.own_token().await?;
+    let token = client.send(call::show_own_token()).await?;
     context.ca = client.new_ca().or(context.ca);
     context.known = client.known_urls();
     contexts.put(&name, context);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use pontoon_api::trust::{CreateJoinToken, JoinToken};
-use pontoon_api::{Controller, CreateToken, CreatedToken, Token};
+use pontoon_api::{Controller, CreateToken, CreatedToken, Token, call};
 use pontoon_kit::clock;
 use pontoon_model::{self as model, ApiToken, MachineRole, Scope, SiteName, TokenId};
 
@@ -105,20 +105,22 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Create(args) => create(session, args).await,
         Verb::List { join: true } => {
-            Ok(output::print(session.format, &session.client.join_tokens().await?, |all| list_join_tokens(all))?)
+            Ok(output::print(session.format, &session.client.send(call::list_join_tokens()).await?, |all| {
+                list_join_tokens(all)
+            })?)
         }
         Verb::List { join: false } => {
-            Ok(output::print(session.format, &session.client.tokens().await?, |all| list(all))?)
+            Ok(output::print(session.format, &session.client.send(call::list_tokens()).await?, |all| list(all))?)
         }
         Verb::Revoke { id } => {
             let (changed, done) = match id {
                 AnyId::Api(id) => {
                     // Ask first: once revoked, the token cannot be used to ask for its own id.
-                    let own = session.client.own_token().await?.id == id;
-                    (session.client.revoke_token(id).await?, revoked_message(id, own))
+                    let own = session.client.send(call::show_own_token()).await?.id == id;
+                    (session.client.send(call::revoke_token(id)).await?, revoked_message(id, own))
                 }
                 AnyId::Join(id) => (
-                    session.client.revoke_join_token(&id).await?,
+                    session.client.send(call::revoke_join_token(&id)).await?,
                     format!(
                         "join token {id} is revoked; machines that have joined with it stay in the cluster: `pontoon machines` lists \
                          them, `pontoon revoke ROLE NAME` removes one"
@@ -139,7 +141,7 @@ fn revoked_message(id: TokenId, own: bool) -> String {
 async fn create(session: &Session, args: CreateArgs) -> anyhow::Result<()> {
     let ttl_seconds = args.ttl.map(|ttl| ttl.as_secs());
     let request = CreateToken { name: args.name, scopes: args.scopes.into_iter().collect(), ttl_seconds };
-    let made = session.client.create_token(&request).await?;
+    let made = session.client.send(call::create_token(&request)).await?;
     if session.format == Format::Table {
         // On stderr, so that stdout has only the token.
         output::note(&describe(&made));
@@ -148,10 +150,10 @@ async fn create(session: &Session, args: CreateArgs) -> anyhow::Result<()> {
 }
 
 async fn create_join_token(session: &Session, request: &CreateJoinToken) -> anyhow::Result<()> {
-    let made = session.client.create_join_token(request).await?;
+    let made = session.client.send(call::create_join_token(request)).await?;
     if session.format == Format::Table {
         // Not fatal: the token exists already, and must be printed even without an address.
-        let controllers = session.client.controllers().await.unwrap_or_default();
+        let controllers = session.client.send(call::list_controllers()).await.unwrap_or_default();
         // If stdout is a pipe, keep the token out of stderr, which may be logged.
         let shown = made.token.as_deref().filter(|_| io::stdout().is_terminal());
         output::note(&describe_join_token(&made, best_controller(&controllers), shown));

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal};
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use pontoon_api::App;
+use pontoon_api::{App, CreateApp, call};
 use pontoon_model::{AppLimits, AppName, MemoryBytes};
 
 use crate::args::AppArg;
@@ -77,28 +77,28 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     let client = &session.client;
     match verb {
         Verb::Create { name } => {
-            let app = client.create_app(&name).await?;
+            let app = client.send(call::create_app(&CreateApp { name: name.clone() })).await?;
             output::print(session.format, &app, |app| format!("created {}", app.name))?;
             if let Some(note) = inherited_data(client, &name).await {
                 output::note(&note);
             }
         }
-        Verb::List => output::print(session.format, &client.apps().await?, |apps| list(apps))?,
-        Verb::Show(which) => output::print(session.format, &client.app(&which.name()?).await?, show)?,
+        Verb::List => output::print(session.format, &client.send(call::list_apps()).await?, |apps| list(apps))?,
+        Verb::Show(which) => output::print(session.format, &client.send(call::show_app(&which.name()?)).await?, show)?,
         Verb::Limit(args) => {
             let (name, wanted) = (args.which.name()?, AppLimits { servos: args.servos, memory: args.memory });
             if args.none || wanted != AppLimits::default() {
-                client.set_limits(&name, &wanted).await?;
+                client.send(call::set_limits(&name, &wanted)).await?;
             }
-            output::print(session.format, &client.limits(&name).await?, limits)?;
+            output::print(session.format, &client.send(call::show_limits(&name)).await?, limits)?;
         }
         Verb::Destroy { which, yes } => {
             let name = which.name()?;
             if !yes {
-                client.app(&name).await?;
+                client.send(call::show_app(&name)).await?;
                 confirm(&name)?;
             }
-            let changed = client.destroy_app(&name).await?;
+            let changed = client.send(call::destroy_app(&name)).await?;
             output::print(session.format, &changed, |_| format!("destroyed {name}"))?;
         }
     }
@@ -108,7 +108,11 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 /// A note if a new app has taken over the data of a destroyed one, which its deploy tokens can then read.
 pub(crate) async fn inherited_data(client: &Client, app: &AppName) -> Option<String> {
     // Not fatal: the app exists already.
-    let data = client.data(app).await.ok().filter(|data| !data.volumes.is_empty() || !data.snapshots.is_empty())?;
+    let data = client
+        .send(call::show_data(app))
+        .await
+        .ok()
+        .filter(|data| !data.volumes.is_empty() || !data.snapshots.is_empty())?;
     Some(format!(
         "note: {app} inherits {} and {} from a destroyed app with the same name, and anyone who can deploy it can read them. To \
          start empty, run `pontoon volume remove NAME --app {app}` and `pontoon volume prune --snapshots --app {app}`",

@@ -1,6 +1,7 @@
 //! `pontoon cron`: commands that run on a schedule.
 
 use clap::Subcommand;
+use pontoon_api::call;
 use pontoon_api::jobs::Job;
 use pontoon_kit::clock;
 use pontoon_model::ProcessName;
@@ -25,12 +26,12 @@ pub enum Verb {
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::List(app) => {
-            let jobs = session.client.jobs(&app_of(&app)?).await?;
+            let jobs = session.client.send(call::list_jobs(&app_of(&app)?)).await?;
             Ok(output::print(session.format, &jobs, |jobs| list(jobs))?)
         }
         Verb::Run { job, app } => {
             let app = app_of(&app)?;
-            let servo = session.client.run_job(&app, &job).await?;
+            let servo = session.client.send(call::run_job(&app, &job)).await?;
             let message = format!("{job} runs in servo {}; `pontoon logs --app {app}` shows its output", servo.id);
             Ok(output::print(session.format, &servo, |_| message)?)
         }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
-use pontoon_api::ChangeEnv;
+use pontoon_api::{ChangeEnv, call};
 
 use crate::args::{AppArg, Format, WaitArg};
 use crate::error::Usage;
@@ -119,12 +119,12 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Import(args) => change_env(session, &args.change, imported(&args)?, Vec::new()).await,
         Verb::Unset(args) => change_env(session, &args.change, BTreeMap::new(), args.names).await,
         Verb::List(args) => {
-            let env = session.client.env(&app_of(&args.app)?).await?;
+            let env = session.client.send(call::show_env(&app_of(&args.app)?)).await?;
             list(&env, args.show, session.format)
         }
         Verb::Get(args) => {
             let app = app_of(&args.app)?;
-            let env = session.client.env(&app).await?;
+            let env = session.client.send(call::show_env(&app)).await?;
             match env.get(&args.name) {
                 Some(value) => Ok(output::value(session.format, value)?),
                 None => bail!("{app} has no variable {}; `pontoon env list --app {app}` lists them", args.name),
@@ -158,8 +158,8 @@ pub(crate) async fn change_env(
 ) -> anyhow::Result<()> {
     let app = app_of(&args.app)?;
     let change = ChangeEnv { set, unset, stage: args.stage };
-    let before = session.client.env(&app).await?;
-    let changed = session.client.change_env(&app, &change).await?;
+    let before = session.client.send(call::show_env(&app)).await?;
+    let changed = session.client.send(call::change_env(&app, &change)).await?;
     let done = match changed.release {
         Some(release) => format!("changed, in the new release {release}"),
         None if !changes(&before, &change) => "nothing changed".to_owned(),

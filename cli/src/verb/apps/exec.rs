@@ -2,7 +2,7 @@
 
 use anyhow::bail;
 use clap::Args;
-use pontoon_api::Servo;
+use pontoon_api::{Servo, call};
 use pontoon_model::{AppName, ProcessName, ServoId};
 
 use super::terminal::{self, Entry};
@@ -26,7 +26,7 @@ pub async fn run(session: &Session, args: ExecArgs) -> anyhow::Result<u8> {
     let app = app_of(&args.app)?;
     let servo = match servo {
         Some(servo) => servo,
-        None => choose(&app, &session.client.servos(&app).await?)?,
+        None => choose(&app, &session.client.send(call::list_servos(&app)).await?)?,
     };
     let entry = Entry {
         app,

@@ -1,6 +1,7 @@
 //! `pontoon label`: an app's labels.
 
 use clap::Args;
+use pontoon_api::call;
 use pontoon_model::AppName;
 
 use crate::labels::{Change, change, parse};
@@ -19,14 +20,14 @@ pub struct LabelArgs {
 pub async fn run(session: &Session, args: LabelArgs) -> anyhow::Result<()> {
     let LabelArgs { app, changes } = args;
     if changes.is_empty() {
-        let labels = session.client.labels(&app).await?;
+        let labels = session.client.send(call::show_labels(&app)).await?;
         output::print(session.format, &labels, |labels| {
             table(["LABEL", "VALUE"], labels.iter().map(|(name, value)| [name.to_string(), value.to_string()]))
         })?;
         return Ok(());
     }
     let change = change(changes)?;
-    let changed = session.client.change_labels(&app, &change).await?;
+    let changed = session.client.send(call::change_labels(&app, &change)).await?;
     output::print(session.format, &changed, |_| format!("labels of {app} changed"))?;
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! `pontoon ps`: an app's servos.
 
 use clap::Args;
-use pontoon_api::Servo;
 use pontoon_api::usage::{ServoUsage, Usage};
+use pontoon_api::{Servo, call};
 use pontoon_model::ServoId;
 
 use crate::args::{AppArg, Format};
@@ -21,19 +21,19 @@ pub struct PsArgs {
 pub async fn run(session: &Session, args: &PsArgs) -> anyhow::Result<()> {
     let app = app_of(&args.app)?;
     if let Some(servo) = args.servo {
-        let servo = session.client.servo(&app, servo).await?;
+        let servo = session.client.send(call::show_servo(&app, servo)).await?;
         return Ok(output::print(session.format, &servo, one)?);
     }
-    let servos = session.client.servos(&app).await?;
+    let servos = session.client.send(call::list_servos(&app)).await?;
     // Older controllers do not know it.
     let usage = if session.format == Format::Table {
-        session.client.usage().await.unwrap_or_default()
+        session.client.send(call::show_usage()).await.unwrap_or_default()
     } else {
         Usage::default()
     };
     output::print(session.format, &servos, |servos| list(servos, &usage.servos))?;
     if session.format == Format::Table {
-        for waiting in session.client.app(&app).await?.waiting {
+        for waiting in session.client.send(call::show_app(&app)).await?.waiting {
             output::note(&format!("waiting: {waiting}"));
         }
     }

@@ -1,6 +1,7 @@
 //! `pontoon restart`: replaces an app's servos with new ones of the same release.
 
 use clap::Args;
+use pontoon_api::call;
 use pontoon_model::ServoId;
 
 use crate::args::{AppArg, WaitArg};
@@ -20,9 +21,9 @@ pub struct RestartArgs {
 pub async fn run(session: &Session, args: RestartArgs) -> anyhow::Result<()> {
     let app = app_of(&args.app)?;
     if let Some(servo) = args.servo {
-        let changed = session.client.restart_servo(&app, servo).await?;
+        let changed = session.client.send(call::restart_servo(&app, servo)).await?;
         return Ok(output::print(session.format, &changed, |_| format!("replacing {servo} with a new servo"))?);
     }
-    let changed = session.client.restart(&app).await?;
+    let changed = session.client.send(call::restart(&app)).await?;
     wait::change(session, &app, changed, &args.wait, "restarting").await
 }

@@ -4,7 +4,8 @@ use std::io;
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
-use pontoon_api::{ErrorCode, LogLine, RunOneOff, Servo, WITHOUT_TERMINALS};
+use pontoon_api::query::OutputQuery;
+use pontoon_api::{ErrorCode, LogLine, RunOneOff, Servo, WITHOUT_TERMINALS, call};
 use pontoon_model::{AppName, ServoId};
 
 use super::terminal::{self, Entry};
@@ -49,7 +50,7 @@ pub async fn run(session: &Session, args: RunArgs) -> anyhow::Result<u8> {
     };
     let run = RunOneOff { command: shell_command(&args.command), terminal: false, release };
     if args.detach {
-        let servo = client.run_one_off(&app, &run).await?;
+        let servo = client.send(call::run_one_off(&app, &run)).await?;
         output::print(session.format, &servo, |servo| servo.id.to_string())?;
         return Ok(0);
     }
@@ -66,7 +67,7 @@ pub async fn run(session: &Session, args: RunArgs) -> anyhow::Result<u8> {
             ended => return ended,
         }
     }
-    let servo = client.run_one_off(&app, &run).await?;
+    let servo = client.send(call::run_one_off(&app, &run)).await?;
     let id = servo.id;
     let ended = tokio::select! {
         ended = until_ended(client, &app, servo, session.format) => ended?,
@@ -89,7 +90,7 @@ pub async fn run(session: &Session, args: RunArgs) -> anyhow::Result<u8> {
 async fn in_session(session: &Session, app: &AppName, run: &RunOneOff, on_terminal: bool) -> anyhow::Result<u8> {
     let client = &session.client;
     let run = RunOneOff { terminal: true, ..run.clone() };
-    let started = client.run_one_off(app, &run).await.map_err(|error| match error {
+    let started = client.send(call::run_one_off(app, &run)).await.map_err(|error| match error {
         // Older controllers do not know the field.
         ClientError::Refused { code: ErrorCode::Invalid, message } if message.contains("unknown field `terminal`") => {
             Client::no_terminals()
@@ -119,12 +120,12 @@ async fn in_session(session: &Session, app: &AppName, run: &RunOneOff, on_termin
         Ok(code) => code,
         Err(error) => {
             // It would wait for its session for a minute. If it cannot be ended now, it ends by itself.
-            let _ = client.end_one_off(app, servo).await;
+            let _ = client.send(call::end_one_off(app, servo)).await;
             return Err(error);
         }
     };
     if session.format == Format::Json {
-        let ended = until_ended(client, app, client.servo(app, servo).await?, session.format).await?;
+        let ended = until_ended(client, app, client.send(call::show_servo(app, servo)).await?, session.format).await?;
         output::print(Format::Json, &ended, |_| String::new())?;
     }
     Ok(code)
@@ -144,14 +145,14 @@ async fn until_started(client: &Client, app: &AppName, mut servo: Servo) -> anyh
             bail!("{} was lost with its host {} before it started; run it again", servo.id, servo.host);
         }
         tokio::time::sleep(wait::POLL).await;
-        servo = wait::appeared(async || client.servo(app, servo.id).await).await?;
+        servo = wait::appeared(async || client.send(call::show_servo(app, servo.id)).await).await?;
     }
     Ok(servo)
 }
 
 /// Stops the servo after Ctrl-C, like a command in a terminal.
 async fn stop(client: &Client, app: &AppName, servo: ServoId) -> Interrupted {
-    Interrupted(match client.end_one_off(app, servo).await {
+    Interrupted(match client.send(call::end_one_off(app, servo)).await {
         Ok(_) => format!("stopping {servo}"),
         Err(error) => {
             format!("{servo} is still running, as it could not be stopped ({error}); see `pontoon ps --app {app}`")
@@ -173,7 +174,7 @@ async fn until_ended(client: &Client, app: &AppName, mut servo: Servo, format: F
                 progress = None;
                 show(&line, format)
             };
-            match log.follow(async || client.servo_log(app, id).await, each).await {
+            match log.follow(async || client.lines(call::servo_log(app, id, &OutputQuery::FOLLOW)).await, each).await {
                 Err(FollowError::Out(error)) => return Err(error.into()),
                 Err(FollowError::Log(error)) => tracing::debug!(%error, "cannot read the servo's log"),
                 Ok(()) => {}
@@ -184,7 +185,7 @@ async fn until_ended(client: &Client, app: &AppName, mut servo: Servo, format: F
             "lost" => bail!("{} was lost with its host {} before it finished; run it again", servo.id, servo.host),
             _ => tokio::time::sleep(wait::POLL).await,
         }
-        servo = wait::appeared(async || client.servo(app, id).await).await?;
+        servo = wait::appeared(async || client.send(call::show_servo(app, id)).await).await?;
     }
 }
 

@@ -2,7 +2,8 @@
 
 use anyhow::anyhow;
 use clap::{Args, Subcommand};
-use pontoon_api::Build;
+use pontoon_api::query::{AppQuery, OutputQuery};
+use pontoon_api::{Build, call};
 use pontoon_model::{AppName, BuildId};
 
 use super::releases::runtime;
@@ -39,17 +40,17 @@ pub enum Verb {
 pub async fn run(session: &Session, args: BuildsArgs) -> anyhow::Result<()> {
     match args.verb {
         None => {
-            let builds = session.client.builds(args.app.app.as_ref()).await?;
+            let builds = session.client.send(call::list_builds(&AppQuery { app: args.app.app.clone() })).await?;
             Ok(output::print(session.format, &builds, |builds| list(builds))?)
         }
         Some(Verb::Cancel { build }) => {
             let app = app_of(session, build).await?;
-            let changed = session.client.cancel_build(&app, build).await?;
+            let changed = session.client.send(call::cancel_build(&app, build)).await?;
             Ok(output::print(session.format, &changed, |_| format!("build {build} of {app} is cancelled"))?)
         }
         Some(Verb::Log { build }) => {
             let app = app_of(session, build).await?;
-            let mut log = session.client.build_log(&app, build).await?;
+            let mut log = session.client.lines(call::build_log(&app, build, &OutputQuery::FOLLOW)).await?;
             while let Some(line) = log.next().await {
                 print_line(&line?, session.format)?;
             }
@@ -59,7 +60,7 @@ pub async fn run(session: &Session, args: BuildsArgs) -> anyhow::Result<()> {
 }
 
 async fn app_of(session: &Session, id: BuildId) -> anyhow::Result<AppName> {
-    let builds = session.client.builds(None).await?;
+    let builds = session.client.send(call::list_builds(&AppQuery::ALL)).await?;
     let build = builds.into_iter().find(|build| build.id == id);
     build
         .map(|build| build.app)

@@ -4,8 +4,8 @@ use std::str::FromStr;
 
 use anyhow::anyhow;
 use clap::{Args, Subcommand};
-use pontoon_api::side_release::{SetSideRelease, SideRelease};
-use pontoon_api::{Changed, Deployment};
+use pontoon_api::side_release::{Promote, SetSideRelease, SideRelease};
+use pontoon_api::{Changed, Deployment, call};
 use pontoon_model::{AppName, CanaryPlan, ReleaseNumber};
 
 use crate::args::{AppArg, WaitArg};
@@ -125,18 +125,18 @@ pub async fn canary(session: &Session, verb: Canary) -> anyhow::Result<()> {
             let app = app_of(&args.app)?;
             let release = the_canary(session, &app).await?;
             let settings = SetSideRelease { share: args.share, servos: args.servos };
-            let changed = session.client.set_beside(&app, release, &settings).await?;
+            let changed = session.client.send(call::set_beside(&app, release, &settings)).await?;
             Ok(output::print(session.format, &changed, |_| format!("{release} gets {} % of the requests", args.share))?)
         }
         Canary::Status(app) => {
-            let mut all = session.client.beside(&app_of(&app)?).await?;
+            let mut all = session.client.send(call::list_beside(&app_of(&app)?)).await?;
             all.retain(|beside| beside.share > 0);
             Ok(output::print(session.format, &all, |all| list(all))?)
         }
         Canary::Promote(args) => {
             let app = app_of(&args.app)?;
             let release = the_canary(session, &app).await?;
-            let changed = session.client.promote(&app, release, None).await?;
+            let changed = session.client.send(call::promote_beside(&app, release, &Promote { version: None })).await?;
             wait::change(session, &app, changed, &args.wait, "promoting").await
         }
         Canary::Stop(app) => {
@@ -155,7 +155,7 @@ pub async fn preview(session: &Session, verb: Preview) -> anyhow::Result<()> {
             start(session, &app_of(&args.app)?, args.release, &settings, &args.wait).await
         }
         Preview::List(app) => {
-            let all = session.client.beside(&app_of(&app)?).await?;
+            let all = session.client.send(call::list_beside(&app_of(&app)?)).await?;
             Ok(output::print(session.format, &all, |all| list(all))?)
         }
         Preview::Stop(args) => {
@@ -174,7 +174,7 @@ pub async fn promote(session: &Session, args: PromoteArgs) -> anyhow::Result<()>
         None => None,
     };
     let release = side_release(session, &app, named, "pontoon promote").await?;
-    let changed = session.client.promote(&app, release, args.version).await?;
+    let changed = session.client.send(call::promote_beside(&app, release, &Promote { version: args.version })).await?;
     wait::change(session, &app, changed, &args.wait, "promoting").await
 }
 
@@ -231,7 +231,7 @@ async fn start(
     settings: &SetSideRelease,
     wait: &WaitArg,
 ) -> anyhow::Result<()> {
-    let changed = session.client.set_beside(app, release, settings).await?;
+    let changed = session.client.send(call::set_beside(app, release, settings)).await?;
     let Changed { deployment: Some(id), .. } = changed else {
         let message = format!("{release} gets {} % of the requests", settings.share);
         return Ok(output::print(session.format, &changed, |_| message)?);
@@ -253,7 +253,7 @@ pub(super) async fn print_running(
     deployment: &Deployment,
     progress: Progress,
 ) -> anyhow::Result<()> {
-    let all = session.client.beside(app).await?;
+    let all = session.client.send(call::list_beside(app)).await?;
     drop(progress);
     let beside = all.into_iter().find(|beside| beside.release == Some(deployment.release));
     let beside =
@@ -273,12 +273,12 @@ fn summary(release: ReleaseNumber, beside: &SideRelease) -> String {
 }
 
 async fn stop(session: &Session, app: &AppName, release: ReleaseNumber) -> anyhow::Result<()> {
-    let changed = session.client.stop_beside(app, release).await?;
+    let changed = session.client.send(call::stop_beside(app, release)).await?;
     Ok(output::print(session.format, &changed, |_| format!("stopping {release} of {app}"))?)
 }
 
 async fn the_canary(session: &Session, app: &AppName) -> anyhow::Result<ReleaseNumber> {
-    let all = session.client.beside(app).await?;
+    let all = session.client.send(call::list_beside(app)).await?;
     let canary = all.into_iter().find(|beside| beside.share > 0);
     let canary = canary.ok_or_else(|| {
         anyhow!("{app} has no canary; start one with `pontoon deploy --canary 10%` or `pontoon canary start`")
@@ -296,7 +296,7 @@ async fn side_release(
     if let Some(release) = named {
         return Ok(release);
     }
-    let all = session.client.beside(app).await?;
+    let all = session.client.send(call::list_beside(app)).await?;
     match all.iter().filter_map(|beside| beside.release).collect::<Vec<_>>().as_slice() {
         [only] => Ok(*only),
         [] => Err(anyhow!("{app} has no preview or canary; start a preview with `pontoon deploy --preview`")),

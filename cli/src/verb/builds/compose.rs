@@ -1,7 +1,7 @@
 //! `pontoon deploy compose.yaml`: deploys each service that has changed as an app.
 
 use anyhow::{Context, bail, ensure};
-use pontoon_api::{App, ChangeLabels, SetScale};
+use pontoon_api::{App, ChangeLabels, CreateApp, SetScale, call};
 use pontoon_model::{AppName, DeploymentId, Digest};
 use serde_json::json;
 
@@ -76,7 +76,7 @@ fn print_plan(session: &Session, project: &Project) -> anyhow::Result<()> {
 
 /// All of them first, because each has links to all.
 async fn create_apps(client: &Client, project: &Project) -> anyhow::Result<()> {
-    let known = client.apps().await?;
+    let known = client.send(call::list_apps()).await?;
     let is_ours = |app: &App| app.labels.get(PROJECT).is_some_and(|name| name == project.name.as_str());
     for app @ App { name, .. } in &known {
         let is_wanted = project.services.iter().any(|service| service.app == *name);
@@ -93,7 +93,7 @@ async fn create_apps(client: &Client, project: &Project) -> anyhow::Result<()> {
     for Service { app, .. } in &project.services {
         let found = known.iter().find(|known| known.name == *app);
         if found.is_none() {
-            client.create_app(app).await?;
+            client.send(call::create_app(&CreateApp { name: app.clone() })).await?;
         }
         if !found.is_some_and(is_ours) {
             label(client, app, PROJECT, project.name.as_str()).await?;
@@ -105,27 +105,27 @@ async fn create_apps(client: &Client, project: &Project) -> anyhow::Result<()> {
 async fn label(client: &Client, app: &AppName, name: &str, value: &str) -> anyhow::Result<()> {
     let mut change = ChangeLabels::default();
     change.set.insert(name.into(), value.into());
-    client.change_labels(app, &change).await?;
+    client.send(call::change_labels(app, &change)).await?;
     Ok(())
 }
 
 /// The scale changes first, because the new release may need it. So a failure restores it.
 async fn deploy_one(client: &Client, project: &Project, service: &Service, source: &Packed) -> anyhow::Result<App> {
     let (name, process) = (&service.app, &service.process);
-    let before = client.app(name).await?;
+    let before = client.send(call::show_app(name)).await?;
     let error = match scale_and_deploy(client, project, service, source, &before).await {
         Ok(app) => return Ok(app),
         Err(error) => error,
     };
     let Some(old) = before.scale.get(process).filter(|_| before.live.is_some()) else { return Err(error) };
     let restoring = async {
-        if client.app(name).await?.scale.get(process).is_none_or(|now| now == old) {
+        if client.send(call::show_app(name)).await?.scale.get(process).is_none_or(|now| now == old) {
             return Ok(());
         }
         output::note(&format!("restoring the previous scale of {name}"));
         let (count, memory, cpu) = (Some(old.count), Some(old.memory), Some(old.cpu));
         let scale = SetScale { process: Some(process.clone()), count, sites: None, memory, cpu };
-        wait_for(client, name, client.set_scale(name, &scale).await?.deployment).await
+        wait_for(client, name, client.send(call::set_scale(name, &scale)).await?.deployment).await
     };
     match restoring.await {
         Ok(()) => Err(error),
@@ -141,12 +141,18 @@ async fn scale_and_deploy(
     app: &App,
 ) -> anyhow::Result<App> {
     let name = &service.app;
-    let (env, links) = (client.env(name).await?, client.links(name).await?);
+    let (env, links) = (client.send(call::show_env(name)).await?, client.send(call::list_links(name)).await?);
     let others: Vec<&str> = env.keys().filter(|key| !service.env.contains_key(*key)).map(String::as_str).collect();
     if !others.is_empty() {
         output::note(&format!("note: {name} keeps variables that are not in the file: {}", others.join(", ")));
     }
-    for volume in client.data(name).await?.volumes.iter().filter(|volume| !service.volumes.contains_key(&volume.name)) {
+    for volume in client
+        .send(call::show_data(name))
+        .await?
+        .volumes
+        .iter()
+        .filter(|volume| !service.volumes.contains_key(&volume.name))
+    {
         output::note(&format!(
             "note: the file does not mount the volume {} of {name}; its files are kept but not used",
             volume.name
@@ -183,12 +189,12 @@ async fn scale_and_deploy(
         let mut deployment = scale(client, service, true).await?;
         // Its deployment had no servos, and only another one shows whether they start.
         if deployment.is_none() && live.wanted == 0 {
-            deployment = client.restart(name).await?.deployment;
+            deployment = client.send(call::restart(name)).await?.deployment;
         }
         wait_for(client, name, deployment).await?;
     }
     label(client, name, DEPLOYED, &format!("{} {digest}", live.release)).await?;
-    Ok(client.app(name).await?)
+    Ok(client.send(call::show_app(name)).await?)
 }
 
 /// What the file does not say gets a default once, and is then left to `pontoon scale`.
@@ -198,7 +204,10 @@ async fn scale(client: &Client, service: &Service, is_new: bool) -> anyhow::Resu
     if count.is_none() && memory.is_none() && service.scale.cpu.is_none() {
         return Ok(None);
     }
-    Ok(client.set_scale(&service.app, &SetScale { count, memory, ..service.scale.clone() }).await?.deployment)
+    Ok(client
+        .send(call::set_scale(&service.app, &SetScale { count, memory, ..service.scale.clone() }))
+        .await?
+        .deployment)
 }
 
 async fn wait_for(client: &Client, app: &AppName, deployment: Option<DeploymentId>) -> anyhow::Result<()> {

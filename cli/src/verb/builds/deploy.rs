@@ -8,9 +8,12 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use pontoon_api::query::{OutputQuery, UploadQuery};
 use pontoon_api::side_release::SetSideRelease;
 use pontoon_api::source::MAX_PACKED;
-use pontoon_api::{App, AppScale, Build, ErrorCode, PreviewSettings, Source, StartBuild};
+use pontoon_api::{
+    App, AppScale, Build, CreateApp, DownloadSource, ErrorCode, PreviewSettings, Source, StartBuild, call,
+};
 use pontoon_model::{AppName, DeploymentId, ProcessName, check_version_name};
 
 use super::canary::CanaryShare;
@@ -183,7 +186,7 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
     let secrets = secrets::read(&manifest.secrets, &args.path).await?;
     let progress = Arc::new(Progress::start());
 
-    let mut before = match client.app(&app).await {
+    let mut before = match client.send(call::show_app(&app)).await {
         Err(error) if error.is_not_found() => None,
         found => Some(found?),
     };
@@ -229,7 +232,7 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
         preview: args.preview_settings(),
     };
     let rolling_out = async {
-        let build = client.start_build(&app, &wanted).await?;
+        let build = client.send(call::start_build(&app, &wanted)).await?;
         let deployment = follow_build(client, &app, build, &progress).await?;
         wait::deployment(client, &app, deployment, &progress).await
     };
@@ -248,7 +251,7 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
     };
     wait::live(session, &app, &deployment, progress).await?;
     if session.format == Format::Table {
-        let now = client.app(&app).await?;
+        let now = client.send(call::show_app(&app)).await?;
         idle_hints(&now, &scaled_on_purpose(before.as_ref(), &manifest)).iter().for_each(|line| output::note(line));
     }
     Ok(app)
@@ -351,7 +354,7 @@ async fn undo(
     if !created {
         return error;
     }
-    match client.destroy_app(app).await {
+    match client.send(call::destroy_app(app)).await {
         Ok(_) => {
             progress.line(&format!("removed the newly created app {app}"));
             error
@@ -362,9 +365,11 @@ async fn undo(
 
 /// Creates the app. Returns the one that somebody else has created meanwhile, if there is one.
 async fn create_app(client: &Client, app: &AppName, progress: &Progress) -> anyhow::Result<Option<App>> {
-    match client.create_app(app).await {
+    match client.send(call::create_app(&CreateApp { name: app.clone() })).await {
         Ok(_) => progress.line(&format!("created the app {app}")),
-        Err(error) if error.code() == Some(ErrorCode::Conflict) => return Ok(Some(client.app(app).await?)),
+        Err(error) if error.code() == Some(ErrorCode::Conflict) => {
+            return Ok(Some(client.send(call::show_app(app)).await?));
+        }
         Err(error) => return Err(error.into()),
     }
     if let Some(note) = inherited_data(client, app).await {
@@ -380,7 +385,7 @@ async fn send(client: &Client, app: &AppName, origin: &Origin, progress: &Arc<Pr
         Origin::File(path, size) => upload(client, app, path, *size, progress).await,
         Origin::Url(url) => {
             progress.now("a controller is downloading the archive");
-            Ok(client.download(app, url).await?)
+            Ok(client.send(call::download_source(app, &DownloadSource { url: url.to_owned() })).await?)
         }
     }
 }
@@ -399,7 +404,7 @@ async fn upload(
             progress.bytes(done, total);
         }
     });
-    Ok(client.upload(app, archive, total, on_sent).await?)
+    Ok(client.upload(call::upload_source(app, &UploadQuery::default()), archive, total, on_sent).await?)
 }
 
 fn describe(source: &Source, origin: &Origin, image: Option<&str>) -> String {
@@ -432,7 +437,7 @@ pub(crate) async fn start_build(client: &Client, app: &AppName, packed: &Packed)
     report(packed, false, &progress);
     let source = upload(client, app, packed.file.path(), packed.size, &progress).await?.digest;
     Ok(client
-        .start_build(app, &StartBuild { source, beside: None, version: None, canary: None, preview: None })
+        .send(call::start_build(app, &StartBuild { source, beside: None, version: None, canary: None, preview: None }))
         .await?)
 }
 
@@ -478,7 +483,7 @@ async fn follow_build(
                 progress.now("building");
                 let shown = log
                     .follow(
-                        async || client.build_log(app, id).await,
+                        async || client.lines(call::build_log(app, id, &OutputQuery::FOLLOW)).await,
                         |line| {
                             progress.line(&line.text);
                             Ok(())
@@ -493,7 +498,7 @@ async fn follow_build(
             }
         }
         tokio::time::sleep(wait::POLL).await;
-        build = wait::appeared(async || client.build(app, id).await).await?;
+        build = wait::appeared(async || client.send(call::show_build(app, id)).await).await?;
     }
 }
 

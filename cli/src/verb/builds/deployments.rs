@@ -1,7 +1,7 @@
 //! `pontoon deployments`: how an app's releases went live, or why they did not.
 
 use clap::{Args, Subcommand};
-use pontoon_api::Deployment;
+use pontoon_api::{Deployment, call};
 use pontoon_model::DeploymentId;
 
 use crate::args::AppArg;
@@ -32,12 +32,12 @@ pub enum Verb {
 pub async fn run(session: &Session, args: DeploymentsArgs) -> anyhow::Result<()> {
     match args.verb {
         None => {
-            let deployments = session.client.deployments(&app_of(&args.app)?).await?;
+            let deployments = session.client.send(call::list_deployments(&app_of(&args.app)?)).await?;
             Ok(output::print(session.format, &deployments, |all| list(all))?)
         }
         Some(Verb::Cancel { deployment, app }) => {
             let app = app_of(&app)?;
-            let changed = session.client.cancel_deployment(&app, deployment).await?;
+            let changed = session.client.send(call::cancel_deployment(&app, deployment)).await?;
             let message = format!("{deployment} of {app} is cancelled");
             Ok(output::print(session.format, &changed, |_| message)?)
         }

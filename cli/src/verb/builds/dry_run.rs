@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use pontoon_api::call;
+use pontoon_api::query::UploadQuery;
 use pontoon_model::AppName;
 use serde_json::json;
 
@@ -20,7 +22,15 @@ pub(super) async fn run(session: &Session, args: &DeployArgs, manifest: &Manifes
         "the name of this folder is not a valid app name: use --app NAME, or write name = \"...\" to pontoon.toml",
     )?;
     let packed = pack_on_thread(args).await?;
-    let source = session.client.inspect(&app, packed.file.path(), packed.size, Arc::new(|_| {})).await?;
+    let source = session
+        .client
+        .upload(
+            call::upload_source(&app, &UploadQuery { dry_run: true }),
+            packed.file.path(),
+            packed.size,
+            Arc::new(|_| {}),
+        )
+        .await?;
     let runtime = releases::runtime(&source.runtime, source.language);
     let value = json!({
         "runtime": runtime, "because": source.because, "processes": source.processes,

@@ -3,6 +3,7 @@
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use data_encoding::BASE64;
+use pontoon_api::call;
 use pontoon_model::BuildSpec;
 use serde_json::{Value, json};
 
@@ -39,7 +40,7 @@ pub struct LoginArgs {
 }
 
 pub async fn run(session: &Session, Verb::Login(args): Verb) -> anyhow::Result<()> {
-    let env = session.client.env(&app_of(&args.change.app)?).await?;
+    let env = session.client.send(call::show_env(&app_of(&args.change.app)?)).await?;
     let before = env.get(BuildSpec::REGISTRY_LOGINS).map_or("{}", String::as_str);
     let password = read_secret("Password", args.password_stdin)?;
     let password = password.trim_end_matches(['\r', '\n']);

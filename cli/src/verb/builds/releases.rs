@@ -1,6 +1,6 @@
 //! `pontoon releases`: an app's releases, newest first.
 
-use pontoon_api::Release;
+use pontoon_api::{Release, call};
 use pontoon_model::Language;
 
 use crate::args::AppArg;
@@ -9,7 +9,7 @@ use crate::progress::size;
 use crate::session::{Session, app_of};
 
 pub async fn run(session: &Session, app: &AppArg) -> anyhow::Result<()> {
-    let releases = session.client.releases(&app_of(app)?).await?;
+    let releases = session.client.send(call::list_releases(&app_of(app)?)).await?;
     Ok(output::print(session.format, &releases, |releases| list(releases))?)
 }
 

@@ -1,6 +1,7 @@
 //! `pontoon rollback`: deploys an earlier release again, as a new one.
 
 use clap::Args;
+use pontoon_api::{Rollback, call};
 
 use crate::args::{AppArg, WaitArg};
 use crate::release_ref::ReleaseRef;
@@ -26,7 +27,7 @@ pub async fn run(session: &Session, args: RollbackArgs) -> anyhow::Result<()> {
         Some(release) => Some(release.find(session, &app).await?),
         None => None,
     };
-    let changed = session.client.rollback(&app, to, args.keep_env).await?;
+    let changed = session.client.send(call::rollback(&app, &Rollback { to, keep_env: args.keep_env })).await?;
     let what = match args.keep_env {
         true => "rolling back; the variables stay as they are",
         false => "rolling back, with the variables of that release",

@@ -6,6 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use pontoon_api::call;
 use pontoon_model::AppName;
 use tokio::io::AsyncReadExt;
 use tokio::process::Command;
@@ -75,7 +76,7 @@ pub(super) async fn stage(
     if values.is_empty() {
         return Ok(());
     }
-    let now = client.env(app).await?;
+    let now = client.send(call::show_env(app)).await?;
     values.retain(|name, value| now.get(name) != Some(value));
     if !values.is_empty() {
         progress.line(&format!("set {}", values.keys().map(String::as_str).collect::<Vec<_>>().join(", ")));

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use pontoon_api::ChangeEnv;
 use pontoon_api::services::ChangeLinks;
+use pontoon_api::{ChangeEnv, call};
 use pontoon_model::{AppName, Link};
 
 use crate::client::{Client, ClientError};
@@ -61,7 +61,7 @@ impl<'a> Staged<'a> {
 
     /// Returns false if another deployment has begun, whose release may have the new values.
     async fn restore(&self) -> Result<bool, ClientError> {
-        if self.client.app(self.app).await?.deployment.is_some() {
+        if self.client.send(call::show_app(self.app)).await?.deployment.is_some() {
             return Ok(false);
         }
         self.stage_links(self.links.clone()).await?;
@@ -71,12 +71,15 @@ impl<'a> Staged<'a> {
 
     async fn stage_env(&self, values: BTreeMap<String, Option<String>>) -> Result<(), ClientError> {
         let Some((set, unset)) = split(values) else { return Ok(()) };
-        self.client.change_env(self.app, &ChangeEnv { set, unset, stage: true }).await.map(drop)
+        self.client.send(call::change_env(self.app, &ChangeEnv { set, unset, stage: true })).await.map(drop)
     }
 
     async fn stage_links(&self, links: BTreeMap<String, Option<Link>>) -> Result<(), ClientError> {
         let Some((set, unset)) = split(links) else { return Ok(()) };
-        self.client.change_links(self.app, &ChangeLinks { set, unset, stage: true, replace: false }).await.map(drop)
+        self.client
+            .send(call::change_links(self.app, &ChangeLinks { set, unset, stage: true, replace: false }))
+            .await
+            .map(drop)
     }
 }
 

@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use pontoon_api::call;
 use pontoon_api::source::MAX_TEXT;
 use pontoon_kit::file;
 use pontoon_model::AppName;
@@ -46,7 +47,7 @@ pub(super) async fn choose(client: &Client, args: &DeployArgs, manifest: &Manife
     if !can_ask() {
         return Err(unnamed(&file, name.as_str()));
     }
-    let exists = match client.app(&name).await {
+    let exists = match client.send(call::show_app(&name)).await {
         Ok(_) => true,
         Err(error) if error.is_not_found() => false,
         Err(error) => return Err(error.into()),
@@ -63,7 +64,7 @@ pub(super) async fn choose(client: &Client, args: &DeployArgs, manifest: &Manife
 }
 
 async fn from_argument(client: &Client, name: &AppName) -> anyhow::Result<Chosen> {
-    let is_missing = can_ask() && client.app(name).await.is_err_and(|error| error.is_not_found());
+    let is_missing = can_ask() && client.send(call::show_app(name)).await.is_err_and(|error| error.is_not_found());
     let may_create = is_missing && confirm(&format!("There is no app {name}. Create it?"), false)?;
     Ok(Chosen::new(name.clone(), may_create))
 }

@@ -7,6 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use futures_util::StreamExt;
+use pontoon_api::call;
+use pontoon_api::query::BackupQuery;
 use pontoon_backup::seal::{open, seal};
 use pontoon_backup::{Contents, verify};
 use tempfile::NamedTempFile;
@@ -93,7 +95,7 @@ async fn fill(
     let passphrase = args.passphrase.for_new_file()?;
     let sealed = seal(io::BufWriter::new(temporary.as_file()), passphrase.clone());
     let mut sealed = sealed.with_context(&cannot_write)?;
-    let mut bytes = session.client.backup(args.bundles).await?;
+    let mut bytes = session.client.bytes(call::backup(&BackupQuery { bundles: args.bundles })).await?;
     let timed_out =
         || format!("the controller sent no data for {} s; no backup was written, try again", IDLE_TIMEOUT.as_secs());
     while let Some(part) = timeout(IDLE_TIMEOUT, bytes.next()).await.with_context(timed_out)? {

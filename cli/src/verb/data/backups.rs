@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use pontoon_api::backups::{Backups, SetBackups};
+use pontoon_api::call;
 use pontoon_api::volumes::AppData;
 use pontoon_model::{AppName, MemoryBytes, Place, StoredBackup};
 use tokio::time::{Instant, sleep};
@@ -65,8 +66,10 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     let (client, format) = (&session.client, session.format);
     match verb {
         Verb::Set(args) => set(session, args).await?,
-        Verb::Show => output::print(format, &client.backups().await?, |row| row.as_ref().map_or_else(none, summary))?,
-        Verb::List => output::print(format, &client.stored_backups().await?, |all| list(all))?,
+        Verb::Show => output::print(format, &client.send(call::show_backups()).await?, |row| {
+            row.as_ref().map_or_else(none, summary)
+        })?,
+        Verb::List => output::print(format, &client.send(call::list_stored_backups()).await?, |all| list(all))?,
         Verb::Now(args) => {
             let stored = make(session, args.timeout).await?;
             output::print(format, &stored, |stored| {
@@ -80,7 +83,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
                      turn backups off anyway"
                 );
             }
-            let changed = client.end_backups().await?;
+            let changed = client.send(call::end_backups()).await?;
             output::print(format, &changed, |_| "scheduled backups are off; existing backups are kept".to_owned())?;
         }
     }
@@ -97,7 +100,7 @@ async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
     let (endpoint, region, access_key) = if is_folder { (None, None, None) } else { (endpoint, region, access_key) };
     let every_s = every.as_secs();
     let settings = SetBackups { url, endpoint, region, access_key, secret_key, session_token, every_s, bundles };
-    let set = client.set_backups(&settings).await?;
+    let set = client.send(call::set_backups(&settings)).await?;
     if format == Format::Table {
         // On stderr, so that stdout has only the passphrase.
         output::note(&format!(
@@ -132,7 +135,7 @@ async fn snapshot_in_target(
     session: &Session,
     is_wanted: impl Fn(&str) -> bool,
 ) -> anyhow::Result<Option<(AppName, String)>> {
-    Ok(session.client.all_data().await?.into_iter().find_map(|AppData { app, snapshots, .. }| {
+    Ok(session.client.send(call::list_data()).await?.into_iter().find_map(|AppData { app, snapshots, .. }| {
         snapshots.into_iter().find_map(|snapshot| match snapshot.location.place {
             Place::Storage(url) if is_wanted(url.trim_end_matches('/')) => Some((app.clone(), url)),
             _ => None,
@@ -143,11 +146,11 @@ async fn snapshot_in_target(
 /// Asks for a backup, and waits until it is stored or has failed.
 async fn make(session: &Session, timeout: Duration) -> anyhow::Result<StoredBackup> {
     let client = &session.client;
-    client.make_backup().await?;
-    let Some(asked) = client.backups().await?.and_then(|row| row.asked) else { bail!("{}", none()) };
+    client.send(call::make_backup()).await?;
+    let Some(asked) = client.send(call::show_backups()).await?.and_then(|row| row.asked) else { bail!("{}", none()) };
     let deadline = Instant::now() + timeout;
     loop {
-        let Some(row) = client.backups().await? else { bail!("{}", none()) };
+        let Some(row) = client.send(call::show_backups()).await? else { bail!("{}", none()) };
         if let (Some(failed), Some(error)) = (row.failed_at, row.error)
             && failed >= asked
         {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
+use pontoon_api::call;
 use pontoon_api::services::ChangeLinks;
 use pontoon_model::{AppName, Link, ProcessName};
 
@@ -43,7 +44,9 @@ pub enum Verb {
 
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
-        Verb::List(app) => Ok(output::print(session.format, &session.client.links(&app_of(&app)?).await?, list)?),
+        Verb::List(app) => {
+            Ok(output::print(session.format, &session.client.send(call::list_links(&app_of(&app)?)).await?, list)?)
+        }
         Verb::Add { target, name, process, app, wait } => {
             let (app, name) = (app_of(&app)?, short(name.as_deref().unwrap_or(target.as_str())));
             let done = format!("{app} reaches {target} at {name}{}", Link::SUFFIX);
@@ -69,7 +72,7 @@ pub(super) async fn change(
     wait: &WaitArg,
     done: &str,
 ) -> anyhow::Result<()> {
-    let changed = session.client.change_links(app, links).await?;
+    let changed = session.client.send(call::change_links(app, links)).await?;
     let waits = changed.deployment.is_some() && !wait.no_wait;
     wait::change(session, app, changed, wait, done).await?;
     if waits {

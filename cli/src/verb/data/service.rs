@@ -4,6 +4,7 @@ mod create;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
+use pontoon_api::call;
 use pontoon_api::services::{ChangeLinks, Service};
 use pontoon_model::{AppName, ServiceSettings, VolumeAction};
 
@@ -107,16 +108,18 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<u8> {
     match verb {
         Verb::Create(args) => create::run(session, args).await?,
         Verb::Standby(args) => create::standby(session, args).await?,
-        Verb::List => output::print(format, &client.services().await?[..], list)?,
+        Verb::List => output::print(format, &client.send(call::list_services()).await?[..], list)?,
         Verb::Show(NameArg { name }) => {
-            let (service, data) = (find(session, &name).await?, client.data(&name).await?);
+            let (service, data) = (find(session, &name).await?, client.send(call::show_data(&name)).await?);
             let both = serde_json::json!({ "service": service, "data": data });
             output::print(format, &both, |_| format!("{}\n\n{}", list(&[service]), volume::show(&data)))?;
         }
         Verb::Attach { service, app, how, wait } => attach(session, &service.name, &app_of(&app)?, how, &wait).await?,
         Verb::Detach { service, app, wait } => detach(session, &service.name, &app_of(&app)?, &wait).await?,
         Verb::Url(service) => {
-            output::print(format, &client.service_url(&service.name).await?, |found| found.url.clone())?
+            output::print(format, &client.send(call::show_service_url(&service.name)).await?, |found| {
+                found.url.clone()
+            })?
         }
         Verb::Connect { service: NameArg { name }, arguments } => {
             let command = find(session, &name).await?.connect;
@@ -134,7 +137,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<u8> {
 }
 
 async fn find(session: &Session, name: &AppName) -> anyhow::Result<Service> {
-    let found = session.client.services().await?.into_iter().find(|service| service.name == *name);
+    let found = session.client.send(call::list_services()).await?.into_iter().find(|service| service.name == *name);
     found.with_context(|| format!("there is no service {name}; see `pontoon service list`"))
 }
 
@@ -158,7 +161,7 @@ async fn attach(
 }
 
 async fn detach(session: &Session, name: &AppName, app: &AppName, wait: &WaitArg) -> anyhow::Result<()> {
-    let links = session.client.links(app).await?.into_iter().filter(|(_, link)| link.app == *name);
+    let links = session.client.send(call::list_links(app)).await?.into_iter().filter(|(_, link)| link.app == *name);
     let unset: Vec<String> = links.map(|(name, _)| name).collect();
     if unset.is_empty() {
         bail!("{name} is not attached to {app}; see `pontoon service list`");
@@ -193,7 +196,8 @@ async fn promote(session: &Session, name: &AppName, yes: &YesArg) -> anyhow::Res
 
 async fn destroy(session: &Session, name: &AppName, no_backup: bool, yes: &YesArg) -> anyhow::Result<()> {
     let service = find(session, name).await?;
-    let has_data = service.standby_of.is_none() && !session.client.data(name).await?.volumes.is_empty();
+    let has_data =
+        service.standby_of.is_none() && !session.client.send(call::show_data(name)).await?.volumes.is_empty();
     let backs_up = has_data && !no_backup;
     yes.confirm(name, &format!("destroys {name} {} a final backup", if backs_up { "after" } else { "without" }))?;
     let mut done = format!("destroyed {name}");
@@ -207,7 +211,7 @@ async fn destroy(session: &Session, name: &AppName, no_backup: bool, yes: &YesAr
         })?;
         done.extend(data.snapshots.last().map(|last| format!(" after snapshot {} ({})", last.number, last.describe())));
     } else {
-        session.client.destroy_app(name).await?;
+        session.client.send(call::destroy_app(name)).await?;
     }
     let done = format!("{done}. Its files and snapshots stay until `pontoon volume prune --snapshots --app {name}`");
     Ok(output::print(session.format, &service, |_| done)?)

@@ -4,6 +4,7 @@ pub(super) mod task;
 
 use anyhow::{Context, bail};
 use clap::Subcommand;
+use pontoon_api::call;
 use pontoon_api::volumes::{AppData, Prune, Volume};
 use pontoon_model::{AppName, HostName, Leftover, Timestamp, VolumeAction, VolumeSnapshot};
 
@@ -63,7 +64,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     let (client, format) = (&session.client, session.format);
     match verb {
         Verb::List => {
-            let all = client.all_data().await?;
+            let all = client.send(call::list_data()).await?;
             let volumes: Vec<Volume> = all.iter().flat_map(|data| data.volumes.clone()).collect();
             output::print(format, &volumes[..], list)?;
             for AppData { app, .. } in all.iter().filter(|data| data.volumes.is_empty()) {
@@ -72,7 +73,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
                 ));
             }
         }
-        Verb::Show(app) => output::print(format, &client.data(&app_of(&app)?).await?, show)?,
+        Verb::Show(app) => output::print(format, &client.send(call::show_data(&app_of(&app)?)).await?, show)?,
         Verb::Snapshot(app) => task::snapshot(session, &app_of(&app)?).await?,
         Verb::Restore { restore, app } => task::restore(session, &app_of(&app)?, restore).await?,
         Verb::Move { to, app } => {
@@ -81,7 +82,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             output::print(format, &data, |data| format!("the volumes of {app} are now on {}", task::host(data)))?;
         }
         Verb::Cancel(app) => {
-            let changed = client.cancel_volume_task(&app_of(&app)?).await?;
+            let changed = client.send(call::cancel_volume_task(&app_of(&app)?)).await?;
             output::print(format, &changed, |_| "cancelled; the volumes are as they were".to_owned())?;
         }
         Verb::Remove { name, app, yes } => remove(session, &app_of(&app)?, &name, &yes).await?,
@@ -91,10 +92,11 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 }
 
 async fn remove(session: &Session, app: &AppName, name: &str, yes: &YesArg) -> anyhow::Result<()> {
-    let volume = session.client.data(app).await?.volumes.into_iter().find(|volume| volume.name == name);
+    let volume =
+        session.client.send(call::show_data(app)).await?.volumes.into_iter().find(|volume| volume.name == name);
     let volume = volume.with_context(|| format!("{app} has no volume {name}; see `pontoon volume list`"))?;
     yes.confirm(app, &format!("removes the volume {name}, so that {app} starts with an empty one"))?;
-    let changed = session.client.remove_volume(app, name).await?;
+    let changed = session.client.send(call::remove_volume(app, name)).await?;
     let done = format!(
         "removed the volume {name}; its files stay on {} until `pontoon volume prune --app {app}`",
         volume.host
@@ -103,14 +105,14 @@ async fn remove(session: &Session, app: &AppName, name: &str, yes: &YesArg) -> a
 }
 
 async fn prune(session: &Session, app: &AppName, snapshots: bool, yes: &YesArg) -> anyhow::Result<()> {
-    let data = session.client.data(app).await?;
+    let data = session.client.send(call::show_data(app)).await?;
     let (folders, copies) = (data.leftovers.len() as u64, if snapshots { data.snapshots.len() as u64 } else { 0 });
     if folders + copies == 0 {
         bail!("{app} has nothing to prune; see `pontoon volume show --app {app}`");
     }
     let what = format!("{} and {} of {app}", counted(folders, "unused folder"), counted(copies, "snapshot"));
     yes.confirm(app, &format!("permanently deletes {what}"))?;
-    let changed = session.client.prune_volumes(app, &Prune { snapshots }).await?;
+    let changed = session.client.send(call::prune_volumes(app, &Prune { snapshots })).await?;
     Ok(output::print(session.format, &changed, |_| format!("deleting {what}"))?)
 }
 

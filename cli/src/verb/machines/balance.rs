@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use pontoon_api::call;
+use pontoon_api::query::BalanceQuery;
 use pontoon_model::AppName;
 
 use crate::progress::Progress;
@@ -15,10 +17,13 @@ pub async fn run(session: &Session) -> anyhow::Result<()> {
     let work = async {
         loop {
             let except: Vec<_> = moved.iter().map(AppName::as_str).collect();
-            let Some(app) = client.next_to_balance(&except.join(",")).await?.app else { return anyhow::Ok(()) };
+            let Some(app) = client.send(call::next_to_balance(&BalanceQuery { except: except.join(",") })).await?.app
+            else {
+                return anyhow::Ok(());
+            };
             let progress = Progress::start();
             progress.line(&format!("moving {app}"));
-            let changed = client.restart(&app).await?;
+            let changed = client.send(call::restart(&app)).await?;
             if let Some(deployment) = changed.deployment {
                 wait::deployment(client, &app, deployment, &progress).await?;
             }

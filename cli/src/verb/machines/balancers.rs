@@ -1,12 +1,12 @@
 //! `pontoon balancers`: where requests come in.
 
-use pontoon_api::Balancer;
+use pontoon_api::{Balancer, call};
 
 use crate::output::{self, or_none, table};
 use crate::session::Session;
 
 pub async fn run(session: &Session) -> anyhow::Result<()> {
-    Ok(output::print(session.format, &session.client.balancers().await?, |all| list(all))?)
+    Ok(output::print(session.format, &session.client.send(call::list_balancers()).await?, |all| list(all))?)
 }
 
 fn list(balancers: &[Balancer]) -> String {

@@ -1,7 +1,8 @@
 //! `pontoon ca`: the certificate authority of the cluster.
 
 use clap::Subcommand;
-use pontoon_api::trust::Ca;
+use pontoon_api::call;
+use pontoon_api::trust::{Ca, RetireAuthority};
 
 use crate::output::{self, age, table};
 use crate::session::Session;
@@ -22,9 +23,9 @@ pub enum Verb {
 
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
-        Verb::Status => output::print(session.format, &session.client.ca().await?, show)?,
+        Verb::Status => output::print(session.format, &session.client.send(call::show_ca()).await?, show)?,
         Verb::Rotate => {
-            let changed = session.client.rotate_ca().await?;
+            let changed = session.client.send(call::rotate_ca()).await?;
             output::print(session.format, &changed, |_| {
                 "the new CA signs certificates from now on; `pontoon ca status` shows which machines still have a \
                  certificate from the old one.\nExisting join tokens are tied to the old CA: create new ones. \
@@ -33,7 +34,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             })?;
         }
         Verb::Retire { force } => {
-            let changed = session.client.retire_ca(force).await?;
+            let changed = session.client.send(call::retire_ca(&RetireAuthority { force })).await?;
             output::print(session.format, &changed, |_| {
                 "the previous CA is no longer trusted. A machine that was offline gets a new certificate automatically \
                  when it reconnects, and logged-in clients pick up the new CA with their next command. Join tokens \

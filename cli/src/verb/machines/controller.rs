@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use pontoon_api::MembershipChanged;
+use pontoon_api::query::RemoveControllerQuery;
 use pontoon_api::trust::Machine;
+use pontoon_api::{MembershipChanged, TransferLeader, call};
 use pontoon_model::{ControllerName, MachineRole};
 
 #[cfg(feature = "server")]
@@ -120,11 +121,14 @@ async fn change_membership(session: &Session, verb: MembershipVerb) -> anyhow::R
     match verb {
         MembershipVerb::Remove { name, force, keep_trust } => {
             // If it exists now and is not found later, an earlier try has removed it and only the response was lost.
-            let known = client.controllers().await?.iter().any(|one| one.name == name.as_str());
-            let done = until_done(known, async || client.remove_controller(&name, force, keep_trust).await).await?;
+            let known = client.send(call::list_controllers()).await?.iter().any(|one| one.name == name.as_str());
+            let done = until_done(known, async || {
+                client.send(call::remove_controller(&name, &RemoveControllerQuery { force, keep_trust })).await
+            })
+            .await?;
             // If the response was lost, the list of machines tells whether the key was revoked.
             let is_it = |machine: &Machine| machine.role == MachineRole::Controller && machine.name == name.as_str();
-            let still = client.machines().await.map_or(!done.revoked, |all| all.iter().any(is_it));
+            let still = client.send(call::list_machines()).await.map_or(!done.revoked, |all| all.iter().any(is_it));
             let done = MembershipChanged { revoked: done.revoked || !(still || keep_trust), ..done };
             let next = match (keep_trust, still, done.revoked) {
                 (true, ..) => format!(
@@ -141,12 +145,15 @@ async fn change_membership(session: &Session, verb: MembershipVerb) -> anyhow::R
             print(session.format, &done, &format!("{next}\n{records}"))
         }
         MembershipVerb::Promote { name } => {
-            let done = until_done(false, async || client.promote_controller(&name).await).await?;
+            let done = until_done(false, async || client.send(call::promote_controller(&name)).await).await?;
             print(session.format, &done, &format!("{name} is now a voter"))
         }
         MembershipVerb::TransferLeader { name } => {
-            let done = until_done(false, async || client.transfer_leader(name.as_ref()).await).await?;
-            let leader = client.status().await?.leader;
+            let done = until_done(false, async || {
+                client.send(call::transfer_leader(&TransferLeader { to: name.clone() })).await
+            })
+            .await?;
+            let leader = client.send(call::show_status()).await?.leader;
             print(
                 session.format,
                 &done,

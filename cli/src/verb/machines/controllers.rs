@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use pontoon_api::Controller;
+use pontoon_api::{Controller, call};
 
 use crate::output::{self, or_none, table};
 use crate::session::Session;
@@ -16,7 +16,7 @@ pub struct ControllersArgs {
 }
 
 pub async fn run(session: &Session, args: &ControllersArgs) -> anyhow::Result<()> {
-    let all = session.client.controllers().await?;
+    let all = session.client.send(call::list_controllers()).await?;
     Ok(output::print(session.format, &all, |all| with_warnings(if args.wide { wide(all) } else { narrow(all) }, all))?)
 }
 

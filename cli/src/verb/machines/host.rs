@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use pontoon_api::Host;
 use pontoon_api::problems::ProblemKind;
+use pontoon_api::{Host, call};
 use pontoon_model::{HostName, MachineRole};
 use tokio::time::Instant;
 
@@ -59,18 +59,18 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             output::print(session.format, &serde_json::json!({ "host": host, "state": "drained" }), |_| done)?;
         }
         Verb::Undrain { host } => {
-            let changed = session.client.drain_host(&host, false).await?;
+            let changed = session.client.send(call::undrain_host(&host)).await?;
             output::print(session.format, &changed, |_| format!("{host} accepts servos again"))?;
         }
         Verb::Label { host, changes } => {
-            let changed = session.client.label_host(&host, &labels::change(changes)?).await?;
+            let changed = session.client.send(call::label_host(&host, &labels::change(changes)?)).await?;
             output::print(session.format, &changed, |_| format!("labels of {host} changed"))?;
         }
         Verb::Balance => balance::run(session).await?,
         Verb::Reboot(args) => reboot::run(session, args).await?,
         Verb::Remove(args) => {
             drain(session, &args).await?;
-            let changed = session.client.revoke(MachineRole::Agent, args.host.as_str()).await?;
+            let changed = session.client.send(call::revoke_machine(MachineRole::Agent, args.host.as_str())).await?;
             output::print(session.format, &changed, |_| revoked_message(MachineRole::Agent, args.host.as_str()))?;
         }
     }
@@ -80,11 +80,11 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 /// Drains a host and waits until nothing runs there.
 pub(super) async fn drain(session: &Session, args: &DrainArgs) -> anyhow::Result<()> {
     let (client, name) = (&session.client, &args.host);
-    client.drain_host(name, true).await?;
+    client.send(call::drain_host(name)).await?;
     let (progress, until) = (Progress::start(), Instant::now() + args.timeout);
     let empty = async {
         loop {
-            let hosts = client.hosts().await?;
+            let hosts = client.send(call::list_hosts()).await?;
             let Some(host) = hosts.iter().find(|host| host.name == *name) else { return Ok(()) };
             if matches!(host.state.as_str(), "drained" | "lost" | "revoked") {
                 return Ok(());
@@ -105,11 +105,11 @@ pub(super) async fn drain(session: &Session, args: &DrainArgs) -> anyhow::Result
 
 /// Why the servos of some app find no other host.
 async fn why_it_waits(session: &Session) -> Option<String> {
-    let problems = session.client.status().await.ok()?.problem_details;
+    let problems = session.client.send(call::show_status()).await.ok()?.problem_details;
     if let Some(stuck) = problems.into_iter().find(|problem| problem.kind == ProblemKind::VolumeBlocksDrain) {
         return Some(stuck.to_string());
     }
-    let apps = session.client.apps().await.ok()?;
+    let apps = session.client.send(call::list_apps()).await.ok()?;
     apps.into_iter().find_map(|app| Some(format!("{}: {}", app.name, app.waiting.first()?)))
 }
 

@@ -1,6 +1,6 @@
 //! `pontoon hosts`: the machines with an agent.
 
-use pontoon_api::Host;
+use pontoon_api::{Host, call};
 use pontoon_model::{Architecture, MEMORY_CGROUP_OFF};
 
 use crate::labels;
@@ -8,7 +8,7 @@ use crate::output::{self, table};
 use crate::session::Session;
 
 pub async fn run(session: &Session) -> anyhow::Result<()> {
-    Ok(output::print(session.format, &session.client.hosts().await?, |hosts| list(hosts))?)
+    Ok(output::print(session.format, &session.client.send(call::list_hosts()).await?, |hosts| list(hosts))?)
 }
 
 fn list(hosts: &[Host]) -> String {

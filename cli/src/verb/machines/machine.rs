@@ -1,6 +1,7 @@
 //! `pontoon machines` and `pontoon revoke`: the machines with a valid certificate, and how one is shut out.
 
 use clap::Args;
+use pontoon_api::call;
 use pontoon_api::trust::Machine;
 use pontoon_kit::clock;
 use pontoon_model::MachineRole;
@@ -17,11 +18,11 @@ pub struct RevokeArgs {
 }
 
 pub async fn list(session: &Session) -> anyhow::Result<()> {
-    Ok(output::print(session.format, &session.client.machines().await?, |all| rows(all))?)
+    Ok(output::print(session.format, &session.client.send(call::list_machines()).await?, |all| rows(all))?)
 }
 
 pub async fn revoke(session: &Session, args: &RevokeArgs) -> anyhow::Result<()> {
-    let changed = session.client.revoke(args.role, &args.name).await?;
+    let changed = session.client.send(call::revoke_machine(args.role, &args.name)).await?;
     Ok(output::print(session.format, &changed, |_| revoked_message(args.role, &args.name))?)
 }
 

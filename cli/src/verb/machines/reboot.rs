@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use pontoon_api::Host;
+use pontoon_api::{Host, call};
 use pontoon_model::HostName;
 use tokio::time::{Instant, sleep};
 
@@ -48,7 +48,7 @@ struct Machine {
 pub async fn run(session: &Session, args: RebootArgs) -> anyhow::Result<()> {
     let mut machines = Vec::new();
     let here = std::fs::read_to_string(BOOT_ID).ok();
-    for host in chosen(&session.client.hosts().await?, &args)? {
+    for host in chosen(&session.client.send(call::list_hosts()).await?, &args)? {
         let boot = args.ssh.run(host.name.as_str(), &format!("cat {BOOT_ID}")).await?;
         if here.as_deref().map(str::trim) == Some(&boot) {
             bail!(
@@ -108,7 +108,7 @@ async fn reboot(session: &Session, machine: &Machine, args: &RebootArgs) -> anyh
     let stays = format!("{host} may still restart, and stays drained until `pontoon host undrain {host}`");
     wait::unless_interrupted(back, &stays).await?;
     if !machine.stays_drained {
-        client.drain_host(host, false).await?;
+        client.send(call::undrain_host(host)).await?;
     }
     progress.step(&format!("{host} is back"));
     Ok(())
@@ -129,6 +129,6 @@ fn missing(host: &HostName, restarted: bool, said: Option<anyhow::Error>) -> Str
 
 /// All controllers, balancers and agents that are connected: a machine may have several of them.
 async fn connected(client: &Client) -> anyhow::Result<BTreeSet<(String, String)>> {
-    let running = client.upgrade().await?.running;
+    let running = client.send(call::check_upgrade()).await?.running;
     Ok(running.into_iter().filter(|one| one.connected).map(|one| (one.role, one.name)).collect())
 }

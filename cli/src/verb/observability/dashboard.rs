@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use clap::Args;
 use futures_util::StreamExt;
 use futures_util::stream::unfold;
-use pontoon_api::CreateToken;
+use pontoon_api::{CreateToken, call};
 use serde_json::json;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
@@ -53,9 +53,9 @@ pub async fn run(session: &Session, args: DashboardArgs) -> anyhow::Result<()> {
 
 /// A token that only makes the token of one session, with the same scopes as the caller's.
 pub async fn link_token(client: &Client) -> Result<String, ClientError> {
-    let scopes = client.own_token().await?.scopes;
+    let scopes = client.send(call::show_own_token()).await?.scopes;
     let token = CreateToken { name: Some("link to the dashboard".into()), scopes, ttl_seconds: Some(LINK_LIFE) };
-    Ok(client.create_token(&token).await?.token)
+    Ok(client.send(call::create_token(&token)).await?.token)
 }
 
 pub fn link(url: &str, token: &str) -> String {

@@ -2,6 +2,8 @@
 
 use anyhow::bail;
 use clap::Args;
+use pontoon_api::call;
+use pontoon_api::query::EventQuery;
 use pontoon_kit::clock;
 use serde_json::Value;
 
@@ -25,7 +27,7 @@ pub struct EventsArgs {
 pub async fn run(session: &Session, args: EventsArgs) -> anyhow::Result<()> {
     let mut from = args.from;
     loop {
-        let mut events = session.client.events(from).await?;
+        let mut events = session.client.events(call::follow_events(&EventQuery { from })).await?;
         loop {
             match events.next().await {
                 Some(Ok(event)) => {

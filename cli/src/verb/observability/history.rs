@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
+use pontoon_api::call;
 use pontoon_api::history::{AppPoint, HostPoint};
+use pontoon_api::query::HistoryQuery;
 use pontoon_kit::clock::{self, rfc3339};
 use pontoon_model::HostName;
 
@@ -31,11 +33,12 @@ pub struct HistoryArgs {
 
 pub async fn run(session: &Session, args: HistoryArgs) -> anyhow::Result<()> {
     let since = clock::unix_millis().saturating_sub(args.since.as_millis() as u64);
+    let query = HistoryQuery { since: Some(since), until: None, points: Some(args.lines.into()) };
     if let Some(host) = &args.host {
-        let history = session.client.host_history(host, since, args.lines).await?;
+        let history = session.client.send(call::host_history(host, &query)).await?;
         return Ok(output::print(session.format, &history, |history| hosts(&history.points))?);
     }
-    let history = session.client.app_history(&app_of(&args.app)?, since, args.lines).await?;
+    let history = session.client.send(call::app_history(&app_of(&args.app)?, &query)).await?;
     Ok(output::print(session.format, &history, |history| apps(&history.points))?)
 }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
+use pontoon_api::call;
 use pontoon_api::log_drains::{LogDrain, PutLogDrain};
 use pontoon_model::AppName;
 
@@ -56,14 +57,14 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Add(AddArgs { name, url, bearer_token_file, structured_data_file, app, requests }) => {
             let (bearer_token, structured_data) = (read(bearer_token_file)?, read(structured_data_file)?);
             let drain = PutLogDrain { url, bearer_token, structured_data, app, requests };
-            let changed = client.put_log_drain(&name, &drain).await?;
+            let changed = client.send(call::put_log_drain(&name, &drain)).await?;
             output::print(format, &changed, |_| {
                 format!("new log lines are forwarded to {name}; `pontoon log-drain list` shows the delivery status")
             })?;
         }
-        Verb::List => output::print(format, &client.log_drains().await?, |all| list(all))?,
+        Verb::List => output::print(format, &client.send(call::list_log_drains()).await?, |all| list(all))?,
         Verb::Remove { name } => {
-            let changed = client.remove_log_drain(&name).await?;
+            let changed = client.send(call::remove_log_drain(&name)).await?;
             output::print(format, &changed, |_| format!("removed the log drain {name}"))?;
         }
     }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use pontoon_api::LogLine;
+use pontoon_api::log_filter::LogFilter;
 use pontoon_api::query::LogQuery;
+use pontoon_api::{LogLine, call};
 use pontoon_kit::{Backoff, clock};
 use pontoon_model::ServoId;
 
@@ -56,20 +57,22 @@ impl Search {
     }
 
     /// `now` in Unix milliseconds.
-    fn finds(&self, line: &LogLine, now: u64) -> bool {
+    fn filter(&self, now: u64) -> LogFilter {
         let ago = |time: Duration| now.saturating_sub(time.as_millis() as u64);
-        let is_in_time = self.since.is_none_or(|since| line.at.is_some_and(|at| at >= ago(since)))
-            && self.until.is_none_or(|until| line.at.is_some_and(|at| at <= ago(until)));
-        // Sources are called `web.s12`.
-        let is_of_servo = self.servo.is_none_or(|id| line.source.ends_with(&format!(".{id}")));
-        let has_text = self.grep.as_ref().is_none_or(|text| line.text.to_lowercase().contains(&text.to_lowercase()));
-        is_in_time && is_of_servo && has_text
+        let (text, servo) = (self.grep.clone(), self.servo.map(|id| id.to_string()));
+        LogFilter { since: self.since.map(ago), until: self.until.map(ago), text, servo }
     }
+}
+
+/// Released controllers ignore `text`, `servo` and `until`, so the filter is applied here too. With `--since`, lines
+/// without a time are left out: they may be those of a deployment that failed long ago.
+fn is_wanted(filter: &LogFilter, line: &LogLine) -> bool {
+    filter.matches(line) && (line.at.is_some() || filter.since.is_none())
 }
 
 pub async fn run(session: &Session, args: LogsArgs) -> anyhow::Result<()> {
     let app = app_of(&args.app)?;
-    let now = clock::unix_millis();
+    let filter = args.search.filter(clock::unix_millis());
     let mut query = LogQuery {
         follow: args.follow,
         tail: args.tail.or(args.search.is_empty().then_some(DEFAULT_TAIL)),
@@ -80,12 +83,12 @@ pub async fn run(session: &Session, args: LogsArgs) -> anyhow::Result<()> {
     let mut seen = Seen::default();
     let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
     loop {
-        let mut log = session.client.logs(&app, &query).await?;
+        let mut log = session.client.lines(call::app_logs(&app, &query).filter(&filter)).await?;
         let end = loop {
             match log.next().await {
                 Some(Ok(line)) if seen.is_new(&line) => {
                     backoff.reset();
-                    if !args.search.finds(&line, now) {
+                    if !is_wanted(&filter, &line) {
                         continue;
                     }
                     match args.follow {
@@ -149,7 +152,7 @@ mod tests {
     fn lines_are_found_by_time_text_and_servo() {
         let line =
             LogLine { at: Some(100_000), source: "web.s12".into(), stderr: false, text: "Listening on 80".into() };
-        let found = |search: Search| search.finds(&line, 160_000);
+        let found = |search: Search| is_wanted(&search.filter(160_000), &line);
         let [minute, half] = [60, 30].map(Duration::from_secs);
         assert!(found(Search::default()));
         assert!(found(Search { since: Some(minute), until: Some(half), ..Search::default() }));

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
+use pontoon_api::call;
+use pontoon_api::query::TailQuery;
 use pontoon_api::requests::{AppRequests, TailLine, Window};
 use pontoon_kit::Backoff;
 use pontoon_model::AppName;
@@ -31,7 +33,7 @@ pub struct TailArgs {
 
 /// `pontoon requests`.
 pub async fn show(session: &Session, args: &RequestsArgs) -> anyhow::Result<()> {
-    let requests = session.client.requests(&args.app).await?;
+    let requests = session.client.send(call::show_requests(&args.app)).await?;
     if !requests.complete {
         output::note("warning: not all controllers have answered, so the requests of some balancers may be missing");
     }
@@ -75,7 +77,8 @@ pub async fn tail(session: &Session, args: &TailArgs) -> anyhow::Result<()> {
     }
     let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
     loop {
-        let mut lines = session.client.tail_requests(&args.app, args.status.as_deref()).await?;
+        let mut lines =
+            session.client.lines(call::tail_requests(&args.app, &TailQuery { status: args.status.clone() })).await?;
         while let Some(Ok(line)) = lines.next().await {
             backoff.reset();
             print(&line, session.format)?;

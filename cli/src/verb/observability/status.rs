@@ -1,12 +1,12 @@
 //! `pontoon status`: a summary of the cluster, and its problems.
 
-use pontoon_api::Status;
+use pontoon_api::{Status, call};
 
 use crate::output::{self, or_none, pairs};
 use crate::session::Session;
 
 pub async fn run(session: &Session) -> anyhow::Result<()> {
-    Ok(output::print(session.format, &session.client.status().await?, show)?)
+    Ok(output::print(session.format, &session.client.send(call::show_status()).await?, show)?)
 }
 
 fn show(status: &Status) -> String {

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use clap::Args;
+use pontoon_api::call;
 use pontoon_api::usage::{HostUsage, ServoUsage, Usage};
 use pontoon_model::{AppName, MemoryBytes, Pressure};
 
@@ -17,10 +18,10 @@ pub struct TopArgs {
 }
 
 pub async fn run(session: &Session, args: TopArgs) -> anyhow::Result<()> {
-    let mut usage = session.client.usage().await?;
+    let mut usage = session.client.send(call::show_usage()).await?;
     if let Some(app) = &args.app {
         // Says if there is no such app.
-        session.client.app(app).await?;
+        session.client.send(call::show_app(app)).await?;
         usage.hosts.clear();
         usage.servos.retain(|servo| servo.app == *app);
     }

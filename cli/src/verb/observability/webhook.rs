@@ -1,6 +1,7 @@
 //! `pontoon webhook`: alerts and events, sent to URLs and e-mail addresses.
 
 use clap::{Args, Subcommand};
+use pontoon_api::call;
 use pontoon_api::webhooks::{PutWebhook, Webhook};
 use pontoon_model::AppName;
 
@@ -52,7 +53,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Add(args) => {
             let hook = PutWebhook { url: args.url, events: args.events.into_iter().collect(), app: args.app };
-            let added = client.put_webhook(&args.name, &hook).await?;
+            let added = client.send(call::put_webhook(&args.name, &hook)).await?;
             if session.format == Format::Table {
                 // On stderr, so that stdout has only the key.
                 output::note(&format!(
@@ -63,13 +64,13 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             }
             output::print(session.format, &added, |added| added.key.clone())?;
         }
-        Verb::List => output::print(session.format, &client.webhooks().await?, |all| list(all))?,
+        Verb::List => output::print(session.format, &client.send(call::list_webhooks()).await?, |all| list(all))?,
         Verb::Test { name } => {
-            client.test_webhook(&name).await?;
+            client.send(call::test_webhook(&name)).await?;
             output::print(session.format, &(), |()| format!("{name} has accepted a test event"))?;
         }
         Verb::Remove { name } => {
-            let changed = client.remove_webhook(&name).await?;
+            let changed = client.send(call::remove_webhook(&name)).await?;
             output::print(session.format, &changed, |_| format!("removed the webhook {name}"))?;
         }
     }

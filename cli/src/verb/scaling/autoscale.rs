@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use pontoon_api::autoscale::{Autoscale, Forecast};
+use pontoon_api::call;
 use pontoon_model::{AutoscaleRules, ForecastMode, ProcessName};
 
 use crate::args::{AppArg, parse_duration};
@@ -137,9 +138,9 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Set(args) => {
             let (app, process) = (app_of(&args.app)?, args.process.clone());
             let new = args.rules()?;
-            let mut rules = client.autoscale(&app).await?.rules;
+            let mut rules = client.send(call::show_autoscale(&app)).await?.rules;
             rules.insert(process.clone(), new);
-            let changed = client.set_autoscale(&app, &rules).await?;
+            let changed = client.send(call::set_autoscale(&app, &rules)).await?;
             output::print(format, &changed, |_| {
                 format!(
                     "autoscaling is on for {process} of {app}; `pontoon autoscale log --app {app}` shows each change"
@@ -147,10 +148,10 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             })?;
         }
         Verb::Show { app } => {
-            output::print(format, &client.autoscale(&app_of(&app)?).await?, show)?;
+            output::print(format, &client.send(call::show_autoscale(&app_of(&app)?)).await?, show)?;
         }
         Verb::Log { app } => {
-            let decisions = client.autoscale(&app_of(&app)?).await?.decisions;
+            let decisions = client.send(call::show_autoscale(&app_of(&app)?)).await?.decisions;
             output::print(format, &decisions, |all| {
                 let row = |one: &pontoon_model::ScaleDecision| {
                     let change = format!("{} → {}", one.from, one.to);
@@ -161,14 +162,14 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Report(ReportArgs { app, values }) => {
             let values: BTreeMap<String, u64> = values.into_iter().collect();
-            let changed = client.report_metrics(&app_of(&app)?, &values).await?;
+            let changed = client.send(call::report_metrics(&app_of(&app)?, &values)).await?;
             output::print(format, &changed, |_| {
                 format!("reported {}", output::counted(values.len() as u64, "metric"))
             })?;
         }
         Verb::Off { app } => {
             let app = app_of(&app)?;
-            let changed = client.set_autoscale(&app, &BTreeMap::new()).await?;
+            let changed = client.send(call::set_autoscale(&app, &BTreeMap::new())).await?;
             output::print(format, &changed, |_| {
                 format!("autoscaling is off; {app} keeps its current number of servos")
             })?;

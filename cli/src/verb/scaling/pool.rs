@@ -1,6 +1,7 @@
 //! `pontoon pool`: cloud pools, whose machines the cluster launches and terminates.
 
 use clap::{Args, Subcommand, ValueEnum};
+use pontoon_api::call;
 use pontoon_api::pools::{Pool, PutPool};
 use pontoon_model::{MachineStage, MachineTemplate, Provider, SiteName};
 
@@ -124,7 +125,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Create(args) => {
             let name = args.name.clone();
             let pool = args.pool()?;
-            let changed = client.put_pool(&name, &pool).await?;
+            let changed = client.send(call::put_pool(&name, &pool)).await?;
             if pool.session_token.is_some() {
                 output::note(
                     "warning: these keys are temporary (AWS_SESSION_TOKEN). Once they expire, the pool can neither launch nor \
@@ -140,10 +141,10 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             let Pool { template, account, dry_run, .. } = pool;
             let (min, max) = (min.unwrap_or(pool.min), max.unwrap_or(pool.max));
             let new = PutPool { template, min, max, account, secret: None, session_token: None, dry_run };
-            let changed = client.put_pool(&name, &new).await?;
+            let changed = client.send(call::put_pool(&name, &new)).await?;
             output::print(format, &changed, |_| format!("{name} has {min} to {max} machines"))?;
         }
-        Verb::List => output::print(format, &client.pools().await?, |all| list(all))?,
+        Verb::List => output::print(format, &client.send(call::list_pools()).await?, |all| list(all))?,
         Verb::Log { name } => {
             let events = find(session, &name).await?.events;
             output::print(format, &events, |all| {
@@ -154,7 +155,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             })?;
         }
         Verb::Remove { name } => {
-            let changed = client.remove_pool(&name).await?;
+            let changed = client.send(call::remove_pool(&name)).await?;
             output::print(format, &changed, |_| format!("removed the pool {name}"))?;
         }
     }
@@ -162,7 +163,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 }
 
 async fn find(session: &Session, name: &str) -> anyhow::Result<Pool> {
-    let pool = session.client.pools().await?.into_iter().find(|pool| pool.name == name);
+    let pool = session.client.send(call::list_pools()).await?.into_iter().find(|pool| pool.name == name);
     pool.ok_or_else(|| anyhow::anyhow!("there is no pool {name}; `pontoon pool list` lists the pools"))
 }
 

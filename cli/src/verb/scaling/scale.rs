@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::Args;
-use pontoon_api::{App, Changed, Servo, SetScale};
+use pontoon_api::{App, Changed, Servo, SetScale, call};
 use pontoon_model::{AppName, CpuMillis, MemoryBytes, ProcessName, SiteName};
 
 use crate::args::{AppArg, WaitArg};
@@ -85,17 +85,17 @@ pub async fn run(session: &Session, args: ScaleArgs) -> anyhow::Result<()> {
     let mut changes = changes(&args)?;
     let app = app_of(&args.app)?;
     if changes.is_empty() {
-        let scale = session.client.app(&app).await?.scale;
+        let scale = session.client.send(call::show_app(&app)).await?.scale;
         return Ok(output::print(session.format, &scale, list)?);
     }
     // A size alone is for web, or for the only process type, such as that of a service.
     if let [SetScale { process: process @ None, .. }] = &mut changes[..] {
-        let App { live, scale, .. } = session.client.app(&app).await?;
+        let App { live, scale, .. } = session.client.send(call::show_app(&app)).await?;
         *process = scale.keys().next().filter(|_| live.is_some() && scale.len() == 1).cloned();
     }
     let mut last = Changed::default();
     for change in &changes {
-        last = session.client.set_scale(&app, change).await?;
+        last = session.client.send(call::set_scale(&app, change)).await?;
     }
     let processes: Vec<ProcessName> =
         changes.into_iter().map(|change| change.process.unwrap_or_else(ProcessName::web)).collect();
@@ -133,11 +133,11 @@ async fn until_scaled(client: &Client, app: &AppName, processes: &[ProcessName])
     let progress = Progress::start();
     let started = Instant::now();
     loop {
-        let now = client.app(app).await?;
+        let now = client.send(call::show_app(app)).await?;
         if now.live.is_none() {
             return Ok("scale is set; it takes effect with the first deployment".into());
         }
-        let servos = client.servos(app).await?;
+        let servos = client.send(call::list_servos(app)).await?;
         let wanted = |process: &ProcessName| now.scale.get(process).map_or(0, total);
         let counted: Vec<_> =
             processes.iter().map(|process| (process, Counted::of(&servos, process), wanted(process))).collect();

@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand, ValueEnum};
+use pontoon_api::call;
 use pontoon_api::edge::{Access, ChangeAccess};
 use pontoon_model::Www;
 
@@ -58,7 +59,7 @@ pub struct PasswordArgs {
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     let (app, change, message) = match verb {
         Verb::Show(app) => {
-            let access = session.client.access(&app_of(&app)?).await?;
+            let access = session.client.send(call::show_access(&app_of(&app)?)).await?;
             return Ok(output::print(session.format, &access, show)?);
         }
         Verb::Www(WwwArgs { what, app }) => {
@@ -88,7 +89,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             (app, ChangeAccess { login: Some(Some(login)), ..ChangeAccess::default() }, message)
         }
     };
-    let changed = session.client.change_access(&app_of(&app)?, &change).await?;
+    let changed = session.client.send(call::change_access(&app_of(&app)?, &change)).await?;
     Ok(output::print(session.format, &changed, |_| message.to_owned())?)
 }
 

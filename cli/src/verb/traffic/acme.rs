@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use pontoon_api::acme::{Acme, HostName, SetAcme};
+use pontoon_api::acme::{Acme, HostName, RetryOrders, SetAcme};
+use pontoon_api::call;
 use pontoon_api::edge::{CertificateState, NamedCertificate};
 use pontoon_kit::clock;
 use pontoon_model::AcmeSettings;
@@ -62,15 +63,15 @@ pub struct SetArgs {
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Set(args) => set(session, args).await,
-        Verb::Show => Ok(output::print(session.format, &session.client.acme().await?, show)?),
+        Verb::Show => Ok(output::print(session.format, &session.client.send(call::show_acme()).await?, show)?),
         Verb::Retry { host } => {
-            let changed = session.client.retry_orders(host).await?;
+            let changed = session.client.send(call::retry_orders(&RetryOrders { host })).await?;
             Ok(output::print(session.format, &changed, |_| {
                 "retrying now; `pontoon acme show` shows the result".to_owned()
             })?)
         }
         Verb::Off => {
-            let changed = session.client.end_acme().await?;
+            let changed = session.client.send(call::end_acme()).await?;
             Ok(output::print(session.format, &changed, |_| {
                 "certificates are no longer ordered or renewed; existing ones stay in use until they expire".to_owned()
             })?)
@@ -100,7 +101,7 @@ async fn set(session: &Session, args: SetArgs) -> anyhow::Result<()> {
         eab_hmac: hmac,
         except: args.except,
     };
-    let changed = session.client.set_acme(&body).await?;
+    let changed = session.client.send(call::set_acme(&body)).await?;
     Ok(output::print(session.format, &changed, |_| {
         "the cluster now orders and renews a certificate for every domain without an uploaded one. This needs DNS records that \
          point to the balancers, and port 80 or 443 open to the internet; `pontoon acme show` shows the state of each domain"

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use pontoon_api::acme::HostName;
+use pontoon_api::call;
 use pontoon_api::edge::{Certificate, CertificateState, PutCertificate};
 use pontoon_kit::clock;
 use pontoon_model::CertificateOrigin;
@@ -43,7 +44,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Add(AddArgs { chain, key }) => {
             let certificate = PutCertificate { chain: read(&chain)?, key: read(&key)? };
-            let added = session.client.put_certificate(&certificate).await?;
+            let added = session.client.send(call::put_certificate(&certificate)).await?;
             let message = |added: &Certificate| {
                 let names = added.names.join(", ");
                 format!("balancers now use certificate {} for {names}; it {}", added.fingerprint.short(), expiry(added))
@@ -55,11 +56,11 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             Ok(())
         }
         Verb::List => {
-            output::print(session.format, &session.client.certificates().await?, |all| list(all))?;
+            output::print(session.format, &session.client.send(call::list_certificates()).await?, |all| list(all))?;
             note_missing(session).await
         }
         Verb::Remove { fingerprint } => {
-            let all = session.client.certificates().await?;
+            let all = session.client.send(call::list_certificates()).await?;
             let digits = fingerprint.to_ascii_lowercase();
             let matching: Vec<_> = all.iter().filter(|one| one.fingerprint.to_string().starts_with(&digits)).collect();
             let [one] = matching.as_slice() else {
@@ -68,7 +69,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
                     matching.len()
                 );
             };
-            let changed = session.client.remove_certificate(&one.fingerprint).await?;
+            let changed = session.client.send(call::remove_certificate(&one.fingerprint)).await?;
             let message = format!("removed certificate {} for {}", one.fingerprint.short(), one.names.join(", "));
             Ok(output::print(session.format, &changed, |_| message)?)
         }
@@ -138,7 +139,7 @@ async fn note_missing(session: &Session) -> anyhow::Result<()> {
         return Ok(());
     }
     // An older controller does not have this endpoint; the list of certificates is printed already.
-    let Ok(acme) = session.client.acme().await else { return Ok(()) };
+    let Ok(acme) = session.client.send(call::show_acme()).await else { return Ok(()) };
     let lacking =
         |one: &&HostName| matches!(one.certificate.certificate, CertificateState::Waits | CertificateState::Wildcard);
     for one in acme.names.iter().filter(lacking) {

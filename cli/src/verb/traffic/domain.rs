@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use pontoon_api::Balancer;
-use pontoon_api::edge::Domain;
+use pontoon_api::edge::{AddDomain, Domain};
+use pontoon_api::query::{AppQuery, DomainQuery};
+use pontoon_api::{Balancer, call};
 
 use crate::args::{AppArg, Format};
 use crate::error::Usage;
@@ -46,16 +47,17 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Add(args) => add(session, &args).await,
         Verb::Remove(args) => {
             let (domain, app) = (parse(&args.domain)?, app_of(&args.app)?);
-            let changed = session.client.remove_domain(&app, &domain.to_string()).await?;
+            let changed =
+                session.client.send(call::remove_domain(&app, &DomainQuery { domain: domain.to_string() })).await?;
             Ok(output::print(session.format, &changed, |_| format!("removed {domain} from {app}"))?)
         }
         Verb::Check { domain } => {
-            let check = session.client.check_dns(parse(&domain)?.host()).await?;
+            let check = session.client.send(call::check_dns(parse(&domain)?.host())).await?;
             output::print(session.format, &check, |check| check.text.clone())?;
             if check.leads_here { Ok(()) } else { bail!("the DNS records do not point to a known balancer") }
         }
         Verb::List { app } => {
-            let domains = session.client.domains(app.app.as_ref()).await?;
+            let domains = session.client.send(call::list_domains(&AppQuery { app: app.app.clone() })).await?;
             Ok(output::print(session.format, &domains, |all| list(all))?)
         }
     }
@@ -64,14 +66,14 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 async fn add(session: &Session, args: &DomainArgs) -> anyhow::Result<()> {
     let (domain, app) = (parse(&args.domain)?, app_of(&args.app)?);
     domain.check_reachable().map_err(|error| Usage(error.to_string()))?;
-    let added = session.client.add_domain(&app, &domain.to_string()).await?;
+    let added = session.client.send(call::add_domain(&app, &AddDomain { domain: domain.to_string() })).await?;
     output::print(session.format, &added, |added| match added.already {
         true => format!("{app} already has the domain {domain}; nothing changed"),
         false => format!("{app} is now served at {domain}"),
     })?;
     if session.format == Format::Table {
         // A token for one app may not list the balancers; the records are then described in general.
-        let balancers = session.client.balancers().await.unwrap_or_default();
+        let balancers = session.client.send(call::list_balancers()).await.unwrap_or_default();
         output::note(&records(domain.host(), &balancers));
     }
     Ok(())

@@ -5,6 +5,7 @@ use std::fs::File;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand, ValueEnum};
+use pontoon_api::call;
 use pontoon_api::edge::{ChangeTraffic, Traffic};
 use pontoon_model::{AppName, MemoryBytes};
 use serde_json::{Value, json};
@@ -91,13 +92,13 @@ const SETTINGS: &[(&str, &str, Kind)] = &[
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Show { app } => {
-            let traffic = session.client.traffic(&app).await?;
+            let traffic = session.client.send(call::show_traffic(&app)).await?;
             Ok(output::print(session.format, &traffic, show)?)
         }
         Verb::Set(SetArgs { app, settings }) => {
             Usage::unless_once(settings.iter().map(|text| text.split('=').next().unwrap_or_default()))?;
             let change = settings.iter().map(|text| parse(text)).collect::<anyhow::Result<ChangeTraffic>>()?;
-            let changed = session.client.change_traffic(&app, &change).await?;
+            let changed = session.client.send(call::change_traffic(&app, &change)).await?;
             output::print(session.format, &changed, |_| format!("changed the traffic settings of {app}"))?;
             if session.format == Format::Table && change.get("https_only") == Some(&json!(true)) {
                 warn_of_missing_certificates(session, &app).await;
@@ -110,7 +111,9 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 /// With `https_only`, a domain without a certificate cannot be reached. A token for one app may not list certificates;
 /// then there is no warning.
 async fn warn_of_missing_certificates(session: &Session, app: &AppName) {
-    let (Ok(app), Ok(certificates)) = (session.client.app(app).await, session.client.certificates().await) else {
+    let (Ok(app), Ok(certificates)) =
+        (session.client.send(call::show_app(app)).await, session.client.send(call::list_certificates()).await)
+    else {
         return;
     };
     let names: Vec<_> = certificates.iter().flat_map(|one| &one.names).map(String::as_str).collect();
@@ -138,7 +141,7 @@ fn without_certificate<'d>(domains: &'d [String], names: &[&str]) -> BTreeSet<&'
 pub async fn maintenance(session: &Session, args: MaintenanceArgs) -> anyhow::Result<()> {
     let (app, on) = (app_of(&args.app)?, args.state == Switch::On);
     let change = ChangeTraffic::from([("maintenance".to_owned(), json!(on))]);
-    let changed = session.client.change_traffic(&app, &change).await?;
+    let changed = session.client.send(call::change_traffic(&app, &change)).await?;
     let message = match on {
         true => format!("{app} is in maintenance mode; `pontoon maintenance off --app {app}` turns it off"),
         false => format!("{app} is not in maintenance mode"),

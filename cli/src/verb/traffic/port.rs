@@ -4,7 +4,9 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use pontoon_api::call;
 use pontoon_api::ports::{AddPort, Port, PortAt};
+use pontoon_api::query::AppQuery;
 use pontoon_model::{AppName, PortSettings, ProcessName, ProxyHeader};
 
 use crate::args::{AppArg, Format, parse_duration};
@@ -61,16 +63,16 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Add(args) => add(session, args).await,
         Verb::Remove { port } => {
-            let ports = session.client.ports(None).await?;
+            let ports = session.client.send(call::list_ports(&AppQuery::ALL)).await?;
             let row = ports.iter().find(|row| row.port == port);
             let row =
                 row.ok_or_else(|| anyhow::anyhow!("no app has port {port}; `pontoon port list` shows all ports"))?;
-            let changed = session.client.remove_port(&row.app, port).await?;
+            let changed = session.client.send(call::remove_port(&row.app, port)).await?;
             let message = format!("port {port} no longer forwards to {} of {}", row.process, row.app);
             Ok(output::print(session.format, &changed, |_| message)?)
         }
         Verb::List { app } => {
-            let ports = session.client.ports(app.app.as_ref()).await?;
+            let ports = session.client.send(call::list_ports(&AppQuery { app: app.app.clone() })).await?;
             Ok(output::print(session.format, &ports, |all| list(all))?)
         }
     }
@@ -86,12 +88,12 @@ async fn add(session: &Session, args: AddArgs) -> anyhow::Result<()> {
         idle_ms,
         connections: Some(args.connections),
     };
-    let port = session.client.add_port(&args.app, &request).await?;
+    let port = session.client.send(call::add_port(&args.app, &request)).await?;
     output::print(session.format, &port, |row| {
         format!("{} of {} is exposed on port {} of every balancer", row.process, row.app, row.port)
     })?;
     if session.format == Format::Table {
-        let app = session.client.app(&args.app).await?;
+        let app = session.client.send(call::show_app(&args.app)).await?;
         if app.live.is_some() && app.scale.get(&args.process).is_none_or(|scale| scale::total(scale) == 0) {
             output::note(&format!(
                 "it has no servos yet, as {0} is scaled to 0; `pontoon scale {0}=1 --app {1}` starts one",

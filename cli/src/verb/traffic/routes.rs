@@ -1,12 +1,17 @@
 //! `pontoon routes`: host names and the servos behind them.
 
-use pontoon_api::{Route, RouteTarget};
+use pontoon_api::query::RoutesQuery;
+use pontoon_api::{Route, RouteTarget, call};
 
 use crate::output::{self, NONE, or_none, table};
 use crate::session::Session;
 
 pub async fn run(session: &Session) -> anyhow::Result<()> {
-    Ok(output::print(session.format, &session.client.routes().await?, |routes| list(routes))?)
+    Ok(output::print(
+        session.format,
+        &session.client.send(call::list_routes(&RoutesQuery { load: true })).await?,
+        |routes| list(routes),
+    )?)
 }
 
 fn list(routes: &[Route]) -> String {

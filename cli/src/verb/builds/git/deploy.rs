@@ -4,6 +4,7 @@
 use std::fs::{self, File};
 
 use anyhow::Context as _;
+use pontoon_api::call;
 use pontoon_model::AppName;
 
 use super::commit;
@@ -48,8 +49,8 @@ pub(super) async fn run(session: &Session, app: &AppName, packed: Packed) -> any
 }
 
 async fn note_bundle(session: &Session, app: &AppName) -> anyhow::Result<()> {
-    let live = session.client.app(app).await?.live;
-    let releases = session.client.releases(app).await?;
+    let live = session.client.send(call::show_app(app)).await?.live;
+    let releases = session.client.send(call::list_releases(app)).await?;
     if let Some(release) = releases.iter().find(|release| Some(release.number) == live) {
         fs::write(BUNDLE_FILE, release.bundle.to_string()).context("cannot write to the repository")?;
     }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use anyhow::Context as _;
 use clap::Args;
-use pontoon_api::CreateToken;
+use pontoon_api::{CreateToken, call};
 use pontoon_kit::network;
 use pontoon_model::{AppName, Scope};
 use reqwest::Url;
@@ -24,7 +24,7 @@ pub struct WebhookArgs {
 
 pub async fn create(session: &Session, args: &WebhookArgs) -> anyhow::Result<()> {
     let (client, app) = (&session.client, app_of(&args.app)?);
-    client.app(&app).await?;
+    client.send(call::show_app(&app)).await?;
     let controller =
         client.known_urls().into_iter().next().context("the controllers did not report their addresses")?;
     let controller = Url::parse(&controller)?;
@@ -33,7 +33,7 @@ pub async fn create(session: &Session, args: &WebhookArgs) -> anyhow::Result<()>
         scopes: [Scope::Deploy(app.clone())].into(),
         ttl_seconds: None,
     };
-    let made = client.create_token(&request).await.context("cannot create a token for the webhook")?;
+    let made = client.send(call::create_token(&request)).await.context("cannot create a token for the webhook")?;
     let url = url(controller.clone(), &app, &made.token, args.branch.as_deref());
     let done = serde_json::json!({ "url": url.as_str(), "token": made.row.id });
     output::print(session.format, &done, |_| url.to_string())?;

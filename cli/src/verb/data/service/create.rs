@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use clap::Args;
+use pontoon_api::call;
 use pontoon_api::manifest::Manifest;
 use pontoon_api::services::{CreateService, Kind};
 use pontoon_api::source::MAX_TEXT;
@@ -65,7 +66,7 @@ pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<(
     };
     let variable = how.variable.clone().unwrap_or(variable);
     if let Some(app) = &app
-        && session.client.env(app).await?.contains_key(&variable)
+        && session.client.send(call::show_env(app)).await?.contains_key(&variable)
         && !how.replace
     {
         bail!(
@@ -119,10 +120,10 @@ fn read_password(path: &Path) -> anyhow::Result<String> {
 /// Returns when the service is ready.
 async fn create(session: &Session, service: &CreateService, own: Option<Packed>) -> anyhow::Result<()> {
     let (client, name) = (&session.client, &service.name);
-    let created = client.create_service(service).await?;
+    let created = client.send(call::create_service(service)).await?;
     let starting = async {
         let build = match (created.build, own) {
-            (Some(id), _) => wait::appeared(async || client.build(name, id).await).await?,
+            (Some(id), _) => wait::appeared(async || client.send(call::show_build(name, id)).await).await?,
             (None, own) => {
                 deploy::start_build(client, name, &own.context("the cluster did not start a build")?).await?
             }

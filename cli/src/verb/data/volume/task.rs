@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::Args;
+use pontoon_api::call;
 use pontoon_api::volumes::AppData;
 use pontoon_kit::clock;
 use pontoon_model::{AppName, HostName, Place, VolumeAction};
@@ -55,7 +56,7 @@ pub(crate) async fn snapshot(session: &Session, app: &AppName) -> anyhow::Result
 }
 
 pub(crate) async fn restore(session: &Session, app: &AppName, args: RestoreArgs) -> anyhow::Result<()> {
-    let all = session.client.data(app).await?.snapshots;
+    let all = session.client.send(call::show_data(app)).await?.snapshots;
     let chosen = all.iter().rfind(|snapshot| args.snapshot.is_none_or(|number| number == snapshot.number));
     let chosen =
         chosen.with_context(|| format!("{app} has no such snapshot; see `pontoon volume show --app {app}`"))?;
@@ -69,7 +70,7 @@ pub(crate) async fn restore(session: &Session, app: &AppName, args: RestoreArgs)
         host(&data)
     );
     output::print(session.format, &data, |_| done)?;
-    let service = session.client.services().await?.into_iter().find(|service| service.name == *app);
+    let service = session.client.send(call::list_services()).await?.into_iter().find(|service| service.name == *app);
     if let Some(standby) = service.and_then(|service| service.standby) {
         output::note(&format!(
             "warning: {standby} cannot follow the restored data; run `pontoon service destroy {standby}` and `pontoon service standby {app}`"
@@ -84,7 +85,7 @@ pub(crate) fn host(data: &AppData) -> String {
 
 /// Returns when the task has succeeded, and the app runs again if it was stopped for it.
 pub(crate) async fn run(session: &Session, app: &AppName, action: VolumeAction) -> anyhow::Result<AppData> {
-    let id = session.client.start_volume_task(app, &action).await?.index;
+    let id = session.client.send(call::start_volume_task(app, &action)).await?.index;
     let progress = Progress::start();
     let waiting = async {
         let data = until_ended(session, app, id, &progress).await?;
@@ -104,7 +105,7 @@ pub(crate) async fn run(session: &Session, app: &AppName, action: VolumeAction) 
 async fn until_ended(session: &Session, app: &AppName, id: u64, progress: &Progress) -> anyhow::Result<AppData> {
     let mut seen = Instant::now();
     while seen.elapsed() < APPEAR_TIMEOUT {
-        let data = session.client.data(app).await?;
+        let data = session.client.send(call::show_data(app)).await?;
         if let Some(ended) = data.ended.iter().find(|task| task.id == id) {
             let Some(error) = &ended.error else { return Ok(data) };
             bail!("{} failed: {error}. The data of {app} is unchanged", ended.action);
@@ -125,11 +126,11 @@ async fn until_ended(session: &Session, app: &AppName, id: u64, progress: &Progr
 async fn until_running(session: &Session, name: &AppName) -> anyhow::Result<()> {
     let started = Instant::now();
     loop {
-        let app = match session.client.app(name).await {
+        let app = match session.client.send(call::show_app(name)).await {
             Err(error) if error.is_not_found() => return Ok(()),
             found => found?,
         };
-        let servos = session.client.servos(name).await?;
+        let servos = session.client.send(call::list_servos(name)).await?;
         let count = |states: &[&str]| {
             servos.iter().filter(|servo| servo.one_off.is_none() && states.contains(&servo.state.as_str())).count()
         };

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use pontoon_api::{RunningVersion, Upgrade};
+use pontoon_api::{RunningVersion, Upgrade, call};
 use tokio::time::{Instant, sleep};
 
 use super::UpgradeArgs;
@@ -38,7 +38,7 @@ struct Machine<'a> {
 pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
     let client = &session.client;
     let releases = args.files.iter().map(|path| files::open(path)).collect::<anyhow::Result<Vec<_>>>()?;
-    let before = client.upgrade().await?;
+    let before = client.send(call::check_upgrade()).await?;
     if !(before.obstacles.is_empty() || args.force) {
         let found = before.obstacles.join("\nblocker: ");
         bail!("nothing was changed.\nblocker: {found}\nadd --force to upgrade anyway");
@@ -59,7 +59,7 @@ pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
 
 /// The connected roles, in the order of their upgrade.
 async fn in_order(client: &Client, now: &Upgrade) -> anyhow::Result<Vec<Role>> {
-    let controllers = client.controllers().await?;
+    let controllers = client.send(call::list_controllers()).await?;
     let leader = controllers.iter().find(|row| row.role == "leader").map(|row| row.name.as_str());
     let rank = |one: &RunningVersion| match one.role.as_str() {
         "controller" => usize::from(Some(one.name.as_str()) == leader),
@@ -142,7 +142,7 @@ async fn restart(client: &Client, args: &UpgradeArgs, before: &Upgrade, machine:
     let (name, until) = (&machine.name, Instant::now() + args.timeout);
     args.ssh.feed(name, &ssh::as_root(SCRIPT, &["restart", &machine.program]), None, args.timeout).await?;
     loop {
-        let missing = match client.upgrade().await {
+        let missing = match client.send(call::check_upgrade()).await {
             Ok(now) => missing(before, &now, &machine.roles),
             Err(error) => Some(error.to_string()),
         };
