@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use pontoon_api::query::OutputQuery;
+use pontoon_api::states::DeploymentState;
 use pontoon_api::{App, Changed, Deployment, LogLine, call};
 use pontoon_model::{AppName, DeploymentId, ProcessName, ReleaseNumber};
 
@@ -38,7 +39,7 @@ pub(crate) async fn deployment(
             if followed.replace(servo).is_some_and(|before| before != servo) {
                 log = Follower::default();
             }
-            let command = if deployment.state == "checking" { "postdeploy" } else { "release" };
+            let command = if deployment.state == DeploymentState::Checking { "postdeploy" } else { "release" };
             progress.now(&format!("running the {command} command"));
             let each = |line: LogLine| {
                 progress.line(&line.text);
@@ -53,9 +54,9 @@ pub(crate) async fn deployment(
             tokio::time::sleep(POLL).await;
             continue;
         }
-        match deployment.state.as_str() {
-            "done" => return Ok(deployment),
-            "failed" => {
+        match deployment.state {
+            DeploymentState::Done => return Ok(deployment),
+            DeploymentState::Failed => {
                 let is_live = client.send(call::show_app(app)).await.is_ok_and(|app| app.live.is_some());
                 return Err(failure(&deployment, is_live, progress));
             }
@@ -77,7 +78,7 @@ pub(crate) async fn watched(
         tokio::time::sleep(POLL).await;
         deployment = appeared(async || client.send(call::show_deployment(app, deployment.id)).await).await?;
     }
-    if deployment.state == "failed" {
+    if deployment.state == DeploymentState::Failed {
         last_lines(progress, &deployment.last_lines);
         let reason = deployment.reason.as_deref().unwrap_or("unknown reason");
         return Err(anyhow!("{} did not stay up: {reason}", deployment.release));
@@ -101,12 +102,12 @@ pub(crate) async fn appeared<T>(request: impl AsyncFn() -> Result<T, ClientError
 /// Describes what a deployment is doing.
 fn step(deployment: &Deployment) -> String {
     let Deployment { ready, wanted, .. } = deployment;
-    let step = match deployment.state.as_str() {
-        "switching" => "switching traffic".to_owned(),
-        "releasing" => "waiting to run the release command".to_owned(),
+    let step = match deployment.state {
+        DeploymentState::Switching => "switching traffic".to_owned(),
+        DeploymentState::Releasing => "waiting to run the release command".to_owned(),
         _ if *wanted == 0 => "nothing to start".to_owned(),
         _ if *ready == 0 => format!("placing and starting {wanted} {}", servos(*wanted)),
-        "replacing" => format!("{ready} of {wanted} servos ready, replacing the others"),
+        DeploymentState::Replacing => format!("{ready} of {wanted} servos ready, replacing the others"),
         _ => format!("{ready} of {wanted} {} ready", servos(*wanted)),
     };
     match &deployment.reason {

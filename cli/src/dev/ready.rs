@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail};
+use pontoon_api::states::HostState;
 use pontoon_api::{App, Host, Status, call};
 use pontoon_model::AppName;
 use tokio::net::TcpStream;
@@ -55,7 +56,7 @@ async fn check(client: &Client, files: &ClusterFiles) -> Result<Result<Cluster, 
         return Ok(Err("the controllers to elect a leader".into()));
     }
     let hosts = client.send(call::list_hosts()).await?;
-    let up = |name: &String| hosts.iter().any(|host| host.name.as_str() == name && host.state == "up");
+    let up = |name: &String| hosts.iter().any(|host| host.name.as_str() == name && host.state == HostState::Up);
     if let Some(missing) = files.agents.iter().map(|file| &file.name).find(|name| !up(name)) {
         return Ok(Err(missing.clone()));
     }

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use maud::{DOCTYPE, Markup, html};
+use pontoon_api::states;
 use pontoon_model::AppName;
 
 use crate::assets;
@@ -146,17 +147,38 @@ pub(crate) enum State {
     Bad,
 }
 
-impl State {
-    /// Of a servo, build, deployment or host, by its word in the API.
-    pub(crate) fn of(word: &str) -> Self {
-        match word {
-            "ready" | "live" | "built" | "succeeded" | "done" | "up" | "serving" | "uploaded" | "ordered" => Self::Good,
-            "failed" | "exited" | "lost" | "unhealthy" | "suspect" | "low-disk" | "docker-silent" | "revoked" => {
-                Self::Bad
-            }
-            _ => Self::Busy,
-        }
+/// A state of the API.
+pub(crate) trait Rated: Display {
+    fn rating(&self) -> State;
+
+    /// Its word, with the sign of its rating.
+    fn badge(&self) -> Markup {
+        state(self.rating(), self)
     }
+}
+
+macro_rules! ratings {
+    ($($name:ident: good [$($good:ident)*], bad [$($bad:ident)*];)*) => {$(
+        impl Rated for states::$name {
+            fn rating(&self) -> State {
+                match self {
+                    $(Self::$good => State::Good,)*
+                    $(Self::$bad => State::Bad,)*
+                    _ => State::Busy,
+                }
+            }
+        }
+    )*};
+}
+
+ratings! {
+    BuildState: good [Succeeded], bad [Failed];
+    DeploymentState: good [Done], bad [Failed];
+    HostState: good [Up], bad [Suspect Lost LowDisk DockerSilent Revoked];
+    ReleaseState: good [Live], bad [Failed];
+    ServiceState: good [Ready], bad [Failed Exited Lost Unhealthy];
+    ServoState: good [Ready], bad [Exited Lost Unhealthy];
+    SideReleaseState: good [Serving], bad [];
 }
 
 /// A hidden field that lets a form be applied only once, however often it is sent.

@@ -65,6 +65,10 @@ pub enum CertificateState {
     Wildcard,
     /// There is none, and none will be ordered.
     None,
+    /// How a client reads a state of a later version. Never sent.
+    #[serde(other)]
+    #[schemars(skip)]
+    Unknown,
 }
 
 /// The traffic settings of an app.

@@ -48,6 +48,10 @@ pub enum ErrorCode {
     TooManyFailures,
     /// 500: an internal error.
     Internal,
+    /// How a client reads a code of a later version. Never sent.
+    #[serde(other)]
+    #[schemars(skip)]
+    Unknown,
 }
 
 impl ErrorCode {
@@ -65,7 +69,7 @@ impl ErrorCode {
             Self::Expired => 409,
             Self::Compacted => 410,
             Self::TooManyFailures => 429,
-            Self::Internal => 500,
+            Self::Internal | Self::Unknown => 500,
         }
     }
 }

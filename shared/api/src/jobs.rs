@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Exit;
+use crate::states::RunState;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Job {
@@ -22,8 +23,7 @@ pub struct Job {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Run {
-    /// `running`, `succeeded`, `failed`, `skipped` if the run before it had not ended, or `lost` with its host.
-    pub state: String,
+    pub state: RunState,
     /// When the schedule wanted it, in Unix milliseconds.
     pub planned: u64,
     pub started: u64,

@@ -32,6 +32,7 @@ pub mod runtimes;
 pub mod services;
 pub mod side_release;
 pub mod source;
+pub mod states;
 pub mod trust;
 pub mod usage;
 pub mod volumes;

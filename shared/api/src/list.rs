@@ -179,7 +179,7 @@ mod tests {
             (json!({"filter": "colour=red"}), "app, architecture, created_at"),
             (json!({"filter": "app.name=shop"}), "app is not an object"),
             (json!({"filter": "id=b7"}), "id is a number"),
-            (json!({"filter": "language=cobol"}), "python"),
+            (json!({"filter": "state=broken"}), "one of queued, running, succeeded, failed"),
             (json!({"filter": (["app=shop"; 17].join(","))}), "at most 16"),
         ] {
             let message = refusal(parameters.clone());

@@ -30,6 +30,10 @@ pub enum Severity {
     Warning,
     /// Something is down, or data is at risk.
     Critical,
+    /// How a client reads a severity of a later version. Never sent.
+    #[serde(other)]
+    #[schemars(skip)]
+    Unknown,
 }
 
 /// What is wrong. Later versions may add kinds.

@@ -11,6 +11,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problems::Problem;
+use crate::states::{
+    BuildState, ControllerRole, DeploymentState, HostRuntime, HostState, ReleaseState, Role, ServoState,
+};
 use crate::{ErrorCode, ErrorDetail};
 
 /// An overview of the cluster.
@@ -130,8 +133,7 @@ pub struct Source {
 pub struct Build {
     pub id: BuildId,
     pub app: AppName,
-    /// `queued`, `running`, `succeeded` or `failed`.
-    pub state: String,
+    pub state: BuildState,
     pub host: Option<HostName>,
     /// `python`, `node`, `static` or `procfile`, which all others count as.
     pub language: Language,
@@ -159,9 +161,7 @@ pub struct Deployment {
     pub id: DeploymentId,
     pub app: AppName,
     pub release: ReleaseNumber,
-    /// `releasing` while its release command runs, `starting`, `replacing`, `checking` while its postdeploy command runs, `switching`,
-    /// `done` or `failed`.
-    pub state: String,
+    pub state: DeploymentState,
     /// Number of new servos that are ready.
     pub ready: u32,
     pub wanted: u32,
@@ -195,10 +195,9 @@ pub struct Release {
     /// Unix milliseconds.
     pub created_at: u64,
     pub live: bool,
-    /// `live`, `deploying`, `beside` (a preview or canary), `replaced` (it was live), `failed` or `never-live`. Empty if the
-    /// controller does not say.
-    #[serde(default)]
-    pub state: String,
+    /// Older controllers do not send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<ReleaseState>,
     /// The deployment that is in progress or has failed; it has the last lines of output.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deployment: Option<DeploymentId>,
@@ -226,9 +225,7 @@ pub struct Servo {
     pub release: ReleaseNumber,
     pub host: HostName,
     pub site: SiteName,
-    /// `placed`, `starting`, `prepared` (until the servo that it replaces has ended), `ready`, `unhealthy`, `exited`, `lost`, `draining`
-    /// or `stopping`.
-    pub state: String,
+    pub state: ServoState,
     /// Whether it is in the routes.
     pub routed: bool,
     pub address: Option<String>,
@@ -265,11 +262,8 @@ pub struct NextToBalance {
 pub struct Host {
     pub name: HostName,
     pub site: SiteName,
-    /// `up`, `suspect` or `lost`; `draining` or `drained` if its servos are to run elsewhere; `low-disk` or `docker-silent` if it is up but gets no new servos, because its disk is nearly full or its Docker engine does not answer; `revoked` if
-    /// it was revoked and still has servos.
-    pub state: String,
-    /// `docker` or `process`.
-    pub runtime: String,
+    pub state: HostState,
+    pub runtime: HostRuntime,
     /// Memory for servos, in bytes.
     pub memory: MemoryBytes,
     /// Reserved by servos, in bytes.
@@ -300,8 +294,7 @@ pub struct Controller {
     pub id: String,
     pub name: String,
     pub site: SiteName,
-    /// `leader`, `voter`, `learner`, or `removed` until its row is deleted.
-    pub role: String,
+    pub role: ControllerRole,
     pub grpc: String,
     pub rest: String,
     /// The newest log index that it is known to have.
@@ -372,8 +365,7 @@ pub struct Upgrade {
 /// A machine of the cluster and its version of Pontoon.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RunningVersion {
-    /// `controller`, `agent` or `balancer`.
-    pub role: String,
+    pub role: Role,
     pub name: String,
     /// Null if it cannot be reached, or is too old to report its version.
     pub version: Option<String>,

@@ -1,5 +1,7 @@
 //! Services, and the links between apps.
 
+use crate::states::ServiceState;
+
 use std::collections::BTreeMap;
 
 use pontoon_model::{AppName, BuildId, HostName, Link, MemoryBytes, Timestamp};
@@ -36,8 +38,7 @@ impl Kind {
 pub struct Service {
     pub name: AppName,
     pub kind: String,
-    /// `creating`, `failed`, `stopped`, or the state of its servo.
-    pub state: String,
+    pub state: ServiceState,
     pub host: Option<HostName>,
     /// The variable that attached apps get by default.
     pub variable: String,

@@ -1,5 +1,7 @@
 //! Side releases: canaries and previews.
 
+use crate::states::SideReleaseState;
+
 use pontoon_model::{BuildId, DeploymentId, ReleaseNumber};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -34,8 +36,7 @@ pub struct SideRelease {
     pub build: Option<BuildId>,
     /// The deployment that started it, or promotes it.
     pub deployment: Option<DeploymentId>,
-    /// `building`, `starting`, `serving`, or `promoting`.
-    pub state: String,
+    pub state: SideReleaseState,
     /// In percent of the app's requests.
     pub share: u8,
     /// Wanted number of servos.

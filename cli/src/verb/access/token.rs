@@ -6,6 +6,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use pontoon_api::states::ControllerRole;
 use pontoon_api::trust::{CreateJoinToken, JoinToken};
 use pontoon_api::{Controller, CreateToken, CreatedToken, Token, call};
 use pontoon_kit::clock;
@@ -164,8 +165,14 @@ async fn create_join_token(session: &Session, request: &CreateJoinToken) -> anyh
 /// The gRPC address of the best controller to join through: reachable, not on loopback, if possible the leader.
 fn best_controller(controllers: &[Controller]) -> Option<&str> {
     let is_loopback = |grpc: &str| grpc.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
-    let rank =
-        |one: &&Controller| (one.role != "removed", one.reachable, !is_loopback(&one.grpc), one.role == "leader");
+    let rank = |one: &&Controller| {
+        (
+            one.role != ControllerRole::Removed,
+            one.reachable,
+            !is_loopback(&one.grpc),
+            one.role == ControllerRole::Leader,
+        )
+    };
     controllers.iter().max_by_key(rank).map(|one| one.grpc.as_str())
 }
 

@@ -47,7 +47,7 @@ fn list(jobs: &[Job]) -> String {
             format!("{}{}", job.schedule, job.timezone.as_ref().map(|zone| format!(" ({zone})")).unwrap_or_default()),
             job.next.map(|next| clock::rfc3339(next / 1000)).unwrap_or_default(),
             last.map(|run| age(run.started)).unwrap_or_default(),
-            last.map(|run| run.state.clone()).unwrap_or_default(),
+            last.map(|run| run.state.to_string()).unwrap_or_default(),
             reason.unwrap_or_default(),
             job.command.clone(),
         ]
@@ -68,7 +68,7 @@ mod tests {
     fn the_list_shows_how_the_last_run_ended() {
         let started = clock::unix_millis() - 7_300_000;
         let exit = Exit { code: 1, reason: "exited with code 1".into(), last_lines: vec!["no database".into()] };
-        let (state, ended, exit) = ("failed".to_owned(), Some(started + 1), Some(exit));
+        let (state, ended, exit) = ("failed".into(), Some(started + 1), Some(exit));
         let run = Run { state, planned: started, started, ended, servo: Some(ServoId(4)), exit };
         let tidy = Job {
             name: "tidy".into(),

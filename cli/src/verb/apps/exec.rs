@@ -2,6 +2,7 @@
 
 use anyhow::bail;
 use clap::Args;
+use pontoon_api::states::ServoState;
 use pontoon_api::{Servo, call};
 use pontoon_model::{AppName, ProcessName, ServoId};
 
@@ -53,7 +54,7 @@ fn split(words: &[String]) -> Result<(Option<ServoId>, String), Usage> {
 
 /// A web servo that is ready, or else another one.
 fn choose(app: &AppName, servos: &[Servo]) -> anyhow::Result<ServoId> {
-    let ready = || servos.iter().filter(|servo| servo.state == "ready" && servo.one_off.is_none());
+    let ready = || servos.iter().filter(|servo| servo.state == ServoState::Ready && servo.one_off.is_none());
     match ready().find(|servo| servo.process == ProcessName::web()).or_else(|| ready().next()) {
         Some(servo) => Ok(servo.id),
         None => bail!(

@@ -53,7 +53,7 @@ fn one(servo: &Servo) -> String {
         ("runs", servo.one_off.clone().unwrap_or_else(|| servo.process.to_string())),
         ("release", servo.release.to_string()),
         ("host", servo.host.to_string()),
-        ("state", servo.state.clone()),
+        ("state", servo.state.to_string()),
         ("age", age(servo.created_at)),
         ("exit", output::or_none(end)),
     ]);
@@ -77,7 +77,7 @@ fn row(servo: &Servo, usage: Option<&ServoUsage>) -> [String; 12] {
         servo.release.to_string(),
         servo.host.to_string(),
         servo.site.to_string(),
-        servo.state.clone(),
+        servo.state.to_string(),
         if servo.routed { "yes" } else { "no" }.to_owned(),
         usage.map(|used| used.cpu.to_string()).unwrap_or_default(),
         format!("{}{}{enforced}", usage.map(|used| format!("{}/", used.memory)).unwrap_or_default(), servo.memory),

@@ -5,6 +5,7 @@ use std::io;
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
 use pontoon_api::query::OutputQuery;
+use pontoon_api::states::ServoState;
 use pontoon_api::{ErrorCode, LogLine, RunOneOff, Servo, WITHOUT_TERMINALS, call};
 use pontoon_model::{AppName, ServoId};
 
@@ -140,8 +141,8 @@ fn lacks_terminals(error: &anyhow::Error) -> bool {
 async fn until_started(client: &Client, app: &AppName, mut servo: Servo) -> anyhow::Result<Servo> {
     let progress = Progress::start();
     progress.now(&format!("starting {} on {}", servo.id, servo.host));
-    while servo.state != "ready" && servo.exit.is_none() {
-        if servo.state == "lost" {
+    while servo.state != ServoState::Ready && servo.exit.is_none() {
+        if servo.state == ServoState::Lost {
             bail!("{} was lost with its host {} before it started; run it again", servo.id, servo.host);
         }
         tokio::time::sleep(wait::POLL).await;
@@ -168,7 +169,7 @@ async fn until_ended(client: &Client, app: &AppName, mut servo: Servo, format: F
     // Dropped when the first line is printed.
     let mut progress = Some(progress);
     loop {
-        let running = !matches!(servo.state.as_str(), "placed");
+        let running = servo.state != ServoState::Placed;
         if running {
             let each = |line: LogLine| {
                 progress = None;
@@ -180,9 +181,11 @@ async fn until_ended(client: &Client, app: &AppName, mut servo: Servo, format: F
                 Ok(()) => {}
             }
         }
-        match servo.state.as_str() {
+        match servo.state {
             _ if servo.exit.is_some() => return Ok(servo),
-            "lost" => bail!("{} was lost with its host {} before it finished; run it again", servo.id, servo.host),
+            ServoState::Lost => {
+                bail!("{} was lost with its host {} before it finished; run it again", servo.id, servo.host)
+            }
             _ => tokio::time::sleep(wait::POLL).await,
         }
         servo = wait::appeared(async || client.send(call::show_servo(app, id)).await).await?;

@@ -74,7 +74,7 @@ fn list(builds: &[Build]) -> String {
         [
             build.id.to_string(),
             build.app.to_string(),
-            build.state.clone(),
+            build.state.to_string(),
             age(build.created_at),
             runtime(&build.runtime, build.language),
             build.host.as_ref().map(ToString::to_string).unwrap_or_default(),

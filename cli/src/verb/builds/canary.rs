@@ -316,7 +316,7 @@ fn list(all: &[SideRelease]) -> String {
         [
             one.release
                 .map_or_else(|| one.build.map_or("-".into(), |build| format!("build {build}")), |v| v.to_string()),
-            one.state.clone(),
+            one.state.to_string(),
             if one.share == 0 { "-".to_owned() } else { format!("{} %", one.share) },
             format!("{} of {}", one.ready, one.servos),
             one.urls.first().cloned().unwrap_or_else(|| "-".to_owned()),

@@ -11,6 +11,7 @@ use clap::Args;
 use pontoon_api::query::{OutputQuery, UploadQuery};
 use pontoon_api::side_release::SetSideRelease;
 use pontoon_api::source::MAX_PACKED;
+use pontoon_api::states::BuildState;
 use pontoon_api::{
     App, AppScale, Build, CreateApp, DownloadSource, ErrorCode, PreviewSettings, Source, StartBuild, call,
 };
@@ -462,20 +463,20 @@ async fn follow_build(
     let id = build.id;
     let mut log = Follower::default();
     loop {
-        match build.state.as_str() {
-            "failed" => {
+        match build.state {
+            BuildState::Failed => {
                 if !log.has_seen_any() {
                     wait::last_lines(progress, &build.last_lines);
                 }
                 let reason = build.reason.as_deref().unwrap_or("unknown reason");
                 bail!("the build of {app} failed: {reason}");
             }
-            "succeeded" => {
+            BuildState::Succeeded => {
                 if let Some(deployment) = build.deployment {
                     return Ok(deployment);
                 }
             }
-            "queued" => match &build.reason {
+            BuildState::Queued => match &build.reason {
                 Some(reason) => progress.now(&format!("the build is waiting: {reason}")),
                 None => progress.now("the build is waiting for a host"),
             },

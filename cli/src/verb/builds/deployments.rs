@@ -50,7 +50,7 @@ fn list(deployments: &[Deployment]) -> String {
         [
             row.id.to_string(),
             row.release.to_string(),
-            row.state.clone(),
+            row.state.to_string(),
             age(row.started_at),
             took.unwrap_or_default(),
             row.reason.clone().unwrap_or_default(),

@@ -1,5 +1,6 @@
 //! `pontoon releases`: an app's releases, newest first.
 
+use pontoon_api::states::ReleaseState;
 use pontoon_api::{Release, call};
 use pontoon_model::Language;
 
@@ -16,7 +17,7 @@ pub async fn run(session: &Session, app: &AppArg) -> anyhow::Result<()> {
 fn list(releases: &[Release]) -> String {
     let row = |release: &Release| {
         // Older controllers only say which one is live.
-        let state = if release.live { "live" } else { &release.state };
+        let state = if release.live { "live" } else { release.state.as_ref().map_or("", ReleaseState::as_str) };
         [
             release.number.to_string(),
             release.version.clone().unwrap_or_default(),
@@ -55,7 +56,7 @@ mod tests {
             version: live.then(|| "1.1.0".to_owned()),
             created_at: clock::unix_millis() - 600_000,
             live,
-            state: if live { "live" } else { "failed" }.into(),
+            state: Some(if live { ReleaseState::Live } else { ReleaseState::Failed }),
             deployment: None,
             failure: (!live).then(|| "it was cancelled".into()),
             reason: "build b1".into(),

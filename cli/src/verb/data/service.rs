@@ -6,6 +6,7 @@ use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use pontoon_api::call;
 use pontoon_api::services::{ChangeLinks, Service};
+use pontoon_api::states::ServiceState;
 use pontoon_model::{AppName, ServiceSettings, VolumeAction};
 
 use super::link;
@@ -180,7 +181,8 @@ async fn promote(session: &Session, name: &AppName, yes: &YesArg) -> anyhow::Res
     let standby = find(session, name).await?;
     let primary = standby.standby_of.with_context(|| format!("{name} is not a standby; see `pontoon service list`"))?;
     let running = find(session, &primary).await?;
-    let lossless = matches!(running.state.as_str(), "ready" | "unhealthy") && running.kind == ServiceSettings::POSTGRES;
+    let lossless = matches!(running.state, ServiceState::Ready | ServiceState::Unhealthy)
+        && running.kind == ServiceSettings::POSTGRES;
     let loss = |lossless| match lossless {
         true => String::new(),
         false => format!(", without the writes that {name} has not received"),
@@ -224,7 +226,7 @@ fn list(services: &[Service]) -> String {
         [
             service.name.to_string(),
             format!("{}{role}", service.kind),
-            service.state.clone(),
+            service.state.to_string(),
             or_none(service.host.as_ref()),
             volume::ago(service.last_backup),
             apps.join(", "),

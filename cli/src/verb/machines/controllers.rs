@@ -73,7 +73,7 @@ fn with_warnings(mut text: String, controllers: &[Controller]) -> String {
 }
 
 fn role(one: &Controller) -> String {
-    if one.reachable { one.role.clone() } else { format!("{}, unreachable", one.role) }
+    if one.reachable { one.role.to_string() } else { format!("{}, unreachable", one.role) }
 }
 
 fn clock(one: &Controller) -> String {

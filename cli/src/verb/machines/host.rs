@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use pontoon_api::problems::ProblemKind;
+use pontoon_api::states::HostState;
 use pontoon_api::{Host, call};
 use pontoon_model::{HostName, MachineRole};
 use tokio::time::Instant;
@@ -86,7 +87,7 @@ pub(super) async fn drain(session: &Session, args: &DrainArgs) -> anyhow::Result
         loop {
             let hosts = client.send(call::list_hosts()).await?;
             let Some(host) = hosts.iter().find(|host| host.name == *name) else { return Ok(()) };
-            if matches!(host.state.as_str(), "drained" | "lost" | "revoked") {
+            if matches!(host.state, HostState::Drained | HostState::Lost | HostState::Revoked) {
                 return Ok(());
             }
             let waits = why_it_waits(session).await;

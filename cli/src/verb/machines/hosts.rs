@@ -1,5 +1,6 @@
 //! `pontoon hosts`: the machines with an agent.
 
+use pontoon_api::states::HostRuntime;
 use pontoon_api::{Host, call};
 use pontoon_model::{Architecture, MEMORY_CGROUP_OFF};
 
@@ -16,8 +17,8 @@ fn list(hosts: &[Host]) -> String {
         [
             host.name.to_string(),
             host.site.to_string(),
-            host.state.clone(),
-            host.runtime.clone(),
+            host.state.to_string(),
+            host.runtime.to_string(),
             host.architecture.as_ref().map(Architecture::to_string).unwrap_or_default(),
             format!("{}/{}", host.memory_used, host.memory),
             host.cpu.to_string(),
@@ -28,7 +29,7 @@ fn list(hosts: &[Host]) -> String {
     let mut text =
         table(["NAME", "SITE", "STATE", "RUNTIME", "ARCH", "MEMORY", "CPU", "SERVOS", "LABELS"], hosts.iter().map(row));
     // The process runtime never enforces limits, so a warning would not help.
-    for host in hosts.iter().filter(|host| !host.limits_enforced && host.runtime == "docker") {
+    for host in hosts.iter().filter(|host| !host.limits_enforced && host.runtime == HostRuntime::Docker) {
         text.push_str(&format!(
             "\nwarning: on {}, servos may use more memory than their limit: {MEMORY_CGROUP_OFF}",
             host.name

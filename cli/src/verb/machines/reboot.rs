@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use pontoon_api::states::{HostState, Role};
 use pontoon_api::{Host, call};
 use pontoon_model::HostName;
 use tokio::time::{Instant, sleep};
@@ -56,7 +57,7 @@ pub async fn run(session: &Session, args: RebootArgs) -> anyhow::Result<()> {
                 host.name
             );
         }
-        machines.push(Machine { host: host.name.clone(), boot, stays_drained: host.state != "up" });
+        machines.push(Machine { host: host.name.clone(), boot, stays_drained: host.state != HostState::Up });
     }
     for machine in &machines {
         reboot(session, machine, &args).await?;
@@ -70,12 +71,12 @@ pub async fn run(session: &Session, args: RebootArgs) -> anyhow::Result<()> {
 
 fn chosen<'a>(hosts: &'a [Host], args: &RebootArgs) -> anyhow::Result<Vec<&'a Host>> {
     if args.all {
-        return Ok(hosts.iter().filter(|host| host.state == "up").collect());
+        return Ok(hosts.iter().filter(|host| host.state == HostState::Up).collect());
     }
     let find = |name: &HostName| {
         let host = hosts.iter().find(|host| host.name == *name);
         let host = host.with_context(|| format!("there is no host {name}; `pontoon hosts` lists them"))?;
-        if !matches!(host.state.as_str(), "up" | "drained" | "draining") {
+        if !matches!(host.state, HostState::Up | HostState::Drained | HostState::Draining) {
             bail!("{name} is {} and not up, so its return after a reboot cannot be detected", host.state);
         }
         Ok(host)
@@ -128,7 +129,7 @@ fn missing(host: &HostName, restarted: bool, said: Option<anyhow::Error>) -> Str
 }
 
 /// All controllers, balancers and agents that are connected: a machine may have several of them.
-async fn connected(client: &Client) -> anyhow::Result<BTreeSet<(String, String)>> {
+async fn connected(client: &Client) -> anyhow::Result<BTreeSet<(Role, String)>> {
     let running = client.send(call::check_upgrade()).await?.running;
     Ok(running.into_iter().filter(|one| one.connected).map(|one| (one.role, one.name)).collect())
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::Args;
+use pontoon_api::states::ServoState;
 use pontoon_api::{App, Changed, Servo, SetScale, call};
 use pontoon_model::{AppName, CpuMillis, MemoryBytes, ProcessName, SiteName};
 
@@ -150,7 +151,10 @@ async fn until_scaled(client: &Client, app: &AppName, processes: &[ProcessName])
             counted.iter().any(|(process, have, wanted)| **process == servo.process && have.all <= *wanted)
         };
         let crashes = |servo: &&Servo| {
-            servo.one_off.is_none() && servo.state == "exited" && servo.restarts >= CRASH_LOOP && is_needed(servo)
+            servo.one_off.is_none()
+                && servo.state == ServoState::Exited
+                && servo.restarts >= CRASH_LOOP
+                && is_needed(servo)
         };
         if let Some(Servo { id, exit: Some(exit), .. }) = servos.iter().find(crashes) {
             wait::last_lines(&progress, &exit.last_lines);
@@ -191,12 +195,12 @@ impl Counted {
         let mut counted = Self { ready: 0, all: 0 };
         let ours = |servo: &&Servo| servo.process == *process && servo.one_off.is_none();
         for servo in servos.iter().filter(ours) {
-            if matches!(servo.state.as_str(), "draining" | "stopping" | "lost") {
+            if matches!(servo.state, ServoState::Draining | ServoState::Stopping | ServoState::Lost) {
                 continue;
             }
             counted.all += 1;
             let serves = servo.routed || *process != ProcessName::web();
-            counted.ready += u32::from(servo.state == "ready" && serves);
+            counted.ready += u32::from(servo.state == ServoState::Ready && serves);
         }
         counted
     }

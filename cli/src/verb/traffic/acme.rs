@@ -150,6 +150,7 @@ pub(super) fn state(one: &NamedCertificate) -> String {
         CertificateState::Waits => "being ordered".to_owned(),
         CertificateState::Wildcard => "none: upload one (`pontoon cert add`)".to_owned(),
         CertificateState::None => NONE.to_owned(),
+        CertificateState::Unknown => "unknown to this version of pontoon".to_owned(),
     }
 }
 

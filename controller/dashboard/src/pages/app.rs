@@ -10,6 +10,7 @@ use pontoon_api::autoscale::Autoscale;
 use pontoon_api::history::{AppPoint, History};
 use pontoon_api::query::HistoryQuery;
 use pontoon_api::requests::AppRequests;
+use pontoon_api::states::ServoState;
 use pontoon_api::usage::Usage;
 use pontoon_api::{App, AppScale, Servo, SetScale, call};
 use pontoon_model::{AppName, CpuMillis, MemoryBytes, ProcessName};
@@ -18,7 +19,7 @@ use serde::Deserialize;
 use super::overview::app_state;
 use super::{Once, apps, deployments, logs, then_watch};
 use crate::api::{Answer, Api, Failure};
-use crate::layout::{self, State, state};
+use crate::layout::{self, Rated as _};
 use crate::text::{message, millis, time};
 use crate::{charts, session};
 
@@ -62,7 +63,7 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>, headers: HeaderMap
 
 fn summary(app: &App, servos: &[Servo]) -> Markup {
     let mut sites = BTreeMap::new();
-    for servo in servos.iter().filter(|servo| servo.state == "ready") {
+    for servo in servos.iter().filter(|servo| servo.state == ServoState::Ready) {
         *sites.entry(&servo.site).or_insert(0) += 1;
     }
     html! {
@@ -104,12 +105,12 @@ fn servos_table(servos: &[Servo], usage: &Usage) -> Markup {
                         tr {
                             th scope="row" {
                                 (servo.id)
-                                @if servo.state == "ready" {
+                                @if servo.state == ServoState::Ready {
                                     " " a href={ "/apps/" (servo.app) "/servos/" (servo.id) "/terminal" } { "Terminal" span.hidden { " in " (servo.id) } }
                                 }
                             }
                             td { (servo.process) }
-                            td { (state(State::of(&servo.state), &servo.state)) @if let Some(exit) = &servo.exit { br; small { "last end: " (exit.reason) } } }
+                            td { (servo.state.badge()) @if let Some(exit) = &servo.exit { br; small { "last end: " (exit.reason) } } }
                             td { (servo.site) }
                             td { (servo.host) }
                             td { (servo.release) }
@@ -126,8 +127,9 @@ fn servos_table(servos: &[Servo], usage: &Usage) -> Markup {
 
 /// Why a servo does not come up. Scaling starts servos without a deployment that could report this.
 fn crash(servos: &[Servo]) -> Markup {
-    let mut down =
-        servos.iter().filter(|servo| servo.one_off.is_none() && ["exited", "starting"].contains(&&*servo.state));
+    let mut down = servos
+        .iter()
+        .filter(|servo| servo.one_off.is_none() && matches!(servo.state, ServoState::Exited | ServoState::Starting));
     html! {
         @if let Some((servo, exit)) = down.find_map(|servo| Some((servo, servo.exit.as_ref()?))) {
             p.problem { "Servo " (servo.id) " (" (servo.process) ") is not running: " (message(&exit.reason)) }

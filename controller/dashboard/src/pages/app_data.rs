@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use axum::extract::Path;
 use maud::{Markup, html};
 use pontoon_api::call;
+use pontoon_api::states::HostState;
 use pontoon_api::volumes::AppData;
 use pontoon_model::{AppName, Link, MemoryBytes};
 
@@ -20,7 +21,9 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>) -> Answer<Markup> 
     // A destroyed app has no links, and a token for single apps may not read the hosts.
     let links = api.send(call::list_links(&name)).await.unwrap_or_default();
     let mut hosts = api.send(call::list_hosts()).await.unwrap_or_default();
-    hosts.retain(|host| host.state == "up" && data.volumes.first().is_some_and(|volume| volume.host != host.name));
+    hosts.retain(|host| {
+        host.state == HostState::Up && data.volumes.first().is_some_and(|volume| volume.host != host.name)
+    });
     let service = services::section(&api, &name).await?;
     let latest = deployments::latest(&api, &name).await;
     let content = html! {

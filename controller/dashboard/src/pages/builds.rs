@@ -3,12 +3,13 @@
 use axum::extract::Path;
 use maud::{Markup, html};
 use pontoon_api::query::OutputQuery;
+use pontoon_api::states::{BuildState, DeploymentState, SideReleaseState};
 use pontoon_api::{Build, call};
 use pontoon_model::AppName;
 
 use super::{deployments, logs};
 use crate::api::{Answer, Api, Failure};
-use crate::layout::{self, State, state};
+use crate::layout::{self, Rated as _, State, state};
 use crate::text::message;
 
 /// `pontoon builds log` prints all lines.
@@ -23,8 +24,8 @@ pub(crate) async fn show(api: Api, Path((name, build)): Path<(AppName, String)>)
         None => None,
     };
     let beside = api.send(call::list_beside(&name)).await?;
-    let preview = beside.iter().find(|one| one.release == build.release && one.state == "serving");
-    let is_over = build.state == "failed" || preview.is_some();
+    let preview = beside.iter().find(|one| one.release == build.release && one.state == SideReleaseState::Serving);
+    let is_over = build.state == BuildState::Failed || preview.is_some();
     let content = html! {
         dl.facts {
             div { dt { "Build" } dd { (state_of(&build)) } }
@@ -35,7 +36,7 @@ pub(crate) async fn show(api: Api, Path((name, build)): Path<(AppName, String)>)
         @if let Some(preview) = preview {
             p { "The preview is ready. " @for url in &preview.urls { a href=(url) { (url) } " " } }
             p { a href={ "/apps/" (name) "/releases" } { "Make it live or stop it" } }
-        } @else if deployment.as_ref().is_some_and(|row| row.state == "done") {
+        } @else if deployment.as_ref().is_some_and(|row| row.state == DeploymentState::Done) {
             p { a href={ "/apps/" (name) } { "Go to " (name) } }
         }
         h3 { "Output of the build" }
@@ -53,6 +54,5 @@ pub(crate) async fn show(api: Api, Path((name, build)): Path<(AppName, String)>)
 
 /// Not "succeeded", which reads as if its release had gone live.
 pub(super) fn state_of(build: &Build) -> Markup {
-    let word = if build.state == "succeeded" { "built" } else { &build.state };
-    state(State::of(word), word)
+    if build.state == BuildState::Succeeded { state(State::Good, "built") } else { build.state.badge() }
 }

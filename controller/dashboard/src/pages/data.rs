@@ -7,7 +7,7 @@ use pontoon_api::volumes::Volume;
 use pontoon_model::{AppName, Timestamp};
 
 use crate::api::{Answer, Api};
-use crate::layout::{self, State, state};
+use crate::layout::{self, Rated as _};
 use crate::text::time;
 
 pub(crate) async fn show(api: Api) -> Answer<Markup> {
@@ -65,7 +65,7 @@ fn services_table(services: &[Service]) -> Markup {
             tr {
                 th scope="row" { (link("service", &service.name)) }
                 td { (service.kind) @if let Some(primary) = &service.standby_of { ", standby of " (primary) } }
-                td { (state(State::of(&service.state), &service.state)) }
+                td { (service.state.badge()) }
                 td { (time_or_never(service.last_backup)) }
                 td { (service.attached.iter().map(|attachment| attachment.app.as_str()).collect::<Vec<_>>().join(", ")) }
             }

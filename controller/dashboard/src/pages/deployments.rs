@@ -4,11 +4,12 @@ use axum::extract::Path;
 use maud::{Markup, html};
 use pontoon_api::list::ListQuery;
 use pontoon_api::query::AppQuery;
+use pontoon_api::states::{BuildState, DeploymentState};
 use pontoon_api::{Build, Deployment, call};
 use pontoon_model::AppName;
 
 use crate::api::{Answer, Api, Failure};
-use crate::layout::{self, State, state};
+use crate::layout::{self, Rated as _};
 use crate::text::message;
 
 pub(crate) async fn show(api: Api, Path((name, id)): Path<(AppName, String)>) -> Answer<Markup> {
@@ -37,9 +38,9 @@ pub(crate) async fn show(api: Api, Path((name, id)): Path<(AppName, String)>) ->
 
 /// A part of a page that is updated until the outcome of the deployment is final.
 pub(super) fn updated(id: &str, deployment: Option<&Deployment>, content: Markup) -> Markup {
-    match deployment.map(|row| (row.state.as_str(), row.watched)) {
-        Some(("done", true)) => layout::live(id, 5, content),
-        Some(("done" | "failed", _)) => html! { div id=(id) { (content) } },
+    match deployment.map(|row| (&row.state, row.watched)) {
+        Some((DeploymentState::Done, true)) => layout::live(id, 5, content),
+        Some((DeploymentState::Done | DeploymentState::Failed, _)) => html! { div id=(id) { (content) } },
         _ => layout::live(id, 1, content),
     }
 }
@@ -50,7 +51,7 @@ pub(super) fn progress(deployment: &Deployment) -> Markup {
         div {
             dt { "Deployment of " (deployment.release) }
             dd {
-                (state(State::of(&deployment.state), &deployment.state))
+                (deployment.state.badge())
                 // The numbers are those of now, and say nothing about a deployment that is over.
                 @if deployment.ended_at.is_none() { " " (deployment.ready) " of " (deployment.wanted) " ready" }
             }
@@ -87,18 +88,18 @@ pub(super) async fn latest(api: &Api, name: &AppName) -> Markup {
     // A destroyed app still has a page for its data.
     let (builds, deployments) = (builds.unwrap_or_default(), deployments.unwrap_or_default());
     let is_newest = |build: &&Build| deployments.first().is_none_or(|row| row.id.0 < build.id.0);
-    let build = builds.first().filter(is_newest).filter(|build| build.state != "succeeded");
-    let (what, path, word, reason, lines) = match (build, deployments.first()) {
+    let build = builds.first().filter(is_newest).filter(|build| build.state != BuildState::Succeeded);
+    let (what, path, badge, reason, lines) = match (build, deployments.first()) {
         (Some(Build { id, state, reason, last_lines, .. }), _) => {
-            (format!("Build {id}"), format!("builds/{}", id.0), state, reason, last_lines)
+            (format!("Build {id}"), format!("builds/{}", id.0), state.badge(), reason, last_lines)
         }
-        (None, Some(Deployment { id, release, state, reason, last_lines, .. })) if state != "done" => {
-            (format!("Deployment of {release}"), format!("deployments/{}", id.0), state, reason, last_lines)
+        (None, Some(Deployment { id, release, state, reason, last_lines, .. })) if *state != DeploymentState::Done => {
+            (format!("Deployment of {release}"), format!("deployments/{}", id.0), state.badge(), reason, last_lines)
         }
         _ => return html! {},
     };
     html! {
-        p { a #latest href={ "/apps/" (name) "/" (path) } { (what) } " " (state(State::of(word), word)) }
+        p { a #latest href={ "/apps/" (name) "/" (path) } { (what) } " " (badge) }
         @if let Some(reason) = reason { p.problem { (message(reason)) } }
         (last_lines(lines))
     }

@@ -90,6 +90,7 @@ fn certificate(domain: &Domain) -> Markup {
         CertificateState::Waits => (State::Busy, "being ordered"),
         CertificateState::Wildcard => (State::Busy, "none; upload one for this wildcard"),
         CertificateState::None => (State::Busy, "none"),
+        CertificateState::Unknown => (State::Busy, "unknown"),
     };
     html! {
         (state(if certificate.error.is_some() { State::Bad } else { kind }, text))

@@ -4,6 +4,7 @@ use axum::extract::{Form, Path};
 use axum::response::Redirect;
 use maud::{Markup, html};
 use pontoon_api::call;
+use pontoon_api::states::HostState;
 use pontoon_api::trust::CreateJoinToken;
 use pontoon_model::{HostName, MachineRole};
 use serde::Deserialize;
@@ -29,7 +30,7 @@ pub(crate) async fn show(api: Api) -> Answer<Markup> {
                         @for host in &hosts {
                             li {
                                 (host.name) " is " (host.state) " "
-                                @if host.state.starts_with("drain") {
+                                @if matches!(host.state, HostState::Draining | HostState::Drained) {
                                     (layout::button(&format!("/hosts/{}/undrain", host.name), &format!("Use {} again", host.name)))
                                 } @else {
                                     (layout::button(&format!("/hosts/{}/drain", host.name), &format!("Drain {}", host.name)))

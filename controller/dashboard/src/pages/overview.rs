@@ -11,7 +11,7 @@ use pontoon_model::ProcessName;
 
 use super::activity;
 use crate::api::{Answer, Api};
-use crate::layout::{self, State, state};
+use crate::layout::{self, Rated as _, State, state};
 use crate::text::{message, time};
 
 const CHANGES: usize = 8;
@@ -78,7 +78,7 @@ fn health(status: &Status) -> Markup {
 
 fn severity(severity: Severity) -> Markup {
     match severity {
-        Severity::Warning => state(State::Busy, "Warning"),
+        Severity::Warning | Severity::Unknown => state(State::Busy, "Warning"),
         Severity::Critical => state(State::Bad, "Critical"),
     }
 }
@@ -132,7 +132,7 @@ pub(crate) fn hosts_table(hosts: &[Host], usage: &Usage) -> Markup {
                         tr {
                             th scope="row" { (host.name) }
                             td { (host.site) }
-                            td { (state(State::of(&host.state), &host.state)) }
+                            td { (host.state.badge()) }
                             td.number { (host.servos) }
                             @if let Some(used) = used.get(&host.name) {
                                 td { (part(u64::from(used.cpu.0), u64::from(used.cores) * 1000, &format!("CPU of {}", host.name))) }

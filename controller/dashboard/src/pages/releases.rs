@@ -6,12 +6,13 @@ use maud::{Markup, html};
 use pontoon_api::list::ListQuery;
 use pontoon_api::query::AppQuery;
 use pontoon_api::side_release::{Promote, SideRelease};
+use pontoon_api::states::ReleaseState;
 use pontoon_api::{Build, Release, Rollback, call};
 use pontoon_model::{AppName, ReleaseNumber};
 
 use super::{Once, builds, then, then_watch};
 use crate::api::{Answer, Api};
-use crate::layout::{self, State, state};
+use crate::layout::{self, Rated as _};
 use crate::text::{message, time};
 
 /// How many of the newest builds are shown.
@@ -44,7 +45,7 @@ fn previews(name: &AppName, beside: &[SideRelease]) -> Markup {
             @for one in beside {
                 li {
                     (one.release.map_or("a release being built".to_owned(), |release| release.to_string())) " "
-                    (state(State::of(&one.state), &one.state)) " gets " (one.share) "% of the requests "
+                    (one.state.badge()) " gets " (one.share) "% of the requests "
                     @for url in &one.urls { a href=(url) { (url) } " " }
                     @if let Some(release) = one.release {
                         (layout::button(&format!("/apps/{name}/releases/{}/promote", release.0), &format!("Make {release} live")))
@@ -71,7 +72,7 @@ fn table(name: &AppName, releases: &[Release]) -> Markup {
                             td { (release.runtime) }
                             td { (outcome(name, release)) }
                             td {
-                                @if release.state == "replaced" {
+                                @if release.state == Some(ReleaseState::Replaced) {
                                     (layout::button(&format!("/apps/{name}/releases/{}/rollback", release.number.0), &format!("Go back to {}", release.number)))
                                 }
                             }
@@ -85,11 +86,12 @@ fn table(name: &AppName, releases: &[Release]) -> Markup {
 
 fn outcome(name: &AppName, release: &Release) -> Markup {
     html! {
-        @match release.state.as_str() {
-            "replaced" => "replaced",
-            "never-live" => "never live",
-            "beside" => "preview or canary",
-            word => (state(State::of(word), word)),
+        @match &release.state {
+            Some(ReleaseState::Replaced) => "replaced",
+            Some(ReleaseState::NeverLive) => "never live",
+            Some(ReleaseState::Beside) => "preview or canary",
+            Some(other) => (other.badge()),
+            None => "",
         }
         @if let Some(id) = release.deployment {
             " " a #{ "deployment-" (id.0) } href={ "/apps/" (name) "/deployments/" (id.0) } { "Details" span.hidden { " of " (release.number) } }

@@ -12,7 +12,7 @@ use super::data::{link, page_of, time_or_never};
 use super::data_actions::offer;
 use super::{then, then_watch};
 use crate::api::{Answer, Api, Failure};
-use crate::layout::{self, State, state};
+use crate::layout::{self, Rated as _};
 
 /// Empty if the app is not a service.
 pub(super) async fn section(api: &Api, name: &AppName) -> Answer<Markup> {
@@ -48,7 +48,7 @@ fn facts(service: &Service) -> Markup {
     html! {
         dl.facts {
             div { dt { "Kind" } dd { (service.kind) } }
-            div { dt { "State" } dd { (state(State::of(&service.state), &service.state)) } }
+            div { dt { "State" } dd { (service.state.badge()) } }
             div { dt { "Last backup" } dd { (time_or_never(service.last_backup)) } }
             @if let Some(primary) = &service.standby_of {
                 div { dt { "Standby of" } dd { (link("primary", primary)) ". " (offer(primary, "failover", "", "Promote")) } }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pontoon_api::states::ReleaseState;
 use pontoon_api::{self as api, runtimes};
 use pontoon_core::plan::rollout;
 use pontoon_core::{State, view};
@@ -73,7 +74,7 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
         id: row.id,
         app: row.app.clone(),
         release: row.release,
-        state: row.phase.to_string(),
+        state: row.phase.to_string().as_str().into(),
         ready: u32::try_from(up.len()).unwrap_or(u32::MAX),
         wanted,
         reason,
@@ -99,33 +100,33 @@ pub(crate) fn bundle_size(release: &Release) -> MemoryBytes {
 }
 
 /// The state of a release, and the deployment that is in progress or has failed.
-fn outcome<'a>(state: &'a State, app: &App, release: &Release) -> (&'static str, Option<&'a Deployment>) {
+fn outcome<'a>(state: &'a State, app: &App, release: &Release) -> (ReleaseState, Option<&'a Deployment>) {
     let (number, was_live) = (release.number, app.been_live.contains(&release.number));
     match state.deployment_of(&app.name, number).map(|row| &**row) {
-        _ if app.live.is_some_and(|live| live.release == number) => ("live", None),
-        Some(row) if !row.phase.is_over() => ("deploying", Some(row)),
+        _ if app.live.is_some_and(|live| live.release == number) => (ReleaseState::Live, None),
+        Some(row) if !row.phase.is_over() => (ReleaseState::Deploying, Some(row)),
         _ if state.edge().beside_of(&app.name).iter().any(|beside| beside.release() == Some(number)) => {
-            ("beside", None)
+            (ReleaseState::Beside, None)
         }
         // A later deployment of a release that was live is a restart, whose failure is not that of the release.
         Some(row)
             if matches!(row.phase, Phase::Failed { .. }) && (!was_live || row.started_at == release.created_at) =>
         {
-            ("failed", Some(row))
+            (ReleaseState::Failed, Some(row))
         }
-        _ if was_live => ("replaced", None),
-        _ => ("never-live", None),
+        _ if was_live => (ReleaseState::Replaced, None),
+        _ => (ReleaseState::NeverLive, None),
     }
 }
 
 pub(crate) fn release(state: &State, app: &App, release: &Release) -> api::Release {
-    let (word, deployment) = outcome(state, app, release);
+    let (release_state, deployment) = outcome(state, app, release);
     api::Release {
         number: release.number,
         version: release.settings.version.clone(),
         created_at: release.created_at.0,
         live: app.live.is_some_and(|live| live.release == release.number),
-        state: word.to_owned(),
+        state: Some(release_state),
         deployment: deployment.map(|row| row.id),
         failure: match deployment.map(|row| &row.phase) {
             Some(Phase::Failed { reason, .. }) => Some(reason.clone()),
@@ -156,7 +157,7 @@ pub(crate) fn servo(state: &State, servo: &Servo) -> api::Servo {
         release: servo.release,
         host: servo.host.clone(),
         site: servo.site.clone(),
-        state: state.servo_word(servo).to_owned(),
+        state: state.servo_word(servo).into(),
         routed: state.is_routed(servo),
         address: servo.address.map(|address| address.to_string()),
         memory: servo.size.memory,

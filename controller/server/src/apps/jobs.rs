@@ -3,6 +3,7 @@
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::jobs::{Job, Run};
+use pontoon_api::states::RunState;
 use pontoon_core::{Reply, State, command};
 use pontoon_model::{self as model, AppName, JobRun};
 use pontoon_source::Schedule;
@@ -37,15 +38,15 @@ pub(crate) async fn list(
 }
 
 fn run_of(state: &State, run: &JobRun) -> Run {
-    let word = match &run.ended {
-        Some((_, exit)) if exit.code == 0 => "succeeded",
-        Some(_) if run.servo.is_none() => "skipped",
-        Some(_) => "failed",
-        None if state.is_running(run) => "running",
-        None => "lost",
+    let run_state = match &run.ended {
+        Some((_, exit)) if exit.code == 0 => RunState::Succeeded,
+        Some(_) if run.servo.is_none() => RunState::Skipped,
+        Some(_) => RunState::Failed,
+        None if state.is_running(run) => RunState::Running,
+        None => RunState::Lost,
     };
     Run {
-        state: word.to_owned(),
+        state: run_state,
         planned: run.planned.0,
         started: run.started.0,
         ended: run.ended.as_ref().map(|(at, _)| at.0),

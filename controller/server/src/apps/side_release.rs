@@ -3,6 +3,7 @@
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::side_release::{Promote, SetSideRelease, SideRelease};
+use pontoon_api::states::SideReleaseState;
 use pontoon_core::{State, command, view};
 use pontoon_model::{self as model, AppName, ProcessName, ReleaseNumber, SideReleaseOrigin};
 
@@ -56,11 +57,11 @@ fn to_response(state: &State, app: &model::App, beside: &model::SideRelease) -> 
         SideReleaseOrigin::Release { .. } => None,
     };
     let deployment = beside.deployment();
-    let word = match beside.what {
-        SideReleaseOrigin::Build(_) => "building",
-        SideReleaseOrigin::Release { .. } if app.deployment == deployment => "promoting",
-        SideReleaseOrigin::Release { serving: true, .. } => "serving",
-        SideReleaseOrigin::Release { .. } => "starting",
+    let side_state = match beside.what {
+        SideReleaseOrigin::Build(_) => SideReleaseState::Building,
+        SideReleaseOrigin::Release { .. } if app.deployment == deployment => SideReleaseState::Promoting,
+        SideReleaseOrigin::Release { serving: true, .. } => SideReleaseState::Serving,
+        SideReleaseOrigin::Release { .. } => SideReleaseState::Starting,
     };
     let is_ready = |servo: &&std::sync::Arc<model::Servo>| {
         Some(servo.deployment) == deployment && servo.process == web && servo.desired.is_run() && servo.status.is_up()
@@ -70,7 +71,7 @@ fn to_response(state: &State, app: &model::App, beside: &model::SideRelease) -> 
         release: beside.release(),
         build,
         deployment,
-        state: word.to_owned(),
+        state: side_state,
         share: beside.share,
         servos: beside.wanted(app.scale_of(&web).count.total()),
         ready: u32::try_from(state.servos_of(&app.name).filter(is_ready).count()).unwrap_or(u32::MAX),

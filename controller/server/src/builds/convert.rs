@@ -7,12 +7,16 @@ use pontoon_model::{Build, BuildOutcome, BuildState};
 use crate::apps::convert::WaitReasons;
 
 pub(crate) fn build(state: &State, build: &Build, waiting: &WaitReasons) -> api::Build {
-    let (word, reason, last_lines) = match &build.state {
-        BuildState::Queued => ("queued", waiting.get(&build.app).map(|sentences| sentences.join("; ")), Vec::new()),
-        BuildState::Running { .. } => ("running", None, Vec::new()),
-        BuildState::Ended { outcome: BuildOutcome::Succeeded { .. }, .. } => ("succeeded", None, Vec::new()),
+    let (build_state, reason, last_lines) = match &build.state {
+        BuildState::Queued => {
+            (api::states::BuildState::Queued, waiting.get(&build.app).map(|sentences| sentences.join("; ")), Vec::new())
+        }
+        BuildState::Running { .. } => (api::states::BuildState::Running, None, Vec::new()),
+        BuildState::Ended { outcome: BuildOutcome::Succeeded { .. }, .. } => {
+            (api::states::BuildState::Succeeded, None, Vec::new())
+        }
         BuildState::Ended { outcome: BuildOutcome::Failed { reason, last_lines }, .. } => {
-            ("failed", Some(reason.clone()), last_lines.clone())
+            (api::states::BuildState::Failed, Some(reason.clone()), last_lines.clone())
         }
     };
     let release = state.release_of_build(&build.app, build.id).map(|release| release.number);
@@ -20,7 +24,7 @@ pub(crate) fn build(state: &State, build: &Build, waiting: &WaitReasons) -> api:
     api::Build {
         id: build.id,
         app: build.app.clone(),
-        state: word.to_owned(),
+        state: build_state,
         host: build.host.clone(),
         language: build.language,
         runtime: runtimes::label(&build.settings.builder_of(build.language)),

@@ -3,6 +3,7 @@
 use axum::extract::State as Context;
 use pontoon_api::services::{Attachment, CreateService, CreatedService, Kind, Service, ServiceUrl};
 use pontoon_api::source::MAX_PACKED;
+use pontoon_api::states::ServiceState;
 use pontoon_api::{SetScale, StartBuild};
 use pontoon_core::{State, command, volumes};
 use pontoon_model::{AppName, Digest, HostName, Link, ServiceSettings};
@@ -35,7 +36,7 @@ fn service(state: &State, name: &AppName) -> Option<Service> {
     Some(Service {
         name: name.clone(),
         kind,
-        state: state_of(state, name).to_owned(),
+        state: state_of(state, name),
         host: state.volumes_of(name).map(|row| row.host.clone()),
         variable,
         connect,
@@ -47,18 +48,18 @@ fn service(state: &State, name: &AppName) -> Option<Service> {
     })
 }
 
-pub(crate) fn state_of(state: &State, name: &AppName) -> &'static str {
-    let Some(app) = state.app(name) else { return "stopped" };
+pub(crate) fn state_of(state: &State, name: &AppName) -> ServiceState {
+    let Some(app) = state.app(name) else { return ServiceState::Stopped };
     let Some(process) = state.live_release(name).and_then(|release| release.main_process()) else {
         let is_building = state
             .builds()
             .any(|build| build.app == *name && !matches!(build.state, pontoon_model::BuildState::Ended { .. }));
-        return if is_building || app.deployment.is_some() { "creating" } else { "failed" };
+        return if is_building || app.deployment.is_some() { ServiceState::Creating } else { ServiceState::Failed };
     };
     match state.servos_of(name).filter(|servo| servo.process == *process).min_by_key(|servo| servo.desired) {
-        Some(servo) => state.servo_word(servo),
-        None if app.scale_of(process).count.total() == 0 => "stopped",
-        None => "waiting",
+        Some(servo) => state.servo_word(servo).into(),
+        None if app.scale_of(process).count.total() == 0 => ServiceState::Stopped,
+        None => ServiceState::Waiting,
     }
 }
 
@@ -163,7 +164,7 @@ fn plan_standby(api: &Api, state: &State, body: &CreateService, primary: &AppNam
             settings.kind
         )));
     }
-    if state.primary_of(primary).is_some() || state_of(state, primary) != "ready" {
+    if state.primary_of(primary).is_some() || state_of(state, primary) != ServiceState::Ready {
         return Err(ApiError::conflict(format!("{primary} is not a running primary; see `pontoon service list`")));
     }
     let release = state.live_release(primary);

@@ -7,6 +7,7 @@ use axum::extract::State as Context;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use pontoon_api::query::RemoveControllerQuery;
+use pontoon_api::states::ControllerRole;
 use pontoon_api::{Controller, ControllerTiming, ErrorCode, MembershipChanged, TransferLeader};
 use pontoon_core::State;
 use pontoon_core::command::RevokeMachine;
@@ -52,7 +53,7 @@ pub(crate) async fn rows(api: &Api, state: &State) -> Vec<Controller> {
                 id: row.id.to_string(),
                 name: row.name.to_string(),
                 site: row.site.clone(),
-                role: member.map_or("removed", |member| member.role).to_owned(),
+                role: member.map_or(ControllerRole::Removed, |member| member.role.into()),
                 grpc: row.grpc.to_string(),
                 rest: row.rest.to_string(),
                 matched: member.and_then(|member| member.matched),

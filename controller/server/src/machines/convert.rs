@@ -1,18 +1,21 @@
 //! Converts hosts, balancers and routes to REST responses.
 
 use pontoon_api as api;
+use pontoon_api::states;
 use pontoon_core::State;
-use pontoon_model::{Balancer, Host, HostState, MemoryBytes, Reach, Route};
+use pontoon_model::{Balancer, Host, HostState, MemoryBytes, Reach, Route, RuntimeKind};
 use pontoon_proto::BalancerAck;
 
-fn state_of(host: &Host, is_empty: bool) -> String {
+fn state_of(host: &Host, is_empty: bool) -> states::HostState {
     match host.state {
-        _ if host.is_shut_out() => "revoked".to_owned(),
-        HostState::Up if host.is_left() && is_empty => "drained".to_owned(),
-        HostState::Up if host.is_left() => "draining".to_owned(),
-        HostState::Up if host.facts.docker_silent => "docker-silent".to_owned(),
-        HostState::Up if host.is_low_on_disk() => "low-disk".to_owned(),
-        state => state.to_string(),
+        _ if host.is_shut_out() => states::HostState::Revoked,
+        HostState::Up if host.is_left() && is_empty => states::HostState::Drained,
+        HostState::Up if host.is_left() => states::HostState::Draining,
+        HostState::Up if host.facts.docker_silent => states::HostState::DockerSilent,
+        HostState::Up if host.is_low_on_disk() => states::HostState::LowDisk,
+        HostState::Up => states::HostState::Up,
+        HostState::Suspect => states::HostState::Suspect,
+        HostState::Lost => states::HostState::Lost,
     }
 }
 
@@ -24,7 +27,10 @@ pub(crate) fn host(state: &State, host: &Host) -> api::Host {
         name: host.name.clone(),
         site: host.site.clone(),
         state: state_of(host, is_empty),
-        runtime: host.runtime.to_string(),
+        runtime: match host.runtime {
+            RuntimeKind::Docker | RuntimeKind::UnlimitedDocker => states::HostRuntime::Docker,
+            RuntimeKind::Process => states::HostRuntime::Process,
+        },
         memory: host.capacity.memory,
         memory_used: state.reserved_memory(&host.name),
         cpu: host.capacity.cpu,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::extract::State as Context;
+use pontoon_api::states::{ControllerRole, Role};
 use pontoon_api::{Controller, RunningVersion, Upgrade};
 use pontoon_core::State;
 use pontoon_model::{HostState, MachineRole};
@@ -30,7 +31,7 @@ fn upgrade(state: &State, controllers: Vec<Controller>, connected: &Versions) ->
     let mut running: Vec<RunningVersion> = controllers
         .iter()
         .map(|row| RunningVersion {
-            role: MachineRole::Controller.label().to_owned(),
+            role: Role::Controller,
             name: row.name.clone(),
             version: row.version.clone(),
             connected: row.reachable,
@@ -42,7 +43,7 @@ fn upgrade(state: &State, controllers: Vec<Controller>, connected: &Versions) ->
     running.extend(hosts.chain(balancers).map(|(role, name)| {
         let session = connected.get(&(role, name.clone()));
         RunningVersion {
-            role: role.label().to_owned(),
+            role: role.label().into(),
             name,
             version: session.cloned().flatten(),
             connected: session.is_some(),
@@ -61,7 +62,7 @@ fn upgrade(state: &State, controllers: Vec<Controller>, connected: &Versions) ->
 fn obstacles(state: &State, controllers: &[Controller]) -> Vec<String> {
     let mut found = Vec::new();
     let voters = controllers.iter().filter(|row| is_voter(row)).count();
-    if !controllers.iter().any(|row| row.role == "leader") {
+    if !controllers.iter().any(|row| row.role == ControllerRole::Leader) {
         found.push("no controller leads: `pontoon status` tells why; do not upgrade until one does".to_owned());
     }
     if voters < MIN_VOTERS {

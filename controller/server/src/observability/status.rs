@@ -7,6 +7,7 @@ use axum::extract::State as Context;
 use axum::response::Response;
 use pontoon_api::Status;
 use pontoon_api::problems::Problem;
+use pontoon_api::states::ControllerRole;
 use pontoon_consensus::MemberStatus;
 use pontoon_core::State;
 use pontoon_model::{App, AppName, ControllerId, HostState, MachineRole, ProcessName, Servo};
@@ -91,7 +92,7 @@ fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, repo
         version: pontoon_model::VERSION.to_owned(),
         controller: api.name.to_string(),
         leader,
-        leader_silent: reports.controllers.iter().any(|row| row.role == "leader" && !row.reachable),
+        leader_silent: reports.controllers.iter().any(|row| row.role == ControllerRole::Leader && !row.reachable),
         index: state.index(),
         controllers: count(members.len()),
         hosts_up: count(state.hosts().filter(|host| host.state == HostState::Up).count()),

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use clap::Args;
 use pontoon_api::call;
+use pontoon_api::states::ServoState;
 use pontoon_api::volumes::AppData;
 use pontoon_kit::clock;
 use pontoon_model::{AppName, HostName, Place, VolumeAction};
@@ -131,15 +132,16 @@ async fn until_running(session: &Session, name: &AppName) -> anyhow::Result<()> 
             found => found?,
         };
         let servos = session.client.send(call::list_servos(name)).await?;
-        let count = |states: &[&str]| {
-            servos.iter().filter(|servo| servo.one_off.is_none() && states.contains(&servo.state.as_str())).count()
+        let count = |states: &[ServoState]| {
+            servos.iter().filter(|servo| servo.one_off.is_none() && states.contains(&servo.state)).count()
         };
         if app.live.is_none()
-            || count(&["ready", "unhealthy"]) >= app.scale.values().map(scale::total).sum::<u32>() as usize
+            || count(&[ServoState::Ready, ServoState::Unhealthy])
+                >= app.scale.values().map(scale::total).sum::<u32>() as usize
         {
             return Ok(());
         }
-        if count(&["exited"]) > 0 || started.elapsed() > START_TIMEOUT {
+        if count(&[ServoState::Exited]) > 0 || started.elapsed() > START_TIMEOUT {
             bail!(
                 "the data is in place, but {name} does not start; `pontoon ps --app {name}` and `pontoon logs --app {name}` say why"
             );

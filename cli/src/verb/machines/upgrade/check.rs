@@ -23,7 +23,7 @@ fn too_old(now: u32, level: u32) -> Option<String> {
 
 fn show(upgrade: &Upgrade, version: &str, level: u32) -> String {
     let row = |one: &RunningVersion| {
-        let role = if one.connected { one.role.clone() } else { format!("{}, unreachable", one.role) };
+        let role = if one.connected { one.role.to_string() } else { format!("{}, unreachable", one.role) };
         [
             role,
             one.name.clone(),

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use pontoon_api::states::{ControllerRole, Role};
 use pontoon_api::{RunningVersion, Upgrade, call};
 use tokio::time::{Instant, sleep};
 
@@ -21,14 +22,14 @@ const SCRIPT: &str = include_str!("machine.sh");
 const POLL: Duration = Duration::from_secs(1);
 
 /// A role and its name, for example a controller `north`.
-type Role = (String, String);
+type NamedRole = (Role, String);
 
 struct Machine<'a> {
     /// Tells machines apart that have several roles with different names.
     id: String,
     /// The name of its first role, by which SSH knows it.
     name: String,
-    roles: Vec<Role>,
+    roles: Vec<NamedRole>,
     /// Where its program is.
     program: String,
     /// What it gets; `None` for its previous version.
@@ -58,12 +59,12 @@ pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
 }
 
 /// The connected roles, in the order of their upgrade.
-async fn in_order(client: &Client, now: &Upgrade) -> anyhow::Result<Vec<Role>> {
+async fn in_order(client: &Client, now: &Upgrade) -> anyhow::Result<Vec<NamedRole>> {
     let controllers = client.send(call::list_controllers()).await?;
-    let leader = controllers.iter().find(|row| row.role == "leader").map(|row| row.name.as_str());
-    let rank = |one: &RunningVersion| match one.role.as_str() {
-        "controller" => usize::from(Some(one.name.as_str()) == leader),
-        "balancer" => 2,
+    let leader = controllers.iter().find(|row| row.role == ControllerRole::Leader).map(|row| row.name.as_str());
+    let rank = |one: &RunningVersion| match one.role {
+        Role::Controller => usize::from(Some(one.name.as_str()) == leader),
+        Role::Balancer => 2,
         _ => 3,
     };
     let (mut there, away): (Vec<_>, Vec<_>) = now.running.iter().partition(|one| one.connected);
@@ -75,11 +76,11 @@ async fn in_order(client: &Client, now: &Upgrade) -> anyhow::Result<Vec<Role>> {
 }
 
 /// Looks at every machine before anything is changed.
-async fn survey<'a>(ssh: &Ssh, roles: Vec<Role>, releases: &'a [Release]) -> anyhow::Result<Vec<Machine<'a>>> {
+async fn survey<'a>(ssh: &Ssh, roles: Vec<NamedRole>, releases: &'a [Release]) -> anyhow::Result<Vec<Machine<'a>>> {
     let mut machines: Vec<Machine<'_>> = Vec::new();
     for role in roles {
         let name = &role.1;
-        let said = ssh.run(name, &ssh::as_root(SCRIPT, &["about", &role.0])).await?;
+        let said = ssh.run(name, &ssh::as_root(SCRIPT, &["about", role.0.as_str()])).await?;
         let [architecture, kind, program, id] = said.split_whitespace().collect::<Vec<_>>()[..] else {
             bail!("{name} sent an unexpected description of itself: {said}");
         };
@@ -155,9 +156,10 @@ async fn restart(client: &Client, args: &UpgradeArgs, before: &Upgrade, machine:
 }
 
 /// Why the next machine must wait.
-fn missing(before: &Upgrade, now: &Upgrade, roles: &[Role]) -> Option<String> {
-    let is_back =
-        |(role, name): &&Role| now.running.iter().any(|one| one.connected && one.role == *role && one.name == *name);
+fn missing(before: &Upgrade, now: &Upgrade, roles: &[NamedRole]) -> Option<String> {
+    let is_back = |(role, name): &&NamedRole| {
+        now.running.iter().any(|one| one.connected && one.role == *role && one.name == *name)
+    };
     let away = roles.iter().find(|role| !is_back(role)).map(|(role, name)| format!("{role} {name} is not connected"));
     away.or_else(|| now.obstacles.iter().find(|obstacle| !before.obstacles.contains(obstacle)).cloned())
 }
@@ -167,7 +169,7 @@ mod tests {
     use super::*;
 
     fn running(role: &str, name: &str, connected: bool) -> RunningVersion {
-        let (role, name) = (role.to_owned(), name.to_owned());
+        let (role, name) = (Role::from(role), name.to_owned());
         RunningVersion { role, name, version: None, connected, feature_level: None }
     }
 
@@ -180,7 +182,7 @@ mod tests {
             warnings: Vec::new(),
         };
         let roles =
-            [("controller", "north"), ("agent", "north")].map(|(role, name)| (role.to_owned(), name.to_owned()));
+            [("controller", "north"), ("agent", "north")].map(|(role, name)| (Role::from(role), name.to_owned()));
         let before = at(true, &["only 1 votes"]);
         assert_eq!(missing(&before, &at(true, &["only 1 votes"]), &roles), None);
         assert_eq!(missing(&before, &at(false, &[]), &roles).as_deref(), Some("agent north is not connected"));

@@ -2,6 +2,7 @@
 
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
+use pontoon_api::states::ServiceState;
 use pontoon_api::volumes::Volume;
 use pontoon_core::{State, volumes};
 use pontoon_kit::clock;
@@ -103,7 +104,7 @@ fn test_restore_failed(state: &State, app: &AppName) -> Option<Problem> {
 fn service_not_ready(state: &State, app: &AppName) -> Option<Problem> {
     state.live_release(app)?.settings.service.as_ref()?;
     let word = services::state_of(state, app);
-    (!matches!(word, "ready" | "stopped" | "lost")).then(|| {
+    (!matches!(word, ServiceState::Ready | ServiceState::Stopped | ServiceState::Lost)).then(|| {
         Problem::of_app(Critical, Kind::ServiceNotReady, app, format!("the service is not ready ({word})"))
             .next_step(format!("see `pontoon logs --app {app}`"))
     })

@@ -5,6 +5,7 @@ use std::time::Duration;
 use pontoon_api::Controller;
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
+use pontoon_api::states::ControllerRole;
 use pontoon_model::ControllerName;
 
 /// Log entries that a controller may lack and still count as up to date: some are written while it answers.
@@ -24,7 +25,7 @@ pub(crate) struct ThisController<'a> {
 }
 
 pub(crate) fn is_voter(row: &Controller) -> bool {
-    row.role == "leader" || row.role == "voter"
+    row.role == ControllerRole::Leader || row.role == ControllerRole::Voter
 }
 
 /// How many more voters are reachable than a majority needs; `None` if there is no majority.
@@ -61,9 +62,9 @@ pub(crate) fn all(rows: &[Controller], this: &ThisController) -> Vec<Problem> {
 
 fn of_members(rows: &[Controller]) -> Vec<Problem> {
     // The leader's row also says how much of the log is on its disk.
-    let log_end = rows.iter().find(|row| row.role == "leader").and_then(|row| row.matched);
+    let log_end = rows.iter().find(|row| row.role == ControllerRole::Leader).and_then(|row| row.matched);
     let mut problems = Vec::new();
-    for row in rows.iter().filter(|row| row.role != "removed") {
+    for row in rows.iter().filter(|row| row.role != ControllerRole::Removed) {
         if !row.reachable {
             problems.push(down(row, rows));
         } else if is_voter(row) {
@@ -81,7 +82,7 @@ fn down(row: &Controller, rows: &[Controller]) -> Problem {
         Some(spare) => (Warning, format!("the quorum survives the failure of {spare} more")),
         None => (Critical, "the cluster has no quorum, so nothing can be changed".to_owned()),
     };
-    let role = if row.role == "leader" { " (the last known leader)" } else { "" };
+    let role = if row.role == ControllerRole::Leader { " (the last known leader)" } else { "" };
     let message = format!("controller {}{role} is not responding: {consequence}", row.name);
     Problem::new(severity, Kind::ControllerDown, &row.name, message).next_step(how_to_fix(row, rows))
 }

@@ -1,0 +1,222 @@
+//! States and roles in responses. In JSON each is one word.
+
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Enums that keep a word that they do not know, so that a client can read and show the response of a later controller.
+macro_rules! open_enums {
+    ($($(#[doc = $doc:literal])* $name:ident { $($(#[doc = $meaning:literal])* $variant:ident = $word:literal,)* })*) => {$(
+        $(#[doc = $doc])*
+        #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, JsonSchema)]
+        pub enum $name {
+            $($(#[doc = $meaning])* #[schemars(rename = $word)] $variant,)*
+            /// A word of a later version.
+            #[schemars(skip)]
+            Unknown(String),
+        }
+
+        impl $name {
+            pub fn as_str(&self) -> &str {
+                match self {
+                    $(Self::$variant => $word,)*
+                    Self::Unknown(word) => word,
+                }
+            }
+        }
+
+        impl From<&str> for $name {
+            fn from(word: &str) -> Self {
+                match word {
+                    $($word => Self::$variant,)*
+                    _ => Self::Unknown(word.to_owned()),
+                }
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.pad(self.as_str())
+            }
+        }
+
+        impl Serialize for $name {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.serialize_str(self.as_str())
+            }
+        }
+
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                String::deserialize(deserializer).map(|word| word.as_str().into())
+            }
+        }
+    )*};
+}
+
+open_enums! {
+    BuildState {
+        Queued = "queued",
+        Running = "running",
+        Succeeded = "succeeded",
+        Failed = "failed",
+    }
+
+    DeploymentState {
+        /// Its release command is running.
+        Releasing = "releasing",
+        /// New servos are starting beside the old ones.
+        Starting = "starting",
+        /// Old servos are being replaced a few at a time.
+        Replacing = "replacing",
+        /// Its postdeploy command is running.
+        Checking = "checking",
+        /// Balancers are applying the new routes.
+        Switching = "switching",
+        Done = "done",
+        Failed = "failed",
+    }
+
+    ReleaseState {
+        Live = "live",
+        Deploying = "deploying",
+        /// It runs as a preview or canary.
+        Beside = "beside",
+        /// It was live.
+        Replaced = "replaced",
+        Failed = "failed",
+        NeverLive = "never-live",
+    }
+
+    SideReleaseState {
+        Building = "building",
+        Starting = "starting",
+        Serving = "serving",
+        Promoting = "promoting",
+    }
+
+    ServoState {
+        /// Its agent has not reported it yet.
+        Placed = "placed",
+        Starting = "starting",
+        /// It starts once the servo that it replaces has exited.
+        Prepared = "prepared",
+        Ready = "ready",
+        /// It takes requests, but its health check has failed for a minute.
+        Unhealthy = "unhealthy",
+        /// Its process has exited, and may be restarted.
+        Exited = "exited",
+        /// Its host is lost.
+        Lost = "lost",
+        /// It gets no new requests.
+        Draining = "draining",
+        Stopping = "stopping",
+        /// Its agent has removed it.
+        Gone = "gone",
+    }
+
+    /// The state of a service: that of its servo, or why it has none.
+    ServiceState {
+        /// Its first release is being built or deployed.
+        Creating = "creating",
+        /// Its first build or deployment has failed.
+        Failed = "failed",
+        /// It is scaled to zero.
+        Stopped = "stopped",
+        /// Its servo has not been placed yet.
+        Waiting = "waiting",
+        Placed = "placed",
+        Starting = "starting",
+        Prepared = "prepared",
+        Ready = "ready",
+        Unhealthy = "unhealthy",
+        Exited = "exited",
+        Lost = "lost",
+        Draining = "draining",
+        Stopping = "stopping",
+        Gone = "gone",
+    }
+
+    /// The state of one run of a cron job.
+    RunState {
+        Running = "running",
+        Succeeded = "succeeded",
+        Failed = "failed",
+        /// The previous run had not finished.
+        Skipped = "skipped",
+        /// Its host was lost.
+        Lost = "lost",
+    }
+
+    HostState {
+        Up = "up",
+        /// It has been silent for 3 s.
+        Suspect = "suspect",
+        /// It has been silent for 8 s.
+        Lost = "lost",
+        /// Its servos are moving to other hosts.
+        Draining = "draining",
+        Drained = "drained",
+        /// It gets no new servos, because its disk is nearly full.
+        LowDisk = "low-disk",
+        /// It gets no new servos, because its Docker engine does not respond.
+        DockerSilent = "docker-silent",
+        /// It was revoked, and still has servos.
+        Revoked = "revoked",
+    }
+
+    /// How a host runs servos.
+    HostRuntime {
+        Docker = "docker",
+        Process = "process",
+    }
+
+    /// The role of a controller in Raft.
+    ControllerRole {
+        Leader = "leader",
+        Voter = "voter",
+        Learner = "learner",
+        /// It is no longer a member, and will disappear from the list.
+        Removed = "removed",
+    }
+
+    /// What a machine does.
+    Role {
+        Controller = "controller",
+        Agent = "agent",
+        Balancer = "balancer",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::edge::CertificateState;
+    use crate::problems::Severity;
+    use crate::{ErrorBody, ErrorCode};
+
+    #[test]
+    fn json_and_schema_have_the_same_words() {
+        assert_eq!(json!(HostState::LowDisk), "low-disk");
+        assert_eq!(serde_json::from_value::<HostState>(json!("low-disk")).unwrap(), HostState::LowDisk);
+        assert_eq!(crate::openapi::inline_schema::<HostRuntime>()["enum"], json!(["docker", "process"]));
+    }
+
+    #[test]
+    fn a_word_of_a_later_version_is_read_and_shown_as_it_is() {
+        let state: ServoState = serde_json::from_value(json!("frozen")).unwrap();
+        assert_eq!(state, ServoState::Unknown("frozen".into()));
+        assert_eq!((state.to_string(), json!(state)), ("frozen".to_owned(), json!("frozen")));
+    }
+
+    #[test]
+    fn codes_of_a_later_version_do_not_hide_the_rest_of_a_response() {
+        let body: ErrorBody = serde_json::from_value(json!({"error": {"code": "later", "message": "why"}})).unwrap();
+        assert_eq!((body.error.code, body.error.message.as_str()), (ErrorCode::Unknown, "why"));
+        assert_eq!(serde_json::from_value::<Severity>(json!("later")).unwrap(), Severity::Unknown);
+        assert_eq!(serde_json::from_value::<CertificateState>(json!("later")).unwrap(), CertificateState::Unknown);
+    }
+}
