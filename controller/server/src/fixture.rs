@@ -1,7 +1,9 @@
 //! For the tests of all features: the API as a function from request to response, with the consensus of a single
 //! controller.
 
+use std::fmt::{Debug, Display};
 use std::net::{IpAddr, SocketAddr};
+use std::str::FromStr;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,12 +12,14 @@ use axum::body::{Body, Bytes};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, Method, Request, StatusCode};
 use http_body_util::BodyExt;
-use pontoon_api::ErrorCode;
+use pontoon_api::query::UploadQuery;
+use pontoon_api::{App, Call, CreateApp, ErrorCode, call, client};
 use pontoon_consensus::joining::members::Members;
 use pontoon_consensus::{Compaction, Consensus, ConsensusConfig, Member, Timing};
 use pontoon_core::{Command, State, command};
 use pontoon_kit::{Authority, CancellationToken, Credentials, Role};
 use pontoon_model::{ControllerId, ControllerName, Digest};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::access::first_token::FirstToken;
@@ -153,6 +157,14 @@ impl Fixture {
         (status, answer.into_body().collect().await.unwrap().to_bytes())
     }
 
+    /// Sends a typed call. The response stays JSON, so that tests see what programs see.
+    pub(crate) async fn run(&self, call: impl Into<client::Request>) -> (u16, Value) {
+        let request = call.into();
+        let body = request.body().map(|json| serde_json::from_slice::<Value>(json).unwrap());
+        self.call(request.method().parse().unwrap(), request.target(), body).await
+    }
+
+    /// Sends any request: for tests of what a typed call cannot express, such as an invalid body.
     pub(crate) async fn call(&self, method: Method, path: &str, body: impl Into<Option<Value>>) -> (u16, Value) {
         let mut request = Request::builder().method(method).uri(path).header(AUTHORIZATION, format!("Bearer {TOKEN}"));
         let body = match body.into() {
@@ -167,7 +179,8 @@ impl Fixture {
     }
 
     pub(crate) async fn upload(&self, app: &str, bytes: Vec<u8>) -> (u16, Value) {
-        let request = Request::post(format!("/v1/apps/{app}/source")).header(AUTHORIZATION, format!("Bearer {TOKEN}"));
+        let upload = call::upload_source(&parsed(app), &UploadQuery::default()).into_request();
+        let request = Request::post(upload.target()).header(AUTHORIZATION, format!("Bearer {TOKEN}"));
         let (status, body) = self.send(request.body(Body::from(bytes)).unwrap()).await;
         (status.as_u16(), serde_json::from_slice(&body).unwrap())
     }
@@ -182,6 +195,20 @@ impl Fixture {
         }
         files(&self.folder.path().join("blobs"))
     }
+}
+
+/// A name or an id for a call.
+pub(crate) fn parsed<T: FromStr<Err: Debug>>(text: impl Display) -> T {
+    text.to_string().parse().expect("a valid name or id")
+}
+
+/// A body for a call. Written as JSON, it also pins the names of the fields.
+pub(crate) fn from_json<T: DeserializeOwned>(body: Value) -> T {
+    serde_json::from_value(body).expect("a valid body")
+}
+
+pub(crate) fn create_app(name: impl Display) -> Call<App> {
+    call::create_app(&CreateApp { name: parsed(name) })
 }
 
 pub(crate) fn code(answer: &(u16, Value)) -> (u16, &str) {
@@ -215,7 +242,7 @@ impl Fixture {
 
     pub(crate) async fn label(&self, value: &str) -> u64 {
         let body = json!({"set": {"team": value}});
-        self.call(Method::PATCH, "/v1/apps/site/labels", body).await.1["index"].as_u64().expect("an index")
+        self.run(call::change_labels(&parsed("site"), &from_json(body))).await.1["index"].as_u64().expect("an index")
     }
 }
 
@@ -276,7 +303,7 @@ impl Fixture {
     pub(crate) async fn with_apps() -> Self {
         let api = Self::start().await;
         for app in ["shop", "blog"] {
-            assert_eq!(api.call(Method::POST, "/v1/apps", json!({"name": app})).await.0, 200);
+            assert_eq!(api.run(create_app(app)).await.0, 200);
         }
         let (mut feed, proposer) = (api.api.feed.clone(), api.api.proposer.clone());
         api.lead(FirstToken { hash: TokenHash::of(TOKEN).digest(), link: None, feed: feed.clone(), proposer });

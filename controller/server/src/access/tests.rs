@@ -12,13 +12,14 @@ use axum::body::Body;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Method, Request, StatusCode};
 use http_body_util::BodyExt;
-use pontoon_api::Endpoint;
+use pontoon_api::query::AuditQuery;
+use pontoon_api::{Endpoint, call};
 use pontoon_core::State;
 use pontoon_kit::clock;
 use pontoon_model::{Digest, Timestamp};
 use serde_json::{Value, json};
 
-use crate::fixture::{ELECTED, Fixture, HERE, TOKEN, archive, code, header};
+use crate::fixture::{ELECTED, Fixture, HERE, TOKEN, archive, code, from_json, header, parsed};
 use crate::rest::extract::state_at;
 
 /// Counts up client addresses, so that each test has its own.
@@ -174,7 +175,7 @@ async fn every_endpoint_accepts_exactly_the_scopes_of_the_matrix() {
     let api = Fixture::with_apps().await;
     let (_, expired) = api.token(&["admin"], Some(Duration::from_millis(1))).await;
     let (id, revoked) = api.token(&["admin"], None).await;
-    assert_eq!(api.call(Method::DELETE, &format!("/v1/tokens/{id}"), None).await.0, 200);
+    assert_eq!(api.run(call::revoke_token(parsed(id))).await.0, 200);
     let ends = api.state().api_token_of(&Digest::of(expired.as_bytes())).unwrap().expires_at.unwrap();
     while Timestamp(clock::unix_millis()) < ends {
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -298,20 +299,20 @@ async fn encoded_names_and_head_requests_do_not_bypass_scopes() {
 #[tokio::test]
 async fn the_token_of_token_file_is_committed_as_the_first_token() {
     let api = Fixture::start().await;
-    let first = api.call(Method::GET, "/v1/token", None).await;
+    let first = api.run(call::show_own_token()).await;
     assert_eq!((first.0, &first.1["name"], &first.1["scopes"]), (200, &json!("first"), &json!(["admin"])));
-    assert_eq!(api.call(Method::GET, "/v1/tokens", None).await.1, json!([]));
+    assert_eq!(api.run(call::list_tokens()).await.1, json!([]));
     drop(api);
 
     let api = Fixture::with_apps().await;
-    let tokens = api.call(Method::GET, "/v1/tokens", None).await.1;
+    let tokens = api.run(call::list_tokens()).await.1;
     assert_eq!((tokens.as_array().unwrap().len(), &tokens[0]["name"]), (1, &json!("first")), "{tokens}");
     assert!(!tokens.to_string().contains(TOKEN) && tokens[0].get("hash").is_none());
     let path = format!("/v1/tokens/{}", tokens[0]["id"]);
     let kept = api.call(Method::DELETE, &path, None).await;
     assert!(code(&kept) == (409, "conflict") && kept.1.to_string().contains("the last"), "{kept:?}");
 
-    let made = api.call(Method::POST, "/v1/tokens", json!({"name": "mine", "scopes": ["admin"]})).await;
+    let made = api.run(call::create_token(&from_json(json!({"name": "mine", "scopes": ["admin"]})))).await;
     let (mine, index) = (made.1["token"].as_str().expect("the token"), &made.1["index"]);
     assert!(mine.len() > 64 && index.is_u64() && made.1["expires_at"].is_null(), "{made:?}");
     assert_eq!(api.ask("DELETE", &path, Some(mine), None, HERE).await.status, 200);
@@ -355,7 +356,7 @@ async fn a_token_is_shown_once_and_invalid_ones_are_refused_with_a_reason() {
     let message = String::from_utf8_lossy(&body).into_owned();
     assert!(status == StatusCode::CONFLICT && message.contains("shown only once"), "{status} {message}");
     assert_eq!(api.state().api_tokens().count(), before);
-    assert_eq!(code(&api.call(Method::DELETE, "/v1/tokens/nothing", None).await), (400, "invalid"));
+    assert_eq!(code(&api.call(http::Method::DELETE, "/v1/tokens/nothing", None).await), (400, "invalid"));
 }
 
 #[tokio::test]
@@ -375,7 +376,7 @@ async fn lists_status_and_events_show_a_deploy_token_only_its_app() {
     let items = json!([{"app": "shop", "set": {"a": "1"}}, {"app": "blog", "set": {"a": "1"}}]);
     let refused = api.ask("PATCH", "/v1/labels", Some(&shop), Some(items), HERE).await;
     assert!(refused.status == 403 && refused.message().contains("deploy:blog"), "{}", refused.body);
-    assert_eq!(api.call(Method::GET, "/v1/apps/shop/labels", None).await.1, json!({}));
+    assert_eq!(api.run(call::show_labels(&parsed("shop"))).await.1, json!({}));
 
     // From the beginning: both apps, a feature level, and a build of each app, which is removed with it.
     for app in ["blog", "shop"] {
@@ -383,9 +384,9 @@ async fn lists_status_and_events_show_a_deploy_token_only_its_app() {
         let path = format!("/v1/apps/{app}/builds");
         assert_eq!(api.call(Method::POST, &path, json!({"source": source["digest"]})).await.0, 200);
     }
-    api.call(Method::DELETE, "/v1/apps/blog", None).await;
+    api.run(call::destroy_app(&parsed("blog"))).await;
     let read = api.token(&["read"], None).await.1;
-    api.call(Method::PATCH, "/v1/apps/shop/labels", json!({"set": {"last": "one"}})).await;
+    api.run(call::change_labels(&parsed("shop"), &from_json(json!({"set": {"last": "one"}})))).await;
     let mut all = api.events(&read).await;
     assert!(all.iter().any(|change| change["key"] == "blog") && all.iter().any(|change| change["table"] == "cluster"));
     let gone: Vec<_> =
@@ -402,7 +403,7 @@ async fn streams_end_when_their_token_is_revoked() {
     let events = api.open("GET", "/v1/events", Some(&token), None, HERE).await;
     let logs = api.open("GET", "/v1/apps/shop/logs?follow=true", Some(&token), None, HERE).await;
     assert_eq!((events.status(), logs.status()), (StatusCode::OK, StatusCode::OK));
-    assert_eq!(api.call(Method::DELETE, &format!("/v1/tokens/{id}"), None).await.0, 200);
+    assert_eq!(api.run(call::revoke_token(parsed(id))).await.0, 200);
     for stream in [events, logs] {
         tokio::time::timeout(ELECTED, stream.into_body().collect()).await.expect("the stream ends").unwrap();
     }
@@ -425,7 +426,7 @@ async fn an_address_that_sends_wrong_tokens_is_blocked_and_others_are_not() {
     let started = Instant::now();
     assert_eq!(api.ask("GET", "/v1/status", Some(TOKEN), None, good).await.status, 200);
     assert!(started.elapsed() < Duration::from_secs(1));
-    let made = api.call(Method::POST, "/v1/tokens", json!({"scopes": ["read"]})).await.1;
+    let made = api.run(call::create_token(&from_json(json!({"scopes": ["read"]})))).await.1;
     let generated = api.ask("GET", "/v1/status", made["token"].as_str(), None, bad).await;
     assert_eq!(generated.status, 200, "a token that cannot be guessed is never blocked");
 }
@@ -440,15 +441,15 @@ async fn dead_tokens_lock_out_no_valid_one() {
     for n in 0..20 {
         assert_eq!(status(&pontoon_kit::pki::new_api_token()).await, if n < 10 { 401 } else { 429 }, "{n}");
     }
-    let made = api.call(Method::POST, "/v1/tokens", json!({"scopes": ["read"]})).await.1;
+    let made = api.run(call::create_token(&from_json(json!({"scopes": ["read"]})))).await.1;
     assert_eq!((status(TOKEN).await, status(made["token"].as_str().unwrap()).await), (200, 200));
 }
 
 #[tokio::test]
 async fn a_browser_with_a_revoked_session_is_sent_to_sign_in_and_loses_its_cookie() {
     let (api, office) = (Fixture::with_apps().await, fresh_address());
-    let made = api.call(Method::POST, "/v1/tokens", json!({"scopes": ["read"]})).await.1;
-    assert_eq!(api.call(Method::DELETE, &format!("/v1/tokens/{}", made["id"]), None).await.0, 200);
+    let made = api.run(call::create_token(&from_json(json!({"scopes": ["read"]})))).await.1;
+    assert_eq!(api.run(call::revoke_token(parsed(&made["id"]))).await.0, 200);
     let cookie = format!("pontoon_session={}", made["token"].as_str().unwrap());
     // A page that is loaded, and one that updates itself.
     for (sent, redirect) in [("x-none", "location"), ("hx-request", "hx-redirect")].repeat(6) {
@@ -471,9 +472,9 @@ async fn every_requested_change_is_in_the_audit_log_without_secrets() {
     api.ask("POST", "/v1/apps/shop/rollback", Some(&shop.1), Some(json!({})), from).await;
     api.ask("GET", "/v1/apps/shop", Some(&shop.1), None, from).await;
     api.ask("GET", "/v1/apps/shop", Some("a wrong token"), None, from).await;
-    let made = api.call(Method::POST, "/v1/tokens", json!({"scopes": ["read"]})).await.1;
+    let made = api.run(call::create_token(&from_json(json!({"scopes": ["read"]})))).await.1;
 
-    let audit = api.call(Method::GET, &format!("/v1/audit?since={since}"), None).await.1;
+    let audit = api.run(call::show_audit(&AuditQuery { since, ..AuditQuery::default() })).await.1;
     assert_eq!(audit["missing"], json!([]));
     let words = |record: &Value| -> BTreeMap<&str, Value> {
         ["action", "app", "status", "error"].into_iter().map(|field| (field, record[field].clone())).collect()
@@ -505,7 +506,7 @@ async fn every_requested_change_is_in_the_audit_log_without_secrets() {
     for secret in ["hush", "a wrong token", shop.1.as_str(), TOKEN, made["token"].as_str().unwrap()] {
         assert!(!whole.contains(secret), "{secret}: {whole}");
     }
-    let last = api.call(Method::GET, "/v1/audit?limit=1", None).await.1;
+    let last = api.run(call::show_audit(&AuditQuery { limit: Some(1), ..AuditQuery::default() })).await.1;
     assert_eq!(last["records"].as_array().unwrap().len(), 1);
     let actions = async |query: &str| -> Vec<String> {
         let audit = api.call(Method::GET, &format!("/v1/audit?since={since}&{query}"), None).await.1;
@@ -529,7 +530,7 @@ async fn tokens_expire_on_time_after_a_clock_was_fast() {
     let (early, made) = (json!({"scopes": ["read"], "ttl_seconds": 86_400}), clock::unix_millis());
     let early = api.call(Method::POST, "/v1/tokens", early).await.1;
     let clock_problems = async || -> Vec<String> {
-        let status = api.call(Method::GET, "/v1/status", None).await.1;
+        let status = api.run(call::show_status()).await.1;
         let problems = status["problems"].as_array().unwrap().iter();
         problems
             .map(|problem| problem.as_str().unwrap().to_owned())
@@ -540,7 +541,7 @@ async fn tokens_expire_on_time_after_a_clock_was_fast() {
     api.api.feed.run_ahead(Duration::from_secs(30 * 86_400));
     let asked = json!({"scopes": ["read"], "ttl_seconds": 600});
     let token = api.call(Method::POST, "/v1/tokens", asked).await.1;
-    let tokens = api.call(Method::GET, "/v1/tokens", None).await.1;
+    let tokens = api.run(call::list_tokens()).await.1;
     let listed = tokens.as_array().unwrap().last().unwrap();
     for row in [&token, listed] {
         let left = Duration::from_millis(row["expires_at"].as_u64().unwrap().saturating_sub(made));

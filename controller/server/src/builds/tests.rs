@@ -7,14 +7,15 @@ use std::io::Write;
 use axum::body::Body;
 use http::header::AUTHORIZATION;
 use http::{Method, Request, StatusCode};
+use pontoon_api::call;
 use serde_json::json;
 
-use crate::fixture::{Fixture, TOKEN, archive, code};
+use crate::fixture::{Fixture, TOKEN, archive, code, create_app, from_json, parsed};
 
 #[tokio::test]
 async fn a_source_is_inspected_stored_and_built() {
     let api = Fixture::start().await;
-    api.call(Method::POST, "/v1/apps", json!({"name": "site"})).await;
+    api.run(create_app("site")).await;
     api.until_newest_level().await;
     let manifest = "[scale]\nweb = 2\n[autoscale.web]\nmax = 4\nrequests = 10";
     let bytes = archive(&[("index.html", "<h1>hi</h1>"), ("pontoon.toml", manifest)]);
@@ -22,7 +23,8 @@ async fn a_source_is_inspected_stored_and_built() {
     assert_eq!((status, &source["language"], &source["files"]), (200, &json!("static"), &json!(2)), "{source}");
     assert_eq!(api.stored(), 1);
 
-    let (status, build) = api.call(Method::POST, "/v1/apps/site/builds", json!({"source": source["digest"]})).await;
+    let (status, build) =
+        api.run(call::start_build(&parsed("site"), &from_json(json!({"source": source["digest"]})))).await;
     assert_eq!((status, &build["state"]), (200, &json!("queued")), "{build}");
     let path = format!("/v1/apps/site/builds/{}", build["id"]);
     assert_eq!(api.call(Method::GET, &path, None).await.1["language"], "static");
@@ -32,9 +34,9 @@ async fn a_source_is_inspected_stored_and_built() {
     assert_eq!((carried.initial_scale[&web].count.total(), carried.autoscale[&web].max), (2, 4));
     let app = state.apps().next().unwrap();
     assert!(app.scale.is_empty() && state.autoscale_of(&app.name).is_none());
-    api.call(Method::PUT, "/v1/apps/site/scale", json!({"count": 3})).await;
-    api.call(Method::POST, "/v1/apps/site/builds", json!({"source": source["digest"]})).await;
-    assert_eq!(api.call(Method::GET, "/v1/apps/site", None).await.1["scale"]["web"]["count"], 3);
+    api.run(call::set_scale(&parsed("site"), &from_json(json!({"count": 3})))).await;
+    api.run(call::start_build(&parsed("site"), &from_json(json!({"source": source["digest"]})))).await;
+    assert_eq!(api.run(call::show_app(&parsed("site"))).await.1["scale"]["web"]["count"], 3);
 
     let request = Request::post("/v1/apps/new/source?dry_run=true").header(AUTHORIZATION, format!("Bearer {TOKEN}"));
     let (status, seen) = api.send(request.body(Body::from(archive(&[("index.html", "")]))).unwrap()).await;
@@ -42,18 +44,18 @@ async fn a_source_is_inspected_stored_and_built() {
     assert_eq!((status, &seen["runtime"], api.stored()), (StatusCode::OK, &json!("static"), 1), "{seen}");
 
     let unknown = json!({"source": "00".repeat(32)});
-    assert_eq!(code(&api.call(Method::POST, "/v1/apps/site/builds", unknown).await), (404, "not_found"));
+    assert_eq!(code(&api.run(call::start_build(&parsed("site"), &from_json(unknown))).await), (404, "not_found"));
 }
 
 #[tokio::test]
 async fn the_size_at_the_top_of_scale_is_for_every_process_type() {
     let api = Fixture::start().await;
     api.until_newest_level().await;
-    api.call(Method::POST, "/v1/apps", json!({"name": "site"})).await;
+    api.run(create_app("site")).await;
     let files =
         [("Procfile", "web: serve\nworker: work\nmail: send"), ("pontoon.toml", "[scale]\nmemory = '64M'\nworker = 1")];
     let (_, source) = api.upload("site", archive(&files)).await;
-    api.call(Method::POST, "/v1/apps/site/builds", json!({"source": source["digest"]})).await;
+    api.run(call::start_build(&parsed("site"), &from_json(json!({"source": source["digest"]})))).await;
     let scale = api.api.feed.look(|state| state.builds().next().unwrap().settings.initial_scale.clone());
     let found: Vec<_> =
         scale.iter().map(|(name, one)| format!("{name} {} {}", one.count.total(), one.size.memory)).collect();
@@ -64,7 +66,7 @@ async fn the_size_at_the_top_of_scale_is_for_every_process_type() {
 async fn a_refused_upload_leaves_nothing() {
     let api = Fixture::start().await;
     assert_eq!(code(&api.upload("nope", archive(&[("index.html", "")])).await), (404, "not_found"));
-    api.call(Method::POST, "/v1/apps", json!({"name": "site"})).await;
+    api.run(create_app("site")).await;
     let mut zeros = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     let mut header = tar::Header::new_ustar();
     header.set_path("zeros").unwrap();

@@ -4,7 +4,9 @@ use std::net::SocketAddr;
 
 use axum::body::{Body, Bytes};
 use http::header::AUTHORIZATION;
-use http::{Method, Request, StatusCode};
+use http::{Request, StatusCode};
+use pontoon_api::call;
+use pontoon_api::query::BackupQuery;
 use pontoon_backup::{Contents, read, verify};
 use pontoon_consensus::{Compaction, Consensus, ConsensusConfig, Member, Timing};
 use pontoon_core::command::FoundTrust;
@@ -15,7 +17,7 @@ use serde_json::json;
 
 use super::backup::{Place, restore};
 use crate::blobs::BlobStore;
-use crate::fixture::{ELECTED, Fixture, TOKEN, archive, code};
+use crate::fixture::{ELECTED, Fixture, TOKEN, archive, code, create_app, from_json, parsed};
 use crate::rest::extract::{Key, state_at};
 
 async fn found(api: &Fixture) {
@@ -34,8 +36,10 @@ async fn found(api: &Fixture) {
     outcomes[0].as_ref().unwrap();
 }
 
-async fn get(api: &Fixture, path: &str) -> Bytes {
-    let request = Request::get(path).header(AUTHORIZATION, format!("Bearer {TOKEN}")).body(Body::empty()).unwrap();
+async fn backup(api: &Fixture, bundles: bool) -> Bytes {
+    let backup = call::backup(&BackupQuery { bundles }).into_request();
+    let request =
+        Request::get(backup.target()).header(AUTHORIZATION, format!("Bearer {TOKEN}")).body(Body::empty()).unwrap();
     let (status, bytes) = api.send(request).await;
     assert_eq!(status, StatusCode::OK, "{bytes:?}");
     bytes
@@ -48,14 +52,14 @@ fn records(state: &State) -> Vec<Vec<u8>> {
 #[tokio::test]
 async fn a_backup_under_load_has_every_acknowledged_change_and_no_partial_one() {
     let api = Fixture::start().await;
-    assert_eq!(code(&api.call(Method::GET, "/v1/backup", None).await), (409, "conflict"), "no authority");
+    assert_eq!(code(&api.run(call::backup(&BackupQuery::default())).await), (409, "conflict"), "no authority");
     found(&api).await;
     let acknowledged = std::sync::atomic::AtomicUsize::new(0);
     let acknowledged = || &acknowledged;
     let order = std::sync::atomic::Ordering::SeqCst;
     let writing = async {
         for n in 0..200 {
-            assert_eq!(api.call(Method::POST, "/v1/apps", json!({"name": format!("app-{n}")})).await.0, 200);
+            assert_eq!(api.run(create_app(format!("app-{n}"))).await.0, 200);
             acknowledged().store(n + 1, order);
         }
     };
@@ -63,7 +67,7 @@ async fn a_backup_under_load_has_every_acknowledged_change_and_no_partial_one() 
         let mut read = 0;
         while acknowledged().load(order) < 200 {
             let before = acknowledged().load(order);
-            let Contents { manifest, records, .. } = verify(&get(&api, "/v1/backup").await[..]).unwrap();
+            let Contents { manifest, records, .. } = verify(&backup(&api, false).await[..]).unwrap();
             let state = State::from_records(&records).unwrap();
             let apps = state.apps().count();
             assert!((before..=acknowledged().load(order) + 1).contains(&apps), "{before} {apps}");
@@ -76,7 +80,7 @@ async fn a_backup_under_load_has_every_acknowledged_change_and_no_partial_one() 
         assert!(read > 3, "{read}");
     };
     tokio::join!(writing, reading);
-    let quiet = verify(&get(&api, "/v1/backup").await[..]).unwrap();
+    let quiet = verify(&backup(&api, false).await[..]).unwrap();
     assert_eq!(quiet.records, records(&api.api.feed.snapshot()));
     api.api.audit.flush().await;
     let audit = std::fs::read_to_string(api.folder.path().join("audit/audit.jsonl")).unwrap();
@@ -88,7 +92,7 @@ async fn only_one_backup_runs_at_a_time() {
     let api = Fixture::start().await;
     found(&api).await;
     let _permit = api.api.limits.backups.try_acquire().unwrap();
-    assert_eq!(code(&api.call(Method::GET, "/v1/backup", None).await), (503, "busy"));
+    assert_eq!(code(&api.run(call::backup(&BackupQuery::default())).await), (503, "busy"));
 }
 
 #[tokio::test]
@@ -96,7 +100,7 @@ async fn a_restored_controller_has_the_state_and_leads_alone_in_the_next_epoch()
     let api = Fixture::with_apps().await;
     found(&api).await;
     let (_, token) = api.token(&["admin"], None).await;
-    let bytes = get(&api, "/v1/backup").await;
+    let bytes = backup(&api, false).await;
     let before = State::from_records(&verify(&bytes[..]).unwrap().records).unwrap();
 
     let parent = tempfile::tempdir().unwrap();
@@ -141,10 +145,10 @@ async fn a_restored_controller_has_the_state_and_leads_alone_in_the_next_epoch()
 
 /// A stored blob that a release refers to.
 async fn with_bundle(api: &Fixture) -> BlobRef {
-    assert_eq!(api.call(Method::POST, "/v1/apps", json!({"name": "shop"})).await.0, 200);
+    assert_eq!(api.run(create_app("shop")).await.0, 200);
     let source = api.upload("shop", archive(&[("index.html", "hello")])).await;
     let digest: Digest = source.1["digest"].as_str().unwrap().parse().unwrap();
-    let build = api.call(Method::POST, "/v1/apps/shop/builds", json!({"source": digest})).await;
+    let build = api.run(call::start_build(&parsed("shop"), &from_json(json!({"source": digest})))).await;
     assert_eq!(build.0, 200, "{build:?}");
     BlobRef { digest, size: MemoryBytes(source.1["size"].as_u64().unwrap()) }
 }
@@ -154,9 +158,9 @@ async fn bundles_are_included_on_request_and_their_digests_are_checked() {
     let api = Fixture::start().await;
     found(&api).await;
     let blob = with_bundle(&api).await;
-    let without = verify(&get(&api, "/v1/backup").await[..]).unwrap();
+    let without = verify(&backup(&api, false).await[..]).unwrap();
     assert_eq!((without.listed.len(), without.end.bundles), (1, 0));
-    let bytes = get(&api, "/v1/backup?bundles=true").await;
+    let bytes = backup(&api, true).await;
     let mut seen = Vec::new();
     let contents = read(&bytes[..], &mut |blob, bytes| {
         let mut found = Vec::new();
@@ -180,11 +184,11 @@ async fn bundles_are_included_on_request_and_their_digests_are_checked() {
 
     // A bundle that was damaged on the controller's disk is detected when the backup is read.
     std::fs::write(api.api.store.path(&blob.digest), vec![7; blob.size.0 as usize]).unwrap();
-    let error = verify(&get(&api, "/v1/backup?bundles=true").await[..]).unwrap_err();
+    let error = verify(&backup(&api, true).await[..]).unwrap_err();
     assert!(error.to_string().contains("is not what its name says"), "{error}");
     // A bundle that no controller has is listed as missing.
     api.api.store.remove(&blob.digest).unwrap();
-    let lacking = verify(&get(&api, "/v1/backup?bundles=true").await[..]).unwrap();
+    let lacking = verify(&backup(&api, true).await[..]).unwrap();
     assert_eq!(lacking.end.missing, vec![blob.digest]);
 }
 

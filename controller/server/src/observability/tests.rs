@@ -7,16 +7,17 @@ use axum::body::Body;
 use http::header::AUTHORIZATION;
 use http::{Method, Request, StatusCode};
 use http_body_util::BodyExt;
+use pontoon_api::call;
 use serde_json::json;
 
-use crate::fixture::{ELECTED, Events, Fixture, HERE, TOKEN, archive, header};
+use crate::fixture::{ELECTED, Events, Fixture, HERE, TOKEN, archive, create_app, from_json, header, parsed};
 
 #[tokio::test]
 async fn the_log_of_a_queued_build_can_be_followed_until_the_controller_stops() {
     let api = Fixture::start().await;
-    api.call(Method::POST, "/v1/apps", json!({"name": "site"})).await;
+    api.run(create_app("site")).await;
     let source = api.upload("site", archive(&[("index.html", "")])).await.1;
-    let build = api.call(Method::POST, "/v1/apps/site/builds", json!({"source": source["digest"]})).await.1;
+    let build = api.run(call::start_build(&parsed("site"), &from_json(json!({"source": source["digest"]})))).await.1;
     let log = |query: &str| {
         let path = format!("/v1/apps/site/builds/{}/log{query}", build["id"]);
         Request::get(path).header(AUTHORIZATION, format!("Bearer {TOKEN}")).body(Body::empty()).unwrap()
@@ -32,7 +33,7 @@ async fn the_log_of_a_queued_build_can_be_followed_until_the_controller_stops() 
 #[tokio::test]
 async fn an_app_without_servos_has_an_empty_log() {
     let api = Fixture::start().await;
-    api.call(Method::POST, "/v1/apps", json!({"name": "site"})).await;
+    api.run(create_app("site")).await;
     let (status, body) = api
         .send(
             Request::get("/v1/apps/site/logs")
@@ -47,8 +48,8 @@ async fn an_app_without_servos_has_an_empty_log() {
 #[tokio::test]
 async fn events_have_every_change_in_order_and_resume_after_an_index() {
     let api = Fixture::start().await;
-    api.call(Method::POST, "/v1/apps", json!({"name": "site"})).await;
-    api.call(Method::PATCH, "/v1/apps/site/env", json!({"set": {"SECRET": "hush"}})).await;
+    api.run(create_app("site")).await;
+    api.run(call::change_env(&parsed("site"), &from_json(json!({"set": {"SECRET": "hush"}})))).await;
     let first = api.label("a").await;
 
     let mut now = Events::open(&api, "", &[]).await;
@@ -64,10 +65,10 @@ async fn events_have_every_change_in_order_and_resume_after_an_index() {
     assert!(!data.to_string().contains("hush"), "never an environment value: {data}");
 
     // A list of labels is one log entry, and so one event.
-    api.call(Method::POST, "/v1/apps", json!({"name": "other"})).await;
+    api.run(create_app("other")).await;
     let items = json!([{"app": "other", "set": {"x": "1"}}, {"app": "site", "set": {"x": "1"}}]);
-    let third = api.call(Method::PATCH, "/v1/labels", items).await.1[0]["index"].as_u64().unwrap();
-    api.call(Method::DELETE, "/v1/apps/other", None).await;
+    let third = api.run(call::change_many_labels(&from_json(items))).await.1[0]["index"].as_u64().unwrap();
+    api.run(call::destroy_app(&parsed("other"))).await;
     let mut resumed = Events::open(&api, "?from=1", &[("Last-Event-ID", &second.to_string())]).await;
     assert_eq!(resumed.next().await.2["changes"][0]["key"], "other");
     let (id, _, data) = resumed.next().await;
@@ -105,7 +106,7 @@ async fn events_have_every_change_in_order_and_resume_after_an_index() {
 #[tokio::test]
 async fn compacted_events_are_reported_as_such() {
     let api = Fixture::start().await;
-    api.call(Method::POST, "/v1/apps", json!({"name": "site"})).await;
+    api.run(create_app("site")).await;
     let first = api.label("first").await;
     let second = api.label("second").await;
     let mut slow = Events::open(&api, &format!("?from={first}"), &[]).await;

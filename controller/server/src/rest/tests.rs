@@ -6,9 +6,10 @@ use axum::body::Body;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Method, Request, StatusCode};
 use http_body_util::BodyExt;
+use pontoon_api::call;
 use serde_json::{Value, json};
 
-use crate::fixture::{Fixture, TOKEN, code, header};
+use crate::fixture::{Fixture, TOKEN, code, create_app, header};
 
 #[tokio::test]
 async fn refusals_are_json_with_a_code() {
@@ -67,7 +68,7 @@ async fn a_retry_with_the_same_key_is_applied_once() {
 #[tokio::test]
 async fn reads_return_their_index_and_support_consistency_levels() {
     let api = Fixture::start().await;
-    api.call(Method::POST, "/v1/apps", json!({"name": "site"})).await;
+    api.run(create_app("site")).await;
     let index = api.label("blue").await;
     for path in ["/v1/apps/site/labels", "/v1/apps", "/v1/status", "/v1/hosts", "/v1/apps/nope"] {
         for query in ["", "?consistency=stale", "?consistency=linearizable"] {
@@ -87,7 +88,7 @@ async fn reads_return_their_index_and_support_consistency_levels() {
 #[tokio::test]
 async fn without_a_leader_only_stale_reads_work() {
     let api = Fixture::start().await;
-    api.call(Method::POST, "/v1/apps", json!({"name": "site"})).await;
+    api.run(create_app("site")).await;
     api.api.consensus.shutdown().await;
     assert_eq!(api.answer(Method::GET, "/v1/apps/site", &[]).await.status(), StatusCode::OK);
     let refused = api.answer(Method::GET, "/v1/apps/site?consistency=linearizable", &[]).await;
@@ -111,10 +112,10 @@ async fn under_overload_changes_are_refused_at_once_and_stale_reads_work() {
 async fn a_full_disk_refuses_only_changes() {
     let api = Fixture::start().await;
     api.api.consensus.health().set_disk_full(Some("the disk of /var/lib/pontoon is full".to_owned()));
-    let refused = api.call(Method::POST, "/v1/apps", json!({"name": "site"})).await;
+    let refused = api.run(create_app("site")).await;
     assert_eq!(code(&refused), (507, "disk_full"));
     assert!(refused.1["error"]["message"].as_str().unwrap().contains("/var/lib/pontoon is full"), "{refused:?}");
-    assert_eq!(api.call(Method::GET, "/v1/apps", None).await.0, 200);
+    assert_eq!(api.run(call::list_apps()).await.0, 200);
     api.api.consensus.health().set_disk_full(None);
-    assert_eq!(api.call(Method::POST, "/v1/apps", json!({"name": "site"})).await.0, 200);
+    assert_eq!(api.run(create_app("site")).await.0, 200);
 }

@@ -3,16 +3,18 @@
 mod ports;
 
 use http::Method;
+use pontoon_api::call;
+use pontoon_api::query::{AppQuery, DomainQuery};
 use serde_json::{Value, json};
 
-use crate::fixture::{Fixture, HERE, archive};
+use crate::fixture::{Fixture, HERE, archive, from_json, parsed};
 use crate::rest::extract::Key;
 
 #[tokio::test]
 async fn domains_are_added_listed_and_removed_by_the_owner_of_their_app() {
     let api = Fixture::with_apps().await;
     let add = async |app: &str, domain: &str| {
-        api.call(Method::POST, &format!("/v1/apps/{app}/domains"), json!({"domain": domain})).await
+        api.run(call::add_domain(&parsed(app), &from_json(json!({"domain": domain})))).await
     };
     assert_eq!(add("shop", "Shop.Example.org/").await.0, 200);
     assert_eq!(add("blog", "*.example.org").await.0, 200);
@@ -32,7 +34,10 @@ async fn domains_are_added_listed_and_removed_by_the_owner_of_their_app() {
         let added = add("blog", &format!("{app}.example")).await;
         assert_eq!((added.0, &added.1["already"]), (200, &json!(already)), "{added:?}");
     }
-    assert_eq!(api.call(Method::DELETE, "/v1/apps/blog/domains?domain=twice.example", None).await.0, 200);
+    assert_eq!(
+        api.run(call::remove_domain(&parsed("blog"), &DomainQuery { domain: "twice.example".into() })).await.0,
+        200
+    );
 
     let names = |list: &Value| -> Vec<String> {
         list.as_array()
@@ -41,9 +46,9 @@ async fn domains_are_added_listed_and_removed_by_the_owner_of_their_app() {
             .map(|row| format!("{}={}", row["domain"], row["app"]).replace('"', ""))
             .collect()
     };
-    let all = api.call(Method::GET, "/v1/domains", None).await.1;
+    let all = api.run(call::list_domains(&AppQuery::ALL)).await.1;
     assert_eq!(names(&all), ["*.example.org=blog", "shop.example.org=shop"]);
-    let one = api.call(Method::GET, "/v1/domains?app=shop", None).await.1;
+    let one = api.run(call::list_domains(&AppQuery { app: Some(parsed("shop")) })).await.1;
     assert_eq!(names(&one), ["shop.example.org=shop"]);
     let shop = api.token(&["deploy:shop"], None).await.1;
     assert_eq!(names(&api.ask("GET", "/v1/domains", Some(&shop), None, HERE).await.body), ["shop.example.org=shop"]);
@@ -60,12 +65,18 @@ async fn domains_are_added_listed_and_removed_by_the_owner_of_their_app() {
         let path = format!("/v1/apps/shop/domains?domain={domain}");
         assert_eq!(api.call(Method::DELETE, &path, None).await.0, 200);
     }
-    let shown = api.call(Method::GET, "/v1/apps/shop", None).await.1;
+    let shown = api.run(call::show_app(&parsed("shop"))).await.1;
     assert_eq!(shown["domains"], json!(["shop.localhost", "shop.example.org"]));
 
-    assert_eq!(api.call(Method::DELETE, "/v1/apps/blog/domains?domain=shop.example.org", None).await.0, 404);
-    assert_eq!(api.call(Method::DELETE, "/v1/apps/shop/domains?domain=shop.example.org", None).await.0, 200);
-    assert_eq!(names(&api.call(Method::GET, "/v1/domains", None).await.1), ["*.example.org=blog"]);
+    assert_eq!(
+        api.run(call::remove_domain(&parsed("blog"), &DomainQuery { domain: "shop.example.org".into() })).await.0,
+        404
+    );
+    assert_eq!(
+        api.run(call::remove_domain(&parsed("shop"), &DomainQuery { domain: "shop.example.org".into() })).await.0,
+        200
+    );
+    assert_eq!(names(&api.run(call::list_domains(&AppQuery::ALL)).await.1), ["*.example.org=blog"]);
 }
 
 #[tokio::test]
@@ -103,13 +114,13 @@ async fn a_certificate_is_checked_listed_without_its_key_and_removed() {
     let made = rcgen::generate_simple_self_signed(["a.example".to_owned()]).unwrap();
     let (chain, key) = (made.cert.pem(), made.signing_key.serialize_pem());
     let other = rcgen::KeyPair::generate().unwrap().serialize_pem();
-    let refused = api.call(Method::POST, "/v1/certificates", json!({"chain": chain, "key": other})).await;
+    let refused = api.run(call::put_certificate(&from_json(json!({"chain": chain, "key": other})))).await;
     assert!(refused.0 == 400 && refused.1.to_string().contains("that of no certificate of the chain"), "{refused:?}");
-    let mut taken = api.call(Method::POST, "/v1/certificates", json!({"chain": chain, "key": key})).await;
+    let mut taken = api.run(call::put_certificate(&from_json(json!({"chain": chain, "key": key})))).await;
     assert!(taken.1["note"].as_str().unwrap().contains("self-signed"), "{taken:?}");
     taken.1.as_object_mut().unwrap().remove("note");
     assert_eq!((taken.0, &taken.1["names"], &taken.1["origin"]), (200, &json!(["a.example"]), &json!("uploaded")));
-    let listed = api.call(Method::GET, "/v1/certificates", None).await.1;
+    let listed = api.run(call::list_certificates()).await.1;
     assert_eq!(listed, json!([taken.1]));
     assert!(!listed.to_string().contains("PRIVATE"));
     let path = format!("/v1/certificates/{}", taken.1["fingerprint"].as_str().unwrap());
@@ -120,16 +131,16 @@ async fn a_certificate_is_checked_listed_without_its_key_and_removed() {
 #[tokio::test]
 async fn acme_is_configured_and_no_response_contains_a_key() {
     let api = Fixture::with_apps().await;
-    let shown = async || api.call(Method::GET, "/v1/acme", None).await.1;
+    let shown = async || api.run(call::show_acme()).await.1;
     let off = shown().await;
     assert_eq!((&off["on"], &off["directory"], &off["names"]), (&json!(false), &Value::Null, &json!([])));
     for domain in ["a.example", "*.b.example", "x.c.example", "not.example"] {
         let body = json!({"domain": domain});
-        assert_eq!(api.call(Method::POST, "/v1/apps/shop/domains", body).await.0, 200);
+        assert_eq!(api.run(call::add_domain(&parsed("shop"), &from_json(body))).await.0, 200);
     }
     let made = rcgen::generate_simple_self_signed(["*.c.example".to_owned()]).unwrap();
     let (chain, key) = (made.cert.pem(), made.signing_key.serialize_pem());
-    assert_eq!(api.call(Method::POST, "/v1/certificates", json!({"chain": chain, "key": key})).await.0, 200);
+    assert_eq!(api.run(call::put_certificate(&from_json(json!({"chain": chain, "key": key})))).await.0, 200);
     let states = |list: &Value| -> Vec<String> {
         let state = |row: &Value| format!("{}={}", row["host"].as_str().unwrap(), row["certificate"].as_str().unwrap());
         list["names"].as_array().unwrap().iter().map(state).collect()
@@ -167,14 +178,14 @@ async fn acme_is_configured_and_no_response_contains_a_key() {
         (&json!(true), &json!("https://192.0.2.1/dir"), &json!("kid-1"), &json!(["not.example"]))
     );
     assert_eq!(states(&on), ["*.b.example=wildcard", "a.example=waits", "not.example=none", "x.c.example=uploaded"]);
-    let domains = api.call(Method::GET, "/v1/domains", None).await.1;
+    let domains = api.run(call::list_domains(&AppQuery::ALL)).await.1;
     assert_eq!((&domains[1]["domain"], &domains[1]["certificate"]), (&json!("a.example"), &json!("waits")));
     for path in ["/v1/acme", "/v1/domains", "/v1/certificates"] {
         let text = api.call(Method::GET, path, None).await.1.to_string();
         assert!(!text.contains(secret) && !text.contains("PRIVATE"), "{path}: {text}");
     }
 
-    let nothing = api.call(Method::POST, "/v1/acme/retry", json!({})).await;
+    let nothing = api.run(call::retry_orders(&from_json(json!({})))).await;
     assert!(nothing.0 == 400 && nothing.1.to_string().contains("no order has failed"), "{nothing:?}");
     let failed = |host: &str| {
         let trouble =
@@ -186,11 +197,11 @@ async fn acme_is_configured_and_no_response_contains_a_key() {
     api.api.propose_all(Key::none(), vec![failed("a.example")]).await.unwrap();
     let waits = &shown().await["names"][1];
     assert_eq!((&waits["error"], &waits["next"]), (&json!("why not"), &json!(u64::MAX)));
-    let other = api.call(Method::POST, "/v1/acme/retry", json!({"host": "b.example"})).await;
+    let other = api.run(call::retry_orders(&from_json(json!({"host": "b.example"})))).await;
     assert!(other.0 == 400 && other.1.to_string().contains("no order for b.example"), "{other:?}");
-    assert_eq!(api.call(Method::POST, "/v1/acme/retry", json!({"host": "a.example"})).await.0, 200);
+    assert_eq!(api.run(call::retry_orders(&from_json(json!({"host": "a.example"})))).await.0, 200);
     assert_eq!(shown().await["names"][1]["error"], Value::Null);
-    assert_eq!(api.call(Method::DELETE, "/v1/acme", None).await.0, 200);
+    assert_eq!(api.run(call::end_acme()).await.0, 200);
     assert_eq!(shown().await["on"], json!(false));
 }
 
@@ -226,9 +237,9 @@ async fn events_cover_the_edge_table_with_the_fields_of_responses_and_without_se
         assert_eq!(api.call(method, path, None).await.0, 200, "{path}");
     }
     let defaults = json!({"maintenance": null, "maintenance_page": null});
-    assert_eq!(api.call(Method::PATCH, "/v1/apps/shop/traffic", defaults).await.0, 200);
+    assert_eq!(api.run(call::change_traffic(&parsed("shop"), &from_json(defaults))).await.0, 200);
     let (read, shop) = (api.token(&["read"], None).await.1, api.token(&["deploy:shop"], None).await.1);
-    api.call(Method::PATCH, "/v1/apps/shop/labels", json!({"set": {"last": "one"}})).await;
+    api.run(call::change_labels(&parsed("shop"), &from_json(json!({"set": {"last": "one"}})))).await;
 
     let all = api.events(&read).await;
     let rows = |table: &str, key: &str| -> Vec<Value> {

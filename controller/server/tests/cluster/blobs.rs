@@ -1,6 +1,7 @@
 //! Which hosts may read which sources and bundles, and which may store one.
 
 use bytes::Bytes;
+use pontoon_api::call;
 use pontoon_kit::{Credentials, Role, rpc};
 use pontoon_model::{BlobRef, Digest, MemoryBytes};
 use pontoon_proto::services::agents_client::AgentsClient;
@@ -11,6 +12,7 @@ use tonic::{Code, Request, Status};
 
 use super::fake_agent::{FakeAgent, blobs_at};
 use super::nodes::{Cluster, archive, until};
+use crate::nodes::{create_app, from_json, parsed};
 
 async fn get(client: &AgentsClient<Channel>, digest: &str) -> Result<usize, Status> {
     let request = BlobRequest { digest: digest.parse().unwrap() };
@@ -34,19 +36,19 @@ async fn put(client: &AgentsClient<Channel>, bytes: &'static [u8]) -> Result<(),
 async fn a_host_gets_what_it_runs_and_stores_what_it_builds_and_nothing_else() {
     let cluster = Cluster::start(3).await;
     let agent = FakeAgent::start(&cluster, "h1", 1).await;
-    cluster.post(0, "/v1/apps", json!({"name": "site"})).await;
+    cluster.send(0, create_app("site")).await;
     let source = cluster.upload(0, "site", archive(&[("index.html", "hello")])).await;
     let source = source["digest"].as_str().unwrap().to_owned();
     // The agent fetches the source and stores the bundle, each while the build is placed there.
-    let build = cluster.post(0, "/v1/apps/site/builds", json!({"source": source})).await;
-    let path = format!("/v1/apps/site/builds/{}", build["id"]);
+    let build = cluster.send(0, call::start_build(&parsed("site"), &from_json(json!({"source": source})))).await;
+    let show = call::show_build(&parsed("site"), parsed(&build["id"])).into_request();
     until("the build to succeed", async || {
-        let build = cluster.get(0, &path).await;
+        let build = cluster.send(0, show.clone()).await;
         if build["state"] == "succeeded" { Ok(()) } else { Err(build.to_string()) }
     })
     .await;
     until("its servo to run", async || {
-        let servos = cluster.get(0, "/v1/apps/site/servos").await;
+        let servos = cluster.send(0, call::list_servos(&parsed("site"))).await;
         if servos[0]["state"] == "ready" { Ok(()) } else { Err(servos.to_string()) }
     })
     .await;
@@ -98,12 +100,12 @@ async fn hosts_learn_which_neighbours_have_a_blob_and_may_have_it() {
     for host in ["h1", "h2", "h3"] {
         agents.push(FakeAgent::start(&cluster, host, 0).await);
     }
-    cluster.post(0, "/v1/apps", json!({"name": "site"})).await;
-    cluster.put(0, "/v1/apps/site/scale", json!({"count": 2})).await;
+    cluster.send(0, create_app("site")).await;
+    cluster.send(0, call::set_scale(&parsed("site"), &from_json(json!({"count": 2})))).await;
     let source = cluster.upload(0, "site", archive(&[("index.html", "hello")])).await;
-    cluster.post(0, "/v1/apps/site/builds", json!({"source": source["digest"]})).await;
+    cluster.send(0, call::start_build(&parsed("site"), &from_json(json!({"source": source["digest"]})))).await;
     let hosts = until("two servos to run", async || {
-        let servos = cluster.get(0, "/v1/apps/site/servos").await;
+        let servos = cluster.send(0, call::list_servos(&parsed("site"))).await;
         let ready = servos.as_array().unwrap().iter().filter(|servo| servo["state"] == "ready");
         let hosts: Vec<String> = ready.map(|servo| servo["host"].as_str().unwrap().to_owned()).collect();
         if hosts.len() == 2 { Ok(hosts) } else { Err(servos.to_string()) }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use pontoon_api::call;
 use pontoon_kit::{Credentials, Role, rpc};
 use pontoon_model::{EdgeEntry, EdgeKey, RouteVersion};
 use pontoon_proto::services::balancers_client::BalancersClient;
@@ -14,6 +15,7 @@ use tonic::{Request, Streaming};
 
 use super::fake_balancer::hello;
 use super::nodes::{Cluster, until};
+use crate::nodes::{create_app, from_json, parsed};
 
 /// A session of a balancer that supports the edge table and nothing else.
 struct Session {
@@ -84,7 +86,7 @@ impl Session {
 async fn a_balancer_gets_the_keys_at_any_controller_and_the_same_at_each() {
     let cluster = Cluster::start(3).await;
     until("the level that has keys", async || {
-        let status = cluster.get(0, "/v1/status").await;
+        let status = cluster.send(0, call::show_status()).await;
         if status["feature_level"] == 3 { Ok(()) } else { Err(status.to_string()) }
     })
     .await;
@@ -102,15 +104,17 @@ async fn a_balancer_gets_the_keys_at_any_controller_and_the_same_at_each() {
 async fn changes_reach_balancers_at_every_controller_and_new_sessions_start_with_them() {
     let cluster = Cluster::start(3).await;
     until("the level that has domains", async || {
-        let status = cluster.get(0, "/v1/status").await;
+        let status = cluster.send(0, call::show_status()).await;
         if status["feature_level"] == 3 { Ok(()) } else { Err(status.to_string()) }
     })
     .await;
-    cluster.post(0, "/v1/apps", json!({"name": "shop"})).await;
+    cluster.send(0, create_app("shop")).await;
     let mut session = Session::open(&cluster, 1).await;
     let domain = EdgeKey::Domain("a.example".parse().unwrap());
     let settings = EdgeKey::App("shop".parse().unwrap());
-    let index = cluster.post(0, "/v1/apps/shop/domains", json!({"domain": "a.example"})).await["index"].clone();
+    let index =
+        cluster.send(0, call::add_domain(&parsed("shop"), &from_json(json!({"domain": "a.example"})))).await["index"]
+            .clone();
     let told = session.until(&domain, true).await.unwrap();
     assert!(matches!(&*told, EdgeEntry::Domain { route, .. } if route == "shop.localhost"), "{told:?}");
     assert!(!session.entries.contains_key(&settings), "the defaults need no entry");
@@ -118,7 +122,7 @@ async fn changes_reach_balancers_at_every_controller_and_new_sessions_start_with
 
     let mut other = Session::open(&cluster, 2).await;
     assert_eq!(other.until(&domain, true).await, Some(told));
-    cluster.delete(2, "/v1/apps/shop").await;
+    cluster.send(2, call::destroy_app(&parsed("shop"))).await;
     for session in [&mut session, &mut other] {
         session.until(&domain, false).await;
     }

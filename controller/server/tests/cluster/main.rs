@@ -12,9 +12,13 @@ mod rpc_matrix;
 mod sealing;
 mod trust;
 
+use crate::nodes::{create_app, from_json, parsed};
+
 use fake_agent::FakeAgent;
 use fake_balancer::FakeBalancer;
 use nodes::{Cluster, archive, until};
+use pontoon_api::call;
+use pontoon_api::query::{AuditQuery, EventQuery, LogQuery};
 use pontoon_controller::ControllerError;
 use pontoon_kit::{CancellationToken, LockError, Role};
 use pontoon_proto::{AgentMessage, BalancerMessage, legacy, services};
@@ -28,7 +32,7 @@ async fn a_source_becomes_a_routed_app_and_survives_the_loss_of_the_leader() {
     // Neither is connected to the controller that takes the upload.
     let agent = FakeAgent::start(&cluster, "h1", 1).await;
     let balancer = FakeBalancer::start(&cluster, "lb1", 2).await;
-    let created = cluster.post(0, "/v1/apps", json!({"name": "site"})).await;
+    let created = cluster.send(0, create_app("site")).await;
     assert_eq!(created["domains"], json!(["site.localhost"]), "{created}");
     let manifest = "[cron.leap]\nschedule = '0 0 29 2 *'\ncommand = 'echo hush'";
     let files = [("index.html", "<h1>hello</h1>"), ("pontoon.toml", manifest)];
@@ -37,17 +41,17 @@ async fn a_source_becomes_a_routed_app_and_survives_the_loss_of_the_leader() {
     let copies = (0..3).filter(|node| cluster.has_blob(*node, &digest)).count();
     assert!(copies >= 2, "a majority has it before the answer: {copies}");
 
-    let build = cluster.post(0, "/v1/apps/site/builds", json!({"source": digest})).await;
-    let path = format!("/v1/apps/site/builds/{}", build["id"]);
+    let build = cluster.send(0, call::start_build(&parsed("site"), &from_json(json!({"source": digest})))).await;
+    let show = call::show_build(&parsed("site"), parsed(&build["id"])).into_request();
     let built = until("the build to succeed", async || {
-        let build = cluster.get(0, &path).await;
+        let build = cluster.send(0, show.clone()).await;
         if build["state"] == "succeeded" { Ok(build) } else { Err(build.to_string()) }
     })
     .await;
     assert_eq!(agent.built_from(), b"index.html", "the agent got the source through its controller");
-    let path = format!("/v1/apps/site/deployments/{}", built["deployment"]);
+    let show = call::show_deployment(&parsed("site"), parsed(&built["deployment"])).into_request();
     until("the deployment to end", async || {
-        let deployment = cluster.get(2, &path).await;
+        let deployment = cluster.send(2, show.clone()).await;
         if deployment["state"] == "done" { Ok(()) } else { Err(deployment.to_string()) }
     })
     .await;
@@ -57,11 +61,13 @@ async fn a_source_becomes_a_routed_app_and_survives_the_loss_of_the_leader() {
     })
     .await;
 
-    let log = cluster.text(0, "/v1/apps/site/logs?tail=5").await;
+    let log =
+        cluster.text(0, call::app_logs(&parsed("site"), &LogQuery { tail: Some(5), ..LogQuery::default() })).await;
     assert!(log.contains("hello from the fake agent"), "through another controller: {log}");
 
-    let index = cluster.put(0, "/v1/apps/site/scale", json!({"count": 2})).await["index"].clone();
-    let app = cluster.get(1, &format!("/v1/apps/site?at_index={index}")).await;
+    let index =
+        cluster.send(0, call::set_scale(&parsed("site"), &from_json(json!({"count": 2})))).await["index"].clone();
+    let app = cluster.send(1, call::show_app(&parsed("site")).at_index(parsed(&index))).await;
     assert_eq!(app["scale"]["web"]["count"], 2, "a read elsewhere sees the change it asks for");
 
     let leader = cluster.leader().await;
@@ -70,13 +76,13 @@ async fn a_source_becomes_a_routed_app_and_survives_the_loss_of_the_leader() {
     until("both servos to be routed by those who are left", async || {
         match balancer.servos_of("site.localhost").len() {
             2 => Ok(()),
-            count => Err(format!("{count} routed; {}", cluster.get(other, "/v1/status").await["problems"])),
+            count => Err(format!("{count} routed; {}", cluster.send(other, call::show_status()).await["problems"])),
         }
     })
     .await;
-    cluster.put(other, "/v1/apps/site/scale", json!({"count": 1})).await;
+    cluster.send(other, call::set_scale(&parsed("site"), &from_json(json!({"count": 1})))).await;
     until("the surplus servo to be drained and gone", async || {
-        let servos = cluster.get(other, "/v1/apps/site/servos").await;
+        let servos = cluster.send(other, call::list_servos(&parsed("site"))).await;
         match servos.as_array().map(Vec::len) {
             Some(1) => Ok(()),
             _ => Err(format!("{servos}; the balancer is at {:?}", balancer.version())),
@@ -90,16 +96,27 @@ async fn a_source_becomes_a_routed_app_and_survives_the_loss_of_the_leader() {
 }
 
 async fn read_tokens_see_no_command_lines(cluster: &Cluster, node: usize) {
-    let before = cluster.patch(node, "/v1/apps/site/labels", json!({"set": {"a": "b"}})).await["index"].clone();
-    let servo = cluster.post(node, "/v1/apps/site/run", json!({"command": "echo hush"})).await["id"].clone();
+    let before = cluster.send(node, call::change_labels(&parsed("site"), &from_json(json!({"set": {"a": "b"}})))).await
+        ["index"]
+        .clone();
+    let servo =
+        cluster.send(node, call::run_one_off(&parsed("site"), &from_json(json!({"command": "echo hush"})))).await["id"]
+            .clone();
     for (scope, command) in [("read", r#""(hidden)""#), ("deploy:site", r#""echo hush""#)] {
-        let made = cluster.post(node, "/v1/tokens", json!({"scopes": [scope]})).await;
+        let made = cluster.send(node, call::create_token(&from_json(json!({"scopes": [scope]})))).await;
         let token = made["token"].as_str().unwrap();
         let mut shown = Vec::new();
-        for path in ["servos".to_owned(), format!("servos/{servo}"), "jobs".to_owned()] {
-            shown.push(cluster.get_as(token, node, &format!("/v1/apps/site/{path}")).await.unwrap().to_string());
+        let site = parsed("site");
+        let reads = [
+            call::list_servos(&site).into_request(),
+            call::show_servo(&site, parsed(&servo)).into_request(),
+            call::list_jobs(&site).into_request(),
+        ];
+        for read in reads {
+            shown.push(cluster.send_as(token, node, read).await.unwrap().to_string());
         }
-        let mut events = cluster.open_as(token, node, &format!("/v1/events?from={before}")).await;
+        let mut events =
+            cluster.open_as(token, node, call::follow_events(&EventQuery { from: Some(parsed(&before)) })).await;
         shown.push(loop {
             let line = events.next_line().await;
             if line.contains(r#""process":"run""#) {
@@ -122,7 +139,7 @@ async fn a_host_that_cannot_limit_memory_says_so_before_it_runs_anything() {
     opening.metadata_mut().insert(legacy::NO_MEMORY_LIMITS, "true".parse().unwrap());
     let _session = services::agents_client::AgentsClient::new(channel).session(opening).await.unwrap();
     until("the host to be known as one without limits", async || {
-        let host = cluster.get(0, "/v1/hosts").await[0].clone();
+        let host = cluster.send(0, call::list_hosts()).await[0].clone();
         let found = (&host["runtime"], &host["limits_enforced"], &host["servos"]);
         if found == (&json!("docker"), &json!(false), &json!(0)) { Ok(()) } else { Err(host.to_string()) }
     })
@@ -159,14 +176,14 @@ async fn no_machine_can_act_as_another() {
     let request = pontoon_proto::ProposeRequest { commands: Vec::new() };
     let refused = peers.propose(Request::new(request)).await.expect_err("an agent proposes nothing");
     assert_eq!(refused.code(), tonic::Code::PermissionDenied);
-    assert_eq!(cluster.get(0, "/v1/hosts").await, json!([]), "no host was registered");
+    assert_eq!(cluster.send(0, call::list_hosts()).await, json!([]), "no host was registered");
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn state_and_blobs_survive_a_restart() {
     let mut cluster = Cluster::start(3).await;
-    cluster.post(0, "/v1/apps", json!({"name": "kept"})).await;
+    cluster.send(0, create_app("kept")).await;
     let source = cluster.upload(1, "kept", archive(&[("index.html", "x")])).await;
     for node in 0..3 {
         cluster.stop(node).await;
@@ -178,12 +195,13 @@ async fn state_and_blobs_survive_a_restart() {
         |apps: &Value| apps.as_array().map(|apps| apps.iter().map(|app| app["name"].clone()).collect::<Vec<_>>());
     for node in 0..3 {
         until("the app to be there again", async || {
-            let apps = cluster.try_get(node, "/v1/apps").await?;
+            let apps = cluster.try_send(node, call::list_apps()).await?;
             if names(&apps) == Some(vec![json!("kept")]) { Ok(()) } else { Err(apps.to_string()) }
         })
         .await;
     }
-    let build = cluster.post(2, "/v1/apps/kept/builds", json!({"source": source["digest"]})).await;
+    let build =
+        cluster.send(2, call::start_build(&parsed("kept"), &from_json(json!({"source": source["digest"]})))).await;
     assert_eq!(build["state"], "queued", "{build}");
     cluster.stop_all().await;
 }
@@ -192,27 +210,29 @@ async fn state_and_blobs_survive_a_restart() {
 async fn a_token_works_at_every_controller_at_once_and_the_audit_covers_all() {
     let mut cluster = Cluster::start(3).await;
     until("the first token", async || {
-        let tokens = cluster.get(0, "/v1/tokens").await;
+        let tokens = cluster.send(0, call::list_tokens()).await;
         if tokens[0]["name"] == "first" { Ok(()) } else { Err(tokens.to_string()) }
     })
     .await;
-    cluster.post(0, "/v1/apps", json!({"name": "site"})).await;
+    cluster.send(0, create_app("site")).await;
     // Each is used at once, also at controllers that have not applied its creation yet.
     for made in 0..3 {
-        let token = cluster.post(made, "/v1/tokens", json!({"scopes": ["deploy:site"]})).await;
+        let token = cluster.send(made, call::create_token(&from_json(json!({"scopes": ["deploy:site"]})))).await;
         let secret = token["token"].as_str().unwrap();
         for used in 0..3 {
-            cluster.get_as(secret, used, "/v1/apps/site").await.unwrap();
-            assert!(cluster.get_as(secret, used, "/v1/hosts").await.unwrap_err().starts_with("403"));
+            cluster.send_as(secret, used, call::show_app(&parsed("site"))).await.unwrap();
+            assert!(cluster.send_as(secret, used, call::list_hosts()).await.unwrap_err().starts_with("403"));
         }
-        let index = cluster.delete(made, &format!("/v1/tokens/{}", token["id"])).await["index"].clone();
+        let index = cluster.send(made, call::revoke_token(parsed(&token["id"]))).await["index"].clone();
         for used in 0..3 {
             // A controller that has applied the revocation refuses the token.
-            cluster.get(used, &format!("/v1/apps?at_index={index}")).await;
-            assert!(cluster.get_as(secret, used, "/v1/apps/site").await.unwrap_err().starts_with("401"));
+            cluster.send(used, call::list_apps().at_index(parsed(&index))).await;
+            assert!(
+                cluster.send_as(secret, used, call::show_app(&parsed("site"))).await.unwrap_err().starts_with("401")
+            );
         }
     }
-    let audit = cluster.get(1, "/v1/audit?limit=1000").await;
+    let audit = cluster.send(1, call::show_audit(&AuditQuery { limit: Some(1000), ..AuditQuery::default() })).await;
     assert_eq!(audit["missing"], json!([]), "{audit}");
     let records = audit["records"].as_array().unwrap();
     for node in ["c0", "c1", "c2"] {
@@ -232,7 +252,7 @@ async fn a_token_works_at_every_controller_at_once_and_the_audit_covers_all() {
         let token = pontoon_kit::pki::new_api_token();
         let id =
             pontoon_controller::access::admin_token::create_admin_token(&cluster.config(node), &token).await.unwrap();
-        let audit = cluster.get_as(&token, (node + 1) % 3, "/v1/audit").await.unwrap();
+        let audit = cluster.send_as(&token, (node + 1) % 3, call::show_audit(&AuditQuery::default())).await.unwrap();
         let record = audit["records"].as_array().unwrap().iter().find(|record| record["token"] == id.0).unwrap();
         assert_eq!(
             (&record["action"], &record["controller"]),
@@ -244,11 +264,11 @@ async fn a_token_works_at_every_controller_at_once_and_the_audit_covers_all() {
     let stopped =
         pontoon_controller::access::admin_token::create_admin_token(&cluster.config(2), "a token").await.unwrap_err();
     assert!(stopped.to_string().contains("Check that it runs"), "{stopped}");
-    let audit = cluster.get(0, "/v1/audit").await;
+    let audit = cluster.send(0, call::show_audit(&AuditQuery::default())).await;
     assert!(audit["missing"].to_string().contains("c2"), "{audit}");
     cluster.launch(2);
     until("the records of before", async || {
-        let audit = cluster.try_get(2, "/v1/audit").await?;
+        let audit = cluster.try_send(2, call::show_audit(&AuditQuery::default())).await?;
         let found = audit["missing"] == json!([]) && audit["records"].to_string().contains("c2");
         if found { Ok(()) } else { Err(audit.to_string()) }
     })

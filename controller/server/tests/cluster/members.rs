@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 
+use pontoon_api::call;
+use pontoon_api::query::RemoveControllerQuery;
 use pontoon_kit::{Credentials, Identity, Role, rpc};
 use pontoon_model::ControllerId;
 use pontoon_proto::services::peers_client::PeersClient;
@@ -12,6 +14,7 @@ use tonic::transport::Channel;
 
 use super::nodes::{Cluster, archive, until};
 use super::trust::founded;
+use crate::nodes::{create_app, from_json, parsed};
 
 /// An address where nothing listens.
 const NOWHERE: ([u8; 4], u16) = ([127, 0, 0, 1], 1);
@@ -45,14 +48,14 @@ async fn a_controller_with_an_externally_issued_certificate_can_be_revoked() {
     })
     .await;
     // It only sends requests, so only the controller that admitted it has recorded its key.
-    let machines = cluster.get(0, "/v1/machines").await;
+    let machines = cluster.send(0, call::list_machines()).await;
     let row = machines.as_array().unwrap().iter().find(|row| row["name"] == "c9").expect("a row").clone();
     assert_eq!((&row["role"], &row["key"]), (&json!("controller"), &json!(own_key)), "{row}");
     match ask(&imposter, &join(10)).await.unwrap() {
         MembershipReply::Refused { why } => assert!(why.contains("with another key"), "{why}"),
         other => panic!("{other:?}"),
     }
-    let removed = cluster.delete(0, "/v1/controllers/c9").await;
+    let removed = cluster.send(0, call::remove_controller(&parsed("c9"), &RemoveControllerQuery::default())).await;
     assert_eq!(removed["done"], true, "{removed}");
     // It is no member any more, and its recorded key is revoked.
     until("it to be shut out", async || match ask(&c9, &join(9)).await {
@@ -66,17 +69,17 @@ async fn a_controller_with_an_externally_issued_certificate_can_be_revoked() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_that_lacks_a_bundle_cannot_become_a_voter() {
     let mut cluster = founded(1).await;
-    cluster.post(0, "/v1/apps", json!({"name": "site"})).await;
+    cluster.send(0, create_app("site")).await;
     let source = cluster.upload(0, "site", archive(&[("index.html", "hello")])).await;
     let digest = source["digest"].as_str().expect("a digest").to_owned();
-    cluster.post(0, "/v1/apps/site/builds", json!({"source": digest})).await;
+    cluster.send(0, call::start_build(&parsed("site"), &from_json(json!({"source": digest})))).await;
     // Hide the only copy that it could fetch.
     let (blob, aside) = (cluster.blob(0, &digest), cluster.blob(0, &digest).with_extension("aside"));
     std::fs::rename(&blob, &aside).unwrap();
     let node = cluster.join_one();
     let name = format!("c{node}");
     until("it to follow", async || {
-        let listed = cluster.get(0, "/v1/controllers").await;
+        let listed = cluster.send(0, call::list_controllers()).await;
         let row = listed.as_array().unwrap().iter().find(|row| row["name"] == name.as_str());
         match row.is_some_and(|row| row["role"] == "learner" && row["missing_blobs"] == 1) {
             true => Ok(()),

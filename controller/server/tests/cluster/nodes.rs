@@ -1,13 +1,20 @@
 //! Runs controllers in this process and sends requests to them.
 
+use std::fmt::{Debug, Display};
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
+use std::str::FromStr;
 use std::time::{Duration, Instant};
 
+use pontoon_api::client::Request;
+use pontoon_api::query::UploadQuery;
+use pontoon_api::{App, Call, CreateApp, call};
 use pontoon_controller::ControllerError;
 use pontoon_controller::config::{Config, FoundingConfig, MemberConfig};
 use pontoon_kit::{Authority, CancellationToken, Role};
 use pontoon_model::ControllerId;
+use reqwest::RequestBuilder;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::task::JoinHandle;
 
@@ -89,7 +96,7 @@ impl Cluster {
         }
         for node in 0..count {
             until("every controller to know the leader", async || {
-                let status = cluster.try_get(node, "/v1/status").await?;
+                let status = cluster.try_send(node, call::show_status()).await?;
                 status["leader"].as_str().map(drop).ok_or(status.to_string())
             })
             .await;
@@ -201,7 +208,7 @@ impl Cluster {
     pub async fn leader(&self) -> usize {
         until("a leader", async || {
             let node = self.running.iter().position(Option::is_some).ok_or("nothing runs")?;
-            let status = self.try_get(node, "/v1/status").await?;
+            let status = self.try_send(node, call::show_status()).await?;
             let leader = status["leader"].as_str().ok_or(status.to_string())?;
             self.members.iter().position(|member| member.name.as_str() == leader).ok_or(status.to_string())
         })
@@ -224,104 +231,47 @@ impl Cluster {
         folder
     }
 
-    fn url(&self, node: usize, path: &str) -> String {
-        format!("http://{}{path}", self.rest[node])
-    }
-
-    async fn send(&self, request: reqwest::RequestBuilder) -> Result<String, String> {
-        self.send_as(TOKEN, request).await
-    }
-
-    async fn send_as(&self, token: &str, request: reqwest::RequestBuilder) -> Result<String, String> {
-        let answer = request.bearer_auth(token).send().await.map_err(|error| error.to_string())?;
-        let status = answer.status();
-        let text = answer.text().await.map_err(|error| error.to_string())?;
-        if status.is_success() { Ok(text) } else { Err(format!("{status}: {text}")) }
-    }
-
-    /// GET, which may fail.
-    pub async fn try_get(&self, node: usize, path: &str) -> Result<Value, String> {
-        let text = self.send(self.http.get(self.url(node, path))).await?;
-        serde_json::from_str(&text).map_err(|error| error.to_string())
-    }
-
-    /// GET with another token.
-    pub async fn get_as(&self, token: &str, node: usize, path: &str) -> Result<Value, String> {
-        let text = self.send_as(token, self.http.get(self.url(node, path))).await?;
-        serde_json::from_str(&text).map_err(|error| error.to_string())
-    }
-
-    pub async fn delete(&self, node: usize, path: &str) -> Value {
-        let sent = self.send(self.http.delete(self.url(node, path))).await;
-        serde_json::from_str(&sent.unwrap_or_else(|error| panic!("DELETE {path}: {error}"))).unwrap()
-    }
-
-    /// GET of JSON.
-    pub async fn get(&self, node: usize, path: &str) -> Value {
-        self.try_get(node, path).await.unwrap_or_else(|error| panic!("GET {path}: {error}"))
-    }
-
-    pub async fn text(&self, node: usize, path: &str) -> String {
-        self.send(self.http.get(self.url(node, path))).await.unwrap_or_else(|error| panic!("GET {path}: {error}"))
-    }
-
-    /// GET of a stream that is read line by line.
-    pub async fn open(&self, node: usize, path: &str) -> Lines {
-        self.open_as(TOKEN, node, path).await
-    }
-
-    pub async fn open_as(&self, token: &str, node: usize, path: &str) -> Lines {
-        let request = self.http.get(self.url(node, path)).bearer_auth(token);
-        let response = request.send().await.unwrap().error_for_status().unwrap();
-        Lines { response, read: Vec::new() }
-    }
-
-    /// POST of JSON.
-    pub async fn post(&self, node: usize, path: &str, body: Value) -> Value {
-        let sent = self.send(self.http.post(self.url(node, path)).json(&body)).await;
-        serde_json::from_str(&sent.unwrap_or_else(|error| panic!("POST {path}: {error}"))).unwrap()
-    }
-
-    /// PUT of JSON.
-    pub async fn put(&self, node: usize, path: &str, body: Value) -> Value {
-        let sent = self.send(self.http.put(self.url(node, path)).json(&body)).await;
-        serde_json::from_str(&sent.unwrap_or_else(|error| panic!("PUT {path}: {error}"))).unwrap()
-    }
-
-    /// PATCH of JSON.
-    pub async fn patch(&self, node: usize, path: &str, body: Value) -> Value {
-        self.try_patch(node, path, body).await.unwrap_or_else(|error| panic!("PATCH {path}: {error}"))
-    }
-
-    /// PATCH of JSON, which may be refused.
-    pub async fn try_patch(&self, node: usize, path: &str, body: Value) -> Result<Value, String> {
-        let text = self.send(self.http.patch(self.url(node, path)).json(&body)).await?;
-        serde_json::from_str(&text).map_err(|error| error.to_string())
-    }
-
-    /// GET of bytes, which may be refused.
-    pub async fn try_bytes(&self, node: usize, path: &str) -> Result<Vec<u8>, String> {
-        let answer = self.http.get(self.url(node, path)).bearer_auth(TOKEN).send().await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        let status = answer.status();
-        let bytes = answer.bytes().await.map_err(|error| error.to_string())?;
-        if status.is_success() {
-            Ok(bytes.into())
-        } else {
-            Err(format!("{status}: {}", String::from_utf8_lossy(&bytes)))
+    fn request(&self, token: &str, node: usize, call: &Request) -> RequestBuilder {
+        let url = format!("http://{}{}", self.rest[node], call.target());
+        let request = self.http.request(call.method().parse().unwrap(), url).bearer_auth(token);
+        match call.body() {
+            Some(json) => request.header("Content-Type", "application/json").body(json.to_vec()),
+            None => request,
         }
     }
 
-    /// DELETE, which may be refused.
-    pub async fn try_delete(&self, node: usize, path: &str) -> Result<Value, String> {
-        let text = self.send(self.http.delete(self.url(node, path))).await?;
-        serde_json::from_str(&text).map_err(|error| error.to_string())
+    /// Sends a call that must succeed. The response stays JSON, so that tests see what programs see.
+    pub async fn send(&self, node: usize, call: impl Into<Request>) -> Value {
+        let call = call.into();
+        self.try_send(node, call.clone()).await.unwrap_or_else(|error| panic!("{call}: {error}"))
     }
 
-    /// POST of JSON, which may be refused.
-    pub async fn try_post(&self, node: usize, path: &str, body: Value) -> Result<Value, String> {
-        let text = self.send(self.http.post(self.url(node, path)).json(&body)).await?;
-        serde_json::from_str(&text).map_err(|error| error.to_string())
+    /// The error begins with the status.
+    pub async fn try_send(&self, node: usize, call: impl Into<Request>) -> Result<Value, String> {
+        self.send_as(TOKEN, node, call).await
+    }
+
+    pub async fn send_as(&self, token: &str, node: usize, call: impl Into<Request>) -> Result<Value, String> {
+        let body = body_of(self.request(token, node, &call.into())).await?;
+        serde_json::from_slice(&body).map_err(|error| error.to_string())
+    }
+
+    pub async fn try_bytes(&self, node: usize, call: impl Into<Request>) -> Result<Vec<u8>, String> {
+        body_of(self.request(TOKEN, node, &call.into())).await
+    }
+
+    pub async fn text(&self, node: usize, call: impl Into<Request>) -> String {
+        String::from_utf8(self.try_bytes(node, call).await.unwrap()).unwrap()
+    }
+
+    /// A stream that is read line by line.
+    pub async fn open(&self, node: usize, call: impl Into<Request>) -> Lines {
+        self.open_as(TOKEN, node, call).await
+    }
+
+    pub async fn open_as(&self, token: &str, node: usize, call: impl Into<Request>) -> Lines {
+        let response = self.request(token, node, &call.into()).send().await.unwrap().error_for_status().unwrap();
+        Lines { response, read: Vec::new() }
     }
 
     /// Folder of a controller's log and snapshots.
@@ -335,10 +285,32 @@ impl Cluster {
     }
 
     pub async fn upload(&self, node: usize, app: &str, bytes: Vec<u8>) -> Value {
-        let path = format!("/v1/apps/{app}/source");
-        let sent = self.send(self.http.post(self.url(node, &path)).body(bytes)).await;
-        serde_json::from_str(&sent.unwrap_or_else(|error| panic!("POST {path}: {error}"))).unwrap()
+        let upload = call::upload_source(&parsed(app), &UploadQuery::default());
+        serde_json::from_slice(&body_of(self.request(TOKEN, node, upload.request()).body(bytes)).await.unwrap())
+            .unwrap()
     }
+}
+
+/// The body of a successful response.
+async fn body_of(request: RequestBuilder) -> Result<Vec<u8>, String> {
+    let answer = request.send().await.map_err(|error| error.to_string())?;
+    let status = answer.status();
+    let bytes = answer.bytes().await.map_err(|error| error.to_string())?;
+    if status.is_success() { Ok(bytes.into()) } else { Err(format!("{status}: {}", String::from_utf8_lossy(&bytes))) }
+}
+
+/// A name or an id for a call.
+pub fn parsed<T: FromStr<Err: Debug>>(text: impl Display) -> T {
+    text.to_string().parse().expect("a valid name or id")
+}
+
+/// A body for a call. Written as JSON, it also pins the names of the fields.
+pub fn from_json<T: DeserializeOwned>(body: Value) -> T {
+    serde_json::from_value(body).expect("a valid body")
+}
+
+pub fn create_app(name: impl Display) -> Call<App> {
+    call::create_app(&CreateApp { name: parsed(name) })
 }
 
 /// See [`Cluster::open`].

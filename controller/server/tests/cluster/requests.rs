@@ -1,5 +1,7 @@
 //! Request statistics and live tails, read from other controllers than the ones that the balancers are connected to.
 
+use pontoon_api::call;
+use pontoon_api::query::{RoutesQuery, TailQuery};
 use pontoon_kit::{Credentials, Role, rpc};
 use pontoon_model::{ServoId, Timestamp};
 use pontoon_proto::services::balancers_client::BalancersClient;
@@ -14,6 +16,7 @@ use tonic::{Request, Streaming};
 
 use super::fake_balancer::hello;
 use super::nodes::{Cluster, until};
+use crate::nodes::{create_app, parsed};
 
 /// A session of a balancer that reports requests.
 struct Session {
@@ -74,7 +77,7 @@ fn line(status: u16) -> RequestLine {
 /// Waits until controller 0 reports this many requests.
 async fn counted(cluster: &Cluster, wanted: u64, complete: bool) -> Value {
     until("the requests to be counted", async || {
-        let requests: Value = cluster.get(0, "/v1/apps/site/requests").await;
+        let requests: Value = cluster.send(0, call::show_requests(&parsed("site"))).await;
         // Long enough for a busy machine.
         let found = requests["windows"][1]["requests"] == wanted && requests["complete"] == complete;
         if found { Ok(requests) } else { Err(requests.to_string()) }
@@ -85,7 +88,7 @@ async fn counted(cluster: &Cluster, wanted: u64, complete: bool) -> Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn any_controller_answers_for_all_balancers() {
     let mut cluster = Cluster::start(3).await;
-    cluster.post(0, "/v1/apps", json!({"name": "site"})).await;
+    cluster.send(0, create_app("site")).await;
     let (one, other) = (Session::open(&cluster, 1, "lb1").await, Session::open(&cluster, 2, "lb2").await);
     one.report(20).await;
     other.report(30).await;
@@ -95,9 +98,9 @@ async fn any_controller_answers_for_all_balancers() {
     assert!(window["rate"].as_f64().is_some_and(|rate| (rate - 50.0 / 60.0).abs() < 1e-9), "{window}");
     assert!(window["p99_ms"].as_f64().is_some_and(|ms| ms > 0.0 && ms <= 1.0), "{window}");
     assert_eq!((&requests["in_flight"], requests["balancers"].as_array().unwrap().len()), (&json!(6), 2));
-    let routes = cluster.get(0, "/v1/routes?load=true").await;
+    let routes = cluster.send(0, call::list_routes(&RoutesQuery { load: true })).await;
     assert!(routes[0]["rate"].is_number() && routes[0]["in_flight"].is_number(), "{routes}");
-    assert!(cluster.get(0, "/v1/routes").await[0].get("rate").is_none());
+    assert!(cluster.send(0, call::list_routes(&RoutesQuery::default())).await[0].get("rate").is_none());
 
     // A balancer connects to another controller: its earlier reports still count, and only once.
     drop(other);
@@ -113,9 +116,10 @@ async fn any_controller_answers_for_all_balancers() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tail_at_any_controller_gets_requests_and_balancers_send_them_only_while_it_is_open() {
     let cluster = Cluster::start(3).await;
-    cluster.post(0, "/v1/apps", json!({"name": "site"})).await;
+    cluster.send(0, create_app("site")).await;
     let mut early = Session::open(&cluster, 1, "lb1").await;
-    let mut tail = cluster.open(0, "/v1/apps/site/requests/tail?status=5xx").await;
+    let mut tail =
+        cluster.open(0, call::tail_requests(&parsed("site"), &TailQuery { status: Some("5xx".into()) })).await;
     let wanted = TailRequest { app: "site".parse().unwrap(), status_from: 500, status_to: 599 };
     let stream_of = |directive| match directive {
         BalancerDirective::TailWanted { stream, request } if request == wanted => stream,
@@ -146,7 +150,10 @@ async fn a_tail_at_any_controller_gets_requests_and_balancers_send_them_only_whi
     for (session, stream) in [(&mut early, stream), (&mut late, later)] {
         assert_eq!(session.next().await, BalancerDirective::TailUnwanted { stream });
     }
-    let wrong = cluster.try_get(0, "/v1/apps/site/requests/tail?status=700").await.unwrap_err();
+    let wrong = cluster
+        .try_send(0, call::tail_requests(&parsed("site"), &TailQuery { status: Some("700".into()) }))
+        .await
+        .unwrap_err();
     assert!(wrong.contains("is not a status"), "{wrong}");
     cluster.stop_all().await;
 }

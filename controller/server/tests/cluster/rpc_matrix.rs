@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
+use pontoon_api::call;
 use pontoon_kit::{Authority, Credentials, Identity, Role, rpc};
 use pontoon_model::{ControllerId, HostName, MachineRole, ServoId};
 use pontoon_proto::services::agents_client::AgentsClient;
@@ -23,6 +24,7 @@ use tonic::{Code, Response, Status, Streaming};
 
 use super::nodes::{Cluster, until};
 use super::{fake_agent, fake_balancer};
+use crate::nodes::{from_json, parsed};
 
 /// Written by hand: the methods of each service and the role that may call them.
 const MATRIX: &[(&str, &[&str], MayCall)] = &[
@@ -114,7 +116,7 @@ async fn every_method_accepts_exactly_the_certificates_of_the_matrix() {
 
     let cluster = Cluster::start(1).await;
     until("the authority to be kept", async || {
-        let machines = cluster.get(0, "/v1/machines").await;
+        let machines = cluster.send(0, call::list_machines()).await;
         if machines.as_array().is_some_and(|all| !all.is_empty()) { Ok(()) } else { Err(machines.to_string()) }
     })
     .await;
@@ -179,12 +181,13 @@ async fn every_method_accepts_exactly_the_certificates_of_the_matrix() {
 async fn revoked(cluster: &Cluster, role: Role) -> Credentials {
     use pontoon_enrol::{Who, join};
     let folder = tempfile::tempdir().unwrap();
-    let made = cluster.post(0, "/v1/join-tokens", serde_json::json!({"role": role.to_string()})).await;
+    let made =
+        cluster.send(0, call::create_join_token(&from_json(serde_json::json!({"role": role.to_string()})))).await;
     let token = made["token"].as_str().unwrap().parse().unwrap();
     let who = Who { role, name: "gone", site: None };
     join(cluster.grpc(0), &token, &who, folder.path()).await.unwrap();
     let credentials = Credentials::new(Identity::load(folder.path()).unwrap()).unwrap();
-    cluster.try_delete(0, &format!("/v1/machines/{role}/gone")).await.unwrap();
+    cluster.try_send(0, call::revoke_machine(parsed(role), "gone")).await.unwrap();
     until("it to be refused", async || {
         let mut channel = rpc::channel(cluster.grpc(0), Role::Controller, &credentials).unwrap();
         match call(&mut channel, "/pontoon.Agents/Session").await {
@@ -318,7 +321,7 @@ async fn nobody_is_heard_as_another_by_any_method() {
         cells += 1;
     }
     assert_eq!(cells, METHODS.len() - 18);
-    let known = cluster.get(0, "/v1/controllers").await;
+    let known = cluster.send(0, call::list_controllers()).await;
     assert_eq!(known.as_array().map(Vec::len), Some(1), "{known}");
     cluster.stop_all().await;
 }

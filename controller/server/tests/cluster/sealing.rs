@@ -4,17 +4,19 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use pontoon_api::call;
+use pontoon_api::query::BackupQuery;
 use pontoon_consensus::{Compaction, Member};
 use pontoon_controller::data::backup::{Place, restore};
 use pontoon_kit::{Authority, Role};
 use pontoon_model::ControllerId;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::fake_agent::FakeAgent;
 use super::nodes::{Cluster, archive, until};
+use crate::nodes::{create_app, from_json, parsed};
 
 const APP: &str = "shop-of-needles";
-const HAYSTACK: &str = "/v1/apps/shop-of-needles/env";
 const NEEDLE: &str = "hunter2 is hidden in the hay";
 const EAB: &str = "bmVlZGxlLW9mLWFuLWFjY291bnQ";
 
@@ -33,16 +35,18 @@ fn holding(folder: &Path, needle: &[u8]) -> Vec<PathBuf> {
 }
 
 async fn env(cluster: &Cluster, node: usize) -> Result<(), String> {
-    let env = cluster.try_get(node, HAYSTACK).await?;
+    let env = cluster.try_send(node, call::show_env(&parsed(APP))).await?;
     if env["NEEDLE"] == NEEDLE { Ok(()) } else { Err(env.to_string()) }
 }
 
 /// Sets a variable, and then enough other values to trigger snapshots.
 async fn fill(cluster: &Cluster) {
-    cluster.post(0, "/v1/apps", json!({"name": APP})).await;
-    cluster.patch(1, HAYSTACK, json!({"set": {"NEEDLE": NEEDLE}})).await;
+    cluster.send(0, create_app(APP)).await;
+    cluster.send(1, call::change_env(&parsed(APP), &from_json(json!({"set": {"NEEDLE": NEEDLE}})))).await;
     for n in 0..12 {
-        cluster.patch(2, HAYSTACK, json!({"set": {"HAY": format!("{n}").repeat(10_000)}})).await;
+        cluster
+            .send(2, call::change_env(&parsed(APP), &from_json(json!({"set": {"HAY": format!("{n}").repeat(10_000)}}))))
+            .await;
     }
 }
 
@@ -59,15 +63,15 @@ async fn secrets_are_never_on_disk_in_plain_text_and_are_decrypted_where_they_ar
     cluster.leader().await;
     fill(&cluster).await;
     let made = Authority::create().unwrap().issue(Role::Balancer, "a.example").unwrap();
-    cluster.post(0, "/v1/certificates", json!({"chain": made.certificate, "key": made.key})).await;
+    cluster.send(0, call::put_certificate(&from_json(json!({"chain": made.certificate, "key": made.key})))).await;
     let acme = json!({"directory": "https://127.0.0.1:1/dir", "email": "you@a.example", "agree_tos": true,
         "eab_kid": "kid", "eab_hmac": EAB});
-    cluster.put(1, "/v1/acme", acme).await;
+    cluster.send(1, call::set_acme(&from_json(acme))).await;
 
     // Builds and authorised clients get the value.
     let agent = FakeAgent::start(&cluster, "h1", 1).await;
     let source = cluster.upload(0, APP, archive(&[("index.html", "x")])).await;
-    cluster.post(0, &format!("/v1/apps/{APP}/builds"), json!({"source": source["digest"]})).await;
+    cluster.send(0, call::start_build(&parsed(APP), &from_json(json!({"source": source["digest"]})))).await;
     until("the agent to be given the value", async || match agent.value_of("NEEDLE") {
         Some(value) if value == NEEDLE => Ok(()),
         other => Err(format!("{other:?}")),
@@ -84,11 +88,11 @@ async fn secrets_are_never_on_disk_in_plain_text_and_are_decrypted_where_they_ar
     // Setting the same value again is no change and makes no release. Compare only the releases' numbers, because one
     // may go live meanwhile.
     let releases = async || {
-        let all = cluster.get(0, &format!("/v1/apps/{APP}/releases")).await;
+        let all = cluster.send(0, call::list_releases(&parsed(APP))).await;
         all.as_array().unwrap().iter().map(|release| release["number"].clone()).collect::<Vec<_>>()
     };
     let before = releases().await;
-    cluster.patch(2, HAYSTACK, json!({"set": {"NEEDLE": NEEDLE}})).await;
+    cluster.send(2, call::change_env(&parsed(APP), &from_json(json!({"set": {"NEEDLE": NEEDLE}})))).await;
     assert_eq!(releases().await, before);
 
     agent.stop();
@@ -128,8 +132,8 @@ async fn a_controller_that_joins_or_lost_its_sealing_keys_gets_them_from_the_oth
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_are_kept_when_every_controller_starts_again() {
     let mut cluster = Cluster::start(3).await;
-    cluster.post(0, "/v1/apps", json!({"name": APP})).await;
-    cluster.patch(1, HAYSTACK, json!({"set": {"NEEDLE": NEEDLE}})).await;
+    cluster.send(0, create_app(APP)).await;
+    cluster.send(1, call::change_env(&parsed(APP), &from_json(json!({"set": {"NEEDLE": NEEDLE}})))).await;
     let before = keys_of(&cluster, 0);
     for round in 0..3 {
         for node in 0..3 {
@@ -155,28 +159,32 @@ fn keys_of(cluster: &Cluster, node: usize) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_controller_that_lost_its_sealing_keys_explains_it_and_a_backup_restores_them() {
     let mut cluster = Cluster::start(1).await;
-    cluster.post(0, "/v1/apps", json!({"name": APP})).await;
-    cluster.patch(0, HAYSTACK, json!({"set": {"NEEDLE": NEEDLE}})).await;
-    let backup = until("a backup", async || cluster.try_bytes(0, "/v1/backup").await).await;
+    cluster.send(0, create_app(APP)).await;
+    cluster.send(0, call::change_env(&parsed(APP), &from_json(json!({"set": {"NEEDLE": NEEDLE}})))).await;
+    let backup = until("a backup", async || cluster.try_bytes(0, call::backup(&BackupQuery::default())).await).await;
 
     cluster.stop(0).await;
     fs::remove_file(cluster.tls(0).join("sealing.keys")).unwrap();
     cluster.launch(0);
     cluster.leader().await;
-    let message = until("a refusal that says why", async || match cluster.try_get(0, HAYSTACK).await {
-        Err(message) if message.contains("sealing.keys") => Ok(message),
-        other => Err(format!("{other:?}")),
-    })
-    .await;
+    let message =
+        until("a refusal that says why", async || match cluster.try_send(0, call::show_env(&parsed(APP))).await {
+            Err(message) if message.contains("sealing.keys") => Ok(message),
+            other => Err(format!("{other:?}")),
+        })
+        .await;
     assert!(
         message.starts_with("503")
             && message.contains("the variable NEEDLE of")
             && message.contains("restore the file"),
         "{message}"
     );
-    let refused = cluster.try_patch(0, HAYSTACK, json!({"set": {"OTHER": "x"}})).await.unwrap_err();
+    let refused = cluster
+        .try_send(0, call::change_env(&parsed(APP), &from_json(json!({"set": {"OTHER": "x"}}))))
+        .await
+        .unwrap_err();
     assert!(refused.contains("sealing.keys"), "values that nobody could decrypt are not stored: {refused}");
-    let refused = cluster.try_bytes(0, "/v1/backup").await.unwrap_err();
+    let refused = cluster.try_bytes(0, call::backup(&BackupQuery::default())).await.unwrap_err();
     assert!(refused.contains("sealing.keys"), "no backup is made that could not be read: {refused}");
     cluster.stop(0).await;
 
@@ -200,7 +208,7 @@ async fn rotating_the_authority_reseals_everything_with_a_new_key_and_removes_th
     let mut cluster = Cluster::start(3).await;
     fill(&cluster).await;
     let before = keys_of(&cluster, 0);
-    until("the authority to be changed", async || cluster.try_post(0, "/v1/ca/rotate", Value::Null).await).await;
+    until("the authority to be changed", async || cluster.try_send(0, call::rotate_ca()).await).await;
     for node in 0..3 {
         until("one key, and another than before", async || {
             let now = keys_of(&cluster, node);
@@ -210,7 +218,7 @@ async fn rotating_the_authority_reseals_everything_with_a_new_key_and_removes_th
         .await;
         env(&cluster, node).await.unwrap();
     }
-    cluster.patch(1, HAYSTACK, json!({"set": {"MORE": "x"}})).await;
+    cluster.send(1, call::change_env(&parsed(APP), &from_json(json!({"set": {"MORE": "x"}})))).await;
     for node in 0..3 {
         cluster.stop(node).await;
     }

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
+use pontoon_api::call;
+use pontoon_api::query::{AuditQuery, RemoveControllerQuery};
 use pontoon_controller::ControllerError;
 use pontoon_core::CERTIFICATE_LIFE;
 use pontoon_enrol::{Admitted, JoinError, Who, join};
@@ -16,6 +18,7 @@ use serde_json::{Value, json};
 
 use super::machine::Machine;
 use super::nodes::{Cluster, until};
+use crate::nodes::{from_json, parsed};
 
 /// Much longer than anything here takes.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -29,7 +32,7 @@ async fn founded_with(cluster: Cluster) -> Cluster {
     let count = cluster.len();
     for node in 0..count {
         until("every controller to know the authority and itself", async || {
-            let machines = cluster.get(node, "/v1/machines").await;
+            let machines = cluster.send(node, call::list_machines()).await;
             let known = machines.as_array().unwrap().len();
             if known == count { Ok(()) } else { Err(machines.to_string()) }
         })
@@ -39,7 +42,7 @@ async fn founded_with(cluster: Cluster) -> Cluster {
 }
 
 async fn token(cluster: &Cluster, node: usize, body: Value) -> String {
-    let made = cluster.post(node, "/v1/join-tokens", body).await;
+    let made = cluster.send(node, call::create_join_token(&from_json(body))).await;
     made["token"].as_str().expect("the token itself").to_owned()
 }
 
@@ -77,13 +80,13 @@ async fn a_machine_joins_with_a_token_at_any_controller_and_nobody_without() {
     assert_eq!(admitted.controllers.len(), 3);
     let machine = Machine::start("h1", &folder.path().join("h1"), all(&cluster));
     until("the host to be there", async || {
-        let hosts = cluster.get(2, "/v1/hosts").await;
+        let hosts = cluster.send(2, call::list_hosts()).await;
         if hosts[0]["name"] == "h1" { Ok(()) } else { Err(format!("{hosts} {}", machine.last_end())) }
     })
     .await;
-    let listed = cluster.get(2, "/v1/machines").await.to_string();
+    let listed = cluster.send(2, call::list_machines()).await.to_string();
     assert!(listed.contains("\"h1\""), "{listed}");
-    let tokens = cluster.get(2, "/v1/join-tokens").await;
+    let tokens = cluster.send(2, call::list_join_tokens()).await;
     assert_eq!((&tokens[0]["uses_left"], tokens[0].get("token")), (&json!(0), None), "{tokens}");
 
     let refused = |result: Result<Admitted, JoinError>| result.expect_err("it may not join").to_string();
@@ -107,7 +110,7 @@ async fn a_machine_joins_with_a_token_at_any_controller_and_nobody_without() {
     foreign.authority.0[0] ^= 1;
     let foreign = refused(try_join(&cluster, 0, &foreign.to_string(), "h4", &folder.path().join("h4")).await);
     assert!(foreign.contains("the token is of another cluster"), "{foreign}");
-    let audit = cluster.get(2, "/v1/audit?limit=1000").await;
+    let audit = cluster.send(2, call::show_audit(&AuditQuery { limit: Some(1000), ..AuditQuery::default() })).await;
     let joins = |record: &&Value| record["action"] == "JoinCluster";
     let noted = |record: &Value| {
         assert_eq!(record["from"], "127.0.0.1", "{record}");
@@ -125,9 +128,9 @@ async fn a_machine_joins_with_a_token_at_any_controller_and_nobody_without() {
     ];
     assert_eq!(noted, expected.map(|(node, machine, status)| (node.to_owned(), machine.to_owned(), status)), "{audit}");
     cluster
-        .try_delete(
+        .try_send(
             1,
-            &format!("/v1/join-tokens/{}", cluster.get(1, "/v1/join-tokens").await[0]["id"].as_str().unwrap()),
+            call::revoke_join_token(cluster.send(1, call::list_join_tokens()).await[0]["id"].as_str().unwrap()),
         )
         .await
         .unwrap();
@@ -175,7 +178,7 @@ async fn a_revoked_machine_is_out_everywhere_within_a_second() {
         assert!(is_refused_as_revoked(cluster.grpc(node), &shown).await.is_err(), "it belongs until then");
     }
     let since = Instant::now();
-    cluster.try_delete(0, "/v1/machines/agent/h1").await.unwrap();
+    cluster.try_send(0, call::revoke_machine(parsed("agent"), "h1")).await.unwrap();
     until("its session to end", async || if h1.ended() > ended { Ok(()) } else { Err("it goes on".into()) }).await;
     for node in 0..3 {
         let refused = async || is_refused_as_revoked(cluster.grpc(node), &shown).await;
@@ -192,7 +195,7 @@ async fn a_revoked_machine_is_out_everywhere_within_a_second() {
     assert_eq!((h1.begun(), h2.ended(), lb.ended()), (begun, 0, 0), "it never comes back, and no other was disturbed");
     // Nothing ran on it, so it is not listed as a host any more.
     until("the other to be the only host", async || {
-        let (hosts, status) = (cluster.get(1, "/v1/hosts").await, cluster.get(1, "/v1/status").await);
+        let (hosts, status) = (cluster.send(1, call::list_hosts()).await, cluster.send(1, call::show_status()).await);
         let one = hosts.as_array().is_some_and(|all| all.len() == 1) && hosts[0]["name"] == "h2";
         if one && status["hosts"] == 1 { Ok(()) } else { Err(format!("{hosts} {status}")) }
     })
@@ -205,7 +208,8 @@ async fn a_revoked_machine_is_out_everywhere_within_a_second() {
     assert!(refused.contains("key was revoked"), "{refused}");
     // With a new key it may.
     try_join(&cluster, 0, &text, "h1", &folder.path().join("h1-anew")).await.unwrap();
-    let error = cluster.try_delete(0, "/v1/machines/controller/c1").await.expect_err("it is a member");
+    let error =
+        cluster.try_send(0, call::revoke_machine(parsed("controller"), "c1")).await.expect_err("it is a member");
     assert!(error.contains("pontoon controller remove c1"), "{error}");
     drop(machines);
     cluster.stop_all().await;
@@ -216,17 +220,18 @@ async fn a_revoked_machine_is_out_everywhere_within_a_second() {
 async fn a_removed_controller_is_revoked_unless_its_trust_is_kept() {
     let mut cluster = founded(3).await;
     let key = |cluster: &Cluster, node| Identity::load(&cluster.tls(node)).unwrap().key_id().unwrap();
-    let known = async |cluster: &Cluster| cluster.get(0, "/v1/machines").await.to_string();
-    let remove = async |cluster: &Cluster, path: &str| {
+    let known = async |cluster: &Cluster| cluster.send(0, call::list_machines()).await.to_string();
+    let remove = async |cluster: &Cluster, name: &str, keep_trust: bool| {
+        let query = RemoveControllerQuery { keep_trust, force: false };
         until("it to be removed", async || {
-            let answer = cluster.try_delete(0, path).await?;
+            let answer = cluster.try_send(0, call::remove_controller(&parsed(name), &query)).await?;
             if answer["done"] == true { Ok(answer) } else { Err(answer.to_string()) }
         })
         .await
     };
     let two = key(&cluster, 2).to_string();
     assert!(known(&cluster).await.contains(&two));
-    let answer = remove(&cluster, "/v1/controllers/c2").await;
+    let answer = remove(&cluster, "c2", false).await;
     assert_eq!(answer["revoked"], true, "{answer}");
     assert!(!known(&cluster).await.contains(&two));
     // It learns either that it was revoked or that it is no member; it stops in both cases.
@@ -249,11 +254,20 @@ async fn a_removed_controller_is_revoked_unless_its_trust_is_kept() {
 
     // First removed with its trust kept, so that it can come back with its key, then without.
     let one = key(&cluster, 1).to_string();
-    let answer = remove(&cluster, "/v1/controllers/c1?keep_trust=true").await;
+    let answer = remove(&cluster, "c1", true).await;
     assert_eq!(answer["revoked"], false, "{answer}");
     assert!(matches!(cluster.ended(1).await, ControllerError::Removed { .. }));
     assert!(known(&cluster).await.contains(&one));
-    let gone = cluster.try_delete(0, "/v1/controllers/c1?keep_trust=true").await.expect_err("it is no member");
+    let gone = cluster
+        .try_send(
+            0,
+            call::remove_controller(
+                &parsed("c1"),
+                &RemoveControllerQuery { keep_trust: true, ..RemoveControllerQuery::default() },
+            ),
+        )
+        .await
+        .expect_err("it is no member");
     assert!(gone.contains("404"), "{gone}");
     // As its own error message says, an empty data folder and a new id are enough.
     std::fs::remove_dir_all(cluster.data_dir(1)).unwrap();
@@ -263,12 +277,12 @@ async fn a_removed_controller_is_revoked_unless_its_trust_is_kept() {
         (config.join, config.founding) = (true, None);
     });
     until("it to vote again", async || {
-        let listed = cluster.try_get(0, "/v1/controllers").await?;
+        let listed = cluster.try_send(0, call::list_controllers()).await?;
         let votes = |row: &Value| row["id"] == "c11" && (row["role"] == "voter" || row["role"] == "leader");
         if listed.as_array().is_some_and(|rows| rows.iter().any(votes)) { Ok(()) } else { Err(listed.to_string()) }
     })
     .await;
-    assert_eq!(remove(&cluster, "/v1/controllers/c1").await["revoked"], true);
+    assert_eq!(remove(&cluster, "c1", false).await["revoked"], true);
     let ended = cluster.ended(1).await;
     assert!(matches!(ended, ControllerError::ShutOut { .. } | ControllerError::Removed { .. }), "{ended}");
     assert!(!known(&cluster).await.contains(&one));
@@ -311,7 +325,7 @@ async fn a_machine_that_was_down_when_its_certificate_expired_renews_it_with_its
     }
     cluster.leader().await;
     until("the machine to be back", async || {
-        let hosts = cluster.try_get(0, "/v1/hosts").await?;
+        let hosts = cluster.try_send(0, call::list_hosts()).await?;
         if hosts[0]["state"] == "up" { Ok(()) } else { Err(format!("{hosts} {}", machine.last_end())) }
     })
     .await;
@@ -329,7 +343,7 @@ async fn certificates_are_renewed_in_time_without_disturbing_sessions() {
     try_join(&cluster, 0, &text, "h1", &own).await.unwrap();
     let machine = Machine::start("h1", &own, all(&cluster));
     until("a session", async || if machine.begun() > 0 { Ok(()) } else { Err(machine.last_end()) }).await;
-    let term = async || cluster.get(0, "/v1/controllers").await[0]["term"].as_u64().expect("a term");
+    let term = async || cluster.send(0, call::list_controllers()).await[0]["term"].as_u64().expect("a term");
     let before = term().await;
     let folders: Vec<_> = (0..3).map(|node| cluster.tls(node)).chain([own]).collect();
     let mut seen = vec![BTreeSet::new(); folders.len()];
@@ -359,22 +373,22 @@ async fn the_authority_is_rotated_without_interruption() {
     }
     let machine = Machine::start("h1", &folder.path().join("h1"), all(&cluster));
     until("a session", async || if machine.begun() > 0 { Ok(()) } else { Err(machine.last_end()) }).await;
-    let before = cluster.get(0, "/v1/ca").await;
-    cluster.post(1, "/v1/ca/rotate", Value::Null).await;
-    let twice = cluster.try_post(1, "/v1/ca/rotate", Value::Null).await.expect_err("one at a time");
+    let before = cluster.send(0, call::show_ca()).await;
+    cluster.send(1, call::rotate_ca()).await;
+    let twice = cluster.try_send(1, call::rotate_ca()).await.expect_err("one at a time");
     assert!(twice.contains("being changed already"), "{twice}");
     until("all that run to have another certificate", async || {
-        let ca = cluster.get(2, "/v1/ca").await;
+        let ca = cluster.send(2, call::show_ca()).await;
         let behind: Vec<_> = ca["behind"].as_array().unwrap().iter().map(|one| one["name"].to_string()).collect();
         if behind == ["\"off\""] { Ok(()) } else { Err(format!("{behind:?}")) }
     })
     .await;
-    let refused = cluster.try_post(0, "/v1/ca/retire", json!({})).await.expect_err("one would be shut out");
+    let refused = cluster.try_send(0, call::retire_ca(&from_json(json!({})))).await.expect_err("one would be shut out");
     assert!(refused.contains("agent off"), "{refused}");
-    cluster.post(0, "/v1/ca/retire", json!({"force": true})).await;
+    cluster.send(0, call::retire_ca(&from_json(json!({"force": true})))).await;
     until("every controller to trust the new one only", async || {
         for node in 0..3 {
-            let ca = cluster.get(node, "/v1/ca").await;
+            let ca = cluster.send(node, call::show_ca()).await;
             if ca["authorities"].as_array().unwrap().len() != 1 || ca["authorities"] == before["authorities"] {
                 return Err(ca.to_string());
             }

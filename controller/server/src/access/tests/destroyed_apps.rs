@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
-use http::Method;
 use http_body_util::BodyExt;
+use pontoon_api::call;
 use pontoon_proto::{AppReport, RequestCounts, RequestReport};
 use serde_json::json;
 
-use crate::fixture::{ELECTED, Fixture, HERE};
+use crate::fixture::{ELECTED, Fixture, HERE, create_app, from_json, parsed};
 
 impl Fixture {
     /// Destroys an app and creates another with its name, a millisecond of the cluster's time later.
     pub(crate) async fn recreate(&self, app: &str) {
-        assert_eq!(self.call(Method::DELETE, &format!("/v1/apps/{app}"), None).await.0, 200);
+        assert_eq!(self.run(call::destroy_app(&parsed(app))).await.0, 200);
         self.api.feed.run_ahead(Duration::from_millis(1));
-        assert_eq!(self.call(Method::POST, "/v1/apps", json!({"name": app})).await.0, 200);
+        assert_eq!(self.run(create_app(app)).await.0, 200);
     }
 }
 
@@ -22,7 +22,7 @@ impl Fixture {
 async fn each_token_gets_only_the_events_of_its_own_app() {
     let api = Fixture::with_apps().await;
     let label = async |app: &str, name: &str| {
-        let labelled = api.call(Method::PATCH, &format!("/v1/apps/{app}/labels"), json!({"set": {name: "one"}})).await;
+        let labelled = api.run(call::change_labels(&parsed(app), &from_json(json!({"set": {name: "one"}})))).await;
         assert_eq!(labelled.0, 200);
     };
     let old = api.token(&["deploy:shop", "deploy:blog"], None).await.1;
@@ -50,8 +50,7 @@ async fn request_counts_start_at_zero() {
         let apps = vec![AppReport { app: "shop".parse().unwrap(), counts, in_flight: 0, servos: Vec::new() }];
         api.api.requests.record(&api.state(), &"lb".parse().unwrap(), RequestReport { apps });
     };
-    let shown =
-        async || api.call(Method::GET, "/v1/apps/shop/requests", None).await.1["windows"][2]["requests"].clone();
+    let shown = async || api.run(call::show_requests(&parsed("shop"))).await.1["windows"][2]["requests"].clone();
     report(7);
     assert_eq!(shown().await, 7);
     api.recreate("shop").await;

@@ -3,10 +3,11 @@
 use axum::body::Body;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Method, Request};
+use pontoon_api::call;
 use pontoon_core::command;
 use serde_json::{Value, json};
 
-use crate::fixture::{Fixture, TOKEN, archive};
+use crate::fixture::{Fixture, TOKEN, archive, parsed};
 use crate::rest::extract::Key;
 
 const KEY: u128 = 7;
@@ -50,7 +51,7 @@ async fn a_different_request_with_the_same_key_is_applied_and_a_retry_is_not() {
     assert_eq!(keyed(&api, TOKEN, "GET /v1/apps/shop", "").await.0, 200);
     for _ in 0..2 {
         assert_eq!(keyed(&api, TOKEN, "DELETE /v1/apps/shop", "").await.0, 200);
-        assert_eq!(api.call(Method::GET, "/v1/apps/shop", None).await.0, 404);
+        assert_eq!(api.run(call::show_app(&parsed("shop"))).await.0, 404);
     }
 }
 

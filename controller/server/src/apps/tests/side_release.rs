@@ -1,9 +1,10 @@
 //! Tests side releases, as far as that works without agents.
 
 use http::Method;
+use pontoon_api::call;
 use serde_json::{Value, json};
 
-use crate::fixture::{Fixture, archive};
+use crate::fixture::{Fixture, archive, create_app, parsed};
 
 #[tokio::test]
 async fn side_releases_are_created_listed_and_refused_with_a_reason() {
@@ -22,7 +23,7 @@ async fn side_releases_are_created_listed_and_refused_with_a_reason() {
     let preview = build(json!({})).await;
     assert_eq!(preview.0, 200, "{preview:?}");
 
-    let all = api.call(Method::GET, "/v1/apps/shop/beside", None).await.1;
+    let all = api.run(call::list_beside(&parsed("shop"))).await.1;
     assert_eq!(
         (&all[0]["build"], &all[0]["state"], &all[0]["share"], &all[0]["servos"]),
         (&preview.1["id"], &json!("building"), &json!(0), &json!(1)),
@@ -40,6 +41,6 @@ async fn side_releases_are_created_listed_and_refused_with_a_reason() {
         let refused = api.call(method, path, body).await;
         assert!(refused.0 == status && refused.1.to_string().contains(part), "{path} {part}: {refused:?}");
     }
-    let taken = api.call(Method::POST, "/v1/apps", json!({"name": "shop--v7"})).await;
+    let taken = api.run(create_app("shop--v7")).await;
     assert!(taken.0 == 409 && taken.1.to_string().contains("where v7 of app shop is reached"), "{taken:?}");
 }

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use axum::body::Body;
 use http::header::AUTHORIZATION;
-use http::{Method, Request, StatusCode};
+use http::{Request, StatusCode};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use pontoon_api::call;
 use tokio::net::TcpListener;
 use tokio::process::Command;
 
-use crate::fixture::{ELECTED, Fixture, HERE, TOKEN, header};
+use crate::fixture::{ELECTED, Fixture, HERE, TOKEN, header, parsed};
 use crate::rest::serve;
 
 /// Deploys every commit except those with a file `bad`; with a file `slow` it takes for ever.
@@ -101,7 +102,7 @@ async fn a_push_succeeds_if_its_commit_can_be_deployed() {
     assert!(is_ok && printed.contains("deploys good large"), "{printed}");
 
     // This controller's repository is older than the app, which was deployed elsewhere.
-    let created_at = pushing.fixture.call(Method::GET, "/v1/apps/shop", None).await.1["created_at"].clone();
+    let created_at = pushing.fixture.run(call::show_app(&parsed("shop"))).await.1["created_at"].clone();
     let deployed = pushing.fixture.folder.path().join(format!("git/shop.{created_at}.git/deployed"));
     std::fs::write(deployed, "another bundle").unwrap();
     pushing.git(&["reset", "--hard", "HEAD~2"]).await;

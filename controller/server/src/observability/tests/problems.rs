@@ -1,8 +1,9 @@
 //! Tests that `status` and the metrics show the same problems.
 
 use axum::body::Body;
+use http::Request;
 use http::header::AUTHORIZATION;
-use http::{Method, Request};
+use pontoon_api::call;
 use pontoon_core::command;
 use pontoon_model::{Capacity, Incarnation, RuntimeKind};
 use serde_json::json;
@@ -13,7 +14,7 @@ use crate::rest::extract::Key;
 #[tokio::test]
 async fn a_problem_is_shown_as_text_as_a_structure_and_as_a_metric() {
     let api = Fixture::start().await;
-    let status = async || api.call(Method::GET, "/v1/status", None).await.1;
+    let status = async || api.run(call::show_status()).await.1;
     assert_eq!(status().await["problem_details"][0]["kind"], "no_hosts");
     let host = command::RegisterHost {
         name: "pi1".parse().unwrap(),

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
-use http::{Method, Request};
+use http::Request;
 use http_body_util::BodyExt;
+use pontoon_api::call;
 use pontoon_core::command;
 use pontoon_model::Trouble;
 use serde_json::{Value, json};
@@ -14,7 +15,7 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::fixture::Fixture;
+use crate::fixture::{Fixture, from_json, parsed};
 use crate::observability::webhook::task::WebhookSender;
 
 /// Shorter than the timeout of an SMTP session.
@@ -55,7 +56,7 @@ async fn a_silent_or_failing_webhook_delays_no_other_and_shows_its_error() {
     let (broken, mut at_broken) = receiver(is_repaired.clone()).await;
     let mail = format!("smtp://{}?to=ops@example.org", silent.local_addr().unwrap());
     for (name, url) in [("broken", broken), ("healthy", healthy), ("mail", mail)] {
-        let added = fixture.call(Method::PUT, &format!("/v1/webhooks/{name}"), json!({ "url": url })).await;
+        let added = fixture.run(call::put_webhook(name, &from_json(json!({ "url": url })))).await;
         assert_eq!(added.0, 200, "{added:?}");
     }
     for text in ["first", "second"] {
@@ -77,7 +78,7 @@ async fn a_silent_or_failing_webhook_delays_no_other_and_shows_its_error() {
     while state.webhooks().unwrap().hooks["broken"].trouble.is_none() {
         state = timeout(SOON, api.feed.at(state.index() + 1)).await.unwrap();
     }
-    let listed = fixture.call(Method::GET, "/v1/webhooks", None).await.1;
+    let listed = fixture.run(call::list_webhooks()).await.1;
     assert_eq!(
         (&listed[0]["error"], &listed[0]["waiting"]),
         (&json!("it answered 500 Internal Server Error"), &json!(2))
@@ -86,11 +87,11 @@ async fn a_silent_or_failing_webhook_delays_no_other_and_shows_its_error() {
     // After many failures it is a problem, and the next retry is an hour away, unless a test succeeds.
     let trouble = Some(Trouble { failures: 20, error: "it answered 500".into(), at: api.feed.now() });
     let index = propose(command::NoteDelivery { name: "broken".into(), upto: 0, trouble }.into()).await;
-    let status = fixture.call(Method::GET, &format!("/v1/status?at_index={index}"), None).await.1;
+    let status = fixture.run(call::show_status().at_index(parsed(index))).await.1;
     let is_it = |problem: &Value| problem["kind"] == "webhook_failing" && problem["subject"] == "broken";
     assert!(status["problem_details"].as_array().unwrap().iter().any(is_it), "{status}");
     is_repaired.store(true, Ordering::SeqCst);
-    assert_eq!(fixture.call(Method::POST, "/v1/webhooks/broken/test", None).await.0, 200);
+    assert_eq!(fixture.run(call::test_webhook("broken")).await.0, 200);
     for text in ["Pontoon can reach the webhook broken", "first"] {
         assert_eq!(timeout(SOON, at_broken.recv()).await.unwrap().unwrap(), text);
     }

@@ -1,11 +1,13 @@
 //! Tests TCP ports on balancers.
 
 use http::Method;
+use pontoon_api::call;
+use pontoon_api::query::AppQuery;
 use pontoon_core::command;
 use pontoon_proto::PortReport;
 use serde_json::{Value, json};
 
-use crate::fixture::{Fixture, HERE};
+use crate::fixture::{Fixture, HERE, parsed};
 use crate::rest::extract::Key;
 
 #[tokio::test]
@@ -42,7 +44,7 @@ async fn ports_are_added_listed_with_the_status_at_each_balancer_and_removed() {
     let reports =
         vec![PortReport { port: 10_000, problem: None }, PortReport { port: 10_500, problem: Some("taken".into()) }];
     api.api.heartbeats.note_ports(&"lb".parse().unwrap(), reports);
-    let all = api.call(Method::GET, "/v1/ports", None).await.1;
+    let all = api.run(call::list_ports(&AppQuery::ALL)).await.1;
     let ports: Vec<_> = all.as_array().unwrap().iter().map(|row| row["port"].as_u64().unwrap()).collect();
     assert_eq!(ports, [10_000, 10_500, 10_999]);
     assert_eq!(all[0]["balancers"], json!([{"balancer": "lb", "listening": true}]));
@@ -52,9 +54,9 @@ async fn ports_are_added_listed_with_the_status_at_each_balancer_and_removed() {
     assert_eq!((own.as_array().unwrap().len(), &own[0]["app"]), (1, &json!("blog")));
     assert_eq!(api.ask("GET", "/v1/ports?app=shop", Some(&blog), None, HERE).await.status, 403);
 
-    assert_eq!(api.call(Method::DELETE, "/v1/apps/blog/ports/10000", None).await.0, 404);
+    assert_eq!(api.run(call::remove_port(&parsed("blog"), 10000)).await.0, 404);
     assert_eq!(api.call(Method::DELETE, "/v1/apps/shop/ports/many", None).await.0, 400);
-    assert_eq!(api.call(Method::DELETE, "/v1/apps/shop/ports/10000", None).await.0, 200);
-    let left = api.call(Method::GET, "/v1/ports?app=shop", None).await.1;
+    assert_eq!(api.run(call::remove_port(&parsed("shop"), 10000)).await.0, 200);
+    let left = api.run(call::list_ports(&AppQuery { app: Some(parsed("shop")) })).await.1;
     assert_eq!((left.as_array().unwrap().len(), &left[0]["port"]), (1, &json!(10_500)));
 }
