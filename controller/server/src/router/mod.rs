@@ -3,6 +3,8 @@
 #[cfg(feature = "next-level")]
 mod next_level;
 mod openapi;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
