@@ -5,6 +5,7 @@
 //! reports why it is not true yet; [`load`] sends requests continuously and counts failures; [`writer`] writes
 //! continuously and remembers what was acknowledged.
 
+pub mod api;
 pub mod app;
 pub mod binary;
 pub mod cluster;

@@ -104,7 +104,7 @@ mod tests {
         assert_eq!(document["paths"]["/v1/apps"]["get"]["summary"], "List apps");
     }
 
-    /// `testbed/tests/generated_client.rs` runs a real generator.
+    /// `testbed/tests/openapi.rs` runs a real generator.
     #[test]
     fn the_document_has_nothing_that_generators_are_known_to_fail_on() {
         let document = document();
