@@ -533,3 +533,14 @@ fn dev_checks_the_app_before_it_starts_anything() {
         assert!(!folder.path().join("data").exists());
     }
 }
+
+/// The scripted controller ignores the query, as released ones ignore the filter.
+#[test]
+fn logs_are_filtered_even_if_the_controller_sends_all_lines() {
+    let lines = log("web.s1", &[("GET /cart", false), ("GET /", false)]) + &log("web.s2", &[("POST /cart", false)]);
+    let controller = Controller::start(BTreeMap::from([("GET /v1/apps/guestbook/logs", vec![(200, lines)])]));
+    let folder = tempfile::tempdir().unwrap();
+    let output = controller.pontoon(folder.path(), &["logs", "--app", "guestbook", "--grep", "CART", "--servo", "s1"]);
+    assert_ended(&output, 0);
+    assert_eq!(text(&output.stdout), "web.s1 | GET /cart\n");
+}

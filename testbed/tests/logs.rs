@@ -6,10 +6,13 @@ use std::sync::mpsc;
 use std::thread;
 
 use anyhow::{Context, Result, ensure};
+use pontoon_api::call;
+use pontoon_api::log_filter::LogFilter;
+use pontoon_api::query::LogQuery;
 use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::rsyslog::Rsyslog;
 use pontoon_testbed::skip::{self, python_or_skip};
-use pontoon_testbed::{Cluster, Options, app, until};
+use pontoon_testbed::{Cluster, Options, api, app, until};
 
 const APP: &str = "procfile-hello";
 
@@ -89,6 +92,20 @@ fn the_output_of_servos_that_are_gone_is_found() -> Result<()> {
     })?;
     let found = cluster.run(&["logs", "--app", APP, "--grep", "LISTENING"])?.ok()?;
     ensure!(found.lines().count() == 2 && found.contains(&source), "{found}");
+
+    // The CLI filters again, so ask the controller itself.
+    let sent = |filter: LogFilter, follow: bool| {
+        let logs = call::app_logs(&APP.parse()?, &LogQuery { past: true, follow, tail: None });
+        api::send(cluster.rest(0), cluster.token(), logs.filter(&filter))
+    };
+    let listening = LogFilter { text: Some("LISTENING".into()), ..LogFilter::default() };
+    let until_1970 = LogFilter { until: Some(1), ..LogFilter::default() };
+    let of_old = LogFilter { servo: Some(format!("s{old}")), ..listening.clone() };
+    for (filter, count) in [(listening, 2), (of_old, 1), (until_1970.clone(), 0)] {
+        let (status, lines) = sent(filter.clone(), false)?;
+        ensure!(status == 200 && lines.lines().count() == count, "{filter:?}: {status} {lines}");
+    }
+    ensure!(sent(until_1970, true)?.0 == 400, "`until` and `follow` exclude each other");
 
     // The servo of the destroyed app prints its last line about when the new app is created.
     let last = cluster.json(&["ps", "--app", APP])?[0]["id"].as_u64().context("a servo")?;
