@@ -8,10 +8,13 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use pontoon_api::call;
+use pontoon_api::client::Request;
 use pontoon_cli::dev::provision::{self, ControllerLayout, Layout, RoleFile};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::api;
 use crate::cluster::PATIENCE;
 use crate::disk::Disk;
 use crate::ports::free_ports;
@@ -146,7 +149,7 @@ impl Controllers {
 
     /// The names of all members, as `one` knows them, each with whether it is a voter.
     pub fn membership_seen_by(&self, one: usize) -> Result<BTreeMap<String, bool>> {
-        let listed = self.get(one, "/v1/controllers")?;
+        let listed = self.get(one, call::list_controllers())?;
         let rows = listed.as_array().context("not a list")?.iter();
         let text = |row: &Value, field: &str| row[field].as_str().map(str::to_owned).context("not text");
         let seen = rows.map(|row| Ok((text(row, "name")?, text(row, "role")?))).collect::<Result<Vec<_>>>()?;
@@ -165,22 +168,16 @@ impl Controllers {
         })
     }
 
-    /// Requests a change of the membership from `one` in the background; the thread returns the answer, or an error
+    /// Requests a change from `one` in the background; the thread returns the answer, or an error
     /// after a timeout.
-    pub fn change_and_go_on(
-        &self,
-        one: usize,
-        method: reqwest::Method,
-        path: &str,
-    ) -> JoinHandle<Result<(u16, String)>> {
-        let (url, token) = (format!("{}{path}", self.rest[one]), self.token.clone());
-        std::thread::spawn(move || crate::http::send(|client| client.request(method, url).bearer_auth(token)))
+    pub fn change_and_go_on(&self, one: usize, call: impl Into<Request>) -> JoinHandle<Result<(u16, String)>> {
+        let (rest, token, call) = (self.rest[one].clone(), self.token.clone(), call.into());
+        std::thread::spawn(move || api::send(&rest, &token, call))
     }
 
-    /// Requests a change of the membership from `one`; returns status and body.
-    pub fn change(&self, one: usize, method: reqwest::Method, path: &str) -> Result<(u16, String)> {
-        let url = format!("{}{path}", self.rest[one]);
-        crate::http::send(|client| client.request(method, url).bearer_auth(&self.token))
+    /// Requests a change from `one`; returns status and body.
+    pub fn change(&self, one: usize, call: impl Into<Request>) -> Result<(u16, String)> {
+        api::send(&self.rest[one], &self.token, call)
     }
 
     pub fn count(&self) -> usize {
@@ -218,29 +215,29 @@ impl Controllers {
         &self.data[one]
     }
 
-    /// Status and JSON body of `GET path`.
-    pub fn ask(&self, one: usize, path: &str) -> Result<(u16, Value)> {
-        let url = format!("{}{path}", self.rest[one]);
+    /// Status and JSON body of a read.
+    pub fn ask(&self, one: usize, call: impl Into<Request>) -> Result<(u16, Value)> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(async {
             let client = reqwest::Client::builder().timeout(REQUEST_TIMEOUT).no_proxy().build()?;
-            let answer = client.get(&url).bearer_auth(&self.token).send().await?;
+            let answer = api::request(&client, &self.rest[one], call).bearer_auth(&self.token).send().await?;
             let status = answer.status().as_u16();
             let text = answer.text().await?;
             Ok((status, serde_json::from_str(&text).with_context(|| format!("{status}, not JSON: {text}"))?))
         })
     }
 
-    /// The JSON body of `GET path`, which must answer 200.
-    pub fn get(&self, one: usize, path: &str) -> Result<Value> {
-        let (status, body) = self.ask(one, path)?;
-        ensure!(status == 200, "{} answers {status} to {path}: {body}", self.name(one));
+    /// The JSON body of a read, which must answer 200.
+    pub fn get(&self, one: usize, call: impl Into<Request>) -> Result<Value> {
+        let call = call.into();
+        let (status, body) = self.ask(one, call.clone())?;
+        ensure!(status == 200, "{} answers {status} to {call}: {body}", self.name(one));
         Ok(body)
     }
 
     /// The leader according to `one`.
     pub fn leader_seen_by(&self, one: usize) -> Result<usize> {
-        let status = self.get(one, "/v1/status")?;
+        let status = self.get(one, call::show_status())?;
         let leader = status["leader"].as_str().with_context(|| format!("{} sees no leader", self.name(one)))?;
         NAMES.iter().position(|name| *name == leader).with_context(|| format!("unknown leader {leader}"))
     }
@@ -267,9 +264,7 @@ impl Controllers {
 
     /// Creates an app through `one` without waiting for the answer, so that a write is in flight there.
     pub fn write_and_go_on(&self, one: usize, app: &str) {
-        let (url, token) = (format!("{}/v1/apps", self.rest[one]), self.token.clone());
-        let body = serde_json::json!({ "name": app });
-        std::thread::spawn(move || crate::http::send(|client| client.post(url).bearer_auth(token).json(&body)));
+        self.change_and_go_on(one, api::create_app(app));
     }
 
     /// Waits until all are running, agree on a leader and have applied what it had.
@@ -279,10 +274,10 @@ impl Controllers {
             ensure!(running, "{name} has ended by itself:\n{}", self.processes[one].log_tail());
         }
         let leader = self.until_led(&self.all().collect::<Vec<_>>())?;
-        let index = self.get(leader, "/v1/status")?["index"].as_u64().context("index")?;
+        let index = self.get(leader, call::show_status())?["index"].as_u64().context("index")?;
         until("all controllers to have caught up", PATIENCE, || {
             for one in self.all() {
-                let at = self.get(one, "/v1/status")?["index"].as_u64().context("index")?;
+                let at = self.get(one, call::show_status())?["index"].as_u64().context("index")?;
                 ensure!(at >= index, "{} is at {at} of {index}", self.name(one));
             }
             Ok(leader)

@@ -7,8 +7,10 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use pontoon_api::call;
 use serde_json::{Value, json};
 
+use crate::api::{self, from_json, parsed};
 use crate::cluster::PATIENCE;
 use crate::http;
 use crate::until::until;
@@ -115,9 +117,9 @@ struct Client {
 }
 
 impl Client {
-    fn url(&self, at: usize) -> String {
+    fn rest(&self, at: usize) -> String {
         let urls = self.urls.lock().unwrap_or_else(PoisonError::into_inner);
-        format!("{}/v1/apps/{}/labels", urls[at % urls.len()], self.app)
+        urls[at % urls.len()].clone()
     }
 
     /// Retries the write with the same idempotency key until it is acknowledged; returns how often it was not accepted.
@@ -126,10 +128,13 @@ impl Client {
         let mut tries = 0;
         until(&format!("write {value} to be acknowledged"), WRITE_TIMEOUT, || {
             tries += 1;
-            let url = self.url((value + tries) as usize);
+            let rest = self.rest((value + tries) as usize);
+            let change = call::change_labels(
+                &parsed(&self.app),
+                &from_json(json!({ "set": { name(value): value.to_string() } })),
+            );
             let (status, body) = http::send(|client| {
-                let request = client.patch(url).bearer_auth(&self.token).header("Idempotency-Key", &key);
-                request.json(&json!({ "set": { name(value): value.to_string() } }))
+                api::request(client, &rest, change).bearer_auth(&self.token).header("Idempotency-Key", &key)
             })?;
             ensure!(status == 200, "{status} {body}");
             Ok(())
@@ -143,8 +148,8 @@ impl Client {
         let mut at = value as usize;
         let labels: Value = until(&format!("write {before} to be read back"), WRITE_TIMEOUT, || {
             at += 1;
-            let url = format!("{}?consistency=linearizable", self.url(at));
-            let (status, body) = http::send(|client| client.get(url).bearer_auth(&self.token))?;
+            let read = call::show_labels(&parsed(&self.app)).linearizable();
+            let (status, body) = api::send(&self.rest(at), &self.token, read)?;
             ensure!(status == 200, "{status} {body}");
             Ok(serde_json::from_str(&body)?)
         })?;

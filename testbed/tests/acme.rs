@@ -4,11 +4,12 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
+use pontoon_api::call;
 use pontoon_testbed::cluster::PATIENCE;
-use pontoon_testbed::http::{self, get_tls};
+use pontoon_testbed::http::get_tls;
 use pontoon_testbed::pebble::{Options, Pebble};
 use pontoon_testbed::skip::acme_or_skip;
-use pontoon_testbed::{Cluster, app, until};
+use pontoon_testbed::{Cluster, api, app, until};
 use serde_json::Value;
 
 const APP: &str = "procfile-hello";
@@ -221,8 +222,7 @@ fn the_next_leader_orders_what_the_one_before_it_had_begun() -> Result<()> {
     cluster.controllers[leader].restart()?;
     until("the certificate at every controller", PATIENCE, || {
         for controller in 0..3 {
-            let url = format!("{}/v1/certificates", cluster.rest(controller));
-            let (status, body) = http::send(|client| client.get(url).bearer_auth(cluster.token()))?;
+            let (status, body) = api::send(cluster.rest(controller), cluster.token(), call::list_certificates())?;
             let rows: Value = serde_json::from_str(&body)?;
             ensure!(status == 200 && rows == Value::Array(left.clone()), "{controller}: {status} {rows}");
         }

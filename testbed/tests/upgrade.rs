@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 const APP: &str = "procfile-hello";
 const HOST: &str = "procfile-hello.localhost";
 
-/// Sends a request to one controller; a body that is not JSON becomes null.
+/// Sends a request to one controller; a body that is not JSON becomes null. The paths are spelled out: they must stay
+/// the same across versions, and `note` is in no table.
 fn call(cluster: &Cluster, at: usize, method: &str, path: &str, body: Option<Value>) -> Result<(u16, Value)> {
     let url = format!("{}/v1/{path}", cluster.rest(at));
     let (status, text) = http::send(|client| {

@@ -5,10 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use pontoon_api::call;
+use pontoon_model::VolumeAction;
 use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::skip::{python_or_skip, root_or_skip};
-use pontoon_testbed::{Cluster, Options, app, http, until};
-use serde_json::json;
+use pontoon_testbed::{Cluster, Options, api, app, until};
 
 const HOST: &str = "diary.localhost";
 
@@ -113,9 +114,9 @@ fn volumes_are_watched_moved_and_restored() -> Result<()> {
     cluster.get(0, HOST, "/second")?;
 
     // The leader dies while the app is stopped, and the next one finishes the move.
-    let (leader, url) = (cluster.leader()?, format!("{}/v1/apps/diary/data/task", cluster.rest(0)));
-    let (status, text) =
-        http::send(|client| client.post(url).bearer_auth(cluster.token()).json(&json!({ "action": "move" })))?;
+    let leader = cluster.leader()?;
+    let start = call::start_volume_task(&"diary".parse()?, &VolumeAction::Move { to: None });
+    let (status, text) = api::send(cluster.rest(0), cluster.token(), start)?;
     ensure!(status == 200, "{text}");
     until("the app to be stopped", PATIENCE, || {
         ensure!(show(&cluster)?["task"]["halted"] == true);

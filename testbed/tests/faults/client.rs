@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use pontoon_api::call;
+use pontoon_api::client::Request;
+use pontoon_testbed::api::{self, create_app, from_json, parsed};
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
@@ -93,11 +96,11 @@ impl Client {
         self.written += 1;
         let value = Value { client: self.number, number: self.written };
         let body = json!({ "set": { format!("label-{}", key.label): value.text() } });
-        let path = format!("/v1/apps/{}/labels", app(key.app));
+        let change = call::change_labels(&parsed(app(key.app)), &from_json(body));
         let idempotency = self.idempotency();
         let called = self.common.now();
         let mut operation = Operation { key, what: What::Write(value), called, returned: None, index: None };
-        match self.until_done(reqwest::Method::PATCH, &path, &body, &idempotency).await {
+        match self.until_done(change.request(), &idempotency).await {
             Some(Answer::Ok(index, _)) => {
                 operation.returned = Some(self.common.now());
                 operation.index = Some(index);
@@ -117,8 +120,7 @@ impl Client {
         self.written += 1;
         let name = format!("once-{}-{}", self.number, self.written);
         let idempotency = self.idempotency();
-        let body = json!({ "name": name });
-        match self.until_done(reqwest::Method::POST, "/v1/apps", &body, &idempotency).await {
+        match self.until_done(create_app(&name).request(), &idempotency).await {
             Some(Answer::Ok(index, _)) => self.answered_at(index),
             Some(Answer::Refused(status, why)) => {
                 self.history.faults.push(format!("making {name} with one key was refused with {status}: {why}"));
@@ -127,11 +129,11 @@ impl Client {
         }
     }
 
-    async fn until_done(&mut self, method: reqwest::Method, path: &str, body: &Json, key: &str) -> Option<Answer> {
+    async fn until_done(&mut self, change: &Request, key: &str) -> Option<Answer> {
         let mut last_tries = None;
         loop {
-            let url = format!("{}{path}", self.common.rest[self.at]);
-            let request = self.http.request(method.clone(), url).header("Idempotency-Key", key).json(body);
+            let request =
+                api::request(&self.http, &self.common.rest[self.at], change.clone()).header("Idempotency-Key", key);
             match self.common.send(request).await {
                 Answer::Unsure => {}
                 answer => return Some(answer),
@@ -149,10 +151,11 @@ impl Client {
 
     /// Reads all labels of an app, without retries.
     async fn read(&mut self, number: usize, linearizable: bool) -> bool {
-        let (how, at_least) = if linearizable { ("linearizable", 0) } else { ("stale", self.newest) };
-        let path = format!("/v1/apps/{}/labels?consistency={how}&at_index={at_least}", app(number));
+        let read = call::show_labels(&parsed(app(number)));
+        let (read, at_least) =
+            if linearizable { (read.linearizable(), 0) } else { (read.at_index(self.newest), self.newest) };
         let called = self.common.now();
-        let request = self.http.get(format!("{}{path}", self.common.rest[self.at]));
+        let request = api::request(&self.http, &self.common.rest[self.at], read);
         match self.common.send(request).await {
             Answer::Ok(index, body) => {
                 let returned = self.common.now();

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
+use pontoon_api::call;
 use pontoon_testbed::app::copy;
 use pontoon_testbed::controllers::{Controllers, Kind};
 use pontoon_testbed::until;
@@ -92,7 +93,7 @@ fn comes_back_after(damages: &[Damage]) -> Result<()> {
         let before_it = said(&controllers);
         controllers.restart(&[victim])?;
         until(&format!("{} to answer", controllers.name(victim)), PATIENCE, || {
-            controllers.get(victim, "/v1/status").map(drop)
+            controllers.get(victim, call::show_status()).map(drop)
         })?;
         // A loss is detected before any request is answered.
         let losses = said(&controllers) - before_it;
@@ -146,7 +147,7 @@ fn with_a_majority_damaged_nothing_is_set_aside_and_nothing_acknowledged() -> Re
         })?;
         ensure!(quarantined(&controllers, one)?.is_empty(), "a store was set aside");
     }
-    let status = controllers.get(whole, "/v1/status")?;
+    let status = controllers.get(whole, call::show_status())?;
     ensure!(status["leader"].is_null(), "one of three leads: {status}");
     ensure!(workload.acknowledged() == stuck, "a write was acknowledged without a majority");
     // A person restores the store from a backup, and everything is there again.
@@ -167,7 +168,7 @@ fn until_replaced(controllers: &Controllers, victim: usize, old: &str) -> Result
     until(&format!("{name} to vote under a new id"), PATIENCE, || {
         let mut new = None;
         for one in controllers.all() {
-            let list = controllers.get(one, "/v1/controllers")?;
+            let list = controllers.get(one, call::list_controllers())?;
             let rows = list.as_array().context("not a list")?;
             ensure!(
                 rows.iter().all(|row| row["id"] != old || row["role"] == "removed"),
@@ -187,7 +188,7 @@ fn until_replaced(controllers: &Controllers, victim: usize, old: &str) -> Result
 }
 
 fn id_of(controllers: &Controllers, one: usize, name: &str) -> Result<String> {
-    let list = controllers.get(one, "/v1/controllers")?;
+    let list = controllers.get(one, call::list_controllers())?;
     let votes = |row: &&Json| row["name"] == name && (row["role"] == "voter" || row["role"] == "leader");
     let row = list.as_array().into_iter().flatten().find(votes).with_context(|| format!("{name} is not in {list}"))?;
     Ok(row["id"].as_str().context("id")?.to_owned())

@@ -1,6 +1,8 @@
 //! Controllers with full disks.
 
 use anyhow::{Result, ensure};
+use pontoon_api::call;
+use pontoon_testbed::api::parsed;
 use pontoon_testbed::controllers::{Controllers, Kind};
 use pontoon_testbed::skip::disks_or_skip;
 use pontoon_testbed::until;
@@ -39,7 +41,7 @@ fn controllers_with_full_disks_refuse_writes_with_a_clear_message_and_recover() 
         })?;
         for one in controllers.all() {
             ensure!(controllers.processes[one].is_running()?, "{} has ended", controllers.name(one));
-            let (status, labels) = controllers.ask(one, "/v1/apps/oracle-0/labels?consistency=stale")?;
+            let (status, labels) = controllers.ask(one, call::show_labels(&parsed("oracle-0")))?;
             ensure!(status == 200, "what is there can be read on a full disk: {status} {labels}");
         }
         controllers.disks.iter().try_for_each(|disk| disk.make_room())?;

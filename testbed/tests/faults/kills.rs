@@ -1,6 +1,8 @@
 //! SIGKILL for one controller, a minority, a majority, and all of them, also in the middle of a write.
 
 use anyhow::{Context, Result, ensure};
+use pontoon_api::call;
+use pontoon_testbed::api::parsed;
 use pontoon_testbed::controllers::{Controllers, Kind};
 use pontoon_testbed::until;
 
@@ -36,9 +38,9 @@ fn two_killed_of_three_stop_writes_until_one_is_back() -> Result<()> {
         controllers.kill(&killed)?;
         until_leaderless(&controllers, &[left])?;
         let stuck = workload.acknowledged();
-        let (status, labels) = controllers.ask(left, "/v1/apps/oracle-0/labels?consistency=stale")?;
+        let (status, labels) = controllers.ask(left, call::show_labels(&parsed("oracle-0")))?;
         ensure!(status == 200, "what is there can be read without a majority: {status} {labels}");
-        let (status, refusal) = controllers.ask(left, "/v1/apps/oracle-0/labels?consistency=linearizable")?;
+        let (status, refusal) = controllers.ask(left, call::show_labels(&parsed("oracle-0")).linearizable())?;
         ensure!(status == 503, "what is newest cannot be known without a majority: {status} {refusal}");
         ensure!(workload.acknowledged() == stuck, "a write was acknowledged without a majority");
         controllers.restart(&killed[..1])?;
@@ -100,7 +102,7 @@ fn a_leader_killed_with_writes_on_its_own_disk_only_loses_none_that_was_acknowle
         // refused.
         let next = controllers.until_led(&followers)?;
         controllers.heal();
-        let (status, answer) = controllers.ask(next, &format!("/v1/apps/{app}?consistency=linearizable"))?;
+        let (status, answer) = controllers.ask(next, call::show_app(&parsed(&app)).linearizable())?;
         ensure!(status == 404, "{app} was on the disk of the leader that died only: {status} {answer}");
         // The clients retry with the same keys at a leader that never heard of the writes.
         workload.until_more(some())?;
@@ -132,7 +134,7 @@ fn a_leader_killed_before_it_hears_that_the_others_have_a_write_does_not_see_it_
 /// Waits until `leader` has entries that no other controller has acknowledged.
 fn until_ahead(controllers: &Controllers, leader: usize) -> Result<()> {
     until("the leader to be ahead of all others", PATIENCE, || {
-        let members = controllers.get(leader, "/v1/controllers")?;
+        let members = controllers.get(leader, call::list_controllers())?;
         let members = members.as_array().context("not a list")?;
         let matched = |wanted: bool| {
             let these = members.iter().filter(move |member| (member["name"] == controllers.name(leader)) == wanted);
@@ -147,7 +149,7 @@ fn until_ahead(controllers: &Controllers, leader: usize) -> Result<()> {
 fn until_leaderless(controllers: &Controllers, these: &[usize]) -> Result<()> {
     until("no leader to be seen", PATIENCE, || {
         for &one in these {
-            let status = controllers.get(one, "/v1/status")?;
+            let status = controllers.get(one, call::show_status())?;
             ensure!(status["leader"].is_null(), "{} follows {}", controllers.name(one), status["leader"]);
         }
         Ok(())

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use pontoon_api::client::Request;
+use pontoon_api::query::RemoveControllerQuery;
+use pontoon_api::{Endpoint, call};
 use pontoon_testbed::controllers::{Controllers, Kind};
 use pontoon_testbed::until;
-use reqwest::Method;
 
 use super::some;
 use super::workload::{PATIENCE, Workload};
@@ -24,17 +26,17 @@ const STEP: Duration = Duration::from_millis(30);
 fn cut_in_the_middle(
     controllers: &mut Controllers,
     workload: &Workload,
-    (method, path): (&Method, &str),
+    change: &Request,
     these: impl Fn(usize) -> Vec<usize>,
 ) -> Result<()> {
     let leader = controllers.until_whole()?;
     let cut = these(leader);
     controllers.isolate(&cut)?;
-    let asked = controllers.change_and_go_on(leader, method.clone(), path);
+    let asked = controllers.change_and_go_on(leader, change.clone());
     workload.until_more(some())?;
     // The controller to be removed may have ended by now. If it was cut off with the request, it may also lead the
     // others.
-    let stays = |one: &usize| !cut.contains(one) && (*method != Method::DELETE || *one != LAST);
+    let stays = |one: &usize| !cut.contains(one) && (change.endpoint() != Endpoint::RemoveController || *one != LAST);
     let majority: Vec<usize> = controllers.all().filter(stays).collect();
     until("a leader that is not cut off", PATIENCE, || {
         let leader = controllers.leader_among(&majority)?;
@@ -45,7 +47,7 @@ fn cut_in_the_middle(
     // The controller that was asked forwards the request to whichever controller leads by then: the change may be done
     // or not.
     let answer = asked.join().ok().context("who asked panicked")?;
-    eprintln!("{method} {path} with {cut:?} cut off: {answer:?}");
+    eprintln!("{change} with {cut:?} cut off: {answer:?}");
     Ok(())
 }
 
@@ -54,19 +56,19 @@ fn cut_in_the_middle(
 fn kill_in_the_middle(
     controllers: &mut Controllers,
     workload: &Workload,
-    (method, path): (&Method, &str),
+    change: &Request,
     victim: impl Fn(usize) -> usize,
 ) -> Result<()> {
     let leader = controllers.until_whole()?;
     let victim = victim(leader);
-    let asked = controllers.change_and_go_on(leader, method.clone(), path);
+    let asked = controllers.change_and_go_on(leader, change.clone());
     // About as long as a step of the change takes: each is a log entry, like a write.
     workload.until_more(1)?;
     controllers.kill(&[victim])?;
     workload.until_more(some())?;
     controllers.restart(&[victim])?;
     let answer = asked.join().ok().context("who asked panicked")?;
-    eprintln!("{method} {path} with {} killed: {answer:?}", controllers.name(victim));
+    eprintln!("{change} with {} killed: {answer:?}", controllers.name(victim));
     Ok(())
 }
 
@@ -102,11 +104,11 @@ fn until_it_has_left(controllers: &mut Controllers) -> Result<()> {
 }
 
 /// Repeats the request, as a person would, until the change is done.
-fn until_done(controllers: &Controllers, (method, path): (&Method, &str)) -> Result<()> {
-    until(&format!("{method} {path} to be done"), PATIENCE, || {
-        let (status, said) = controllers.change(0, method.clone(), path)?;
+fn until_done(controllers: &Controllers, change: &Request) -> Result<()> {
+    until(&format!("{change} to be done"), PATIENCE, || {
+        let (status, said) = controllers.change(0, change.clone())?;
         // The controller may have been removed by an earlier attempt.
-        let gone = status == 404 && *method == Method::DELETE;
+        let gone = status == 404 && change.endpoint() == Endpoint::RemoveController;
         ensure!((status == 200 && said.contains("\"done\":true")) || gone, "{status} {said}");
         Ok(())
     })
@@ -116,8 +118,7 @@ fn until_done(controllers: &Controllers, (method, path): (&Method, &str)) -> Res
 fn a_partition_while_a_learner_is_promoted_and_while_a_voter_is_removed_leaves_one_membership() -> Result<()> {
     let (mut controllers, workload) = with_a_learner()?;
     let name = controllers.name(LAST);
-    let promote = format!("/v1/controllers/{name}/promote");
-    let promote = (&Method::POST, promote.as_str());
+    let promote = &call::promote_controller(&name.parse()?).into_request();
     // In neither case can it become a voter while the leader is cut off: a majority of the voters is on the other side.
     // The second time it may be one already.
     cut_in_the_middle(&mut controllers, &workload, promote, |leader| vec![leader, LAST])?;
@@ -132,8 +133,7 @@ fn a_partition_while_a_learner_is_promoted_and_while_a_voter_is_removed_leaves_o
     let membership = controllers.until_one_membership()?;
     ensure!(membership.len() == 4 && voters(&membership) == 4, "{membership:?}");
 
-    let remove = format!("/v1/controllers/{name}");
-    let remove = (&Method::DELETE, remove.as_str());
+    let remove = &call::remove_controller(&name.parse()?, &RemoveControllerQuery::default()).into_request();
     // First the leader is cut off alone, which is no majority; then the controller to be removed, which hears nothing
     // of its removal.
     cut_in_the_middle(&mut controllers, &workload, remove, |leader| vec![if leader == LAST { 0 } else { leader }])?;
@@ -155,8 +155,7 @@ fn a_kill_while_a_learner_is_promoted_and_while_a_voter_is_removed_leaves_one_me
     let name = controllers.name(LAST);
     // So that there is time between two steps.
     controllers.delay(STEP);
-    let promote = format!("/v1/controllers/{name}/promote");
-    let promote = (&Method::POST, promote.as_str());
+    let promote = &call::promote_controller(&name.parse()?).into_request();
     // The leader, the controller to be promoted, and one whose vote the change needs.
     kill_in_the_middle(&mut controllers, &workload, promote, |leader| leader)?;
     kill_in_the_middle(&mut controllers, &workload, promote, |_| LAST)?;
@@ -166,8 +165,7 @@ fn a_kill_while_a_learner_is_promoted_and_while_a_voter_is_removed_leaves_one_me
     let membership = controllers.until_one_membership()?;
     ensure!(membership.len() == 4 && voters(&membership) == 4, "{membership:?}");
 
-    let remove = format!("/v1/controllers/{name}");
-    let remove = (&Method::DELETE, remove.as_str());
+    let remove = &call::remove_controller(&name.parse()?, &RemoveControllerQuery::default()).into_request();
     kill_in_the_middle(&mut controllers, &workload, remove, |leader| leader)?;
     until_done(&controllers, remove)?;
     controllers.heal();

@@ -2,6 +2,7 @@
 //! only through others.
 
 use anyhow::{Result, ensure};
+use pontoon_api::call;
 use pontoon_testbed::controllers::{Controllers, Kind};
 use pontoon_testbed::until;
 
@@ -22,7 +23,7 @@ fn a_leader_cut_off_from_both_others_is_replaced_and_follows_when_it_is_back() -
         controllers.isolate(&[leader])?;
         controllers.until_led(&controllers.others(leader))?;
         until("the isolated controller to report no leader", PATIENCE, || {
-            let status = controllers.get(leader, "/v1/status")?;
+            let status = controllers.get(leader, call::show_status())?;
             ensure!(status["leader"].is_null(), "{status}");
             Ok(())
         })?;
@@ -41,7 +42,7 @@ fn a_follower_cut_off_comes_back_without_an_election() -> Result<()> {
     for follower in controllers.others(leader) {
         controllers.isolate(&[follower])?;
         until("the isolated follower to miss the leader", PATIENCE, || {
-            let status = controllers.get(follower, "/v1/status")?;
+            let status = controllers.get(follower, call::show_status())?;
             ensure!(status["leader"].is_null(), "{status}");
             Ok(())
         })?;

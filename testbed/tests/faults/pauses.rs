@@ -1,6 +1,8 @@
 //! SIGSTOP and SIGCONT: a controller that hangs with open connections, and continues with its old beliefs.
 
 use anyhow::{Result, ensure};
+use pontoon_api::call;
+use pontoon_testbed::api::parsed;
 use pontoon_testbed::controllers::{Controllers, Kind};
 use pontoon_testbed::until;
 
@@ -38,12 +40,12 @@ fn a_paused_follower_is_not_missed_and_a_paused_majority_stops_writes() -> Resul
         workload.until_more(some())?;
         controllers.processes[followers[1]].pause()?;
         until("the leader to say that it leads no longer", PATIENCE, || {
-            let status = controllers.get(leader, "/v1/status")?;
+            let status = controllers.get(leader, call::show_status())?;
             ensure!(status["leader"].is_null(), "{status}");
             Ok(())
         })?;
         let stuck = workload.acknowledged();
-        let status = controllers.get(leader, "/v1/apps/oracle-0/labels?consistency=stale")?;
+        let status = controllers.get(leader, call::show_labels(&parsed("oracle-0")))?;
         ensure!(status.is_object(), "what is there can be read without a majority: {status}");
         ensure!(workload.acknowledged() == stuck, "a write was acknowledged without a majority");
         followers.iter().try_for_each(|one| controllers.processes[*one].resume())?;

@@ -2,6 +2,7 @@
 //! controller's process and its own disk.
 
 use anyhow::{Context, Result, ensure};
+use pontoon_api::call;
 use pontoon_testbed::controllers::{Controllers, Kind};
 use pontoon_testbed::disk::Slow;
 use pontoon_testbed::skip::{can_or_skip, disks_or_skip};
@@ -25,7 +26,7 @@ fn slow(controllers: &Controllers, one: usize) -> Result<Slow> {
 /// Waits until `one` has measured that its flushes are slow.
 fn until_slow(controllers: &Controllers, one: usize) -> Result<()> {
     until("flushes to be slow", PATIENCE, || {
-        let rows = controllers.get(one, "/v1/controllers")?;
+        let rows = controllers.get(one, call::list_controllers())?;
         let row = rows.as_array().context("not a list")?.iter().find(|row| row["name"] == controllers.name(one));
         let flush = row.and_then(|row| row["timing"]["flush_us"].as_u64()).context("not measured")?;
         ensure!(flush >= SLOW_FLUSH_US, "the slowest take {flush} us");

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use pontoon_api::call;
 use pontoon_testbed::controllers::{Controllers, Kind};
 use pontoon_testbed::until;
 
@@ -14,7 +15,7 @@ const FAR: Duration = Duration::from_millis(40);
 
 /// The heartbeat of each controller in milliseconds; all must answer.
 fn heartbeats(controllers: &Controllers) -> Result<Vec<u64>> {
-    let rows = controllers.get(0, "/v1/controllers")?;
+    let rows = controllers.get(0, call::list_controllers())?;
     let rows = rows.as_array().context("no list")?;
     ensure!(rows.len() == controllers.count(), "{rows:?}");
     rows.iter().map(|row| row["timing"]["heartbeat_ms"].as_u64().with_context(|| format!("{row}"))).collect()
@@ -29,7 +30,7 @@ fn the_timing_adapts_to_longer_round_trips_and_a_lost_leader_is_still_replaced()
     until("all timings to follow the longer round trip", PATIENCE, || {
         let heartbeats = heartbeats(&controllers)?;
         ensure!(heartbeats.iter().all(|ms| (250..=1_000).contains(ms)), "{heartbeats:?}");
-        let rows = controllers.get(0, "/v1/controllers")?;
+        let rows = controllers.get(0, call::list_controllers())?;
         let trips =
             rows.as_array().context("no list")?.iter().filter_map(|row| row["timing"]["round_trip_us"].as_u64());
         let trips: Vec<u64> = trips.collect();

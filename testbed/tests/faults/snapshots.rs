@@ -8,6 +8,9 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use pontoon_api::call;
+use pontoon_api::client::Request;
+use pontoon_testbed::api::{self, create_app, from_json};
 use pontoon_testbed::controllers::{Controllers, Kind};
 use pontoon_testbed::until;
 use serde_json::{Value as Json, json};
@@ -69,7 +72,7 @@ fn killed_while_it_takes_or_sends_a_snapshot_it_takes_another() -> Result<()> {
         controllers.kill(&[behind])?;
         // Read after it has ended: writes continued until then, and it may have more than it reported.
         workload.until_more(few())?;
-        let index = controllers.get(leader, "/v1/status")?["index"].as_u64().context("index")?;
+        let index = controllers.get(leader, call::show_status())?["index"].as_u64().context("index")?;
         let filling = Filling::start(&controllers);
         for one in controllers.others(behind) {
             until_purged(&controllers, one, index)?;
@@ -187,9 +190,9 @@ fn fill(stop: &AtomicBool, rest: &[String], token: &str) -> Result<()> {
     let mut at = 0;
     // Tries one controller after the other until one accepts the request. That it was done by an earlier attempt is no
     // fault here.
-    let mut send = |method: reqwest::Method, path: &str, body: &Json| {
+    let mut send = |change: &Request| {
         while !stop.load(Ordering::Relaxed) {
-            let request = client.request(method.clone(), format!("{}{path}", rest[at])).bearer_auth(token).json(body);
+            let request = api::request(&client, &rest[at], change.clone()).bearer_auth(token);
             match runtime.block_on(async { request.send().await }) {
                 Ok(answer) if answer.status().is_success() || answer.status() == 409 => return,
                 _ => at = (at + 1) % rest.len(),
@@ -197,7 +200,7 @@ fn fill(stop: &AtomicBool, rest: &[String], token: &str) -> Result<()> {
         }
     };
     for app in 0..FILL_APPS {
-        send(reqwest::Method::POST, "/v1/apps", &json!({ "name": format!("fill-{app}") }));
+        send(create_app(format!("fill-{app}")).request());
     }
     for round in 0_u64.. {
         for first in (0..FILL_APPS).step_by(APPS_PER_REQUEST) {
@@ -208,7 +211,7 @@ fn fill(stop: &AtomicBool, rest: &[String], token: &str) -> Result<()> {
                 (0..FILL_LABELS).map(|label| (format!("label-{label}"), json!(format!("{round:0>250}")))).collect();
             let item = |app: usize| json!({ "app": format!("fill-{app}"), "set": labels });
             let items: Vec<Json> = (first..first + APPS_PER_REQUEST).map(item).collect();
-            send(reqwest::Method::PATCH, "/v1/labels", &json!(items));
+            send(call::change_many_labels(&from_json(items.into())).request());
         }
     }
     Ok(())

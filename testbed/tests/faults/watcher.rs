@@ -5,6 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use pontoon_api::call;
+use pontoon_api::query::EventQuery;
+use pontoon_testbed::api::{self, parsed};
 use serde_json::Value as Json;
 use tokio::time::{sleep, timeout};
 
@@ -69,8 +72,9 @@ impl Watcher {
 
     /// Follows one connection until it breaks; an error is a fault in what was received.
     async fn follow(&mut self) -> Result<()> {
-        let url = format!("{}/v1/events?from={}", self.common.rest[self.at], self.cursor);
-        let asked = timeout(SILENCE_TIMEOUT, self.http.get(url).bearer_auth(&self.common.token).send()).await;
+        let follow = call::follow_events(&EventQuery { from: Some(self.cursor) });
+        let request = api::request(&self.http, &self.common.rest[self.at], follow);
+        let asked = timeout(SILENCE_TIMEOUT, request.bearer_auth(&self.common.token).send()).await;
         let Ok(Ok(mut response)) = asked else { return Ok(()) };
         match response.status().as_u16() {
             200 => {}
@@ -117,8 +121,8 @@ impl Watcher {
         let after = self.cursor;
         let mut oldest = u64::MAX;
         for number in 0..APPS {
-            let url = format!("{}/v1/apps/{}/labels?at_index={after}", self.common.rest[self.at], app(number));
-            let request = self.http.get(url).timeout(SILENCE_TIMEOUT);
+            let read = call::show_labels(&parsed(app(number))).at_index(after);
+            let request = api::request(&self.http, &self.common.rest[self.at], read).timeout(SILENCE_TIMEOUT);
             let Answer::Ok(index, body) = self.common.send(request).await else { return Ok(()) };
             ensure!(index >= after, "read at index {index} after {after} was told");
             let values = values_of(&body).map_err(anyhow::Error::msg)?;

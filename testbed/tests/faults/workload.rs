@@ -6,8 +6,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
-use pontoon_testbed::{Controllers, until};
-use serde_json::{Value as Json, json};
+use pontoon_testbed::{Controllers, api, until};
+use serde_json::Value as Json;
 
 use super::client::{Answer, Client};
 use super::oracle::History;
@@ -103,7 +103,7 @@ impl Workload {
         });
         let mut from = 0;
         for number in 0..APPS {
-            from = post(&common, "/v1/apps", &json!({ "name": app(number) }))?;
+            from = create(&common, &app(number))?;
         }
         let (for_clients, for_followers) = (common.clone(), common.clone());
         let clients = std::thread::spawn(move || {
@@ -159,7 +159,7 @@ impl Workload {
             Client::new(number, self.common.clone()).read_everything_at(at, PATIENCE)
         });
         history.add(joined(readers.collect()));
-        let fence = post(&self.common, "/v1/apps", &json!({ "name": "fence" }))?;
+        let fence = create(&self.common, "fence")?;
         self.common.fence.store(fence, Ordering::Relaxed);
         let followers = self.followers.take().context("started")?;
         let told = until("followers to be told of everything", PATIENCE, || {
@@ -205,15 +205,15 @@ fn joined<F: Future<Output = History>>(parts: Vec<F>) -> History {
     })
 }
 
-/// Repeats a POST until some controller accepts it; returns the index. For names that are created once.
-pub fn post(common: &Common, path: &str, body: &Json) -> Result<u64> {
+/// Creates an app through any controller that accepts it; returns the index of the change.
+fn create(common: &Common, app: &str) -> Result<u64> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let client = reqwest::Client::builder().timeout(Duration::from_secs(5)).no_proxy().build()?;
     let key = format!("{:032x}", SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_nanos());
     let mut at = 0;
-    until(&format!("{path} to take {body}"), PATIENCE, || {
+    until(&format!("{app} to be created"), PATIENCE, || {
         at = (at + 1) % common.rest.len();
-        let request = client.post(format!("{}{path}", common.rest[at])).header("Idempotency-Key", &key).json(body);
+        let request = api::request(&client, &common.rest[at], api::create_app(app)).header("Idempotency-Key", &key);
         match runtime.block_on(common.send(request)) {
             Answer::Ok(index, _) => Ok(index),
             Answer::Refused(status, why) => bail!("{status}: {why}"),
