@@ -10,7 +10,7 @@ use pontoon_api::{App, Changed, Deployment, LogLine, call};
 use pontoon_model::{AppName, DeploymentId, ProcessName, ReleaseNumber};
 
 use crate::args::{Format, WaitArg};
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, released};
 use crate::error::Interrupted;
 use crate::follow::{FollowError, Follower};
 use crate::progress::Progress;
@@ -21,8 +21,6 @@ use crate::{output, scale};
 pub(crate) const POLL: Duration = Duration::from_millis(100);
 /// How long a new object may be unknown to a controller that lags behind.
 const APPEAR_TIMEOUT: Duration = Duration::from_secs(5);
-/// The beginning of the reason if a newer deployment replaced this one: the API reports that as `failed` too.
-const SUPERSEDED: &str = "a newer deployment";
 
 /// Waits until a deployment is live; if it fails, the error has its reason.
 pub(crate) async fn deployment(
@@ -124,7 +122,7 @@ pub(crate) fn servos(count: u32) -> &'static str {
 fn failure(deployment: &Deployment, is_live: bool, progress: &Progress) -> anyhow::Error {
     last_lines(progress, &deployment.last_lines);
     let reason = deployment.reason.as_deref().unwrap_or("unknown reason");
-    if reason.starts_with(SUPERSEDED) {
+    if deployment.superseded || released::was_superseded(deployment) {
         return anyhow!("the deployment of {} was superseded: {reason}", deployment.release);
     }
     let live = if is_live { "and the previous release stays live" } else { "and nothing is live yet" };
@@ -248,6 +246,7 @@ mod tests {
             warnings: Vec::new(),
             started_at: 0,
             ended_at: None,
+            superseded: false,
         };
         assert_eq!(step(&deployment), "placing and starting 2 servos");
         deployment.reason = Some("0 of 2 hosts fit".into());

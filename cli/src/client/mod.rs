@@ -5,6 +5,7 @@ mod error;
 mod event_stream;
 mod known_urls;
 mod log_stream;
+pub(crate) mod released;
 mod terminal;
 pub(crate) mod tls;
 mod tunnel;

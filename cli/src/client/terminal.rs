@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::stream::SplitStream;
 use futures_util::{SinkExt, StreamExt};
-use pontoon_api::{ErrorCode, OpenTerminal, call};
+use pontoon_api::{ErrorCode, OpenTerminal, WITHOUT_TERMINALS, call};
 use pontoon_model::{AppName, ServoId};
 use pontoon_terminal::Packet;
 use reqwest::Upgraded;
@@ -16,7 +16,7 @@ use tokio_tungstenite::tungstenite::handshake::client::generate_key;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
-use super::{Client, ClientError, Outgoing, broken};
+use super::{Client, ClientError, Outgoing, broken, released};
 
 /// Packets that are not sent yet.
 const QUEUE: usize = 4;
@@ -90,21 +90,14 @@ impl Client {
             let received = FromTerminal { url: url.to_owned(), messages };
             Ok(TerminalSocket { packets, received, _sending: Sending(sending) })
         });
-        opened.await.map_err(|error| match &error {
-            ClientError::Refused { code: ErrorCode::NotFound, message }
-                if message.starts_with("there is nothing at") =>
-            {
-                Self::no_terminals()
-            }
-            _ => error,
-        })
+        opened.await.map_err(|error| if released::lacks_endpoint(&error) { Self::no_terminals() } else { error })
     }
 
     /// The error for clusters of older versions.
     pub(crate) fn no_terminals() -> ClientError {
         ClientError::Refused {
             code: ErrorCode::Invalid,
-            message: "the controllers run an older Pontoon without terminals; upgrade them".to_owned(),
+            message: format!("the controllers run an older Pontoon {WITHOUT_TERMINALS}; upgrade them"),
         }
     }
 }

@@ -150,7 +150,8 @@ pub struct RunOneOff {
 }
 
 /// Part of each error that says that a host or controller cannot run terminal sessions: of an older version, or because servos are
-/// plain processes there. Clients may then run the command without one.
+/// plain processes there. Clients may then run the command without one. It is no [`ErrorCode`](crate::ErrorCode), because
+/// released clients cannot read a new one, and released agents and controllers send only these words.
 pub const WITHOUT_TERMINALS: &str = "without terminals";
 
 /// The first message of a terminal session.

@@ -178,6 +178,9 @@ pub struct Deployment {
     /// Problems that did not prevent the release from going live, such as status 500 for `/`; one sentence each.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// Whether it is `failed` only because a newer deployment took its place.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub superseded: bool,
     /// In milliseconds since 1970; 0 if the controller does not say.
     #[serde(default)]
     pub started_at: u64,

@@ -6,12 +6,12 @@ use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
 use pontoon_api::query::OutputQuery;
 use pontoon_api::states::ServoState;
-use pontoon_api::{ErrorCode, LogLine, RunOneOff, Servo, WITHOUT_TERMINALS, call};
+use pontoon_api::{LogLine, RunOneOff, Servo, WITHOUT_TERMINALS, call};
 use pontoon_model::{AppName, ServoId};
 
 use super::terminal::{self, Entry};
 use crate::args::{AppArg, Format};
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, released};
 use crate::error::{Interrupted, Usage};
 use crate::follow::{FollowError, Follower};
 use crate::progress::Progress;
@@ -91,13 +91,10 @@ pub async fn run(session: &Session, args: RunArgs) -> anyhow::Result<u8> {
 async fn in_session(session: &Session, app: &AppName, run: &RunOneOff, on_terminal: bool) -> anyhow::Result<u8> {
     let client = &session.client;
     let run = RunOneOff { terminal: true, ..run.clone() };
-    let started = client.send(call::run_one_off(app, &run)).await.map_err(|error| match error {
-        // Older controllers do not know the field.
-        ClientError::Refused { code: ErrorCode::Invalid, message } if message.contains("unknown field `terminal`") => {
-            Client::no_terminals()
-        }
-        error => error,
-    })?;
+    let started = client
+        .send(call::run_one_off(app, &run))
+        .await
+        .map_err(|error| if released::lacks_field(&error, "terminal") { Client::no_terminals() } else { error })?;
     let servo = started.id;
     let entry = Entry {
         app: app.clone(),

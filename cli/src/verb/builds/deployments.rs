@@ -84,6 +84,7 @@ mod tests {
             warnings: Vec::new(),
             started_at,
             ended_at: Some(started_at + 12_345),
+            superseded: false,
         };
         let runs = Deployment {
             id: DeploymentId(12),

@@ -283,7 +283,7 @@ impl State {
             Some(_) => Phase::Done { at },
             None => {
                 self.inherit_undo(before.id, by);
-                Phase::Failed { at, reason: format!("a newer deployment ({by}) took its place"), last_lines: vec![] }
+                Phase::superseded(at, by)
             }
         };
         self.put_deployment(Deployment { phase, ..Deployment::clone(&before) });

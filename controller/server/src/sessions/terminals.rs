@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{Stream, StreamExt};
+use pontoon_api::WITHOUT_TERMINALS;
 use pontoon_kit::CancellationToken;
 use pontoon_model::HostName;
 use pontoon_proto::{AgentDirective, TerminalPart, TerminalRequest};
@@ -31,10 +32,13 @@ pub enum TerminalError {
     )]
     NotConnected { host: HostName },
     /// Its agent is of an older version.
-    #[error("host {host} runs an older Pontoon without terminals; upgrade it")]
+    #[error("host {host} runs an older Pontoon {}; upgrade it", WITHOUT_TERMINALS)]
     OldAgent { host: HostName },
     /// It may be connected to a controller of an older version.
-    #[error("a controller runs an older Pontoon without terminals, and host {host} may be connected to it; upgrade it")]
+    #[error(
+        "a controller runs an older Pontoon {}, and host {host} may be connected to it; upgrade it",
+        WITHOUT_TERMINALS
+    )]
     OldController { host: HostName },
     #[error("host {host} did not answer within {} s; try again", CALL_TIMEOUT.as_secs())]
     Silent { host: HostName },

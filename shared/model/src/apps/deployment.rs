@@ -76,7 +76,19 @@ pub enum Phase {
     },
 }
 
+/// The stored phase has no field for this, only the start of its reason.
+const SUPERSEDED: &str = "a newer deployment";
+
 impl Phase {
+    /// The end of a deployment that had not gone live when `by` started.
+    pub fn superseded(at: Timestamp, by: DeploymentId) -> Self {
+        Self::Failed { at, reason: format!("{SUPERSEDED} ({by}) took its place"), last_lines: Vec::new() }
+    }
+
+    pub fn is_superseded(&self) -> bool {
+        matches!(self, Self::Failed { reason, .. } if reason.starts_with(SUPERSEDED))
+    }
+
     /// Whether nothing more will happen.
     pub fn is_over(&self) -> bool {
         matches!(self, Self::Done { .. } | Self::Failed { .. } | Self::Watched { acknowledged: true, .. })

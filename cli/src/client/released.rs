@@ -1,0 +1,22 @@
+//! What released controllers say only in words. Their wording cannot change any more, so it is safe to match; anything
+//! newer has a code or a field.
+
+use pontoon_api::{Deployment, ErrorCode};
+
+use super::ClientError;
+
+/// Whether the controller has no such endpoint, as opposed to no such app or servo.
+pub(crate) fn lacks_endpoint(error: &ClientError) -> bool {
+    matches!(error, ClientError::Refused { code: ErrorCode::NotFound, message } if message.starts_with("there is nothing at"))
+}
+
+/// Whether the controller has refused a body because it does not know `field`.
+pub(crate) fn lacks_field(error: &ClientError, field: &str) -> bool {
+    let words = format!("unknown field `{field}`");
+    matches!(error, ClientError::Refused { code: ErrorCode::Invalid, message } if message.contains(&words))
+}
+
+/// [`Deployment::superseded`], of a controller that does not send that field.
+pub(crate) fn was_superseded(deployment: &Deployment) -> bool {
+    deployment.reason.as_ref().is_some_and(|reason| reason.starts_with("a newer deployment"))
+}
