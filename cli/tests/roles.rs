@@ -188,7 +188,7 @@ fn a_missing_certificate_is_reported_with_a_fix() {
             let kept = fs::read(&path).unwrap();
             fs::remove_file(&path).unwrap();
             let stderr = refused(role, &config);
-            assert!(stderr.contains(&format!("{} is not there", path.display())), "{role}: {stderr}");
+            assert!(stderr.contains(&format!("{} does not exist", path.display())), "{role}: {stderr}");
             assert!(stderr.contains(&format!("`pontoon {role} join ADDR --token TOKEN`")), "{role}: {stderr}");
             fs::write(&path, kept).unwrap();
         }

@@ -64,7 +64,7 @@ fn a_cluster_stores_backups_of_itself_that_restore_it() -> Result<()> {
         run(&cluster, &store, passphrase, &["restore", from, "--data-dir", to])
     };
     let (code, said) = restore("wrong", "s3://backups/home", "another passphrase")?;
-    ensure!(code == 1 && said.contains("the passphrase is not the one"), "{code}: {said}");
+    ensure!(code == 1 && said.contains("the passphrase is wrong"), "{code}: {said}");
     let (code, said) = restore("bucket", "s3://backups/home", passphrase)?;
     ensure!(code == 0 && said.contains("with 1 apps") && said.contains("2 bundles here"), "{code}: {said}");
 

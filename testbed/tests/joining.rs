@@ -309,7 +309,7 @@ fn comes_back(made: &mut Made) -> Result<()> {
     let (code, _, why) = join("agent", "attic", &["--name", "another"])?;
     ensure!(code == 2 && why.contains("leave out --name"), "{code} {why}");
     let (code, said, why) = join("agent", "attic", &[])?;
-    ensure!(code == 0 && why.contains("cert.pem is not there"), "{code} {said} {why}");
+    ensure!(code == 0 && why.contains("cert.pem does not exist"), "{code} {said} {why}");
     ensure!(std::fs::read(at.join("attic/config.toml"))? == config, "its configuration is as it was");
     let tokens = made.json(&["token", "list", "--join"])?;
     let left = |role: &str| {

@@ -139,12 +139,12 @@ fn restored(cluster: &mut Cluster) -> Result<()> {
     let mut wrong = cluster.command(&["restore", backup, "--data-dir", to])?;
     let wrong = wrong.env("PONTOON_PASSPHRASE", "another passphrase").output()?;
     let text = String::from_utf8_lossy(&wrong.stderr);
-    ensure!(wrong.status.code() == Some(1) && text.contains("the passphrase is not the one"), "{text}");
+    ensure!(wrong.status.code() == Some(1) && text.contains("the passphrase is wrong"), "{text}");
     let bytes = std::fs::read(backup)?;
     let cut = folder.path().join("cut.age");
     std::fs::write(&cut, &bytes[..bytes.len() / 2])?;
     let refused = cluster.with_passphrase(&["restore", cut.to_str().context("path")?, "--data-dir", to])?.failed(1)?;
-    ensure!(refused.contains("cut short or damaged") && !place.exists(), "{refused}");
+    ensure!(refused.contains("truncated or damaged") && !place.exists(), "{refused}");
 
     cluster.restore(backup, &place, 0)?;
     cluster.only(0);

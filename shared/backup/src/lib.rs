@@ -91,7 +91,7 @@ pub enum ReadError {
     #[error("cannot read the rest of the backup")]
     Read(#[source] io::Error),
     /// It is not a backup of Pontoon.
-    #[error("this is not a backup of Pontoon: {why}")]
+    #[error("this is not a Pontoon backup: {why}")]
     Foreign { why: String },
     /// It was made by a newer version of Pontoon.
     #[error(
@@ -100,11 +100,11 @@ pub enum ReadError {
     )]
     TooNew { format: u64, version: String },
     /// Bytes are missing or changed.
-    #[error("the backup is cut short or damaged: {why}; take an older one, nothing was changed")]
+    #[error("the backup is truncated or damaged: {why}; use an older one; nothing was changed")]
     Damaged { why: String },
     #[error("the state in the backup cannot be used: {0}; nothing was changed")]
     State(#[source] WireError),
-    #[error("the keys that values in this backup are sealed with are not in it: {0}; nothing was changed")]
+    #[error("this backup lacks the keys that its values are encrypted with: {0}; nothing was changed")]
     Keys(String),
     /// The reader could not store a bundle.
     #[error("cannot write {}", path.display())]

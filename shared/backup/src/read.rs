@@ -60,7 +60,7 @@ pub fn read(input: impl Read, keep: &mut Keep<'_>) -> Result<Contents, ReadError
         } else if name == LIST {
             listed = json(&input.read_entry(size)?)?;
         } else if let Some(digest) = name.strip_prefix(BUNDLES) {
-            let digest = digest.parse().map_err(|_| ReadError::damaged(format!("{name} is no bundle")))?;
+            let digest = digest.parse().map_err(|_| ReadError::damaged(format!("{name} is not a bundle")))?;
             input.read_bundle(BlobRef { digest, size: MemoryBytes(size) }, keep)?;
             bundles += 1;
         } else if name == END {
@@ -68,12 +68,12 @@ pub fn read(input: impl Read, keep: &mut Keep<'_>) -> Result<Contents, ReadError
             input.finish()?;
             let (found, said) = ((records.len() as u64, bundles, before), (end.records, end.bundles, end.sha256));
             if found != said {
-                return Err(ReadError::damaged("its end does not agree with what came before"));
+                return Err(ReadError::damaged("its trailer does not match its contents"));
             }
             check_keys(&records, &keys)?;
             return Ok(Contents { manifest, records, keys, listed, end });
         } else {
-            return Err(ReadError::damaged(format!("{name:?} does not belong there")));
+            return Err(ReadError::damaged(format!("{name:?} is an unexpected entry")));
         }
     }
 }
@@ -208,7 +208,7 @@ impl<R: Read> Input<R> {
         keep(blob, &mut body)?;
         let (left, found) = (body.left, Digest(body.hasher.finalize().into()));
         if left > 0 || found != blob.digest {
-            return Err(ReadError::damaged(format!("bundle {} is not what its name says", blob.digest.short())));
+            return Err(ReadError::damaged(format!("bundle {} does not match its checksum", blob.digest.short())));
         }
         self.skip_padding(blob.size.0)
     }

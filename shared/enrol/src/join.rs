@@ -33,7 +33,7 @@ pub struct Who<'a> {
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// The token is for another role.
-    #[error("this token lets in {of}s; `pontoon token create --role {wanted}` makes one for a {wanted}")]
+    #[error("this token is for {of}s; `pontoon token create --role {wanted}` creates one for a {wanted}")]
     Role {
         of: Role,
         /// The role of the machine.
@@ -41,23 +41,23 @@ pub enum JoinError {
     },
     /// The machine has a certificate already.
     #[error(
-        "{} holds a certificate of {peer} already; to let this machine join again, move that folder away", folder.display()
+        "{} already contains a certificate of {peer}; to let this machine join again, move that folder away", folder.display()
     )]
     There { folder: PathBuf, peer: String },
-    #[error("cannot make or keep this machine's key and certificate")]
+    #[error("cannot create or store this machine's key and certificate")]
     Pki(#[from] PkiError),
     #[error(transparent)]
     Channel(#[from] PinnedChannelError),
     /// The controller does not answer, or belongs to another cluster than the token.
     #[error(
-        "{address} does not answer as a controller of the token's cluster: {why}; is it the address and port that \
-         `pontoon controllers` shows as GRPC, and the token of this cluster?"
+        "{address} does not answer as a controller of the token's cluster: {why}; check that this is the address and \
+         port that `pontoon controllers` shows as GRPC, and that the token belongs to this cluster"
     )]
     Unreachable { address: SocketAddr, why: String },
     /// The cluster has another authority than the one in the token.
     #[error(
-        "the token names another certificate authority than that of the cluster at {address}: {}; `pontoon token create --role \
-         {role}`, asked of that cluster, makes one that it takes", another_authority(*changed)
+        "the token names a different certificate authority than the cluster at {address}: {}; run `pontoon token \
+         create --role {role}` on that cluster to get a valid token", another_authority(*changed)
     )]
     Authority {
         address: SocketAddr,
@@ -67,21 +67,21 @@ pub enum JoinError {
     },
     /// The controller's certificate is not valid at the time of this machine's clock.
     #[error(
-        "by this machine's clock, the certificate of the controller at {address} is not valid now: set the clock right, then \
-         try again; if it is right, check the log of that controller, or use another one"
+        "by this machine's clock, the certificate of the controller at {address} is not valid now: correct the clock \
+         and try again; if the clock is right, check the log of that controller, or use another one"
     )]
     Time { address: SocketAddr },
     /// There is another kind of server at this address.
     #[error(
-        "what answers at {address} does not speak TLS: give the address and port that `pontoon controllers` shows as GRPC"
+        "the server at {address} does not speak TLS: give the address and port that `pontoon controllers` shows as GRPC"
     )]
     NotTls { address: SocketAddr },
-    #[error("the cluster does not let this machine in: {why}")]
+    #[error("the cluster refused this machine: {why}")]
     Refused {
         /// Why, and what to do.
         why: String,
     },
-    #[error("the cluster cannot let anybody in now: {why}; try again when a majority of its controllers runs")]
+    #[error("the cluster cannot accept new machines now: {why}; try again when a majority of its controllers runs")]
     Unavailable { why: String },
 }
 
@@ -150,8 +150,10 @@ fn timeout_error(address: SocketAddr) -> JoinError {
 
 fn another_authority(changed: bool) -> &'static str {
     match changed {
-        true => "it was changed since the token was made (`pontoon ca rotate`), or the token is of another cluster",
-        false => "the token is of another cluster",
+        true => {
+            "it was changed since the token was created (`pontoon ca rotate`), or the token belongs to another cluster"
+        }
+        false => "the token belongs to another cluster",
     }
 }
 

@@ -62,7 +62,7 @@ enum RenewalError {
     Refused { why: String },
     #[error("{why}")]
     Unavailable { why: String },
-    #[error("the new certificate is {got}'s, not {own}'s")]
+    #[error("the new certificate is for {got}, not for {own}")]
     Another { got: Peer, own: Peer },
 }
 

@@ -27,7 +27,7 @@ impl Dockerfile {
         if parsed.instructions.iter().any(|(_, instruction)| instruction.starts_with("FROM ")) {
             return Ok(parsed);
         }
-        Err("line 1: there is no FROM instruction, which names the image to begin with".into())
+        Err("line 1: there is no FROM instruction, which names the base image".into())
     }
 
     /// A Dockerfile that only names the images that this one uses, so that building it pulls those that are missing.
@@ -150,7 +150,7 @@ fn refused(instruction: &str, option: &str) -> String {
             format!("{what} is not allowed: builds have their own network and no privileges; leave it out")
         }
         "--chmod" => unsupported(&what, "use a RUN instruction with chmod"),
-        _ => unsupported(&what, "do without it"),
+        _ => unsupported(&what, "remove it"),
     }
 }
 

@@ -72,6 +72,8 @@ fn check(table: Table, path: &str, caller: Option<&Caller>) -> Result<(), Status
     match caller.and_then(Caller::peer) {
         None => Err(Status::unauthenticated("no client certificate")),
         Some(peer) if peer.role == role => Ok(()),
-        Some(peer) => Err(Status::permission_denied(format!("{peer} may not call what is for the role {role}"))),
+        Some(peer) => {
+            Err(Status::permission_denied(format!("{peer} may not call methods that require the role {role}")))
+        }
     }
 }

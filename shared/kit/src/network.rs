@@ -13,7 +13,7 @@ use serde::Deserialize;
 pub struct Network(IpNet);
 
 #[derive(Debug, thiserror::Error)]
-#[error("{text:?} is no address or network; write one such as \"203.0.113.7\" or \"10.0.0.0/8\"")]
+#[error("{text:?} is not an IP address or network; write one such as \"203.0.113.7\" or \"10.0.0.0/8\"")]
 pub struct NotNetwork {
     text: String,
 }

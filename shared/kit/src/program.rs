@@ -20,7 +20,7 @@ pub enum ProgramError {
     Start(#[source] io::Error),
     #[error("took longer than {0:?}")]
     Late(Duration),
-    #[error("ended with {status}: {last_line}")]
+    #[error("failed with {status}: {last_line}")]
     Failed {
         status: ExitStatus,
         /// Of its error output.
@@ -93,7 +93,7 @@ mod tests {
         let limit = Duration::from_secs(60);
         assert_eq!(shell("yes noise | head -c 300000 >&2", limit).await, Ok(()));
         let failed = shell("yes noise | head -c 300000 >&2; echo 'no such zone' >&2; exit 3", limit).await;
-        assert_eq!(failed.unwrap_err(), "ended with exit status: 3: no such zone");
+        assert_eq!(failed.unwrap_err(), "failed with exit status: 3: no such zone");
         let missing = run(&mut Command::new("/no/such/program"), limit).await.unwrap_err().to_string();
         assert!(missing.starts_with("cannot be run: "), "{missing}");
     }

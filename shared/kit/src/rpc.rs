@@ -92,6 +92,6 @@ pub fn caller<T>(request: &Request<T>, role: Role) -> Result<Peer, Status> {
     if peer.role == role {
         Ok(peer.clone())
     } else {
-        Err(Status::permission_denied(format!("{peer} may not call what is for the role {role}")))
+        Err(Status::permission_denied(format!("{peer} may not call methods that require the role {role}")))
     }
 }

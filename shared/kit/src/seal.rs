@@ -46,7 +46,7 @@ impl SealKey {
                 Ok(bytes) => Ok(Self(bytes)),
                 Err(_) => Err(path_error("it holds no key; remove it, and this machine fetches its data again")),
             },
-            Private::Exposed => Err(path_error("others than its owner may read it: `chmod 600` it")),
+            Private::Exposed => Err(path_error("it is readable by other users: run `chmod 600` on it")),
             Private::Absent => {
                 let key = Self::generate();
                 file::replace(&path, &key.0, 0o600).map_err(|error| path_error(&error.to_string()))?;

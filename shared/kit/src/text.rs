@@ -9,7 +9,7 @@ pub fn decode(bytes: &[u8]) -> io::Result<String> {
         Unicode::Wide(units) => String::from_utf16(&units).map_err(|_| invalid("it is not valid UTF-16")),
         Unicode::Bytes(text) => std::str::from_utf8(text).map(str::to_owned).map_err(|error| {
             let line = 1 + text[..error.valid_up_to()].iter().filter(|byte| **byte == b'\n').count();
-            invalid(&format!("it is not text in UTF-8 from line {line} on; save it as UTF-8"))
+            invalid(&format!("it is not valid UTF-8 at line {line}; save it as UTF-8"))
         }),
     }
 }
@@ -58,10 +58,7 @@ mod tests {
             assert_eq!(decode(&bytes).unwrap(), text);
             assert_eq!(decode_lossy(&bytes), text);
         }
-        assert_eq!(
-            decode(b"a\n\xfc").unwrap_err().to_string(),
-            "it is not text in UTF-8 from line 2 on; save it as UTF-8"
-        );
+        assert_eq!(decode(b"a\n\xfc").unwrap_err().to_string(), "it is not valid UTF-8 at line 2; save it as UTF-8");
         assert_eq!(decode_lossy(b"a\n\xfc"), "a\n\u{fffd}");
     }
 }

@@ -109,7 +109,7 @@ pub struct InvalidFrame {
 
 impl fmt::Display for InvalidFrame {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "unknown message of a terminal session (kind {}, {} bytes)", self.kind, self.length)
+        write!(f, "unknown message in a terminal session (kind {}, {} bytes)", self.kind, self.length)
     }
 }
 

@@ -185,7 +185,7 @@ async fn bundles_are_included_on_request_and_their_digests_are_checked() {
     // A bundle that was damaged on the controller's disk is detected when the backup is read.
     std::fs::write(api.api.store.path(&blob.digest), vec![7; blob.size.0 as usize]).unwrap();
     let error = verify(&backup(&api, true).await[..]).unwrap_err();
-    assert!(error.to_string().contains("is not what its name says"), "{error}");
+    assert!(error.to_string().contains("does not match its checksum"), "{error}");
     // A bundle that no controller has is listed as missing.
     api.api.store.remove(&blob.digest).unwrap();
     let lacking = verify(&backup(&api, true).await[..]).unwrap();

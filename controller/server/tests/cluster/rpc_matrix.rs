@@ -100,7 +100,7 @@ async fn call(channel: &mut Channel, path: &str) -> CallResult {
     let Some(status) = Status::from_header_map(answer.headers()) else { return CallResult::Accepted };
     match status.code() {
         // Only this message is about the role; services refuse callers for other reasons, too.
-        Code::PermissionDenied if status.message().contains("what is for the role") => CallResult::Forbidden,
+        Code::PermissionDenied if status.message().contains("methods that require the role") => CallResult::Forbidden,
         Code::Unauthenticated => CallResult::Unknown,
         _ => CallResult::Accepted,
     }

@@ -93,7 +93,7 @@ async fn a_machine_joins_with_a_token_at_any_controller_and_nobody_without() {
     let why = refused(try_join(&cluster, 0, &text, "h2", &folder.path().join("h2")).await);
     assert!(why.contains("as many machines as it was made for"), "{why}");
     let again = refused(try_join(&cluster, 0, &text, "h1", &folder.path().join("h1")).await);
-    assert!(again.contains("certificate of agent h1 already"), "{again}");
+    assert!(again.contains("already contains a certificate of agent h1"), "{again}");
     let text = token(&cluster, 0, json!({"role": "agent", "uses": 9})).await;
     let imposter = refused(try_join(&cluster, 2, &text, "h1", &folder.path().join("imposter")).await);
     assert!(imposter.contains("already, with another key"), "{imposter}");
@@ -101,7 +101,7 @@ async fn a_machine_joins_with_a_token_at_any_controller_and_nobody_without() {
     assert!(bad_name.contains("No_Name"), "{bad_name}");
     let who = Who { role: Role::Balancer, name: "lb", site: None };
     let role = refused(join(cluster.grpc(0), &text.parse().unwrap(), &who, &folder.path().join("lb")).await);
-    assert!(role.contains("this token lets in agents"), "{role}");
+    assert!(role.contains("this token is for agents"), "{role}");
     let guessed = format!("{}{}", &text[..text.len() - 4], if text.ends_with("0000") { "1111" } else { "0000" });
     let guess = refused(try_join(&cluster, 0, &guessed, "h3", &folder.path().join("h3")).await);
     assert!(guess.contains("this token is not known"), "{guess}");
@@ -109,7 +109,7 @@ async fn a_machine_joins_with_a_token_at_any_controller_and_nobody_without() {
     let mut foreign: pontoon_kit::pki::JoinText = text.parse().unwrap();
     foreign.authority.0[0] ^= 1;
     let foreign = refused(try_join(&cluster, 0, &foreign.to_string(), "h4", &folder.path().join("h4")).await);
-    assert!(foreign.contains("the token is of another cluster"), "{foreign}");
+    assert!(foreign.contains("the token belongs to another cluster"), "{foreign}");
     let audit = cluster.send(2, call::show_audit(&AuditQuery { limit: Some(1000), ..AuditQuery::default() })).await;
     let joins = |record: &&Value| record["action"] == "JoinCluster";
     let noted = |record: &Value| {
@@ -409,7 +409,7 @@ async fn the_authority_is_rotated_without_interruption() {
     let stale = try_join(&cluster, 1, &text, "h8", &folder.path().join("h8")).await.expect_err("it names another");
     let stale = stale.to_string();
     assert!(
-        stale.contains("changed since the token was made") && stale.contains("token create --role agent"),
+        stale.contains("changed since the token was created") && stale.contains("token create --role agent"),
         "{stale}"
     );
     let fresh = token(&cluster, 0, json!({"role": "agent"})).await;

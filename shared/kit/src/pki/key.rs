@@ -59,7 +59,7 @@ macro_rules! as_hex {
             type Err = String;
 
             fn from_str(text: &str) -> Result<Self, String> {
-                let wrong = || format!("{text:?} is no sha256 in 64 hexadecimal digits");
+                let wrong = || format!("{text:?} is not a SHA-256 hash of 64 hexadecimal digits");
                 if text.len() != 64 || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
                     return Err(wrong());
                 }

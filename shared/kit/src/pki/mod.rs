@@ -72,7 +72,7 @@ impl FromStr for Role {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let found = Self::ALL.into_iter().find(|role| role.label() == text);
-        found.ok_or_else(|| format!("{text:?} is no role; there are controller, agent and balancer"))
+        found.ok_or_else(|| format!("{text:?} is not a role; use controller, agent or balancer"))
     }
 }
 
@@ -92,7 +92,7 @@ impl fmt::Display for Peer {
 
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
-    #[error("cannot make a certificate for {subject}")]
+    #[error("cannot create a certificate for {subject}")]
     Issue { subject: String, source: rcgen::Error },
     /// A certificate signing request is damaged, or not signed with its own key.
     #[error("this is not a valid certificate signing request")]
@@ -100,14 +100,14 @@ pub enum PkiError {
     #[error("cannot use the key or certificate file {}", path.display())]
     File { path: PathBuf, source: io::Error },
     /// A required file does not exist.
-    #[error("the {what} file {} is not there", path.display())]
+    #[error("the {what} file {} does not exist", path.display())]
     Lost { what: &'static str, path: PathBuf },
     /// Others can read a key, so it no longer proves who uses it.
     #[error(
-        "the key file {} can be read by others than its owner, and is not used: `chmod 600 {}`", path.display(), path.display()
+        "the key file {} is readable by other users, so it is not used: run `chmod 600 {}`", path.display(), path.display()
     )]
     Exposed { path: PathBuf },
-    #[error("the key file {} holds no key that can be used: put the right one back, or remove it, so that another is made", path.display())]
+    #[error("the key file {} contains no usable key: restore the right file, or remove it to generate a new key", path.display())]
     Key {
         path: PathBuf,
         /// The error of the parser.

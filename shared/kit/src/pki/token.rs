@@ -66,7 +66,7 @@ impl FromStr for JoinText {
     fn from_str(text: &str) -> Result<Self, String> {
         // Do not repeat the text: it may be a real token with one wrong letter.
         let wrong = || {
-            "this is no token to join with; `pontoon token create --role ROLE` makes one, which begins with pontoon_join_"
+            "this is not a join token; `pontoon token create --role ROLE` creates one, which begins with pontoon_join_"
                 .to_owned()
         };
         let rest = text.trim().strip_prefix(PREFIX).and_then(|rest| rest.strip_prefix('_')).ok_or_else(wrong)?;

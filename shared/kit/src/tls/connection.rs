@@ -109,7 +109,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Secured<S> {
         if let Some(registration) = &mut self.registration
             && registration.cut.as_mut().poll(cx).is_ready()
         {
-            let why = "the certificate of the other side was revoked";
+            let why = "the peer's certificate was revoked";
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, why)));
         }
         let read = Pin::new(&mut self.stream).poll_read(cx, buf);

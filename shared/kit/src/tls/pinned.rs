@@ -15,7 +15,7 @@ use crate::pki::{Fingerprint, Role};
 use crate::rpc;
 
 #[derive(Debug, thiserror::Error)]
-#[error("cannot make a TLS connection that trusts one fingerprint")]
+#[error("cannot set up TLS with a pinned fingerprint")]
 pub struct PinnedChannelError(#[source] Box<dyn std::error::Error + Send + Sync>);
 
 /// A channel to the controller at `address`, without a client certificate. The controller must send the authority with
