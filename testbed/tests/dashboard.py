@@ -122,7 +122,7 @@ def type_markup(visitor: Visitor, base: str, name: str) -> None:
     page.goto(f"{base}/apps/{name}/domains")
     visitor.fill("Domain", MARKUP)
     visitor.press("button", "Add")
-    assert "is no domain" in visitor.text(), visitor.text()
+    assert "is not a valid domain" in visitor.text(), visitor.text()
     page.goto(f"{base}/apps/{name}/domains")
     visitor.fill("Domain", f"www.{name}.example.org")
     visitor.press("button", "Add")

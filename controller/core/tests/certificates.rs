@@ -81,7 +81,7 @@ fn a_certificate_is_ordered_for_every_host_name_without_one_once_a_directory_is_
 
     refused(world.apply(order("a.example", Timestamp(0))), RejectedKind::Conflict, "is turned off");
     let bad = AcmeSettings { email: "nobody".into(), ..settings() };
-    refused(world.apply(set(bad)), RejectedKind::Invalid, "is no e-mail address");
+    refused(world.apply(set(bad)), RejectedKind::Invalid, "is not an e-mail address");
     world.apply(set(AcmeSettings { except: ["kept.out.example".into()].into(), ..settings() })).unwrap();
     assert_eq!(due(&world), ["a.example"], "once, whatever its paths");
     assert_eq!(ordering(&world, "*.b.example"), Ordering::Wildcard);

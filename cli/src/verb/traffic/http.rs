@@ -280,9 +280,9 @@ mod tests {
     #[test]
     fn a_value_out_of_range_is_reported_as_it_was_typed() {
         for (typed, says) in [
-            ("hold=61s", "hold=61s: hold is 61000; it may be from 0 to 60000 milliseconds"),
-            ("head=10", "head=10: head is 10; it may be from 1024 to 32768 bytes"),
-            ("retry_statuses=404", "retry_statuses is 404; it may be from 500 to 599"),
+            ("hold=61s", "hold=61s: hold is 61000; it must be from 0 to 60000 milliseconds"),
+            ("head=10", "head=10: head is 10; it must be from 1024 to 32768 bytes"),
+            ("retry_statuses=404", "retry_statuses is 404; it must be from 500 to 599"),
             ("rate=5000000000", "rate is out of range"),
         ] {
             let error = parse(typed).unwrap_err().to_string();

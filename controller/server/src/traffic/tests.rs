@@ -152,10 +152,10 @@ async fn acme_is_configured_and_no_response_contains_a_key() {
 
     for (body, part) in [
         (json!({"email": "you@a.example"}), "terms of service are accepted"),
-        (json!({"email": "you", "agree_tos": true}), "no e-mail address"),
+        (json!({"email": "you", "agree_tos": true}), "not an e-mail address"),
         (
             json!({"email": "you@a.example", "agree_tos": true, "directory": "http://a/dir"}),
-            "no URL of an ACME directory",
+            "not an ACME directory URL",
         ),
         (json!({"email": "you@a.example", "agree_tos": true, "eab_kid": "k"}), "belong together"),
         (json!({"email": "you@a.example", "agree_tos": true, "eab_kid": "k", "eab_hmac": "?"}), "is not base64url"),

@@ -35,7 +35,7 @@ impl FromStr for SealingKeyId {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is no id of a key in {ID} hexadecimal digits");
+        let wrong = || format!("{text:?} is not a key id of {ID} hexadecimal digits");
         if text.len() != ID || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
             return Err(wrong());
         }

@@ -49,7 +49,7 @@ impl FromStr for MachineRole {
     fn from_str(text: &str) -> Result<Self, String> {
         let all = [Self::Controller, Self::Agent, Self::Balancer];
         let found = all.into_iter().find(|role| role.label() == text);
-        found.ok_or_else(|| format!("{text:?} is no role; there are controller, agent and balancer"))
+        found.ok_or_else(|| format!("{text:?} is not a role; use controller, agent or balancer"))
     }
 }
 

@@ -91,7 +91,7 @@ pub enum InvalidLabel {
         name: String,
     },
     /// Both set and unset.
-    #[error("label {name} is both set and removed; decide for one")]
+    #[error("label {name} is both set and removed; choose one")]
     Both { name: String },
 }
 

@@ -33,7 +33,7 @@ impl VolumeSettings {
     pub fn check(&self, name: &str) -> Result<(), String> {
         let is_letter = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-';
         if name.is_empty() || name.len() > 40 || !name.bytes().all(is_letter) {
-            return Err(format!("{name:?} is no name of a volume; use up to 40 lowercase letters, digits and -"));
+            return Err(format!("{name:?} is not a valid volume name; use up to 40 lowercase letters, digits and -"));
         }
         let path = self.path.as_str();
         let is_plain = path.len() > 1
@@ -44,12 +44,12 @@ impl VolumeSettings {
             && path.chars().all(|c| !c.is_control());
         if !is_plain {
             return Err(format!(
-                "{name} has the path {path:?}; write a full path without a slash at its end, such as \"/data\""
+                "{name} has the path {path:?}; write an absolute path without a trailing slash, such as \"/data\""
             ));
         }
         if Self::RESERVED.contains(&path) {
             return Err(format!(
-                "{name} has the path {path}, which servos need themselves; use a folder below it, or \"/data\""
+                "{name} has the path {path}, which is reserved in servos; use a folder below it, or \"/data\""
             ));
         }
         if let Some(Err(why)) = self.size.as_ref().map(|size| size.parse::<MemoryBytes>()) {

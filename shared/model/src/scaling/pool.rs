@@ -44,7 +44,7 @@ impl MachineTemplate {
         let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
         if self.region.is_empty() || !self.region.chars().all(is_plain) {
             return Err(format!(
-                "{:?} is no region; write it as the provider does, such as eu-central-1 or fsn1",
+                "{:?} is not a valid region; write it as the provider does, such as eu-central-1 or fsn1",
                 self.region
             ));
         }
@@ -57,7 +57,7 @@ impl MachineTemplate {
             return Err(format!("this provider has no option {name:?}; it has: {}", known.join(", ")));
         }
         match self.endpoint.as_ref().filter(|url| !url.starts_with("https://") && !url.starts_with("http://")) {
-            Some(url) => Err(format!("the endpoint {url:?} is no URL; begin it with https://")),
+            Some(url) => Err(format!("the endpoint {url:?} is not a URL; begin it with https://")),
             None => Ok(()),
         }
     }

@@ -112,11 +112,11 @@ impl AcmeSettings {
         let authority = self.authority.as_ref().map(String::len);
         let mut lengths = [self.directory.len(), self.email.len()].into_iter().chain(authority).chain(external);
         if let Some(long) = lengths.find(|len| *len > Self::MAX_TEXT) {
-            return Err(format!("a text of {long} bytes is too long; at most {} are taken", Self::MAX_TEXT));
+            return Err(format!("a text of {long} bytes is too long; at most {} are allowed", Self::MAX_TEXT));
         }
         if !self.directory.strip_prefix("https://").is_some_and(|rest| rest.contains('/')) {
             return Err(format!(
-                "{:?} is no URL of an ACME directory; give one like {}",
+                "{:?} is not an ACME directory URL; give one like {}",
                 self.directory,
                 Self::LETS_ENCRYPT
             ));
@@ -126,7 +126,8 @@ impl AcmeSettings {
             || !self.email.bytes().all(|byte| byte.is_ascii_graphic())
         {
             return Err(format!(
-                "{:?} is no e-mail address; the authority writes to it, e.g. you@example.org",
+                "{:?} is not an e-mail address; the certificate authority sends notices to it, so give one like \
+                 you@example.org",
                 self.email
             ));
         }
@@ -136,7 +137,7 @@ impl AcmeSettings {
             return Err("the external account needs both its key id and its HMAC key".to_owned());
         }
         if self.except.len() > Self::MAX_EXCEPT {
-            return Err(format!("{} names are excepted; at most {} may be", self.except.len(), Self::MAX_EXCEPT));
+            return Err(format!("{} names are excluded; the limit is {}", self.except.len(), Self::MAX_EXCEPT));
         }
         Ok(())
     }
@@ -162,15 +163,15 @@ mod tests {
         let external = |kid: &str, hmac: &str| Some(ExternalAccount { kid: kid.into(), hmac: Secret(hmac.into()) });
         let except = (0..=AcmeSettings::MAX_EXCEPT).map(|n| format!("{n}.example")).collect();
         for (bad, part) in [
-            (AcmeSettings { directory: "http://a.b/dir".into(), ..settings() }, "is no URL of an ACME directory"),
-            (AcmeSettings { directory: "https://a.b".into(), ..settings() }, "is no URL of an ACME directory"),
-            (AcmeSettings { email: "you".into(), ..settings() }, "is no e-mail address"),
-            (AcmeSettings { email: "y u@a.b".into(), ..settings() }, "is no e-mail address"),
-            (AcmeSettings { email: "@a.b".into(), ..settings() }, "is no e-mail address"),
+            (AcmeSettings { directory: "http://a.b/dir".into(), ..settings() }, "is not an ACME directory URL"),
+            (AcmeSettings { directory: "https://a.b".into(), ..settings() }, "is not an ACME directory URL"),
+            (AcmeSettings { email: "you".into(), ..settings() }, "is not an e-mail address"),
+            (AcmeSettings { email: "y u@a.b".into(), ..settings() }, "is not an e-mail address"),
+            (AcmeSettings { email: "@a.b".into(), ..settings() }, "is not an e-mail address"),
             (AcmeSettings { external: external("", "x"), ..settings() }, "needs both"),
             (AcmeSettings { external: external("x", ""), ..settings() }, "needs both"),
             (AcmeSettings { authority: Some("x".repeat(40_000)), ..settings() }, "40000 bytes is too long"),
-            (AcmeSettings { except, ..settings() }, "1001 names are excepted"),
+            (AcmeSettings { except, ..settings() }, "1001 names are excluded"),
         ] {
             let said = bad.check().unwrap_err();
             assert!(said.contains(part), "{part}: {said}");

@@ -20,15 +20,15 @@ pub struct Domain {
 
 /// A text that is not a valid [`Domain`]. The error is a sentence for the user.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{given:?} is no domain: {rule}")]
+#[error("{given:?} is not a valid domain: {rule}")]
 pub struct InvalidDomain {
     given: String,
     rule: &'static str,
 }
 
 const LABELS: &str = "a host name has labels of letters, digits and -, with dots between, e.g. shop.example.org";
-const NO_ADDRESS: &str =
-    "an address leads to a balancer and not to an app; give a host name that leads there, e.g. shop.example.org";
+const NO_ADDRESS: &str = "an IP address identifies a balancer, not an app; give a host name that points to a balancer, e.g. \
+     shop.example.org";
 
 impl Domain {
     /// In bytes (RFC 1035).
@@ -56,13 +56,17 @@ impl Domain {
             return invalid(NO_ADDRESS);
         }
         if last.bytes().all(|c| c.is_ascii_digit()) {
-            return invalid("its last label is a number, which is read as an address; give one like shop.example.org");
+            return invalid(
+                "its last label is a number, which is read as an IP address; give one like shop.example.org",
+            );
         }
         if name.contains('_') {
             return invalid(LABELS);
         }
         if !name.contains('.') {
-            return invalid("it is one label, which no DNS leads to the balancers; give one like shop.example.org");
+            return invalid(
+                "it has only one label, which DNS cannot resolve to the balancers; give one like shop.example.org",
+            );
         }
         Ok(())
     }
@@ -94,7 +98,7 @@ impl FromStr for Domain {
             return Err(invalid("a `*` may only be the whole first label, e.g. *.example.org"));
         }
         if !name.is_ascii() {
-            return Err(invalid("write the host name in its ASCII form (xn--...), as the DNS has it"));
+            return Err(invalid("write the host name in its Punycode form (xn--...), as in DNS"));
         }
         let is_label = |label: &str| {
             let fits = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-' || c == b'_';
@@ -108,7 +112,7 @@ impl FromStr for Domain {
             return Err(invalid(LABELS));
         }
         if host.starts_with("*.") && !name.contains('.') {
-            return Err(invalid("a wildcard needs two labels behind the `*`, e.g. *.example.org"));
+            return Err(invalid("a wildcard needs two labels after the `*`, e.g. *.example.org"));
         }
         let path = path.trim_end_matches('/');
         let path = if path.is_empty() { "/" } else { path };
@@ -161,8 +165,8 @@ mod tests {
     #[test]
     fn unreachable_domains_can_be_parsed_but_not_added() {
         for (given, says) in [
-            ("1.2.3.4", "an address leads"),
-            ("1.2.3.4/shop", "an address leads"),
+            ("1.2.3.4", "an IP address identifies"),
+            ("1.2.3.4/shop", "an IP address identifies"),
             ("*.1.2", "a number"),
             ("shop.7", "a number"),
             ("bad_name.org", "letters, digits and -"),
@@ -183,11 +187,11 @@ mod tests {
         for (given, says) in [
             ("https://a.b", "without http://"),
             ("a.b:80", "without a port"),
-            ("[::1]", "an address leads"),
-            ("2001:db8::1", "an address leads"),
+            ("[::1]", "an IP address identifies"),
+            ("2001:db8::1", "an IP address identifies"),
             ("a.*.b", "whole first label"),
             ("*.b", "two labels"),
-            ("bücher.example", "ASCII form"),
+            ("bücher.example", "Punycode form"),
             ("", "has labels"),
             ("a..b", "has labels"),
             ("-a.b", "has labels"),

@@ -43,11 +43,11 @@ impl PortSettings {
         let Self { idle_ms, connections, .. } = self;
         if *idle_ms != 0 && !Self::IDLE_MS.contains(idle_ms) {
             let (least, most) = (Self::IDLE_MS.start(), Self::IDLE_MS.end());
-            return Err(format!("idle_ms is {idle_ms}; it may be 0, or from {least} to {most}"));
+            return Err(format!("idle_ms is {idle_ms}; it must be 0, or from {least} to {most}"));
         }
         if !Self::CONNECTIONS.contains(connections) {
             let (least, most) = (Self::CONNECTIONS.start(), Self::CONNECTIONS.end());
-            return Err(format!("connections is {connections}; it may be from {least} to {most}"));
+            return Err(format!("connections is {connections}; it must be from {least} to {most}"));
         }
         Ok(())
     }
@@ -90,7 +90,7 @@ impl FromStr for ProxyHeader {
         [Self::Off, Self::V1, Self::V2]
             .into_iter()
             .find(|header| header.to_string() == text)
-            .ok_or_else(|| format!("{text:?} is no version of the PROXY protocol; write v1, v2 or off"))
+            .ok_or_else(|| format!("{text:?} is not a PROXY protocol version; write v1, v2 or off"))
     }
 }
 
@@ -103,8 +103,8 @@ mod tests {
         let good = PortSettings::default();
         good.check().unwrap();
         for (bad, says) in [
-            (PortSettings { idle_ms: 1, ..good }, "idle_ms is 1; it may be 0, or from 1000 to 86400000"),
-            (PortSettings { connections: 0, ..good }, "connections is 0; it may be from 1 to 100000"),
+            (PortSettings { idle_ms: 1, ..good }, "idle_ms is 1; it must be 0, or from 1000 to 86400000"),
+            (PortSettings { connections: 0, ..good }, "connections is 0; it must be from 1 to 100000"),
         ] {
             assert_eq!(bad.check().unwrap_err(), says);
         }

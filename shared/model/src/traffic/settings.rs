@@ -84,7 +84,7 @@ impl Traffic {
         }
         for (name, page) in [("maintenance_page", &self.maintenance_page), ("error_page", &self.error_page)] {
             if page.len() > Self::MOST_PAGE_BYTES {
-                return Err(format!("{name} has {} bytes; the most is {}", page.len(), Self::MOST_PAGE_BYTES));
+                return Err(format!("{name} has {} bytes; the limit is {}", page.len(), Self::MOST_PAGE_BYTES));
             }
         }
         Ok(())
@@ -105,7 +105,7 @@ fn in_range<T: PartialOrd + std::fmt::Display>(name: &str, value: T, range: &Ran
     if range.contains(&value) {
         return Ok(());
     }
-    Err(format!("{name} is {value}; it may be from {} to {}", range.start(), range.end()))
+    Err(format!("{name} is {value}; it must be from {} to {}", range.start(), range.end()))
 }
 
 impl Default for Traffic {
@@ -141,7 +141,7 @@ mod tests {
         let good = Traffic::default();
         good.check().unwrap();
         for (bad, says) in [
-            (Traffic { hold_ms: 60_001, ..good.clone() }, "hold_ms is 60001; it may be from 0 to 60000"),
+            (Traffic { hold_ms: 60_001, ..good.clone() }, "hold_ms is 60001; it must be from 0 to 60000"),
             (Traffic { head_bytes: 10, ..good.clone() }, "head_bytes is 10"),
             (Traffic { first_byte_ms: 0, ..good.clone() }, "first_byte_ms is 0"),
             (Traffic { idle_ms: 1, ..good.clone() }, "idle_ms is 1"),
