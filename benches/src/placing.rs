@@ -47,7 +47,7 @@ pub(crate) fn through_controllers() -> Result<()> {
             }
             anyhow::Ok(())
         })?;
-        until("all servos to have a place", Duration::from_secs(60), || {
+        until("all servos to be placed", Duration::from_secs(60), || {
             let placed = cluster.get(leader, "/v1/status")?["servos"].as_u64();
             ensure!(placed == Some((APPS * SERVOS) as u64), "{placed:?} have");
             Ok(())

@@ -72,7 +72,7 @@ fn a_canary_gets_its_share_and_goes_live_and_a_preview_is_reached_by_its_own_nam
     let (status, body) = cluster.get(0, "colors--v2.localhost", "/")?;
     ensure!((status, body.as_str()) == (200, "v2 blue"), "{status} {body}");
     let second = cluster.run(&["deploy", &source(folder.path(), "green")?, "--canary", "5%"])?.failed(1)?;
-    ensure!(second.contains("v2 of colors has a share"), "{second}");
+    ensure!(second.contains("v2 of colors is already a canary"), "{second}");
     cluster.run(&["canary", "set", "99%", "--app", "colors"])?.ok()?;
     until("the larger share", PATIENCE, || {
         let counts = tally(&cluster, 50)?;
@@ -98,7 +98,7 @@ fn a_canary_gets_its_share_and_goes_live_and_a_preview_is_reached_by_its_own_nam
     let listed = cluster.run(&["preview", "list", "--app", "colors"])?.ok()?;
     ensure!(listed.contains("v3") && listed.contains("serving"), "{listed}");
     let taken = cluster.run(&["app", "create", "colors--v3"])?.failed(1)?;
-    ensure!(taken.contains("where v3 of app colors is reached"), "{taken}");
+    ensure!(taken.contains("the preview host name of v3 of app colors"), "{taken}");
     cluster.run(&["promote", "--app", "colors"])?.ok()?;
     cluster.until_serves(HOST, "v3 green")?;
 

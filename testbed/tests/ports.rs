@@ -88,7 +88,7 @@ fn a_process_that_does_not_speak_http_keeps_its_port_and_loses_no_connection() -
     let taken = cluster
         .run(&["app", "create", "other"])
         .and_then(|_| cluster.run(&["port", "add", "other", "--port", &address.port().to_string()])?.failed(1))?;
-    ensure!(taken.contains("leads to tcp of lines"), "{taken}");
+    ensure!(taken.contains("already forwards to tcp of lines"), "{taken}");
 
     let over = Arc::new(AtomicBool::new(false));
     let clients: Vec<_> = (0..4)

@@ -156,8 +156,8 @@ impl Rejected {
     /// There is no room to remember another client's idempotency key.
     pub(crate) fn no_room() -> Self {
         let message = format!(
-            "the controllers remember at most {CLIENT_KEPT} changes with an Idempotency-Key, and as many were made in the last \
-             {} minutes; send it later, or without the key",
+            "the controllers remember at most {CLIENT_KEPT} changes with an Idempotency-Key, and that limit was \
+             reached in the last {} minutes; send it later, or without the key",
             CLIENT_KEPT_FOR.as_secs() / 60
         );
         Self { kind: RejectedKind::Busy, message }

@@ -196,7 +196,7 @@ fn an_account_belongs_to_one_directory_and_new_settings_retry_all_host_names() {
     world.apply(note).unwrap();
     let other = Some(AcmeAccount { url: "https://a.b/2".into(), credentials: Secret("{}".into()) });
     let second = NoteAcmeAccount { of: of(&world), account: other, trouble: None };
-    refused(world.apply(second), RejectedKind::Conflict, "there is an account already");
+    refused(world.apply(second), RejectedKind::Conflict, "an ACME account already exists");
     // An update of the same account: its contact address.
     let told = AcmeAccount { url: "https://a.b/1".into(), credentials: Secret(r#"{"contact":"me"}"#.into()) };
     let again = NoteAcmeAccount { of: of(&world), account: Some(told.clone()), trouble: None };

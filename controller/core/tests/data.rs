@@ -178,7 +178,7 @@ fn a_former_leader_cannot_finish_a_task() {
     refused(
         world.apply(AdvanceVolumeTask { app: name("db"), attempt: former, step: copied() }),
         RejectedKind::Conflict,
-        "started over",
+        "was restarted",
     );
 }
 

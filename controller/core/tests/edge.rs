@@ -31,8 +31,8 @@ fn a_domain_belongs_to_one_app_and_is_never_the_default_host_name_of_another() {
     world.apply(add("shop", "a.example")).unwrap();
     assert_eq!(world.state.edge().version(), version, "nothing has changed");
     refused(world.apply(add("blog", "a.example")), RejectedKind::Conflict, "belongs to app shop");
-    refused(world.apply(add("blog", "shop.localhost")), RejectedKind::Conflict, "where app shop is reached");
-    refused(world.apply(add("blog", "shop.localhost/x")), RejectedKind::Conflict, "where app shop is reached");
+    refused(world.apply(add("blog", "shop.localhost")), RejectedKind::Conflict, "a host name of app shop");
+    refused(world.apply(add("blog", "shop.localhost/x")), RejectedKind::Conflict, "a host name of app shop");
     refused(world.apply(add("nope", "b.example")), RejectedKind::NotFound, "nope");
     world.apply(add("blog", "a.example/blog")).unwrap();
     world.apply(add("blog", "news.localhost/x")).unwrap();

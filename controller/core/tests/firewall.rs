@@ -48,7 +48,7 @@ fn known_addresses_are_kept_until_a_balancer_reports_a_complete_list() {
     assert_eq!(world.state.balancer_sources(), Some(addresses(&["10.0.0.2"])));
     let many = (0..=SourcesRow::MOST as u32).map(|n| IpAddr::from(n.to_be_bytes())).collect();
     let too_many = SetSources { addresses: many, ..report("lb", &[], true) };
-    refused(world.apply(too_many), RejectedKind::Invalid, "1001 addresses are more than");
+    refused(world.apply(too_many), RejectedKind::Invalid, "1001 addresses are too many");
 }
 
 #[test]

@@ -35,8 +35,8 @@ fn a_process_type_keeps_its_port_when_its_settings_change() {
     world.apply(AddPort { settings, ..add(None) }).unwrap();
     let row = world.state.edge().port_of(&app, &ProcessName::tcp()).unwrap().clone();
     assert_eq!((row.port, row.settings.idle_ms), (10_000, 5_000));
-    refused(world.apply(add(Some(10_001))), RejectedKind::Conflict, "reached at port 10000 already");
-    refused(world.apply(add(Some(0))), RejectedKind::Conflict, "reached at port 10000 already");
+    refused(world.apply(add(Some(10_001))), RejectedKind::Conflict, "already exposed on port 10000");
+    refused(world.apply(add(Some(0))), RejectedKind::Conflict, "already exposed on port 10000");
     let wrong = AddPort { settings: PortSettings { connections: 0, ..settings }, ..add(None) };
     refused(world.apply(wrong), RejectedKind::Invalid, "connections is 0");
     let entry = view::edge_table(&world.state).entries[0].clone();

@@ -90,7 +90,7 @@ fn a_token_admits_only_its_number_of_machines_of_its_role_and_site_until_it_expi
     let (a, b, c) = (admit(&world, "a", 1), admit(&world, "b", 2), admit(&world, "c", 3));
     refused(world.apply(a.clone()), RejectedKind::Invalid, "for the site east only");
     let as_balancer = in_east(AdmitMachine { role: MachineRole::Balancer, ..a.clone() });
-    refused(world.apply(as_balancer), RejectedKind::Invalid, "lets in an agent, not a balancer");
+    refused(world.apply(as_balancer), RejectedKind::Invalid, "is for an agent, not for a balancer");
     let unknown = in_east(AdmitMachine { token: Digest([9; 32]), ..a.clone() });
     refused(world.apply(unknown), RejectedKind::NotFound, "not known");
 
@@ -101,7 +101,7 @@ fn a_token_admits_only_its_number_of_machines_of_its_role_and_site_until_it_expi
     let imposter = in_east(AdmitMachine { key: Digest([7; 32]), ..a });
     refused(world.apply(imposter), RejectedKind::Conflict, "there is an agent a already, with another key");
     world.apply(in_east(b)).unwrap();
-    refused(world.apply(in_east(c.clone())), RejectedKind::Conflict, "as many machines as it was made for");
+    refused(world.apply(in_east(c.clone())), RejectedKind::Conflict, "this token is used up");
 
     world.apply(CreateJoinToken { secret: Digest([11; 32]), ..token(MachineRole::Agent, 9) }).unwrap();
     assert!(world.state.trust().token(&TOKEN).is_none(), "one that is over goes when another is made");
@@ -326,12 +326,12 @@ fn an_authority_can_be_retired_once_all_machines_have_a_certificate_of_the_next(
     refused(
         world.apply(RetireAuthority { fingerprint: FIRST, force: true }),
         RejectedKind::Conflict,
-        "this is the authority that signs",
+        "this is the current certificate authority",
     );
     let other = RotateAuthority { follows: NEXT, ..rotate() };
     refused(world.apply(other), RejectedKind::Conflict, "the certificate authority has changed");
     world.apply(rotate()).unwrap();
-    refused(world.apply(rotate()), RejectedKind::Conflict, "being changed already");
+    refused(world.apply(rotate()), RejectedKind::Conflict, "already being rotated");
     let trust = world.state.trust();
     assert_eq!(trust.authorities().len(), 2, "both are trusted meanwhile");
     assert_eq!(trust.signing().unwrap().fingerprint, NEXT);

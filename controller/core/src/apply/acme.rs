@@ -50,7 +50,7 @@ impl State {
         // An update of the same account is allowed.
         let is_another = |known: &AcmeAccount| command.account.as_ref().is_some_and(|made| made.url != known.url);
         if row.account.as_ref().is_some_and(is_another) {
-            return Err(Rejected::conflict("there is an account already"));
+            return Err(Rejected::conflict("an ACME account already exists"));
         }
         if let Some(account) = command.account.as_ref().filter(|account| row.account.as_ref() != Some(account)) {
             self.check_secret(&account.credentials)?;

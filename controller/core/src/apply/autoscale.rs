@@ -44,7 +44,7 @@ impl State {
         let Some(row) = self.autoscale.get(app) else {
             self.app_or_reject(app)?;
             return Err(Rejected::conflict(format!(
-                "{app} has no rules for its number of servos; `pontoon autoscale set` makes some"
+                "{app} has no autoscaling rules; add them with `pontoon autoscale set`"
             )));
         };
         let mut row = AutoscaleRow::clone(row);
@@ -65,7 +65,7 @@ impl State {
         let ScaleByRules { app: name, process, to, why } = command;
         let app = self.app_or_reject(name)?;
         if !self.autoscale.get(name).is_some_and(|row| row.rules.contains_key(process)) {
-            return Err(Rejected::conflict(format!("{process} of {name} has no rules any more")));
+            return Err(Rejected::conflict(format!("{process} of {name} has no autoscaling rules any more")));
         }
         let count = app.scale_of(process).count;
         let from = count.total();

@@ -38,5 +38,5 @@ impl State {
 }
 
 fn no_target() -> Rejected {
-    Rejected::not_found("the cluster stores no backups yet; `pontoon backups set` says where")
+    Rejected::not_found("scheduled backups are off; turn them on with `pontoon backups set`")
 }

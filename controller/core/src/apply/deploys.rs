@@ -66,7 +66,7 @@ impl State {
             Rejected::not_found(format!("{app} has no build {id}; `pontoon builds` shows the builds"))
         })?;
         if matches!(build.state, BuildState::Ended { .. }) {
-            return Err(Rejected::conflict(format!("build {id} of {app} has ended already")));
+            return Err(Rejected::conflict(format!("build {id} of {app} has already finished")));
         }
         let outcome = BuildOutcome::Failed { reason: "it was cancelled".into(), last_lines: Vec::new() };
         self.put_build(Build { state: BuildState::Ended { at: self.header.time, outcome }, ..Build::clone(&build) });
@@ -78,11 +78,11 @@ impl State {
         let CancelDeployment { app, deployment: id } = command;
         let row = self.deployment(*id).filter(|row| row.app == *app).cloned();
         let row = row.ok_or_else(|| {
-            Rejected::not_found(format!("{app} has no deployment {id}; `pontoon deployments` shows those that it has"))
+            Rejected::not_found(format!("{app} has no deployment {id}; `pontoon deployments` lists its deployments"))
         })?;
         if row.phase.is_over() || row.phase.switched().is_some() {
             return Err(Rejected::conflict(format!(
-                "deployment {id} of {app} cannot be cancelled any more; `pontoon rollback` goes back to the release before"
+                "deployment {id} of {app} cannot be cancelled any more; `pontoon rollback` goes back to the previous release"
             )));
         }
         let (reason, last_lines) = ("it was cancelled".to_owned(), Vec::new());
@@ -167,7 +167,7 @@ impl State {
                 .ok_or_else(|| Rejected::conflict(format!("{} has no older release to go back to", app.name)))?,
         };
         if Some(to) == live && app.deployment.is_none() {
-            return Err(Rejected::conflict(format!("{to} of {} is live already", app.name)));
+            return Err(Rejected::conflict(format!("{to} of {} is already live", app.name)));
         }
         self.release_again(&app.name, to, ReleaseReason::Rollback { to }, keep_env)
     }
@@ -189,7 +189,7 @@ impl State {
     ) -> Outcome {
         let mut app = self.app_or_reject(name)?;
         let of = self.release(name, of).cloned().ok_or_else(|| {
-            Rejected::not_found(format!("{name} has no release {of}; `pontoon releases` shows what it has"))
+            Rejected::not_found(format!("{name} has no release {of}; `pontoon releases` lists its releases"))
         })?;
         let mut env = app.env.clone();
         if !keep_env && !has_own_variables(&of) {

@@ -44,13 +44,13 @@ impl State {
         }
         if let Some(release) = self.preview_at(domain.host(), app) {
             return Err(Rejected::conflict(format!(
-                "{} is where {release} of {app} is reached beside its live release; choose another host name",
+                "{} is the preview host name of {release} of {app}; choose another host name",
                 domain.host()
             )));
         }
         if let Some(other) = self.owner_of_default_host(domain.host()).filter(|other| other != app) {
             return Err(Rejected::conflict(format!(
-                "{} is where app {other} is reached; choose another host name for {app}",
+                "{} is a host name of app {other}; choose another host name for {app}",
                 domain.host()
             )));
         }
@@ -72,7 +72,7 @@ impl State {
         self.app_or_reject(app)?;
         if self.edge.domain(domain).is_none_or(|row| row.app != *app) {
             return Err(Rejected::not_found(format!(
-                "{app} has no domain {domain}; `pontoon domain list --app {app}` shows those it has"
+                "{app} has no domain {domain}; `pontoon domain list --app {app}` lists its domains"
             )));
         }
         self.remove_domain_row(domain);
@@ -145,7 +145,7 @@ impl State {
         let fingerprint = &command.fingerprint;
         if self.edge.certificate(fingerprint).is_none() {
             return Err(Rejected::not_found(format!(
-                "there is no certificate {}; `pontoon cert list` shows those there are",
+                "there is no certificate {}; `pontoon cert list` lists the certificates",
                 fingerprint.short()
             )));
         }

@@ -17,7 +17,7 @@ impl State {
         self.check_not_revoked(MachineRole::Balancer, balancer.as_str())?;
         if addresses.len() > SourcesRow::MOST {
             return Err(Rejected::invalid(format!(
-                "{} addresses are more than one balancer has; at most {} are taken",
+                "{} addresses are too many for one balancer; the limit is {}",
                 addresses.len(),
                 SourcesRow::MOST
             )));

@@ -15,7 +15,7 @@ impl State {
         let release = app.live.and_then(|live| self.release(name, live.release));
         let wanted = release.and_then(|release| release.settings.jobs.get(job)).cloned().ok_or_else(|| {
             Rejected::not_found(format!(
-                "the live release of {name} has no job {job}; `pontoon cron list` shows those that it has"
+                "the live release of {name} has no job {job}; `pontoon cron list` lists its jobs"
             ))
         })?;
         if self.runs_of(name, job).last().is_some_and(|last| last.planned >= *planned) {

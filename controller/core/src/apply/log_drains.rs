@@ -59,5 +59,5 @@ impl State {
 }
 
 fn no_drain(name: &str) -> Rejected {
-    Rejected::not_found(format!("there is no log drain {name}; `pontoon log-drain list` shows those that there are"))
+    Rejected::not_found(format!("there is no log drain {name}; `pontoon log-drain list` lists the log drains"))
 }

@@ -20,9 +20,10 @@ impl State {
         let old = self.hosts.get(&command.name).cloned();
         if let Some(old) = old.as_ref().filter(|old| old.incarnation > command.incarnation) {
             return Err(Rejected::conflict(format!(
-                "host {0} is already served by a later start of its agent ({1}, this is {2}); is a second agent running under \
-                 its name? If not, this machine's clock is behind, or its data folder was set back: set the clock right and start \
-                 the agent again, or `pontoon revoke agent {0}` and let it join with a new token",
+                "host {0} is already served by a later start of its agent ({1}, this is {2}); is a second agent \
+                 running under its name? If not, this machine's clock is behind, or its data folder was restored \
+                 from an older copy: correct the clock and start the agent again, or `pontoon revoke agent {0}` and \
+                 let it join with a new token",
                 command.name, old.incarnation, command.incarnation
             )));
         }
@@ -92,9 +93,11 @@ impl State {
     }
 
     fn host_or_reject(&self, name: &HostName) -> Result<Arc<Host>, Rejected> {
-        self.hosts.get(name).filter(|host| !host.is_shut_out()).cloned().ok_or_else(|| {
-            Rejected::not_found(format!("there is no host {name}; `pontoon hosts` shows those that there are"))
-        })
+        self.hosts
+            .get(name)
+            .filter(|host| !host.is_shut_out())
+            .cloned()
+            .ok_or_else(|| Rejected::not_found(format!("there is no host {name}; `pontoon hosts` lists the hosts")))
     }
 
     pub(super) fn report_servos(&mut self, command: &ReportServos) -> Outcome {

@@ -223,7 +223,7 @@ impl State {
 
     fn no_such_app(&self, name: &AppName) -> Rejected {
         Rejected::not_found(format!(
-            "app {name} does not exist; `pontoon app list` shows the apps, `pontoon app create {name}` makes it"
+            "app {name} does not exist; `pontoon app list` shows the apps, `pontoon app create {name}` creates it"
         ))
     }
 }

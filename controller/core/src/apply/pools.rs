@@ -11,7 +11,7 @@ impl State {
         self.check_secret(&settings.secret)?;
         if settings.min > settings.max || settings.max > PoolRow::MOST_MACHINES {
             return Err(Rejected::invalid(format!(
-                "a pool has a minimum of at most its maximum, and a maximum of at most {}",
+                "a pool's minimum must not exceed its maximum, and its maximum must not exceed {}",
                 PoolRow::MOST_MACHINES
             )));
         }
@@ -27,8 +27,8 @@ impl State {
             && !row.settings.template.is_listed_with(&settings.template)
         {
             return Err(Rejected::conflict(format!(
-                "{name} has machines, which it would not find at another provider or in another region of EC2; create a second pool, \
-                 and end this one with `pontoon pool resize {name} --min 0 --max 0`"
+                "{name} has machines, which it would not find at another provider or in another region of EC2; \
+                 create a second pool, and empty this one with `pontoon pool resize {name} --min 0 --max 0`"
             )));
         }
         let same = known.as_ref().filter(|row| row.settings.template == settings.template);
@@ -105,5 +105,5 @@ impl State {
 }
 
 fn no_pool(name: &str) -> Rejected {
-    Rejected::not_found(format!("there is no pool {name}; `pontoon pool list` shows those that there are"))
+    Rejected::not_found(format!("there is no pool {name}; `pontoon pool list` lists the cloud pools"))
 }

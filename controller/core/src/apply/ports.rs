@@ -16,8 +16,8 @@ impl State {
         let app = self.app_or_reject(name)?;
         if !process.is_tcp() {
             return Err(Rejected::invalid(format!(
-                "{process} takes no connections; name the process `tcp`, or `tcp-{process}`, where {name} says what it \
-                 starts (Procfile, or [processes] of pontoon.toml)"
+                "{process} accepts no connections; name the process `tcp`, or `tcp-{process}`, where {name} defines \
+                 its processes (Procfile, or [processes] of pontoon.toml)"
             )));
         }
         self.check_process(&app, process)?;
@@ -25,7 +25,7 @@ impl State {
         let row = match self.edge.port_of(name, process).cloned() {
             Some(old) if command.port.is_some_and(|port| port != old.port) => {
                 return Err(Rejected::conflict(format!(
-                    "{process} of {name} is reached at port {} already; `pontoon port remove {}` frees it for another",
+                    "{process} of {name} is already exposed on port {}; `pontoon port remove {}` frees it for another",
                     old.port, old.port
                 )));
             }
@@ -57,13 +57,13 @@ impl State {
             }
             if let Some(row) = self.edge.ports().find(|row| row.port == port) {
                 return Err(Rejected::conflict(format!(
-                    "port {port} leads to {} of {}; `pontoon port remove {port}` frees it",
+                    "port {port} already forwards to {} of {}; `pontoon port remove {port}` frees it",
                     row.process, row.app
                 )));
             }
             if let Some(balancer) = http(port) {
                 return Err(Rejected::conflict(format!(
-                    "balancer {} answers HTTP at port {port}; choose another",
+                    "balancer {} serves HTTP on port {port}; choose another",
                     balancer.name
                 )));
             }
@@ -83,7 +83,7 @@ impl State {
         self.app_or_reject(app)?;
         let Some(process) = self.edge.ports_of(app).find(|row| row.port == *port).map(|row| row.process.clone()) else {
             return Err(Rejected::not_found(format!(
-                "{app} has no port {port}; `pontoon port list --app {app}` shows those it has"
+                "{app} has no port {port}; `pontoon port list --app {app}` lists its ports"
             )));
         };
         self.remove_port_row(app, &process);

@@ -23,19 +23,19 @@ impl State {
         let app = self.app_or_reject(name)?;
         self.check_share(&app, *share, *count, |beside| beside.release() == Some(*release))?;
         if app.live.is_some_and(|live| live.release == *release) {
-            return Err(Rejected::conflict(format!("{release} of {name} is live already")));
+            return Err(Rejected::conflict(format!("{release} of {name} is already live")));
         }
         let mut all = self.edge.beside_of(name).to_vec();
         if let Some(at) = all.iter().position(|beside| beside.release() == Some(*release)) {
             if app.deployment.is_some() && all[at].deployment() == app.deployment {
-                return Err(Rejected::conflict(format!("{release} of {name} is being made live")));
+                return Err(Rejected::conflict(format!("{release} of {name} is already being rolled out")));
             }
             (all[at].share, all[at].count) = (*share, *count);
             self.put_side_releases(name, all);
             return Ok(Reply::Done);
         }
         let row = self.release(name, *release).cloned().ok_or_else(|| {
-            Rejected::not_found(format!("{name} has no release {release}; `pontoon releases` shows what it has"))
+            Rejected::not_found(format!("{name} has no release {release}; `pontoon releases` lists its releases"))
         })?;
         check_web(name, row.processes.keys())?;
         refuse_beside(name, &row.settings)?;
@@ -82,7 +82,7 @@ impl State {
         let beside = self.edge.beside_of(name).iter().find(|beside| beside.release() == Some(*release));
         let Some(deployment) = beside.and_then(SideRelease::deployment) else {
             return Err(Rejected::not_found(format!(
-                "{release} of {name} does not run beside the live release; `pontoon preview list` shows what does"
+                "{release} of {name} is not a preview or canary; `pontoon preview list` lists them"
             )));
         };
         if !promote {
@@ -124,7 +124,7 @@ impl State {
         let RejectSideRelease { app, release, reason } = command;
         let beside = self.edge.beside_of(app).iter().find(|beside| beside.release() == Some(*release));
         let Some(id) = beside.and_then(SideRelease::deployment) else {
-            return Err(Rejected::not_found(format!("{release} of {app} does not run beside the live release")));
+            return Err(Rejected::not_found(format!("{release} of {app} is not a preview or canary")));
         };
         self.stop_side_release(app, id, reason);
         if let Some(row) = self.deployments.get(&id).cloned() {
@@ -223,12 +223,13 @@ impl State {
     ) -> Result<(), Rejected> {
         if share > SideRelease::MOST_SHARE {
             return Err(Rejected::invalid(format!(
-                "a share of {share} % is not possible; give 1 to {} %, or promote the release to send it all requests",
+                "a traffic share of {share} % is not valid; give 1 to {} %, or promote the release to send it all \
+                 requests",
                 SideRelease::MOST_SHARE
             )));
         }
         if count.is_some_and(|count| count == 0 || count > MAX_COUNT) {
-            return Err(Rejected::invalid(format!("a release beside the live one may have 1 to {MAX_COUNT} servos")));
+            return Err(Rejected::invalid(format!("a preview or canary may have 1 to {MAX_COUNT} servos")));
         }
         if share > 0 && app.live.is_none() {
             return Err(nothing_live(&app.name));
@@ -239,7 +240,7 @@ impl State {
         let other = self.edge.beside_of(&app.name).iter().find(|beside| beside.share > 0 && !is_itself(beside));
         match other.filter(|_| share > 0) {
             Some(other) => Err(Rejected::conflict(format!(
-                "{} of {} has a share of the requests already; stop or promote it first",
+                "{} of {} is already a canary; stop or promote it first",
                 other.release().map_or_else(|| "a build".to_owned(), |number| number.to_string()),
                 app.name
             ))),
@@ -251,9 +252,7 @@ impl State {
         if now < SideRelease::MOST {
             return Ok(());
         }
-        Err(Rejected::conflict(format!(
-            "{app} has {now} releases beside the live one; `pontoon preview stop` ends one of them"
-        )))
+        Err(Rejected::conflict(format!("{app} has {now} previews and canaries; stop one with `pontoon preview stop`")))
     }
 
     /// Refuses a side release whose host name belongs to an app or a domain already.
@@ -285,7 +284,7 @@ impl State {
         }
         if let Some((app, release)) = of_label(name.as_str()).filter(|(app, _)| self.apps.contains_key(app)) {
             return Err(Rejected::conflict(format!(
-                "{name} is where {release} of app {app} is reached beside its live release; choose another name"
+                "{name} is the preview host name of {release} of app {app}; choose another name"
             )));
         }
         let is_preview = |other: &AppName| of_label(other.as_str()).is_some_and(|(app, _)| app == *name);
@@ -315,7 +314,7 @@ fn check_web<'a>(app: &AppName, mut processes: impl Iterator<Item = &'a ProcessN
         return Ok(());
     }
     Err(Rejected::invalid(format!(
-        "only web processes can run beside the live release, and this version of {app} has none"
+        "only web processes can run in a preview or canary, and this version of {app} has none"
     )))
 }
 

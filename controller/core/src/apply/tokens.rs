@@ -40,7 +40,7 @@ impl State {
         }
         if self.api_tokens.is_empty() && !(command.scopes.contains(&Scope::Admin) && command.ttl.is_none()) {
             return Err(Rejected::conflict(
-                "the first token must have the scope admin and never expire, or nobody could make another",
+                "the first token must have the scope admin and never expire, or nobody could create another",
             ));
         }
         if self.tokens_by_hash.contains_key(&command.hash) {
@@ -68,15 +68,13 @@ impl State {
     pub(super) fn revoke_api_token(&mut self, command: &RevokeApiToken) -> Outcome {
         let id = command.id;
         let Some(token) = self.api_tokens.get(&id) else {
-            return Err(Rejected::not_found(format!(
-                "there is no token {id}; `pontoon token list` shows those there are"
-            )));
+            return Err(Rejected::not_found(format!("there is no token {id}; `pontoon token list` lists the tokens")));
         };
         let another = |other: &&std::sync::Arc<ApiToken>| other.id != id && is_lasting_admin(other);
         if is_lasting_admin(token) && self.api_tokens.values().find(another).is_none() {
             return Err(Rejected::conflict(format!(
-                "token {id} is the last with the scope admin that does not expire: without it nobody could make another; \
-                 make one first with `pontoon token create --scope admin`"
+                "token {id} is the last admin token that does not expire: without it nobody could create tokens; \
+                 create another first with `pontoon token create --scope admin`"
             )));
         }
         self.remove_api_token(id);

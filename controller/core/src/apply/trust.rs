@@ -64,7 +64,7 @@ impl State {
         let is_over = |token: &JoinToken| token.expires_at <= now || token.uses_left == 0;
         let open = self.trust.tokens.values().filter(|token| !is_over(token)).count();
         if open >= MOST_TOKENS {
-            return Err(Rejected::conflict(format!("there are {open} open tokens already; revoke some first")));
+            return Err(Rejected::conflict(format!("there are {open} unused join tokens already; revoke some first")));
         }
         let token = JoinToken {
             secret: command.secret,
@@ -86,8 +86,8 @@ impl State {
         let of_id = |id: &str| self.trust.tokens.values().find(|token| token.id() == id).map(|token| token.secret);
         let Some(secret) = of_id(&command.id) else {
             return Err(Rejected::not_found(format!(
-                "there is no join token {}: it was revoked, used up, or expired long ago; \
-                 `pontoon token list --join` shows those there are",
+                "there is no join token {}: it was revoked, used up, or expired long ago; `pontoon token list \
+                 --join` lists the join tokens",
                 command.id
             )));
         };
@@ -100,7 +100,7 @@ impl State {
         self.check_signer(&command.signed_by)?;
         if self.trust.is_revoked(key) {
             return Err(Rejected::conflict(format!(
-                "this machine's key was revoked; remove its key file, so that it makes a new one, and join again as {name}"
+                "this machine's key was revoked; remove its key file, so that it generates a new one, and join again as {name}"
             )));
         }
         let now = self.header.time;
@@ -145,19 +145,18 @@ impl State {
         let token =
             token.ok_or_else(|| Rejected::not_found("this token is not known, was revoked, or expired long ago"))?;
         if token.role != command.role {
-            let why = format!("this token lets in {}, not {}", token.role.with_article(), command.role.with_article());
+            let why =
+                format!("this token is for {}, not for {}", token.role.with_article(), command.role.with_article());
             return Err(Rejected::invalid(why));
         }
         if let Some(only) = token.site.as_ref().filter(|only| command.site.as_ref() != Some(*only)) {
             return Err(Rejected::invalid(format!("this token is for the site {only} only")));
         }
         if token.expires_at <= self.header.time {
-            return Err(Rejected::conflict("this token has expired; make another with `pontoon token create`"));
+            return Err(Rejected::conflict("this token has expired; create another with `pontoon token create`"));
         }
         if token.uses_left == 0 {
-            return Err(Rejected::conflict(
-                "this token has let in as many machines as it was made for; make another with `pontoon token create`",
-            ));
+            return Err(Rejected::conflict("this token is used up; create another with `pontoon token create`"));
         }
         Ok(token)
     }
@@ -249,7 +248,7 @@ impl State {
         self.require_authority()?;
         if self.trust.authorities.len() > 1 {
             return Err(Rejected::conflict(
-                "the authority is being changed already; `pontoon ca status` shows who still has a certificate of the old one",
+                "the certificate authority is already being rotated; `pontoon ca status` shows which machines still have a certificate of the old one",
             ));
         }
         if self.trust.signing().is_none_or(|signing| signing.fingerprint != command.follows) {
@@ -278,15 +277,15 @@ impl State {
         }
         if signing == Some(command.fingerprint) {
             return Err(Rejected::conflict(
-                "this is the authority that signs; replace it first with `pontoon ca rotate`",
+                "this is the current certificate authority; replace it first with `pontoon ca rotate`",
             ));
         }
         let behind: Vec<_> =
             self.trust.behind(self.header.time).map(|machine| format!("{} {}", machine.role, machine.name)).collect();
         if !behind.is_empty() && !command.force {
             return Err(Rejected::conflict(format!(
-                "{} still have a certificate of this authority: {}. They renew it by themselves once they run and reach a \
-                 controller (`pontoon ca status`). Remove those that are gone with `pontoon revoke`, or use \
+                "{} still have a certificate of this authority: {}. They renew it automatically once they run and \
+                 reach a controller (`pontoon ca status`). Remove those that are gone with `pontoon revoke`, or use \
                  `pontoon ca retire --force`: a machine that was only switched off can still come back",
                 behind.len(),
                 behind.join(", ")

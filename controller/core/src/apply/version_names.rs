@@ -10,7 +10,7 @@ impl State {
         let NameRelease { app, release, version } = command;
         let app = self.app_or_reject(app)?;
         let row = self.release(&app.name, *release).cloned().ok_or_else(|| {
-            Rejected::not_found(format!("{} has no release {release}; `pontoon releases` shows what it has", app.name))
+            Rejected::not_found(format!("{} has no release {release}; `pontoon releases` lists its releases", app.name))
         })?;
         self.check_version_name(&app, version, Some(row.bundle.digest))?;
         let mut named = Release::clone(&row);

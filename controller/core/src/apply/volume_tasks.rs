@@ -136,7 +136,8 @@ impl State {
         AdvanceVolumeTask { app, attempt, step }: &AdvanceVolumeTask,
     ) -> Outcome {
         let task = self.volume_task(app).filter(|task| task.attempt == *attempt).cloned();
-        let task = task.ok_or_else(|| Rejected::conflict(format!("this task of {app} has ended or started over")))?;
+        let task =
+            task.ok_or_else(|| Rejected::conflict(format!("this task of {app} has finished or was restarted")))?;
         match step {
             TaskStep::Begin => {
                 self.discard_attempt(app);

@@ -53,9 +53,7 @@ impl State {
     pub(super) fn remove_volume(&mut self, command: &RemoveVolume) -> Outcome {
         let RemoveVolume { app, volume } = command;
         self.volumes.get(app).filter(|row| row.volumes.contains_key(volume)).ok_or_else(|| {
-            Rejected::not_found(format!(
-                "{app} has no volume {volume}; `pontoon volume list` shows those that there are"
-            ))
+            Rejected::not_found(format!("{app} has no volume {volume}; `pontoon volume list` lists the volumes"))
         })?;
         let uses = |settings: &ReleaseSettings| settings.volumes.contains_key(volume);
         let user = self.servos_of(app).find(|servo| {
@@ -133,7 +131,7 @@ pub(super) fn refuse_beside(app: &AppName, settings: &ReleaseSettings) -> Result
     match settings.volumes.is_empty() {
         true => Ok(()),
         false => Err(Rejected::conflict(format!(
-            "{app} has volumes, which only one release can use at a time; deploy the other one as an app of its own, with --app"
+            "{app} has volumes, which only one release can use at a time; deploy the other one as a separate app, with --app"
         ))),
     }
 }

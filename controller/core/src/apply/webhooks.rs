@@ -36,7 +36,7 @@ impl State {
         let mut row = self.webhooks.as_deref().cloned().unwrap_or_default();
         if row.hooks.remove(name).is_none() {
             return Err(Rejected::not_found(format!(
-                "there is no webhook {name}; `pontoon webhook list` shows those that there are"
+                "there is no webhook {name}; `pontoon webhook list` lists the webhooks"
             )));
         }
         self.webhooks = (!row.hooks.is_empty()).then(|| row.into());

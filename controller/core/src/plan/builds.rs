@@ -142,7 +142,7 @@ fn place(draft: &mut Draft<'_>, build: &Build, busy: &BTreeSet<HostName>) -> Opt
         draft.wake(until);
         return None;
     }
-    let reason = format!("no host had room for the build within {} min: {no_fit}", patience.as_secs() / 60);
+    let reason = format!("no host had capacity for the build within {} min: {no_fit}", patience.as_secs() / 60);
     draft.decide(Op::FailBuild { build: build.id, version: build.version, reason });
     None
 }

@@ -106,7 +106,7 @@ fn place(draft: &mut Draft<'_>, hook: Hook, app: &App, deployment: &Deployment) 
             });
         }
         Err(no_fit) => {
-            let waits = format!("the {process} command of {} waits for room: {no_fit}", deployment.release);
+            let waits = format!("the {process} command of {} is waiting for capacity: {no_fit}", deployment.release);
             draft.explain_wait(&app.name, waits);
             wait_or_give_up(draft, deployment, &no_fit);
         }
@@ -136,7 +136,7 @@ fn stop_in_time(draft: &mut Draft<'_>, hook: Hook, servo: &Servo, deployment: Op
     }
     if let Some(deployment) = deployment {
         let reason = format!(
-            "its {} command did not end within {} s; if it needs longer, raise [deploy] release_timeout in pontoon.toml",
+            "its {} command did not exit within {} s; if it needs longer, raise [deploy] release_timeout in pontoon.toml",
             hook.process(),
             limit.as_secs()
         );

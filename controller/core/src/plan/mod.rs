@@ -156,10 +156,7 @@ impl Draft<'_> {
         let pool = self.state.pools().find(|pool| shortage.concerns(pool) && pool.may_grow()).cloned();
         self.plan.shortages.insert(shortage);
         let Some(pool) = pool else { return Duration::ZERO };
-        self.explain_wait(
-            app,
-            format!("pool {0} is asked for a machine; `pontoon pool log {0}` tells more", pool.name),
-        );
+        self.explain_wait(app, format!("pool {0} is provisioning a machine; see `pontoon pool log {0}`", pool.name));
         PoolRow::JOINS_WITHIN
     }
 

@@ -38,7 +38,7 @@ fn deadline(state: &State, servo: &Servo) -> Option<(Timestamp, String)> {
         // There is no limit for a servo that has run before: its agent restarts it for as long as it takes.
         ServoStatus::Starting if is_new(state.deployment(servo.deployment).map(|row| &**row)) => {
             let timeout = state.release(&servo.app, servo.release).map(|release| release.health.timeout);
-            (STARTED_WITHIN + timeout.unwrap_or_default(), "did not come up")
+            (STARTED_WITHIN + timeout.unwrap_or_default(), "did not become ready")
         }
         _ => return None,
     };

@@ -121,7 +121,7 @@ fn answers_with_errors(state: &State, app: &App, deployment: &Deployment) -> Opt
     let live = app.live.filter(|live| live.deployment != deployment.id)?;
     let wrong = first(deployment.id).filter(|_| first(live.deployment).is_none())?;
     Some(format!(
-        "{wrong}, and {} does better; if that is intended, set [health] path in pontoon.toml to one that answers 200",
+        "{wrong}, and {} is healthier; if that is intended, set [health] path in pontoon.toml to one that answers 200",
         live.release
     ))
 }
@@ -150,7 +150,7 @@ fn keep_side_releases(draft: &mut Draft<'_>, app: &App) {
         }
         if matches!(row.phase, Phase::Starting) {
             if let Some(no_fit) = begin(draft, app, &row) {
-                draft.explain_wait(&app.name, format!("{} of {} waits for room: {no_fit}", row.id, app.name));
+                draft.explain_wait(&app.name, format!("{} of {} is waiting for capacity: {no_fit}", row.id, app.name));
                 wait_or_give_up(draft, &row, &no_fit);
             }
             continue;
@@ -158,7 +158,7 @@ fn keep_side_releases(draft: &mut Draft<'_>, app: &App) {
         drain::finish(draft, &row);
         let Some(release) = draft.state.release(&app.name, row.release).cloned() else { continue };
         if let Some(no_fit) = place_missing(draft, app, &release, row.id, u32::MAX) {
-            draft.explain_wait(&app.name, format!("not all servos of {} have a place: {no_fit}", row.release));
+            draft.explain_wait(&app.name, format!("not all servos of {} can be placed: {no_fit}", row.release));
         }
         release.processes.keys().for_each(|process| drain_surplus(draft, app, process, row.id));
     }
@@ -169,7 +169,7 @@ fn make_room(draft: &mut Draft<'_>, app: &App, deployment: &Deployment, no_fit: 
     if no_fit.awaits_build() {
         return draft.explain_wait(&app.name, format!("{} of {} waits: {no_fit}", deployment.release, app.name));
     }
-    draft.explain_wait(&app.name, format!("{} of {} waits for room: {no_fit}", deployment.id, app.name));
+    draft.explain_wait(&app.name, format!("{} of {} is waiting for capacity: {no_fit}", deployment.id, app.name));
     let new: Vec<_> = servos_of_deployment(&draft.state, app, deployment.id).collect();
     let old: Vec<_> = app
         .live
@@ -220,7 +220,7 @@ pub(super) fn wait_or_give_up(draft: &mut Draft<'_>, deployment: &Deployment, no
             true => "Free memory, add a host, or scale down",
             false => "Repair a host, or add one",
         };
-        let reason = format!("there is no room for its servos: {no_fit}. {next}");
+        let reason = format!("there is no capacity for its servos: {no_fit}. {next}");
         fail(draft, deployment, reason, Vec::new());
     } else {
         draft.wake(until);
@@ -243,7 +243,7 @@ fn kept(draft: &Draft<'_>, app: &App) -> Option<(DeploymentId, Arc<Release>)> {
 fn keep_live(draft: &mut Draft<'_>, app: &App) {
     let Some((live, release)) = kept(draft, app) else { return };
     if let Some(no_fit) = place_missing(draft, app, &release, live, u32::MAX) {
-        draft.explain_wait(&app.name, format!("not all servos have a place: {no_fit}"));
+        draft.explain_wait(&app.name, format!("not all servos can be placed: {no_fit}"));
         make_room_for_healthy(draft, app, live);
     }
     for process in release.processes.keys() {

@@ -91,7 +91,7 @@ async fn a_machine_joins_with_a_token_at_any_controller_and_nobody_without() {
 
     let refused = |result: Result<Admitted, JoinError>| result.expect_err("it may not join").to_string();
     let why = refused(try_join(&cluster, 0, &text, "h2", &folder.path().join("h2")).await);
-    assert!(why.contains("as many machines as it was made for"), "{why}");
+    assert!(why.contains("this token is used up"), "{why}");
     let again = refused(try_join(&cluster, 0, &text, "h1", &folder.path().join("h1")).await);
     assert!(again.contains("already contains a certificate of agent h1"), "{again}");
     let text = token(&cluster, 0, json!({"role": "agent", "uses": 9})).await;
@@ -376,7 +376,7 @@ async fn the_authority_is_rotated_without_interruption() {
     let before = cluster.send(0, call::show_ca()).await;
     cluster.send(1, call::rotate_ca()).await;
     let twice = cluster.try_send(1, call::rotate_ca()).await.expect_err("one at a time");
-    assert!(twice.contains("being changed already"), "{twice}");
+    assert!(twice.contains("already being rotated"), "{twice}");
     until("all that run to have another certificate", async || {
         let ca = cluster.send(2, call::show_ca()).await;
         let behind: Vec<_> = ca["behind"].as_array().unwrap().iter().map(|one| one["name"].to_string()).collect();

@@ -34,13 +34,13 @@ async fn side_releases_are_created_listed_and_refused_with_a_reason() {
         (Method::PUT, "/v1/apps/shop/beside/v1", json!({}), 404, "no release v1"),
         (Method::PUT, "/v1/apps/shop/beside/one", json!({}), 400, "one"),
         (Method::PUT, "/v1/apps/shop/beside/v1", json!({"servos": 0}), 400, "1 to 1000 servos"),
-        (Method::DELETE, "/v1/apps/shop/beside/v1", json!({}), 404, "does not run beside"),
-        (Method::POST, "/v1/apps/shop/beside/v1/promote", json!({}), 404, "does not run beside"),
+        (Method::DELETE, "/v1/apps/shop/beside/v1", json!({}), 404, "is not a preview or canary"),
+        (Method::POST, "/v1/apps/shop/beside/v1/promote", json!({}), 404, "is not a preview or canary"),
         (Method::GET, "/v1/apps/nope/beside", json!({}), 404, "nope"),
     ] {
         let refused = api.call(method, path, body).await;
         assert!(refused.0 == status && refused.1.to_string().contains(part), "{path} {part}: {refused:?}");
     }
     let taken = api.run(create_app("shop--v7")).await;
-    assert!(taken.0 == 409 && taken.1.to_string().contains("where v7 of app shop is reached"), "{taken:?}");
+    assert!(taken.0 == 409 && taken.1.to_string().contains("the preview host name of v7 of app shop"), "{taken:?}");
 }

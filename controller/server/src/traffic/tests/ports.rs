@@ -24,8 +24,8 @@ async fn ports_are_added_listed_with_the_status_at_each_balancer_and_removed() {
     let second = add("shop", json!({"process": "tcp-mqtt", "port": 10_500, "proxy_protocol": "v2"})).await;
     assert_eq!((second.0, &second.1["port"], &second.1["proxy_protocol"]), (200, &json!(10_500), &json!("v2")));
     for (app, body, status, part) in [
-        ("blog", json!({"port": 10_500}), 409, "leads to tcp-mqtt of shop"),
-        ("blog", json!({"port": 8_000}), 409, "lb answers HTTP"),
+        ("blog", json!({"port": 10_500}), 409, "already forwards to tcp-mqtt of shop"),
+        ("blog", json!({"port": 8_000}), 409, "lb serves HTTP"),
         ("blog", json!({"process": "web"}), 400, "name the process"),
         ("blog", json!({"idle_ms": 5}), 400, "idle_ms is 5"),
         ("blog", json!({"prot": 5}), 400, "prot"),
