@@ -61,7 +61,7 @@ fn an_app_gets_servos_as_its_queue_grows_and_sleeps_until_somebody_needs_it() ->
     })?;
     eprintln!("{VISITORS} requests were answered within {:?}", begun.elapsed());
     let log = cluster.json(&["autoscale", "log", "--app", APP])?;
-    let starts = log.as_array().into_iter().flatten().filter(|decision| decision["text"] == "somebody needs it");
+    let starts = log.as_array().into_iter().flatten().filter(|decision| decision["text"] == "a request arrived");
     ensure!(starts.count() == 1, "{log}");
     until("one start", PATIENCE, || cluster.until_routed(APP, 1))
 }
@@ -78,7 +78,7 @@ fn a_deploy_brings_a_process_with_its_rules_and_a_preview_changes_none() -> Resu
     deploy("", &[])?.ok()?;
     let rules = |max: u32| format!("[autoscale.worker]\nmax = {max}\ncpu = 50\n");
     let refused = deploy(&rules(2), &[])?.failed(1)?;
-    ensure!(refused.contains("worker is no process of the app; it has: web"), "{refused}");
+    ensure!(refused.contains("worker is not a process of the app; it has: web"), "{refused}");
     std::fs::write(source.join("Procfile"), "web: perl server.pl\nworker: sleep 600\n")?;
     deploy(&rules(2), &[])?.ok()?;
     deploy(&rules(9), &["--preview"])?.ok()?;
@@ -100,7 +100,7 @@ fn commands_in_a_servo_print_the_metrics_of_an_app() -> Result<()> {
     until("the metrics", SOON, || {
         let shown = cluster.json(&["autoscale", "show", "--app", APP])?;
         ensure!(shown["metrics"]["queue"]["value"] == 25, "{shown}");
-        let why = "jobs is unknown, because its command failed: it ended with exit code 3: no such queue";
+        let why = "jobs is unknown, because its command failed: it exited with code 3: no such queue";
         ensure!(shown["decisions"].to_string().contains(why), "{shown}");
         Ok(())
     })

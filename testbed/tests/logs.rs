@@ -31,7 +31,7 @@ fn a_log_drain_gets_output_and_requests_and_what_it_missed() -> Result<()> {
     let cluster = Cluster::start(Options::process())?;
     let mut receiver = Rsyslog::start()?;
     let url = format!("syslog://{}", receiver.address);
-    for (wrong, why) in [("127.0.0.1:514", "begins with"), ("syslog://127.0.0.1", "needs a port")] {
+    for (wrong, why) in [("127.0.0.1:514", "must begin with"), ("syslog://127.0.0.1", "needs a port")] {
         let refused = cluster.run(&["log-drain", "add", "logs", wrong])?.failed(1)?;
         ensure!(refused.contains(why), "{refused}");
     }

@@ -134,7 +134,7 @@ fn rented(cluster: &Cluster) -> Result<()> {
     create(cluster, "ec2", &PLACES[0], &ec2_url, &["--dry-run"])?;
     until("the dry run", PATIENCE, || {
         let pool = pool("ec2")?;
-        ensure!(pool["events"].to_string().contains("would rent a machine: there are fewer"), "{pool}");
+        ensure!(pool["events"].to_string().contains("would provision a machine: there are fewer"), "{pool}");
         ensure!(pool["machines"].as_array().is_some_and(Vec::is_empty), "{pool}");
         Ok(())
     })?;
@@ -167,7 +167,7 @@ fn rented(cluster: &Cluster) -> Result<()> {
     for Place { provider, .. } in &PLACES {
         until_empty(cluster, provider)?;
         let log = cluster.json(&["pool", "log", provider])?.to_string();
-        ensure!(log.contains("fewer machines than the minimum") && log.contains("was given back"), "{log}");
+        ensure!(log.contains("fewer machines than the minimum") && log.contains("was terminated"), "{log}");
         cluster.run(&["pool", "remove", provider])?.ok()?;
     }
     Ok(())
@@ -205,7 +205,7 @@ fn no_fault_of_ec2_and_no_killed_leader_makes_a_second_machine() -> Result<()> {
         until_one_starts(&cluster, name)?;
         cluster.run(&["pool", "resize", name, "--min", "0", "--max", "0"])?.ok()?;
     }
-    cluster.until_problem("requests to the provider of pool limited fail: it does not end")?;
+    cluster.until_problem("requests to the provider of pool limited fail: cannot terminate")?;
     for name in names {
         until_empty(&cluster, name)?;
         let counted = [calls(&format!("{name} RunInstances"))?, calls(&format!("{name} TerminateInstances"))?];

@@ -23,8 +23,8 @@ pub enum UnusableCertificate {
     TooLong(usize),
     /// A certificate was not issued by the next one.
     #[error(
-        "the chain is not in order: certificate {at} was issued by {issuer:?}, and the next one is {next:?}; put the site's own \
-         certificate first, and behind each the one that signed it"
+        "the chain is not in order: certificate {at} was issued by {issuer:?}, and the next one is {next:?}; put the \
+         site's own certificate first, and follow each certificate with its issuer"
     )]
     Order {
         /// Counted from one.
@@ -34,8 +34,8 @@ pub enum UnusableCertificate {
     },
     /// The next one has the issuer's name, but not its key.
     #[error(
-        "certificate {at} of the chain, {name}, was not signed by the one behind it, {next}, which has the right name but another key; \
-         take all of the chain from where certificate 1 was issued, not from an older one"
+        "certificate {at} of the chain, {name}, was not signed by the next one, {next}, which has the right name but \
+         another key; use the chain that was issued with certificate 1, not an older one"
     )]
     Signature {
         /// Counted from one.
@@ -46,7 +46,7 @@ pub enum UnusableCertificate {
     },
     /// The key belongs to a later certificate.
     #[error(
-        "the key is that of certificate {at} of the chain, {name}; put that one first, and behind each certificate the one that signed it"
+        "the key belongs to certificate {at} of the chain, {name}; put that one first, and follow each certificate with its issuer"
     )]
     NotFirst {
         /// Counted from one.
@@ -58,13 +58,13 @@ pub enum UnusableCertificate {
     Encrypted,
     #[error("the key cannot be used: {0}; give one unencrypted key in PEM: RSA, ECDSA with P-256 or P-384, or Ed25519")]
     Key(String),
-    #[error("the key is that of no certificate of the chain; give the key with which the first one was requested")]
+    #[error("the key matches no certificate in the chain; give the key with which the first one was requested")]
     Mismatch,
     #[error("the certificate has no DNS name (subjectAltName), and browsers accept no other kind of name")]
     NoNames,
-    #[error("the certificate ended at {0}; renew it first")]
+    #[error("the certificate expired at {0}; renew it first")]
     Ended(String),
-    #[error("the certificate is good from {0} on; upload it then")]
+    #[error("the certificate is not valid before {0}; upload it then")]
     NotYet(String),
 }
 
@@ -95,8 +95,8 @@ pub fn warning(chain: &str) -> Option<String> {
         return Some("it is self-signed: browsers warn about it unless they were told to trust it".to_owned());
     }
     Some(format!(
-        "the chain lacks the certificate of its issuer ({}): clients that do not know that one refuse it; if there is a file with the \
-         full chain, upload that",
+        "the chain lacks the certificate of its issuer ({}): clients that do not have it reject the chain; if there \
+         is a file with the full chain, upload that",
         own.issuer()
     ))
 }
@@ -193,7 +193,7 @@ fn in_words(error: &pem::Error) -> &'static str {
     match error {
         pem::Error::MissingSectionEnd { .. } => "it ends before a line -----END …-----",
         pem::Error::IllegalSectionStart { .. } => "a line that begins with -----BEGIN does not end with -----",
-        pem::Error::Base64Decode(_) => "what stands between its lines -----BEGIN …----- and -----END …----- is damaged",
+        pem::Error::Base64Decode(_) => "the text between its lines -----BEGIN …----- and -----END …----- is damaged",
         pem::Error::NoItemsFound => "there is no PEM section in it",
         _ => "it is not PEM",
     }
@@ -296,11 +296,11 @@ mod tests {
         for (chain, parts) in [
             (
                 format!("{own}{other_middle}{root}"),
-                ["certificate 1 of the chain, CN=the site", "by the one behind it, CN=middle"],
+                ["certificate 1 of the chain, CN=the site", "by the next one, CN=middle"],
             ),
             (
                 format!("{own}{middle}{other_root}"),
-                ["certificate 2 of the chain, CN=middle", "by the one behind it, CN=root"],
+                ["certificate 2 of the chain, CN=middle", "by the next one, CN=root"],
             ),
             (
                 format!("{stray}{middle}{root}"),
@@ -310,7 +310,10 @@ mod tests {
                 format!("{own}{root}{middle}"),
                 ["certificate 1 was issued by \"CN=middle\"", "the next one is \"CN=root\""],
             ),
-            (format!("{middle}{own}{root}"), ["that of certificate 2 of the chain, CN=the site", "put that one first"]),
+            (
+                format!("{middle}{own}{root}"),
+                ["belongs to certificate 2 of the chain, CN=the site", "put that one first"],
+            ),
         ] {
             let message = parse_uploaded(&chain, &pem, NOW).unwrap_err().to_string();
             assert!(parts.iter().all(|part| message.contains(part)), "{parts:?}: {message}");
@@ -336,7 +339,7 @@ mod tests {
         assert!(parsed.begins < NOW && parsed.ends > NOW && parsed.origin == CertificateOrigin::Uploaded);
         let turned =
             parse_uploaded(&format!("{authority}\n{leaf}"), &key.serialize_pem(), NOW).unwrap_err().to_string();
-        assert!(turned.contains("the key is that of certificate 2 of the chain"), "{turned}");
+        assert!(turned.contains("the key belongs to certificate 2 of the chain"), "{turned}");
     }
 
     #[test]
@@ -390,10 +393,10 @@ mod tests {
             ("", key.as_str(), NOW, "no CERTIFICATE in it"),
             (key.as_str(), key.as_str(), NOW, "no CERTIFICATE in it"),
             (chain.as_str(), "", NOW, "the key cannot be used"),
-            (chain.as_str(), made(&["a.example"]).1.as_str(), NOW, "the key is that of no certificate of the chain"),
+            (chain.as_str(), made(&["a.example"]).1.as_str(), NOW, "the key matches no certificate in the chain"),
             (nameless.as_str(), its_key.as_str(), NOW, "no DNS name"),
-            (chain.as_str(), key.as_str(), Timestamp(0), "is good from"),
-            (chain.as_str(), key.as_str(), Timestamp(u64::MAX), "the certificate ended at"),
+            (chain.as_str(), key.as_str(), Timestamp(0), "is not valid before"),
+            (chain.as_str(), key.as_str(), Timestamp(u64::MAX), "the certificate expired at"),
         ] {
             let message = parse_uploaded(chain, key, now).unwrap_err().to_string();
             assert!(message.contains(part), "{part}: {message}");

@@ -24,8 +24,8 @@ pub enum ControllerError {
     DataFolder { path: PathBuf, source: io::Error },
     /// The data folder cannot be locked, usually because another controller uses it.
     #[error("{}", .0.in_words(
-        "another controller uses this data folder: stop that one first; a second controller needs a machine, or at least a data \
-         folder, of its own, and must join the cluster (`pontoon controller join`)"
+        "another controller uses this data folder: stop that one first; a second controller needs its own machine, \
+         or at least its own data folder, and must join the cluster (`pontoon controller join`)"
     ))]
     Lock(#[from] LockError),
     #[error(
@@ -59,9 +59,9 @@ pub enum ControllerError {
     Consensus(#[from] ConsensusError),
     /// The store is lost or damaged, and no other controller is known that could have a copy.
     #[error(
-        "this controller's store is lost or damaged, and it knows no other controller that has a copy. If there is one, add it \
-         to `members` in the configuration, and this controller recovers by itself; otherwise restore a backup, or start a new \
-         cluster in an empty folder"
+        "this controller's store is lost or damaged, and it knows no other controller that has a copy. If there is \
+         one, add it to `members` in the configuration, and this controller recovers automatically; otherwise \
+         restore a backup, or start a new cluster in an empty folder"
     )]
     OnlyCopy(#[source] ConsensusError),
     /// The store is lost or damaged, and this controller could not recover from the others.
@@ -89,6 +89,6 @@ pub enum ControllerError {
     )]
     ShutOut { name: ControllerName },
     /// A task that must always run has ended: it is safer to restart than to continue without it.
-    #[error("{task} ended unexpectedly: {why}")]
+    #[error("{task} stopped unexpectedly: {why}")]
     TaskEnded { task: &'static str, why: String },
 }

@@ -352,7 +352,7 @@ impl Parts {
             feed: feed.clone(),
             leadership: leadership.clone(),
         };
-        tasks.spawn("the relay of heartbeats", never_fails(relay.run(stopping())));
+        tasks.spawn("the heartbeat relay", never_fails(relay.run(stopping())));
         let historian = Historian {
             own: self.consensus.id(),
             history: self.history.clone(),
@@ -378,7 +378,7 @@ impl Parts {
             reads: self.consensus.reads(),
             leadership: leadership.clone(),
         };
-        tasks.spawn("the update of trust", never_fails(keeper.run(stopping())));
+        tasks.spawn("the trust update", never_fails(keeper.run(stopping())));
         tasks.spawn("the sealing keys", never_fails(self.sealing_keeper().run(stopping())));
         // A controller that was down while the authority changed is refused by the others, and renews its certificate
         // from them as any machine does.
@@ -394,13 +394,13 @@ impl Parts {
         };
         tasks.spawn("the renewal of a refused certificate", until(stopping(), renewing.renew_when_refused(known)));
         let noting = self.uses.clone().run(self.consensus.proposer());
-        tasks.spawn("the record of token uses", until(stopping(), noting));
+        tasks.spawn("token usage recording", until(stopping(), noting));
         let (config, id, advertised) = (self.config.clone(), self.consensus.id(), self.advertised.subscribe());
         let announcing = announce(config, id, self.consensus.proposer(), feed, leadership, advertised);
         tasks.spawn("the announcement of this controller", once(stopping(), announcing));
         let consensus = self.consensus.clone();
         let watching = Advertising::new(&self.config).watch(self.advertised.clone(), move || consensus.addresses());
-        tasks.spawn("the watch of this machine's address", until(stopping(), watching));
+        tasks.spawn("the address watcher", until(stopping(), watching));
     }
 
     fn sealing_keeper(&self) -> SealingKeeper {

@@ -274,5 +274,5 @@ impl PeersService {
 /// The name in the caller's certificate.
 fn controller_of<T>(request: &Request<T>) -> Result<ControllerName, Status> {
     let caller = rpc::caller(request, Role::Controller)?;
-    caller.id.parse().map_err(|_| Status::permission_denied(format!("{caller} is no controller's name")))
+    caller.id.parse().map_err(|_| Status::permission_denied(format!("{caller} is not a controller's name")))
 }

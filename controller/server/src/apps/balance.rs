@@ -26,7 +26,7 @@ pub(crate) struct BalanceKeeper {
 }
 
 impl LeaderTask for BalanceKeeper {
-    const NAME: &'static str = "the balancing of hosts";
+    const NAME: &'static str = "host rebalancing";
 
     async fn lead(&mut self, _: &Term) {
         loop {

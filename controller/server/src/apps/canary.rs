@@ -51,7 +51,7 @@ struct Canary {
 }
 
 impl LeaderTask for CanaryJudge {
-    const NAME: &'static str = "the judging of canaries";
+    const NAME: &'static str = "automatic canary analysis";
 
     async fn lead(&mut self, _: &Term) {
         // When each step began. A new leader begins the current step again.
@@ -65,7 +65,7 @@ impl LeaderTask for CanaryJudge {
                 let since = *steps.entry(key(&canary)).or_insert_with(Instant::now);
                 let (live, own) = (self.counts(&canary, canary.live).await, self.counts(&canary, canary.release).await);
                 let Some(command) = canary.next(&live, &own, since.elapsed()) else { continue };
-                tracing::info!(app = %canary.app, release = %canary.release, ?command, "judged a canary");
+                tracing::info!(app = %canary.app, release = %canary.release, ?command, "analyzed a canary");
                 match self.proposer.propose(command).await {
                     // Waits until this controller has applied it, so that it is not proposed again.
                     Ok((_, index)) => drop(tokio::time::timeout(REPORT_EVERY, self.feed.at(index)).await),
@@ -117,7 +117,7 @@ impl Canary {
         let Self { app, release, .. } = self;
         let step = Duration::from_secs(self.plan.step_secs.into());
         let is_over = elapsed >= step && (own.requests >= MIN_RESPONSES || elapsed >= step * QUIET_STEPS);
-        let worse = self.ended.as_ref().map(|why| format!("its servos have ended: {why}"));
+        let worse = self.ended.as_ref().map(|why| format!("its servos have exited: {why}"));
         let worse = worse.or_else(|| more_errors(live, own));
         // A new process is slower at first, so only the whole step counts.
         let worse = worse.or_else(|| is_over.then(|| slower(live, own)).flatten());
@@ -229,6 +229,6 @@ mod tests {
     fn one_whose_servos_have_ended_is_stopped() {
         let canary = Canary { ended: Some("exited with code 1".into()), ..canary(10) };
         let reason = next(&canary, RequestCounts::default(), RequestCounts::default(), Duration::ZERO);
-        assert!(reason.ends_with("its servos have ended: exited with code 1"), "{reason}");
+        assert!(reason.ends_with("its servos have exited: exited with code 1"), "{reason}");
     }
 }

@@ -68,7 +68,7 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
         .collect();
     let mut servos = state.servos_of(&row.app).filter(|servo| servo.deployment == row.id && servo.one_off.is_none());
     let completed = servos.find(|servo| rollout::has_completed(state, servo)).map(|servo| {
-        format!("servo {} exited with code 0; it is started again at growing intervals of up to a minute", servo.id)
+        format!("servo {} exited with code 0; it is restarted with a backoff of up to a minute", servo.id)
     });
     api::Deployment {
         id: row.id,

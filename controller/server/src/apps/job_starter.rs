@@ -22,7 +22,7 @@ pub(crate) struct JobStarter {
 }
 
 impl LeaderTask for JobStarter {
-    const NAME: &'static str = "the starting of jobs";
+    const NAME: &'static str = "the cron job scheduler";
 
     async fn lead(&mut self, _: &Term) {
         let mut jobs = Jobs::default();

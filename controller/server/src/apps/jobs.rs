@@ -62,7 +62,7 @@ pub(crate) async fn run(
     Path((app, job)): Path<(AppName, String)>,
 ) -> ApiResult<impl IntoResponse> {
     let still_runs = || {
-        let why = format!("the last run of {job} has not ended; `pontoon logs --app {app}` shows its output");
+        let why = format!("the last run of {job} is still running; `pontoon logs --app {app}` shows its output");
         ApiError::conflict(why)
     };
     if api.feed.look(|state| state.running(&app, &job).is_some() && !key.is_answered(state)) {

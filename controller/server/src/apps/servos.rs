@@ -25,7 +25,7 @@ const MAX_COMMAND: usize = 8 * 1024;
 pub(crate) fn find_servo<'a>(state: &'a State, app: &AppName, id: ServoId) -> ApiResult<&'a Arc<model::Servo>> {
     find_app(state, app)?;
     state.servo(id).filter(|servo| servo.app == *app).ok_or_else(|| {
-        ApiError::not_found(format!("app {app} has no servo {id}; it may have ended. `pontoon ps` shows those it has"))
+        ApiError::not_found(format!("app {app} has no servo {id}; it may have exited. `pontoon ps` lists its servos"))
     })
 }
 

@@ -43,7 +43,7 @@ pub(crate) async fn open(
     let servo = find_servo(&state, &app, parse_id(&servo)?)?;
     let upgrade = upgrade.map_err(|rejection| ApiError::invalid(rejection.body_text()))?;
     let permit = api.limits.terminals.clone().try_acquire_owned().map_err(|_| {
-        ApiError::busy("too many terminal sessions are connected to this controller; end one, or try again later")
+        ApiError::busy("too many terminal sessions are connected to this controller; close one, or try again later")
     })?;
     let (host, servo) = (servo.host.clone(), servo.id);
     Ok(upgrade.max_message_size(MAX_MESSAGE).on_upgrade(async move |mut socket| {
@@ -68,7 +68,7 @@ async fn serve(
 ) -> ApiResult<()> {
     let first = timeout(OPEN_TIMEOUT, socket.recv()).await;
     let Ok(Some(Ok(Message::Text(first)))) = first else {
-        return Err(ApiError::invalid("the first message of a terminal session is JSON and says what to run"));
+        return Err(ApiError::invalid("the first message of a terminal session must be JSON that says what to run"));
     };
     let opening: OpenTerminal = serde_json::from_str(&first)
         .map_err(|error| ApiError::invalid(format!("the first message cannot be used: {error}")))?;

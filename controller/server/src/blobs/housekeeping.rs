@@ -115,7 +115,7 @@ pub async fn collect_garbage(
             Ok(Ok((count, still))) => {
                 referred = still;
                 if count > 0 {
-                    tracing::info!(count, "deleted blobs that nothing refers to");
+                    tracing::info!(count, "deleted unreferenced blobs");
                 }
             }
             Ok(Err(error)) => tracing::warn!(%error, "cannot delete unreferenced blobs"),

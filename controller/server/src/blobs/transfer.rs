@@ -111,7 +111,7 @@ where
         Ok(Some(Ok(part))) => Ok(Some(part)),
         Ok(Some(Err(status))) => Err(ReceiveError::Sender(status.message().to_owned())),
         Ok(None) => Ok(None),
-        Err(_) => Err(ReceiveError::Sender(format!("silent for {} s", IDLE_TIMEOUT.as_secs()))),
+        Err(_) => Err(ReceiveError::Sender(format!("no data for {} s", IDLE_TIMEOUT.as_secs()))),
     }
 }
 

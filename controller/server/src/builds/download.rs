@@ -31,18 +31,19 @@ const MAX_REDIRECTS: usize = 10;
 /// Why a download failed; the message is for the user. It never contains the URL, which may hold a password.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DownloadError {
-    #[error("this is no URL to download from; write one such as https://example.org/shop.tar.gz")]
+    #[error("this is not a valid download URL; write one such as https://example.org/shop.tar.gz")]
     Url,
-    #[error("{host} has no address: {why}")]
+    #[error("{host} cannot be resolved: {why}")]
     Unknown { host: String, why: String },
     #[error(
-        "{host} is at the private address {address}, from which controllers download nothing. Download the file yourself and run \
-         `pontoon deploy FILE`, or allow the network with `source_networks` in the controllers' configuration"
+        "{host} is at the private address {address}, which controllers do not download from. Download the file \
+         yourself and run `pontoon deploy FILE`, or allow the network with `source_networks` in the controllers' \
+         configuration"
     )]
     Private { host: String, address: IpAddr },
     #[error("{host} answered {status}; for a private archive, write https://USER:PASSWORD@{host}/...")]
     Refused { host: String, status: u16 },
-    #[error("{host} sent a web page, and no archive; copy the address of the download itself")]
+    #[error("{host} sent a web page instead of an archive; use the direct download URL")]
     Page { host: String },
     #[error("the download from {host} failed: {why}")]
     Failed { host: String, why: String },
@@ -69,7 +70,7 @@ impl Downloads {
     pub async fn addresses(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, DownloadError> {
         let unknown = |why: String| DownloadError::Unknown { host: host.to_owned(), why };
         let found = timeout(CONNECT_TIMEOUT, lookup_host((host, port))).await;
-        let found = found.map_err(|_| unknown("the DNS does not answer".into()))?;
+        let found = found.map_err(|_| unknown("the DNS lookup timed out".into()))?;
         let found: Vec<_> = found.map_err(|error| unknown(error.to_string()))?.collect();
         found.iter().try_for_each(|address| self.check(host, address.ip()))?;
         Ok(found)

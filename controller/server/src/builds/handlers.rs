@@ -31,7 +31,7 @@ use crate::scaling::autoscale;
 pub(crate) fn find_build<'a>(state: &'a State, app: &AppName, id: BuildId) -> ApiResult<&'a Arc<model::Build>> {
     find_app(state, app)?;
     let build = state.build(id).filter(|build| build.app == *app);
-    build.ok_or_else(|| ApiError::not_found(format!("app {app} has no build {id}; old ones are forgotten")))
+    build.ok_or_else(|| ApiError::not_found(format!("app {app} has no build {id}; old ones are deleted")))
 }
 
 pub(crate) async fn start(
@@ -154,11 +154,11 @@ fn checked(plan: CanaryPlan) -> ApiResult<CanaryPlan> {
     let is_share = |share: &u8| (1..=model::SideRelease::MOST_SHARE).contains(share);
     if plan.steps.is_empty() || !is_ascending || !plan.steps.iter().all(is_share) {
         return Err(ApiError::invalid(
-            "the steps of a canary are ascending percentages from 1 to 99, as in [10, 25, 50]",
+            "the steps of a canary must be ascending percentages from 1 to 99, as in [10, 25, 50]",
         ));
     }
     if !(10..=86_400).contains(&plan.step_secs) {
-        return Err(ApiError::invalid("a step of a canary takes from 10 s to a day"));
+        return Err(ApiError::invalid("a step of a canary must last from 10 s to a day"));
     }
     Ok(plan)
 }
@@ -305,6 +305,6 @@ pub(crate) async fn deployment(
     let deployment = state
         .deployment(id)
         .filter(|deployment| deployment.app == app)
-        .ok_or_else(|| ApiError::not_found(format!("app {app} has no deployment {id}; old ones are forgotten")))?;
+        .ok_or_else(|| ApiError::not_found(format!("app {app} has no deployment {id}; old ones are deleted")))?;
     Ok(Json(apps::convert::deployment(&state, row, deployment, &api.wait_reasons.by_app(&state))))
 }

@@ -23,7 +23,7 @@ pub(crate) struct StorageKeeper {
 }
 
 impl LeaderTask for StorageKeeper {
-    const NAME: &'static str = "the limit of old releases";
+    const NAME: &'static str = "release retention";
 
     async fn lead(&mut self, _: &Term) {
         loop {
@@ -43,10 +43,10 @@ impl StorageKeeper {
         if ops.is_empty() {
             return;
         }
-        tracing::info!(releases = ops.len(), %limit, "forgetting old releases, as the files of all take more than `release_storage`");
+        tracing::info!(releases = ops.len(), %limit, "deleting old releases, as their total size exceeds `release_storage`");
         for command in (Plan { ops, ..Plan::default() }).into_commands() {
             if let Err(error) = self.proposer.propose(command.into()).await {
-                tracing::debug!(%error, "could not forget old releases; trying again");
+                tracing::debug!(%error, "could not delete old releases; trying again");
             }
         }
     }

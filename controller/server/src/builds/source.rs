@@ -86,7 +86,7 @@ pub(crate) async fn download(
 
 fn permit(api: &Api) -> ApiResult<SemaphorePermit<'_>> {
     let permit = api.limits.uploads.try_acquire();
-    permit.map_err(|_| ApiError::busy("this controller is receiving as many uploads as it can; try again soon"))
+    permit.map_err(|_| ApiError::busy("this controller is receiving too many uploads; try again soon"))
 }
 
 /// Inspects a received source, and stores it unless this is a dry run.

@@ -124,7 +124,7 @@ async fn plan(api: &Api, state: &State, body: &CreateService) -> ApiResult<Plan>
     let password = body.password.clone().unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()));
     if password.is_empty() || password.len() > MAX_PASSWORD || password.contains(char::is_control) {
         return Err(ApiError::invalid(format!(
-            "a password has 1 to {MAX_PASSWORD} bytes, and no line breaks or other control characters"
+            "a password must have 1 to {MAX_PASSWORD} bytes, and no line breaks or other control characters"
         )));
     }
     let source = match &body.kind {

@@ -83,7 +83,7 @@ impl Historian {
                 Ok::<_, io::Error>(())
             };
             if let Err(error) = result.await {
-                tracing::warn!(%error, "cannot write the history of this minute");
+                tracing::warn!(%error, "cannot write this minute's metrics history");
             }
         }
     }

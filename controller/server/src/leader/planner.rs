@@ -38,7 +38,7 @@ impl LeaderTask for Planner {
         let leader_since = self.feed.now();
         let mut hosts_seen: Option<HostsSeen> = None;
         let mut audit = Audit::begin();
-        tracing::info!(term, "this controller leads");
+        tracing::info!(term, "this controller is the leader");
         loop {
             let state = self.feed.snapshot();
             let now = self.feed.now();
@@ -64,7 +64,7 @@ impl LeaderTask for Planner {
     }
 
     fn step_down(&mut self, term: &Term) {
-        tracing::info!(term = term.number, "this controller no longer leads");
+        tracing::info!(term = term.number, "this controller is no longer the leader");
         self.wait_reasons.clear();
     }
 }

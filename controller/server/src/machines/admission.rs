@@ -43,7 +43,7 @@ impl Requester {
         let presented = caller.and_then(|caller| Some((caller.key()?, caller.certificate_ends()?)));
         let (key, ends) = presented.ok_or_else(|| Status::unauthenticated("no client certificate"))?;
         let name = peer.id.parse();
-        let name = name.map_err(|_| Status::permission_denied(format!("{peer} is no controller's name")))?;
+        let name = name.map_err(|_| Status::permission_denied(format!("{peer} is not a controller's name")))?;
         Ok(Self { name, key: Digest(key.0), certificate_ends: timestamp(ends) })
     }
 }

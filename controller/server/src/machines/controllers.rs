@@ -117,7 +117,7 @@ fn warn_of_shared_sites(rows: &mut [Controller]) {
         let Some(together) = sites.get(&row.site).filter(|together| together.len() > 1) else { continue };
         let left = voters - together.len();
         let then = match left > voters / 2 {
-            true => "the others go on",
+            true => "the others keep working",
             false => "nothing can be changed until it is back",
         };
         row.warnings.push(format!(
@@ -141,7 +141,7 @@ pub(crate) async fn remove(
             members.iter().filter(|member| member.name != name && votes(member)).map(|member| member.id).collect();
         if let Some(how_far) = wait_for_blobs(&api, &stay).await {
             return Ok(in_progress(format!(
-                "before {name} goes, a majority of the others must have its bundles: {how_far}"
+                "before {name} is removed, a majority of the others must have its bundles: {how_far}"
             )));
         }
     }
@@ -202,7 +202,7 @@ async fn wait_for_blobs(api: &Api, these: &[ControllerId]) -> Option<String> {
             };
             answered += 1;
             if missing > 0 {
-                lacking.push(format!("{} still fetches {missing}", member.name));
+                lacking.push(format!("{} is still fetching {missing}", member.name));
             }
         }
         let majority = these.len() / 2 + 1;
@@ -275,6 +275,6 @@ mod tests {
         );
         let five =
             [("a", "x", "leader"), ("b", "y", "voter"), ("c", "y", "voter"), ("d", "z", "voter"), ("e", "w", "voter")];
-        assert!(warnings(&five)[0].ends_with("3 of 5 voters are left, and the others go on"));
+        assert!(warnings(&five)[0].ends_with("3 of 5 voters are left, and the others keep working"));
     }
 }

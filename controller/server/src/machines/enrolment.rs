@@ -209,9 +209,9 @@ impl EnrolmentService {
         if request.len() > MAX_REQUEST {
             return Err(EnrolError::Refused(format!("a certificate request may have at most {MAX_REQUEST} bytes")));
         }
-        self.permits
-            .try_acquire()
-            .map_err(|_| EnrolError::Unavailable("too many machines enrol at the same time; try again".to_owned()))
+        self.permits.try_acquire().map_err(|_| {
+            EnrolError::Unavailable("too many machines are enrolling at the same time; try again".to_owned())
+        })
     }
 
     /// A state in which `found` holds, or else one with everything that was acknowledged before this call: a token may

@@ -25,7 +25,7 @@ pub struct AuthorityFounder {
 }
 
 impl LeaderTask for AuthorityFounder {
-    const NAME: &'static str = "the founding of the authority";
+    const NAME: &'static str = "certificate authority setup";
 
     async fn lead(&mut self, _: &Term) {
         let mut logged: Option<String> = None;

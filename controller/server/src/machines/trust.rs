@@ -40,7 +40,7 @@ pub(crate) async fn create_token(
     let row = made.trust().token(&secret).map(|row| token(&api.feed, row));
     let row = row.ok_or_else(|| {
         ApiError::unavailable(
-            "the token was created, but its text was in an earlier response, which is lost; create another",
+            "the token was created, but its secret was in an earlier response that was lost; create another",
         )
     })?;
     Ok(Applied { index, body: JoinToken { token: Some(text.to_string()), ..row } })

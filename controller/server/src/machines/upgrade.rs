@@ -63,7 +63,7 @@ fn obstacles(state: &State, controllers: &[Controller]) -> Vec<String> {
     let mut found = Vec::new();
     let voters = controllers.iter().filter(|row| is_voter(row)).count();
     if !controllers.iter().any(|row| row.role == ControllerRole::Leader) {
-        found.push("no controller leads: `pontoon status` tells why; do not upgrade until one does".to_owned());
+        found.push("the cluster has no leader: `pontoon status` shows why; do not upgrade until it has one".to_owned());
     }
     if voters < MIN_VOTERS {
         found.push(format!(
@@ -81,11 +81,12 @@ fn obstacles(state: &State, controllers: &[Controller]) -> Vec<String> {
             continue;
         }
         if let Some(lag) = row.lag.filter(|lag| *lag > MAX_LAG) {
-            found.push(format!("controller {name} lacks {lag} entries of the log: wait until it has caught up"));
+            found.push(format!("controller {name} is {lag} log entries behind: wait until it has caught up"));
         }
         if let Some(missing) = row.missing_blobs.filter(|missing| *missing > 0) {
-            found
-                .push(format!("controller {name} still fetches {missing} sources and bundles: wait until it has them"));
+            found.push(format!(
+                "controller {name} is still fetching {missing} sources and bundles: wait until it has them"
+            ));
         }
         if let Some(free) = row.free_disk.filter(|free| free.0 < MIN_FREE_DISK) {
             found.push(format!(
@@ -120,8 +121,8 @@ fn warnings(state: &State, controllers: &[Controller]) -> Vec<String> {
         found.push(match names.is_empty() {
             true => format!("the feature level is about to rise from {} to {newest}", state.feature_level()),
             false => format!(
-                "the feature level is {} and not {newest}: it is held back by {}, and rises by itself once all controllers support it; until \
-                 then, every controller can go back to the previous version",
+                "the feature level is {} and not {newest}: it is held back by {}, and rises automatically once all \
+                 controllers support it; until then, every controller can go back to the previous version",
                 state.feature_level(),
                 names.join(", ")
             ),
@@ -166,11 +167,11 @@ mod tests {
     fn each_obstacle_is_reported_with_what_to_do() {
         type Break = fn(&mut Vec<Controller>);
         let cases: [(Break, &str); 6] = [
-            (|rows| rows[0].role = "voter".into(), "no controller leads"),
+            (|rows| rows[0].role = "voter".into(), "the cluster has no leader"),
             (|rows| rows[2].role = "learner".into(), "2 of the controllers vote"),
             (|rows| rows[1].reachable = false, "controller east does not answer"),
-            (|rows| rows[1].lag = Some(MAX_LAG + 1), "east lacks 5001 entries"),
-            (|rows| rows[2].missing_blobs = Some(2), "west still fetches 2"),
+            (|rows| rows[1].lag = Some(MAX_LAG + 1), "east is 5001 log entries behind"),
+            (|rows| rows[2].missing_blobs = Some(2), "west is still fetching 2"),
             (|rows| rows[2].free_disk = Some(MemoryBytes(MIN_FREE_DISK - 1)), "512 MiB are needed"),
         ];
         for (break_it, part) in cases {

@@ -22,11 +22,11 @@ fn to_query(wanted: &HistoryQuery, api: &Api) -> ApiResult<history::Query> {
     let until = wanted.until.unwrap_or(now).min(now);
     let since = wanted.since.unwrap_or(until.saturating_sub(DAY.as_millis() as u64));
     if since > until {
-        return Err(ApiError::invalid("the history ends before it begins: since is later than until, or than now"));
+        return Err(ApiError::invalid("the time range is empty: since is later than until, or in the future"));
     }
     let points = wanted.points.unwrap_or(MOST_POINTS);
     if !(1..=MOST_POINTS).contains(&points) {
-        return Err(ApiError::invalid(format!("points is from 1 to {MOST_POINTS}")));
+        return Err(ApiError::invalid(format!("points must be from 1 to {MOST_POINTS}")));
     }
     let ahead = api.feed.ahead().as_millis() as u64;
     Ok(history::Query { span: since + ahead..=until + ahead, points })
@@ -56,9 +56,7 @@ pub(crate) async fn of_host(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<History<HostPoint>>> {
     if state.host(&host).is_none() {
-        return Err(ApiError::not_found(format!(
-            "there is no host {host}; `pontoon hosts` shows those that there are"
-        )));
+        return Err(ApiError::not_found(format!("there is no host {host}; `pontoon hosts` lists the hosts")));
     }
     let found = api.history.of_host(host, to_query(&query, &api)?).await.map_err(unreadable)?;
     let ahead = api.feed.ahead().as_millis() as u64;

@@ -92,8 +92,8 @@ pub(crate) async fn authenticate(api: &Api, headers: &HeaderMap, from: IpAddr) -
             return Err(ApiError::unavailable(message).into_response());
         }
         TokenLookup::Nothing => {
-            let message = "the token is not valid for this cluster, or was revoked; check PONTOON_TOKEN or the context, \
-                           `pontoon login` takes another";
+            let message = "the token is not valid for this cluster, or was revoked; check PONTOON_TOKEN or the \
+                           context, or run `pontoon login` with another token";
             return Err(refuse(api, from, AuthFailure::Wrong(kind, hash), None, message));
         }
     };

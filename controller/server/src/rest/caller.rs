@@ -106,7 +106,7 @@ impl Caller {
         ApiError::new(
             ErrorCode::Forbidden,
             format!(
-                "token {} ({}) has the scope {}, and this needs {needed}; use another token, or have one made with \
+                "token {} ({}) has the scope {}, and this needs {needed}; use another token, or create one with \
                  `pontoon token create --scope …`",
                 self.token.id,
                 self.token.name,

@@ -28,7 +28,8 @@ impl Api {
     /// Proposes a command and waits until it is applied by some controller. A rejection becomes an error.
     pub(crate) async fn propose(&self, key: Key, command: impl Into<Command>) -> ApiResult<(Reply, u64)> {
         let (mut outcomes, index) = self.propose_all(key, vec![command.into()]).await?;
-        let outcome = outcomes.pop().ok_or_else(|| ApiError::unavailable("the command got no answer; try again"))?;
+        let outcome =
+            outcomes.pop().ok_or_else(|| ApiError::unavailable("the command returned no result; try again"))?;
         Ok((outcome?, index))
     }
 

@@ -148,7 +148,7 @@ impl From<BlobError> for ApiError {
         match error {
             BlobError::TooLarge { limit } => Self::new(
                 ErrorCode::TooLarge,
-                format!("the upload is larger than {limit}; list what is not source in .pontoonignore"),
+                format!("the upload is larger than {limit}; exclude files with .pontoonignore"),
             ),
             other => Self::internal(&other),
         }
@@ -191,7 +191,7 @@ pub(crate) async fn no_such_path(request: Request) -> ApiError {
 pub(crate) async fn no_such_method(request: Request) -> Response {
     let (method, uri) = (request.method().clone(), request.uri().clone());
     discard_body(request.into_body()).await;
-    let message = format!("{} does not take {method}", uri.path());
+    let message = format!("{} does not support {method}", uri.path());
     let mut answer = ApiError::invalid(message).into_response();
     *answer.status_mut() = StatusCode::METHOD_NOT_ALLOWED;
     answer

@@ -14,7 +14,7 @@ const MAX_NAME: usize = 64;
 pub(crate) fn find_app<'a>(state: &'a State, name: &AppName) -> ApiResult<&'a Arc<App>> {
     state.app(name).ok_or_else(|| {
         ApiError::not_found(format!(
-            "app {name} does not exist; `pontoon app list` shows the apps, `pontoon app create {name}` makes it"
+            "app {name} does not exist; `pontoon app list` shows the apps, `pontoon app create {name}` creates it"
         ))
     })
 }
@@ -30,7 +30,7 @@ pub(crate) fn check_name(what: &str, name: &str) -> ApiResult<()> {
     match !name.is_empty() && name.len() <= MAX_NAME && name.bytes().all(is_allowed) {
         true => Ok(()),
         false => Err(ApiError::invalid(format!(
-            "{name:?} is no name for a {what}; use up to {MAX_NAME} lower-case letters, digits and -"
+            "{name:?} is not a valid {what} name; use up to {MAX_NAME} lower-case letters, digits and -"
         ))),
     }
 }

@@ -50,7 +50,7 @@ impl BlobAccess<'_> {
             return Ok(None);
         };
         let mut response = Response::new(Box::pin(futures_util::stream::empty()) as BlobStream);
-        let value = value.parse().map_err(|_| Status::internal("the answer does not fit into a header"))?;
+        let value = value.parse().map_err(|_| Status::internal("the answer is not a valid header value"))?;
         response.metadata_mut().insert(name, value);
         Ok(Some(response))
     }
@@ -74,7 +74,7 @@ impl BlobAccess<'_> {
         holds: impl Fn(&State, &HostName) -> bool,
         why: impl FnOnce() -> String,
     ) -> Result<(), Status> {
-        let host = self.host.parse().map_err(|_| Status::permission_denied(format!("{} is no host", self.host)))?;
+        let host = self.host.parse().map_err(|_| Status::permission_denied(format!("{} is not a host", self.host)))?;
         if holds(&self.feed.snapshot(), &host) {
             return Ok(());
         }

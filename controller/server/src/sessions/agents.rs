@@ -89,7 +89,7 @@ impl Agents for AgentsService {
                 () = service.shutdown.cancelled() => Err(Status::unavailable("this controller is stopping")),
             };
             if let Err(status) = ended {
-                tracing::info!(agent = %peer.id, reason = status.message(), "the session ends");
+                tracing::info!(agent = %peer.id, reason = status.message(), "the session is closing");
                 // If the outbox is full or closed, nobody reads the reason.
                 let _ = outbox.try_send(Err(status));
             }
@@ -378,11 +378,11 @@ async fn read_hello(peer: &Peer, inbound: &mut Streaming<AgentMessage>) -> Resul
     let first =
         timeout(SESSION_TIMEOUT, inbound.message()).await.map_err(|_| Status::deadline_exceeded("no Hello in time"))?;
     let Some(AgentMessage::Hello(hello)) = first? else {
-        return Err(Status::invalid_argument("the first message of a session is Hello"));
+        return Err(Status::invalid_argument("the first message of a session must be Hello"));
     };
     if peer.id != hello.host.as_str() {
         return Err(Status::permission_denied(format!(
-            "the certificate is that of {}, not of {}: an agent speaks for its own host only",
+            "the certificate belongs to {}, not to {}: an agent may only act for its own host",
             peer.id, hello.host
         )));
     }

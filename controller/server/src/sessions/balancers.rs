@@ -68,7 +68,7 @@ impl Balancers for BalancersService {
                 () = service.shutdown.cancelled() => Err(Status::unavailable("this controller is stopping")),
             };
             if let Err(status) = ended {
-                tracing::info!(balancer = %peer.id, reason = status.message(), "the session ends");
+                tracing::info!(balancer = %peer.id, reason = status.message(), "the session is closing");
                 // If the outbox is full or closed, nobody reads the reason.
                 let _ = outbox.try_send(Err(status));
             }
@@ -161,11 +161,11 @@ impl BalancersService {
     fn wake(&self, app: AppName) {
         let is_asleep = |state: &State| state.app(&app).is_some_and(|app| state.is_asleep(app));
         if self.feed.look(is_asleep) {
-            let (process, why) = (ProcessName::web(), "somebody needs it".to_owned());
+            let (process, why) = (ProcessName::web(), "a request arrived".to_owned());
             let (proposer, wake) = (self.proposer.clone(), command::ScaleByRules { app, process, to: 1, why });
             tokio::spawn(async move {
                 if let Err(error) = proposer.propose(wake.into()).await {
-                    tracing::warn!(%error, "a sleeping app could not be started; its next request tries again");
+                    tracing::warn!(%error, "could not start an app that is scaled to zero; its next request tries again");
                 }
             });
         }
@@ -250,11 +250,11 @@ async fn read_hello(peer: &Peer, inbound: &mut Streaming<BalancerMessage>) -> Re
     let first =
         timeout(SESSION_TIMEOUT, inbound.message()).await.map_err(|_| Status::deadline_exceeded("no Hello in time"))?;
     let Some(BalancerMessage::Hello(hello)) = first? else {
-        return Err(Status::invalid_argument("the first message of a session is Hello"));
+        return Err(Status::invalid_argument("the first message of a session must be Hello"));
     };
     if peer.id != hello.name.as_str() {
         return Err(Status::permission_denied(format!(
-            "the certificate is that of {}, not of {}: a balancer speaks for itself only",
+            "the certificate belongs to {}, not to {}: a balancer may only act for itself",
             peer.id, hello.name
         )));
     }

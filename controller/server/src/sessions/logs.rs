@@ -71,7 +71,7 @@ impl Stream for LogStream {
             return Poll::Ready(None);
         }
         // Its sender is dropped without a word when the connection of the push ends, or when this reader was too slow.
-        let broken = || ended(0, "the stream from its host broke, or was not read for too long");
+        let broken = || ended(0, "the stream from its host was interrupted, or was not read for too long");
         let chunk = ready!(self.chunks.poll_recv(context)).unwrap_or_else(broken);
         self.has_ended = chunk.end.is_some();
         Poll::Ready(Some(chunk))
@@ -260,9 +260,10 @@ fn forwarded(mut inbound: Streaming<LogChunk>) -> LogStream {
             let chunk = match next {
                 Ok(Some(chunk)) => chunk,
                 Ok(None) => return,
-                Err(status) => {
-                    ended(0, format!("the stream from the controller of its agent broke: {}", status.message()))
-                }
+                Err(status) => ended(
+                    0,
+                    format!("the stream from the controller of its agent was interrupted: {}", status.message()),
+                ),
             };
             let last = chunk.end.is_some();
             if sender.send_timeout(chunk, READER_TIMEOUT).await.is_err() || last {
@@ -285,7 +286,7 @@ mod tests {
             drop(sender);
             let log = LogStream { chunks, has_ended: false, _guard: None };
             let ends: Vec<String> = log.filter_map(async |chunk| chunk.end).collect().await;
-            assert_eq!(ends.iter().map(|why| why.contains("broke")).collect::<Vec<_>>(), [is_broken]);
+            assert_eq!(ends.iter().map(|why| why.contains("was interrupted")).collect::<Vec<_>>(), [is_broken]);
         }
     }
 }

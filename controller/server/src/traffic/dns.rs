@@ -43,7 +43,7 @@ fn judge(host: &str, found: io::Result<BTreeSet<IpAddr>>, balancers: BTreeSet<Ip
         Ok(addresses) => addresses,
         Err(error) => {
             let text = format!(
-                "{host} has no address yet ({error}); create a DNS record that leads to a balancer: {}",
+                "{host} has no address yet ({error}); create a DNS record that points to a balancer: {}",
                 list(&balancers)
             );
             return DnsCheck { addresses: BTreeSet::new(), balancers, leads_here: false, text };
@@ -51,10 +51,10 @@ fn judge(host: &str, found: io::Result<BTreeSet<IpAddr>>, balancers: BTreeSet<Ip
     };
     let others: BTreeSet<IpAddr> = addresses.difference(&balancers).copied().collect();
     let text = match others.is_empty() {
-        true => format!("{host} leads to the balancers: {}", list(&addresses)),
+        true => format!("{host} points to the balancers: {}", list(&addresses)),
         false => format!(
-            "{host} leads to {}, which the cluster does not know as a balancer. That is right for a router or CDN that forwards to one; \
-             otherwise, change the DNS record to: {}",
+            "{host} points to {}, which the cluster does not know as a balancer. That is right for a router or CDN \
+             that forwards to one; otherwise, change the DNS record to: {}",
             list(&others),
             list(&balancers)
         ),
@@ -73,9 +73,11 @@ mod tests {
             let check = judge("a.example", found, ips(&["192.0.2.1", "192.0.2.2"]));
             (check.leads_here, check.text)
         };
-        assert_eq!(judged(Ok(ips(&["192.0.2.2"]))), (true, "a.example leads to the balancers: 192.0.2.2".into()));
+        assert_eq!(judged(Ok(ips(&["192.0.2.2"]))), (true, "a.example points to the balancers: 192.0.2.2".into()));
         let (leads_here, text) = judged(Ok(ips(&["192.0.2.1", "198.51.100.7"])));
-        assert!(!leads_here && text.contains("leads to 198.51.100.7, which") && text.ends_with("192.0.2.1, 192.0.2.2"));
+        assert!(
+            !leads_here && text.contains("points to 198.51.100.7, which") && text.ends_with("192.0.2.1, 192.0.2.2")
+        );
         let (leads_here, text) = judged(Err(io::Error::other("no such name")));
         assert!(!leads_here && text.contains("has no address yet (no such name)"), "{text}");
     }

@@ -145,7 +145,10 @@ fn merge(now: &model::Traffic, changes: &ChangeTraffic) -> ApiResult<model::Traf
     for (name, value) in changes {
         let Some(default) = defaults.get(name) else {
             let known: Vec<_> = defaults.keys().map(String::as_str).collect();
-            return Err(ApiError::invalid(format!("{name:?} is not a setting; there are: {}", known.join(", "))));
+            return Err(ApiError::invalid(format!(
+                "{name:?} is not a setting; the settings are: {}",
+                known.join(", ")
+            )));
         };
         let value = if value.is_null() { default } else { value };
         settings.insert(name.clone(), value.clone());
@@ -227,7 +230,7 @@ mod tests {
         let wanted = model::Traffic { affinity: true, rate: 0, retry_statuses: [500, 502].into(), ..now.clone() };
         assert_eq!(made, wanted);
         for (bad, part) in [
-            (json!({"colour": 1}), "\"colour\" is not a setting; there are: affinity"),
+            (json!({"colour": 1}), "\"colour\" is not a setting; the settings are: affinity"),
             (json!({"rate": "many"}), "rate: invalid type"),
             (json!({"rate": -1}), "rate: invalid value"),
             (json!({"hold_ms": 60_001}), "hold_ms is 60001"),

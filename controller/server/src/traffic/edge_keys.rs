@@ -25,7 +25,7 @@ pub struct EdgeKeyRotator {
 }
 
 impl LeaderTask for EdgeKeyRotator {
-    const NAME: &'static str = "the rotation of balancers' keys";
+    const NAME: &'static str = "balancer key rotation";
 
     async fn lead(&mut self, _: &Term) {
         loop {
@@ -35,7 +35,7 @@ impl LeaderTask for EdgeKeyRotator {
                 match self.proposer.propose(command.into()).await {
                     // Waits until this controller has applied it, so that no second key is made.
                     Ok((_, index)) => drop(tokio::time::timeout(CHECK_EVERY, self.feed.at(index)).await),
-                    Err(error) => tracing::debug!(%error, "could not make a new key for balancers; trying again"),
+                    Err(error) => tracing::debug!(%error, "could not generate a new key for balancers; trying again"),
                 }
             }
             sleep(CHECK_EVERY).await;
@@ -55,7 +55,7 @@ fn due(state: &State, now: Timestamp, sealing: &SealingKeys) -> Option<RotateEdg
     let key = format!("{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>());
     let sealed = sealing.seal(state.trust(), &SecretPlace::EdgeKeys, &key);
     let key = sealed
-        .inspect_err(|error| tracing::debug!(%error, "could not make a new key for balancers; trying again"))
+        .inspect_err(|error| tracing::debug!(%error, "could not generate a new key for balancers; trying again"))
         .ok()?;
     let command = RotateEdgeKeys { follows, key };
     (Command::from(command.clone()).level() <= state.feature_level()).then_some(command)

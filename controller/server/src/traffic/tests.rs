@@ -115,7 +115,7 @@ async fn a_certificate_is_checked_listed_without_its_key_and_removed() {
     let (chain, key) = (made.cert.pem(), made.signing_key.serialize_pem());
     let other = rcgen::KeyPair::generate().unwrap().serialize_pem();
     let refused = api.run(call::put_certificate(&from_json(json!({"chain": chain, "key": other})))).await;
-    assert!(refused.0 == 400 && refused.1.to_string().contains("that of no certificate of the chain"), "{refused:?}");
+    assert!(refused.0 == 400 && refused.1.to_string().contains("matches no certificate in the chain"), "{refused:?}");
     let mut taken = api.run(call::put_certificate(&from_json(json!({"chain": chain, "key": key})))).await;
     assert!(taken.1["note"].as_str().unwrap().contains("self-signed"), "{taken:?}");
     taken.1.as_object_mut().unwrap().remove("note");

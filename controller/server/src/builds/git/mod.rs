@@ -68,7 +68,9 @@ pub(crate) async fn references(
     request: Request,
 ) -> ApiResult<Response> {
     if service.as_deref() != Some("git-receive-pack") {
-        return Err(ApiError::invalid("this repository only takes pushes, as the cluster does not keep your history"));
+        return Err(ApiError::invalid(
+            "this repository only accepts pushes, as the cluster does not keep your history",
+        ));
     }
     let app = open(&git, &app_of(&name)?).await?;
     let command = git.repositories.backend(&app, "info/refs", &caller);
@@ -103,7 +105,7 @@ async fn open(git: &Git, name: &AppName) -> ApiResult<Arc<App>> {
 
 fn permit(git: &Git) -> ApiResult<OwnedSemaphorePermit> {
     let permit = Arc::clone(&git.api.limits.pushes).try_acquire_owned();
-    permit.map_err(|_| ApiError::busy("this controller is receiving as many pushes as it can; try again soon"))
+    permit.map_err(|_| ApiError::busy("this controller is receiving too many pushes; try again soon"))
 }
 
 async fn on_worker(

@@ -152,7 +152,7 @@ async fn deploy(
     let row = open(&git, &app).await?;
     let settings = settings(&git.api, &downloads, &app, &url).await?;
     let command = git.repositories.pull(&row, &url, &branch, &settings);
-    let mut command = command.ok_or_else(|| ApiError::unavailable("this controller does not know its own program"))?;
+    let mut command = command.ok_or_else(|| ApiError::unavailable("this controller cannot find its own executable"))?;
     deploy_with(&git, &app, &token, &mut command, &mut running).await.map_err(|error| ApiError::internal(&error))?;
     let ended = tokio::select! {
         ended = program::run(&mut command, DEPLOY_TIMEOUT) => ended,

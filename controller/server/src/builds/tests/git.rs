@@ -149,7 +149,7 @@ async fn git_shows_why_it_is_refused() {
     let url = pushing.url(TOKEN);
     for (arguments, part) in [
         (["push", &url.replace("shop", "nope"), "main"], "remote: app nope does not exist"),
-        (["fetch", &url, "main"], "remote: this repository only takes pushes"),
+        (["fetch", &url, "main"], "remote: this repository only accepts pushes"),
         (["push", &format!("http://{}/git/shop.git", pushing.address), "main"], "could not read Username"),
     ] {
         let output = pushing.git(&arguments).await;

@@ -48,7 +48,7 @@ pub(crate) async fn set(
     Json(body): Json<SetBackups>,
 ) -> ApiResult<impl IntoResponse> {
     if !EVERY.contains(&Duration::from_secs(body.every_s)) {
-        return Err(ApiError::invalid("there can be a backup every 15 minutes to 31 days"));
+        return Err(ApiError::invalid("the backup interval must be from 15 minutes to 31 days"));
     }
     let SetBackups { url, endpoint, region, access_key, secret_key, session_token, every_s, bundles } = body;
     let access = Access { endpoint, region, access_key, secret_key, session_token };

@@ -62,7 +62,7 @@ impl Target {
     pub fn open(url: &str, access: &Access) -> Result<Self, String> {
         let Some(rest) = url.strip_prefix(S3) else {
             if !url.starts_with('/') {
-                return Err(format!("{url:?} is neither a folder's full path nor {S3}BUCKET/FOLDER"));
+                return Err(format!("{url:?} is neither an absolute folder path nor {S3}BUCKET/FOLDER"));
             }
             if !std::path::Path::new(url).is_dir() {
                 return Err(format!("there is no folder {url} on this controller; create it there, or mount its disk"));
@@ -73,7 +73,7 @@ impl Target {
         };
         let (bucket, folder) = rest.split_once('/').unwrap_or((rest, ""));
         let folder = Path::parse(folder.trim_end_matches('/'));
-        let folder = folder.map_err(|error| format!("{url:?} is no folder of a bucket: {error}"))?;
+        let folder = folder.map_err(|error| format!("{url:?} is not a valid bucket folder: {error}"))?;
         let bucket = Bucket::open(bucket, access).map_err(|why| format!("{url} cannot be used: {why}"))?;
         Ok(Self { store: Arc::new(bucket.store.clone()), bucket: Some(bucket), folder, url: url.to_owned() })
     }
@@ -85,7 +85,7 @@ impl Target {
         let read = async { self.store.get(&path).await?.bytes().await }.await;
         let deleted = self.delete(&path).await;
         if *read.map_err(|error| self.explain(&error))? != *b"pontoon" {
-            return Err(format!("{} returns something else than what was stored there", self.url));
+            return Err(format!("{} returns different data than was stored there", self.url));
         }
         deleted
     }

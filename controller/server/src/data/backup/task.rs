@@ -28,7 +28,7 @@ pub(crate) struct BackupMaker {
 }
 
 impl LeaderTask for BackupMaker {
-    const NAME: &'static str = "the making of backups";
+    const NAME: &'static str = "scheduled backups";
 
     async fn lead(&mut self, term: &Term) {
         loop {

@@ -107,7 +107,7 @@ impl Out {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(io::Error::new(io::ErrorKind::BrokenPipe, "the client closed the connection")),
             Err(_) => {
-                let why = format!("the reader took nothing for {} s", self.patience.as_secs());
+                let why = format!("the client read nothing for {} s", self.patience.as_secs());
                 Err(io::Error::new(io::ErrorKind::TimedOut, why))
             }
         }

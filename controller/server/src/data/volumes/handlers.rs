@@ -109,7 +109,7 @@ pub(crate) async fn cancel(
 ) -> ApiResult<Applied<Changed>> {
     let task = state.volume_task(&app).ok_or_else(|| ApiError::conflict(format!("{app} has no task to cancel")))?;
     if matches!(task.action, VolumeAction::Failover { .. }) && task.halted {
-        return Err(ApiError::conflict("the standby may already be promoted; wait for the failover to end"));
+        return Err(ApiError::conflict("the standby may already be promoted; wait for the failover to finish"));
     }
     let step = TaskStep::Fail("it was cancelled".into());
     api.change(key, command::AdvanceVolumeTask { app, attempt: task.attempt, step }).await

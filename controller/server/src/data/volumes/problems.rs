@@ -61,7 +61,7 @@ fn blocks_drain(state: &State, VolumesRow { app, host, volumes }: &VolumesRow) -
         && state.volume_task(app).is_none())
     .then_some(())?;
     let problem = |why: &str| {
-        Problem::of_app(Warning, Kind::VolumeBlocksDrain, app, format!("its volumes cannot be moved off {host}: {why}"))
+        Problem::of_app(Warning, Kind::VolumeBlocksDrain, app, format!("its volumes cannot leave {host}: {why}"))
     };
     let action = VolumeAction::Move { to: None };
     Some(match state.checked_action(app, &action) {

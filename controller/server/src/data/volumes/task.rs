@@ -17,7 +17,7 @@ const POLL: Duration = Duration::from_millis(500);
 const DELETE_BACKOFF: Duration = Duration::from_secs(5 * 60);
 
 impl LeaderTask for Copier {
-    const NAME: &'static str = "the copying of volumes";
+    const NAME: &'static str = "volume copying";
 
     async fn lead(&mut self, _: &Term) {
         tokio::join!(work(self), delete_leftovers(self));

@@ -45,7 +45,7 @@ pub(crate) fn how_to_fix(row: &Controller, rows: &[Controller]) -> String {
 }
 
 pub(crate) fn no_leader(controllers: usize) -> Problem {
-    let message = "no controller leads: apps keep running, but nothing can be changed";
+    let message = "the cluster has no leader: apps keep running, but nothing can be changed";
     Problem::new(Critical, Kind::NoLeader, Problem::CLUSTER, message)
         .next_step(format!("more than half of the {controllers} controllers must run and reach each other"))
 }

@@ -14,13 +14,13 @@ const MAX_TOKEN: usize = 4096;
 pub(crate) fn check(drain: &PutLogDrain) -> Result<WithToken, String> {
     let url = check_url(&drain.url)?;
     let token = match (url.scheme().starts_with(SYSLOG), &drain.bearer_token, &drain.structured_data) {
-        (true, Some(_), _) => Err("syslog has no bearer token; its servers take a token as structured data"),
-        (false, _, Some(_)) => Err("structured data belongs to syslog; an HTTPS drain takes a bearer token"),
+        (true, Some(_), _) => Err("syslog does not support bearer tokens; its servers take a token as structured data"),
+        (false, _, Some(_)) => Err("structured data is only for syslog; an HTTPS drain takes a bearer token"),
         (_, Some(_), _) if !url.username().is_empty() || url.password().is_some() => {
             Err("a log drain has either a user and password in its URL or a bearer token; remove one")
         }
         (_, Some(token), _) if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) => {
-            Err("a bearer token is one word of ASCII characters; give it without \"Bearer\"")
+            Err("a bearer token must be one word of ASCII characters; give it without \"Bearer\"")
         }
         (_, _, Some(data)) if !is_structured_data(data) => {
             Err("the structured data is not valid (RFC 5424); write it like [TOKEN@41058] or [id@123 token=\"TOKEN\"]")
@@ -37,7 +37,7 @@ pub(crate) fn check(drain: &PutLogDrain) -> Result<WithToken, String> {
 pub(super) fn check_url(url: &str) -> Result<Url, String> {
     let known = [SYSLOG, SYSLOG_TLS, "http", "https"];
     let parsed = Url::parse(url).ok().filter(|url| known.contains(&url.scheme()) && url.has_host());
-    let parsed = parsed.ok_or("the URL of a log drain begins with syslog+tls://, syslog:// or https://")?;
+    let parsed = parsed.ok_or("the URL of a log drain must begin with syslog+tls://, syslog:// or https://")?;
     if parsed.scheme().starts_with(SYSLOG) && parsed.port().is_none() {
         return Err("the URL of a syslog server needs a port, for example syslog+tls://logs.example.org:6514".into());
     }

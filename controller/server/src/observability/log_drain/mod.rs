@@ -101,7 +101,7 @@ impl Sending {
                         queue.suspect_loss("the server stopped reading");
                     }
                     if failures == 1 {
-                        tracing::info!(drain = self.name, %error, "a log drain takes nothing; trying again");
+                        tracing::info!(drain = self.name, %error, "a log drain accepts no data; trying again");
                     }
                     if failures == 1 || noted.elapsed() >= NOTE_EVERY {
                         self.note(upto, queue, Some(self.trouble(failures, error.to_string()))).await;
@@ -141,7 +141,7 @@ impl Sending {
         let note = NoteLogDrain { name: self.name.clone(), upto, dropped, trouble };
         let result = self.proposer.propose(note.into()).await;
         if let Err(error) = &result {
-            tracing::debug!(%error, "could not record how far a log drain is");
+            tracing::debug!(%error, "could not record the position of a log drain");
             queue.count_dropped(dropped);
         }
         result.is_ok()

@@ -37,7 +37,7 @@ pub(super) enum SendError {
     #[error("it answered {0}")]
     Refused(StatusCode),
     /// A syslog server has stopped reading. What is in the buffers of that connection may never be read.
-    #[error("it took nothing for {} s", SEND_TIMEOUT.as_secs())]
+    #[error("it accepted no data for {} s", SEND_TIMEOUT.as_secs())]
     Stalled,
     #[error("{0}")]
     Failed(String),

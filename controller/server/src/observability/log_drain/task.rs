@@ -28,7 +28,7 @@ fn settings(drain: &LogDrain) -> Settings {
 }
 
 impl LeaderTask for LogDrainKeeper {
-    const NAME: &'static str = "the sending to log drains";
+    const NAME: &'static str = "log drain delivery";
 
     async fn lead(&mut self, _: &Term) {
         let mut tasks = JoinSet::new();

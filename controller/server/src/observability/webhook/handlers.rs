@@ -50,7 +50,7 @@ pub(crate) async fn put(
     check_url(&body.url).map_err(ApiError::invalid)?;
     let known = model::Webhook::EVENTS;
     if let Some(event) = body.events.iter().find(|event| !known.contains(&event.as_str())) {
-        return Err(ApiError::invalid(format!("there is no event {event:?}; there are {}", known.join(", "))));
+        return Err(ApiError::invalid(format!("there is no event {event:?}; the events are {}", known.join(", "))));
     }
     let signed_with = new_key();
     let add = |state: &State| {
@@ -90,7 +90,7 @@ pub(crate) async fn test(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<()>> {
     let hook = state.webhooks().and_then(|row| row.hooks.get(&name)).ok_or_else(|| {
-        ApiError::not_found(format!("there is no webhook {name}; `pontoon webhook list` shows those that there are"))
+        ApiError::not_found(format!("there is no webhook {name}; `pontoon webhook list` lists the webhooks"))
     })?;
     let notice = Notice {
         id: 0,

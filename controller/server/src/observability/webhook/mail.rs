@@ -35,7 +35,7 @@ pub(super) fn check(url: &Url) -> Result<(), String> {
 fn route(url: &Url) -> Result<Route, String> {
     let parameter = |name: &str| url.query_pairs().find(|(key, _)| key == name).map(|(_, value)| value.into_owned());
     let mailbox = |name: &str, text: String| {
-        text.parse::<Mailbox>().map_err(|_| format!("{name}={text} in the URL is no e-mail address"))
+        text.parse::<Mailbox>().map_err(|_| format!("{name}={text} in the URL is not an e-mail address"))
     };
     let missing =
         "the URL of an SMTP server needs a recipient, as in smtps://USER:PASSWORD@smtp.example.org?to=ops@example.org";
@@ -115,7 +115,7 @@ mod tests {
         assert_eq!((found.from.to_string(), found.server.query()), ("pontoon@b.org".into(), None));
         assert_eq!(of("smtps://smtp.example.org/pi.b.org?to=a@b.org").unwrap().server.path(), "/pi.b.org");
         assert!(of("smtps://smtp.example.org").unwrap_err().contains("needs a recipient"));
-        assert!(of("smtps://smtp.example.org?to=nobody").unwrap_err().contains("no e-mail address"));
+        assert!(of("smtps://smtp.example.org?to=nobody").unwrap_err().contains("not an e-mail address"));
     }
 
     fn notice() -> Notice {

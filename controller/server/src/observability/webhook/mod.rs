@@ -37,7 +37,7 @@ pub(crate) fn check_url(url: &str) -> Result<Url, String> {
     let is_known = |url: &Url| matches!(url.scheme(), "http" | "https") || mail::is_mail(url);
     let parsed = Url::parse(url).ok().filter(|url| is_known(url) && url.has_host());
     let parsed = parsed
-        .ok_or("the URL of a webhook begins with https:// or http://, or for e-mails with smtps:// or smtp://")?;
+        .ok_or("the URL of a webhook must begin with https:// or http://, or for e-mails with smtps:// or smtp://")?;
     if mail::is_mail(&parsed) {
         mail::check(&parsed)?;
     }

@@ -37,7 +37,7 @@ pub(crate) struct WebhookSender {
 }
 
 impl LeaderTask for WebhookSender {
-    const NAME: &'static str = "the sending of webhooks";
+    const NAME: &'static str = "webhook delivery";
 
     async fn lead(&mut self, _: &Term) {
         // By name and URL: a delivery to a webhook that is replaced or removed is aborted.

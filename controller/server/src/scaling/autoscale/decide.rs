@@ -85,12 +85,15 @@ fn by_load(rules: &AutoscaleRules, load: &Load, now: u32, grows: bool) -> Option
         let target = f64::from(target);
         if value > target * (1.0 + TOLERANCE) && grows {
             let more = (now / 4).max(1);
-            wanted.push((now + more, format!("5 % of the answers take longer than {value:.0} ms, and the load grows")));
+            wanted.push((
+                now + more,
+                format!("5 % of the responses take longer than {value:.0} ms, and the load is growing"),
+            ));
         } else if value > target / 2.0 {
             // Fewer servos would answer more slowly.
-            wanted.push((now, format!("5 % of the answers take longer than {value:.0} ms")));
+            wanted.push((now, format!("5 % of the responses take longer than {value:.0} ms")));
         } else {
-            wanted.push((now.saturating_sub(1), format!("95 % of the answers begin within {value:.0} ms")));
+            wanted.push((now.saturating_sub(1), format!("95 % of the responses begin within {value:.0} ms")));
         }
     }
     wanted.into_iter().max_by_key(|(count, _)| *count)
@@ -137,12 +140,12 @@ impl Scaler {
         let missing = missing_metric(rules, load).filter(|name| !rules.commands.contains_key(*name));
         let was_missing = std::mem::replace(&mut self.lacks_metric, missing.is_some());
         if let Some(name) = missing.filter(|_| !was_missing && !self.wanted.is_empty()) {
-            let why = format!("{name} is no longer reported, so no servo is removed until it is");
+            let why = format!("{name} is no longer reported, which blocks scale-down");
             return Decision::Scale { to: servos, why };
         }
         let unknown = unknown(rules, load);
         let Some((needed, why)) = by_load(rules, load, servos, grows) else {
-            let no_load = || Decision::hold(HoldReason::NoLoad, "no load is measured that the rules have a target for");
+            let no_load = || Decision::hold(HoldReason::NoLoad, "none of the target metrics is reported");
             return unknown.map_or_else(no_load, hold_for_unknown);
         };
         // What is not known may be what the servos are there for.
@@ -188,7 +191,7 @@ impl Scaler {
             return self.scale(most_lately, why);
         }
         let minutes = BEFORE_LESS.as_secs() / 60;
-        let why = format!("fewer would do ({why}), but the load must first stay low for {minutes} minutes");
+        let why = format!("fewer would be enough ({why}), but the load must first stay low for {minutes} minutes");
         Decision::hold(HoldReason::ScaleDownDelay, why)
     }
 
@@ -271,7 +274,7 @@ mod tests {
             metrics: (second < 100).then(|| ("queue".into(), 600)).into_iter().collect(),
             ..in_flight(1.0)
         };
-        let why = "queue is no longer reported, so no servo is removed until it is";
+        let why = "queue is no longer reported, which blocks scale-down";
         assert_eq!(run(&rules, 6, 3600, load), [(100, 6, why.to_owned())]);
     }
 
@@ -325,10 +328,10 @@ mod tests {
             AtMinimum: the minimum is 2 (0.5 requests in flight per servo, with a target of 10)
             ServosNotReady: 5 are needed (16.7 requests in flight per servo, with a target of 10), but only 2 of 3 are ready; see `pontoon ps`
             ScaleUpDelay: 5 are needed (16.7 requests in flight per servo, with a target of 10), but the current servos must first serve for 60 s more
-            ScaleDownDelay: fewer would do (0.2 requests in flight per servo, with a target of 10), but the load must first stay low for 5 minutes
+            ScaleDownDelay: fewer would be enough (0.2 requests in flight per servo, with a target of 10), but the load must first stay low for 5 minutes
             MetricMissing: CPU usage is not reported, which blocks scale-down
             MetricMissing: queue is not reported, which blocks scale-down
-            NoLoad: no load is measured that the rules have a target for
+            NoLoad: none of the target metrics is reported
         "#]]
         .assert_eq(&held.concat());
     }

@@ -34,7 +34,7 @@ struct Due {
 }
 
 impl LeaderTask for MetricCommands {
-    const NAME: &'static str = "the commands for metrics";
+    const NAME: &'static str = "metric commands";
 
     async fn lead(&mut self, _: &Term) {
         loop {
@@ -80,13 +80,15 @@ fn due(state: &State) -> impl Iterator<Item = Due> {
 fn number(printed: &Printed) -> Result<u64, String> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().chars().take(200).collect::<String>();
     if printed.code != 0 {
-        return Err(format!("it ended with exit code {}: {}", printed.code, text(&printed.errors)));
+        return Err(format!("it exited with code {}: {}", printed.code, text(&printed.errors)));
     }
     let output = text(&printed.output);
     let line = output.lines().next().unwrap_or_default();
     let value: Option<f64> = line.trim().parse().ok();
     let value = value.filter(|value| (0.0..=u64::MAX as f64).contains(value));
-    value.map(|value| value.ceil() as u64).ok_or_else(|| format!("it printed {line:?}, which is no number from 0"))
+    value
+        .map(|value| value.ceil() as u64)
+        .ok_or_else(|| format!("it printed {line:?}, which is not a non-negative number"))
 }
 
 #[cfg(test)]
@@ -102,6 +104,6 @@ mod tests {
         for output in ["", "many", "-1", "NaN"] {
             assert!(number(&printed(output, 0)).is_err(), "{output}");
         }
-        assert_eq!(number(&printed("1", 3)).unwrap_err(), "it ended with exit code 3: no such queue");
+        assert_eq!(number(&printed("1", 3)).unwrap_err(), "it exited with code 3: no such queue");
     }
 }

@@ -50,7 +50,7 @@ pub(crate) fn check(
 ) -> Result<(), String> {
     if let Some(unknown) = rules.keys().find(|name| !processes.is_empty() && !processes.contains_key(name)) {
         let known: Vec<_> = processes.keys().map(ProcessName::as_str).collect();
-        return Err(format!("{unknown} is no process of the app; it has: {}", known.join(", ")));
+        return Err(format!("{unknown} is not a process of the app; it has: {}", known.join(", ")));
     }
     let checked = |(process, rules): (&ProcessName, &AutoscaleRules)| {
         rules.check().and_then(|()| times::check(rules)).map_err(|why| format!("{process} {why}"))

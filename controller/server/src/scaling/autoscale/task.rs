@@ -73,7 +73,7 @@ struct Reports {
 }
 
 impl LeaderTask for Autoscaler {
-    const NAME: &'static str = "the scaling of apps";
+    const NAME: &'static str = "autoscaling";
 
     async fn lead(&mut self, _: &Term) {
         let mut known: HashMap<AppName, Known> = HashMap::new();
@@ -216,20 +216,20 @@ fn evaluate<'r>(
                 return (
                     process,
                     load,
-                    Decision::Scale { to: 0, why: format!("there was no request for {} min", after / 60) },
+                    Decision::Scale { to: 0, why: format!("there were no requests for {} min", after / 60) },
                 );
             }
             if counts.0 == 0 {
                 return (
                     process,
                     load,
-                    Decision::hold(HoldReason::Asleep, "it is asleep; the next request starts a servo"),
+                    Decision::hold(HoldReason::Asleep, "it is scaled to zero; the next request starts a servo"),
                 );
             }
         }
         if is_web {
             // Without a servo there is no load to tell that one is needed.
-            floors.push(Floor { count: 1, why: "web needs a servo, unless it sleeps".to_owned() });
+            floors.push(Floor { count: 1, why: "web needs a servo, unless scale to zero is on".to_owned() });
         }
         let decision = known.scalers.entry(process.clone()).or_default().decide(rules, counts, &load, &floors, now);
         (process, load, decision)
@@ -285,7 +285,7 @@ fn floors(rules: &AutoscaleRules, past: Option<&Past>, now: Timestamp) -> Vec<Fl
     let expected = past.filter(|past| past.is_good(this)).and_then(|past| {
         let needed = [this, next].into_iter().filter_map(|hour| past.prepare(hour)).fold(0.0, f64::max);
         let count = needed.ceil() as u32;
-        Some(Floor { count, why: format!("{count} were needed at this time of the last weeks") }).filter(|_| count > 0)
+        Some(Floor { count, why: format!("{count} were needed at this time in recent weeks") }).filter(|_| count > 0)
     });
     by_time.into_iter().chain(expected).collect()
 }

@@ -76,9 +76,7 @@ fn zone(rules: &AutoscaleRules) -> Result<TimeZone, String> {
 pub(crate) fn check(rules: &AutoscaleRules) -> Result<(), String> {
     zone(rules)?;
     match rules.at_least.keys().find(|text| Times::parse(text).is_none()) {
-        Some(text) => {
-            Err(format!("has the time {text:?}, which cannot be read; write it like \"mon-fri 07:00-19:00\""))
-        }
+        Some(text) => Err(format!("has the time {text:?}, which is not valid; write it like \"mon-fri 07:00-19:00\"")),
         None => Ok(()),
     }
 }

@@ -51,11 +51,11 @@ impl Action {
     /// What a dry run tells instead of doing it. `None` if the action only records what has happened.
     pub(crate) fn intention(&self) -> Option<String> {
         match self {
-            Self::Note(PoolChange::Want { .. }, why) => Some(format!("would rent a machine: {why}")),
-            Self::Note(PoolChange::Leave { machine }, why) => Some(format!("would give {machine} back: {why}")),
+            Self::Note(PoolChange::Want { .. }, why) => Some(format!("would provision a machine: {why}")),
+            Self::Note(PoolChange::Leave { machine }, why) => Some(format!("would terminate {machine}: {why}")),
             Self::Note(..) => None,
             Self::Create(name) => Some(format!("would ask the provider for {name}")),
-            Self::End { id, why } => Some(format!("would end {id}: {why}")),
+            Self::End { id, why } => Some(format!("would terminate {id}: {why}")),
         }
     }
 }
@@ -127,7 +127,7 @@ impl Memory {
             shortages.iter().filter(|shortage| self.hopeless.insert(Shortage::clone(shortage), version).is_none());
         new.map(|Shortage { app, memory, .. }| {
             let why = format!(
-                "no more machines are rented for {app}: it needs {memory} and does not fit on {}, which is empty; choose a larger type",
+                "no more machines are provisioned for {app}: it needs {memory} and does not fit on {}, which is empty; choose a larger type",
                 unused.name
             );
             Action::Note(PoolChange::Told, why)
@@ -149,7 +149,7 @@ impl Memory {
         // One that has just joined has not been tried yet.
         let may_add = count < pool.settings.max && !pool.staying().any(|machine| self.is_new_and_empty(machine, now));
         if let Some(old) = pool.staying().find(is_replaced) {
-            let why = format!("another machine has taken the place of {}", old.name);
+            let why = format!("another machine has replaced {}", old.name);
             Some(Action::Note(PoolChange::Leave { machine: old.name.clone() }, why))
         } else if !pool.may_create(now) {
             self.give_back(pool, hosts, count, now)
@@ -198,7 +198,7 @@ impl Memory {
         let due = strays.into_iter().filter(|stray| now.since(self.strays[&stray.id]) >= GRACE);
         due.map(|Listed { id, name }| Action::End {
             id: id.clone(),
-            why: format!("{name} ({id}) has the pool's tag, but belongs to nothing"),
+            why: format!("{name} ({id}) has the pool's tag, but is unknown to the cluster"),
         })
         .collect()
     }
@@ -234,7 +234,7 @@ impl Memory {
                 note(PoolChange::Joined { machine: name.clone() }, format!("{name} has joined"))
             }
             (MachineStage::Starting, None) if age >= LISTED_AFTER => {
-                fail(gone, format!("the provider has ended {name} before it could join"))
+                fail(gone, format!("the provider terminated {name} before it could join"))
             }
             (MachineStage::Starting, _) if age >= PoolRow::JOINS_WITHIN => {
                 let minutes = PoolRow::JOINS_WITHIN.as_secs() / 60;
@@ -247,21 +247,21 @@ impl Memory {
             }
             // A host that still runs exists, whatever the list says.
             (MachineStage::Joined, None) if !is_up && age >= LISTED_AFTER => {
-                note(gone, format!("the provider does not have {name} any more"))
+                note(gone, format!("the provider no longer has {name}"))
             }
             (MachineStage::Joined, _) if self.silent.get(name).is_some_and(|since| now.since(*since) >= SILENT_FOR) => {
-                note(leave, format!("{name} has been silent for {} minutes", SILENT_FOR.as_secs() / 60))
+                note(leave, format!("{name} has sent no heartbeats for {} minutes", SILENT_FOR.as_secs() / 60))
             }
-            (MachineStage::Joined, Some(_)) if seen.is_none() => note(leave, format!("{name} is no host any more")),
+            (MachineStage::Joined, Some(_)) if seen.is_none() => note(leave, format!("{name} is no longer a host")),
             (MachineStage::Leaving, _) if is_up && seen.is_some_and(|seen| seen.servos > 0) && age < DRAINS_WITHIN => {
                 vec![]
             }
             (MachineStage::Leaving, Some(found)) => {
                 vec![Action::End { id: found.id.clone(), why: format!("{name} is drained") }]
             }
-            (MachineStage::Leaving, None) if !is_up => note(gone, format!("{name} was given back")),
+            (MachineStage::Leaving, None) if !is_up => note(gone, format!("{name} was terminated")),
             (MachineStage::Leaving, None) if age >= DRAINS_WITHIN => {
-                note(gone, format!("the provider does not list {name}, although it runs; end it there yourself"))
+                note(gone, format!("the provider does not list {name}, although it runs; terminate it there yourself"))
             }
             _ => vec![],
         }
@@ -283,7 +283,7 @@ fn cancel(pool: &PoolRow, machine: &PoolMachine, shortage: Option<&Shortage>, li
     let count = count - u32::from(machine.replaces.is_some());
     let is_too_many = count > pool.settings.max;
     let is_needed = shortage.is_some() || count <= pool.settings.min || machine.replaces.is_some();
-    let why = format!("{name} is not wanted any more");
+    let why = format!("{name} is no longer needed");
     match machine.stage {
         // If it comes after all, it is ended as one that belongs to nothing.
         MachineStage::Wanted

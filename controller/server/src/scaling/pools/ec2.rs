@@ -94,7 +94,7 @@ async fn call<T: DeserializeOwned>(
     let region = &settings.template.region;
     let refused = |why: &str| ProviderError::Refused(why.to_owned());
     let endpoint = machines.endpoint(&format!("https://ec2.{region}.amazonaws.com"));
-    let url = Url::parse(&endpoint).map_err(|_| refused("the endpoint is no URL"))?;
+    let url = Url::parse(&endpoint).map_err(|_| refused("the endpoint is not a URL"))?;
     let host = match (url.host_str(), url.port()) {
         (Some(host), Some(port)) => format!("{host}:{port}"),
         (Some(host), None) => host.to_owned(),
@@ -115,7 +115,7 @@ async fn call<T: DeserializeOwned>(
     let (status, text) = send(request.body(body)).await?;
     if status.is_success() {
         return quick_xml::de::from_str(&text)
-            .map_err(|error| ProviderError::Unclear(format!("its answer is unreadable: {error}")));
+            .map_err(|error| ProviderError::Unclear(format!("its response cannot be parsed: {error}")));
     }
     let why = match quick_xml::de::from_str::<Refused>(&text) {
         Ok(Refused { errors: Errors { error } }) => format!("{}: {}", error.code, error.message),
@@ -173,7 +173,7 @@ pub(super) async fn create(machines: &Machines<'_>, name: &HostName, script: &st
     parameters.extend(options);
     let made: Reservation = call(machines, "RunInstances", &parameters).await?;
     let instance = made.instances_set.item.into_iter().next();
-    instance.map(|instance| instance.instance_id).ok_or_else(|| ProviderError::Unclear("it named no machine".into()))
+    instance.map(|instance| instance.instance_id).ok_or_else(|| ProviderError::Unclear("it returned no machine".into()))
 }
 
 pub(super) async fn end(machines: &Machines<'_>, id: &str) -> Result<(), ProviderError> {

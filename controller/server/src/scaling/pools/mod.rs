@@ -117,7 +117,8 @@ async fn json<T: DeserializeOwned>(request: RequestBuilder, message: &[&str]) ->
     if !status.is_success() {
         return Err(refusal(status, &text, message));
     }
-    serde_json::from_str(&text).map_err(|error| ProviderError::Unclear(format!("its answer is unreadable: {error}")))
+    serde_json::from_str(&text)
+        .map_err(|error| ProviderError::Unclear(format!("its response cannot be parsed: {error}")))
 }
 
 /// Deletes something, which may be gone already.

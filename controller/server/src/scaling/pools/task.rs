@@ -55,7 +55,7 @@ struct Known {
 }
 
 impl LeaderTask for PoolKeeper {
-    const NAME: &'static str = "the renting of machines";
+    const NAME: &'static str = "cloud pool scaling";
 
     async fn lead(&mut self, term: &Term) {
         let (mut known, mut shortages): (HashMap<String, Known>, BTreeMap<Shortage, Timestamp>) = Default::default();
@@ -75,7 +75,7 @@ impl LeaderTask for PoolKeeper {
                 // A machine that is recorded as requested must also be requested from the provider.
                 let keeping = self.keep(name, known.entry(name.clone()).or_default(), &lasting);
                 if let Err(error) = term.uninterrupted(keeping).await {
-                    tracing::warn!(pool = name, error, "the machines of a pool cannot be looked after; trying again");
+                    tracing::warn!(pool = name, error, "cannot reconcile the machines of a cloud pool; trying again");
                 }
             }
         }
@@ -116,8 +116,9 @@ impl PoolKeeper {
                 }
                 (None, Action::End { id, why }) => {
                     if known.ended.get(&id).is_none_or(|(at, _)| now.since(*at) >= LIST_EVERY) {
-                        tracing::info!(pool = pool.name, id, why, "giving a machine back");
-                        let error = machines.end(&id).await.err().map(|error| format!("it does not end {id}: {error}"));
+                        tracing::info!(pool = pool.name, id, why, "terminating a machine");
+                        let error =
+                            machines.end(&id).await.err().map(|error| format!("cannot terminate {id}: {error}"));
                         known.ended.insert(id, (now, error));
                         known.next_list = None;
                     }
@@ -156,7 +157,7 @@ impl PoolKeeper {
             Ok(id) => self.note(pool, PoolChange::Made { machine: name, id }, String::new()).await,
             // The list tells whether it was made after all.
             Err(ProviderError::Refused(error) | ProviderError::Unclear(error)) => {
-                let why = format!("the provider gave no machine: {error}");
+                let why = format!("the provider did not create a machine: {error}");
                 self.note(pool, PoolChange::Failed { error }, why).await
             }
         }
@@ -204,7 +205,7 @@ impl PoolKeeper {
         let controllers: Vec<_> = state.controllers().map(|controller| controller.grpc).collect();
         let rest: Vec<_> = state.controllers().map(|controller| controller.rest).collect();
         if rest.is_empty() {
-            return Err("no controller has told its address yet".to_owned());
+            return Err("no controller has reported its address yet".to_owned());
         }
         let authorities: Vec<&str> = trust.authorities().into_iter().map(|row| row.certificate.trim()).collect();
         Ok(script(&Setup {

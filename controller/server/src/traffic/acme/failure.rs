@@ -125,12 +125,12 @@ impl Failure {
             Self::NoRecord { why } => without_record(host, why),
             Self::Refused(problem) => refused(problem),
             Self::Authority { why } => format!(
-                "the ACME directory cannot be reached or does not answer as it should: {why}; see whether the controllers may \
-                 connect to it, and whether its URL is right (`pontoon acme show`)"
+                "the ACME directory cannot be reached or sent an invalid response: {why}; check that the controllers \
+                 can connect to it and that its URL is right (`pontoon acme show`)"
             ),
             Self::NoBalancer => format!(
-                "no balancer is connected, so nothing would answer when the authority looks at {host}; start one (`pontoon \
-                 balancers` lists them)"
+                "no balancer is connected, so nothing would answer when the authority validates {host}; start one \
+                 (`pontoon balancers` lists them)"
             ),
             Self::Slow => {
                 "the authority is slow to validate the name or to issue the certificate; the cluster keeps asking"
@@ -161,7 +161,7 @@ pub(super) fn other_method_may_succeed(problem: &Problem) -> bool {
 }
 
 fn without_record(host: &str, why: &str) -> String {
-    format!("the controllers' `acme_dns_hook` could not add the DNS record that shows that {host} is yours: {why}")
+    format!("the controllers' `acme_dns_hook` could not add the DNS record that proves ownership of {host}: {why}")
 }
 
 fn unproven(host: &str, tried: &[(ProofMethod, Problem)], balancers: &[IpAddr]) -> String {
@@ -187,11 +187,11 @@ fn unproven(host: &str, tried: &[(ProofMethod, Problem)], balancers: &[IpAddr]) 
     let by_dns = tried.iter().any(|(method, _)| *method == ProofMethod::Dns01);
     let advice = if by_dns && !any("caa") {
         format!(
-            "the authority did not find the DNS record that `acme_dns_hook` added for {host}: the program must not end before all \
-             name servers of the zone have it"
+            "the authority did not find the DNS record that `acme_dns_hook` added for {host}: the program must not \
+             exit before all name servers of the zone have it"
         )
     } else if any("dns") {
-        format!("the DNS has no usable address for {host}: let it lead to {addresses}")
+        format!("the DNS has no usable address for {host}: point it to {addresses}")
     } else if any("caa") {
         format!(
             "a CAA record in the DNS forbids this authority to issue certificates for {host}: change the record, or use another \
@@ -199,13 +199,13 @@ fn unproven(host: &str, tried: &[(ProofMethod, Problem)], balancers: &[IpAddr]) 
         )
     } else if any("connection") {
         format!(
-            "the authority cannot reach {host}: let the DNS lead to {addresses}, and let everybody reach port 80 there, or port \
-             443 where balancers listen for TLS"
+            "the authority cannot reach {host}: point its DNS record to {addresses}, and open port 80 there to the \
+             internet, or port 443 if balancers listen for TLS"
         )
     } else if any("unauthorized") || any("incorrectResponse") || any("tls") {
         format!(
-            "something else than this cluster's balancers answers for {host}: let the DNS lead to {addresses} and to nothing \
-             else (look for an old A or AAAA record, and for a proxy in front)"
+            "a server other than this cluster's balancers answers for {host}: point its DNS record only to \
+             {addresses} (look for an old A or AAAA record, and for a proxy in front)"
         )
     } else {
         format!("the authority could not verify that {host} is yours")
@@ -217,12 +217,12 @@ fn refused(problem: &Problem) -> String {
     let advice = if is(problem, "rateLimited") && limits_all_names(problem) {
         "the authority accepts no more orders for now; all names wait and are retried automatically"
     } else if is(problem, "rateLimited") {
-        "the authority's rate limit holds back this name; the order is retried automatically"
+        "the authority's rate limit applies to this name; the order is retried automatically"
     } else if is(problem, "externalAccountRequired") {
         "this authority requires an account with it: create one there, and pass its EAB key id and HMAC key to `pontoon acme set \
          --eab-kid … --eab-hmac …`"
     } else if is(problem, "rejectedIdentifier") {
-        "the authority issues no certificate for this name; exclude it (`pontoon acme set --except`), or upload a certificate"
+        "the authority refuses to issue a certificate for this name; exclude it (`pontoon acme set --except`), or upload a certificate"
     } else if is(problem, "invalidContact") || is(problem, "unsupportedContact") {
         "the authority does not accept the e-mail address; set another with `pontoon acme set --email`"
     } else if is(problem, "userActionRequired") {
@@ -284,24 +284,27 @@ mod tests {
             ),
             (
                 unproven(&[(http, "connection"), (tls, "connection")]),
-                ["cannot reach a.b", "reach port 80 there", "on port 443: its words"],
+                ["cannot reach a.b", "open port 80 there", "on port 443: its words"],
             ),
             (
                 unproven(&[(http, "unauthorized"), (tls, "tls")]),
-                ["something else than this cluster", "old A or AAAA", "(tls)"],
+                ["a server other than this cluster", "old A or AAAA", "(tls)"],
             ),
             (
                 unproven(&[(ProofMethod::Dns01, "unauthorized")]),
                 ["did not find", "name servers", "of the DNS record: its words"],
             ),
-            (Failure::NoRecord { why: "no such zone".into() }, ["`acme_dns_hook`", "a.b is yours", "no such zone"]),
+            (
+                Failure::NoRecord { why: "no such zone".into() },
+                ["`acme_dns_hook`", "proves ownership of a.b", "no such zone"],
+            ),
             (both, ["`acme_dns_hook` could not", "no such zone; and the authority", "cannot reach a.b"]),
             (unproven(&[(http, "caa")]), ["CAA record", "forbids this authority", "its words"]),
             (Failure::Refused(problem("rateLimited", "too many")), ["this name", "automatically", "too many"]),
             (Failure::Refused(problem("externalAccountRequired", "who?")), ["EAB key id", "--eab-kid", "who?"]),
             (Failure::Refused(problem("rejectedIdentifier", "policy")), ["for this name", "--except", "policy"]),
             (Failure::Authority { why: "refused".into() }, ["cannot be reached", "refused", "pontoon acme show"]),
-            (Failure::NoBalancer, ["no balancer is connected", "looks at a.b", "`pontoon balancers`"]),
+            (Failure::NoBalancer, ["no balancer is connected", "validates a.b", "`pontoon balancers`"]),
         ] {
             let message = failure.explain("a.b", &[[192, 0, 2, 1].into()]);
             for part in parts {

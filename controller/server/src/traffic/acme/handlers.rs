@@ -79,7 +79,7 @@ pub(crate) async fn retry(
     if commands.is_empty() {
         let which =
             host.map_or_else(|| "no order has failed".to_owned(), |host| format!("no order for {host} has failed"));
-        return Err(ApiError::invalid(format!("{which}; `pontoon acme show` lists the names and what each has")));
+        return Err(ApiError::invalid(format!("{which}; `pontoon acme show` lists the names and their status")));
     }
     let (_, index) = api.propose_all(key, commands).await?;
     Ok(Applied { index, body: Changed { index, release: None, deployment: None } })

@@ -66,7 +66,7 @@ pub struct CertificateOrders {
 }
 
 impl LeaderTask for CertificateOrders {
-    const NAME: &'static str = "the ordering of certificates";
+    const NAME: &'static str = "certificate ordering";
 
     async fn lead(&mut self, _: &Term) {
         // At the end of the term its orders are aborted; the next leader starts them again.
