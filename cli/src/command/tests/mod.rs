@@ -1,3 +1,4 @@
+mod docs;
 mod help;
 mod reference;
 mod released;

@@ -1,0 +1,105 @@
+//! Checks the docs of the whole repository: links resolve, and every `pontoon …` in them parses. Messages and comments
+//! in the source get the same checks, as they name commands and pages of the manual too.
+
+mod markdown;
+mod planted;
+mod shell;
+mod usage;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use markdown::{Located, Page};
+use usage::{Style, Usage};
+
+/// This folder, whose examples are wrong on purpose.
+const CHECKER: &str = "cli/src/command/tests/docs";
+
+#[test]
+fn links_resolve_and_command_lines_parse() {
+    let root = super::repository();
+    let files = files(&root);
+    assert!(files.contains(&"README.md".into()) && files.contains(&"cli/src/lib.rs".into()), "{files:?}");
+    let mistakes = mistakes(&root, &files);
+    assert!(mistakes.is_empty(), "\n{}\n", mistakes.join("\n"));
+}
+
+/// The files that git does not ignore, relative to `root`.
+fn files(root: &Path) -> Vec<PathBuf> {
+    let mut walk = ignore::WalkBuilder::new(root);
+    walk.hidden(false).parents(false).require_git(false).filter_entry(|entry| entry.file_name() != ".git");
+    let all = walk.sort_by_file_name(Ord::cmp).build().map(|entry| entry.unwrap().into_path());
+    let relative = all.filter(|path| path.is_file()).map(|path| path.strip_prefix(root).unwrap().to_owned());
+    relative.filter(|path| !path.starts_with(CHECKER)).collect()
+}
+
+/// One line for each mistake, which begins with its file and line.
+fn mistakes(root: &Path, files: &[PathBuf]) -> Vec<String> {
+    let (mut usage, mut all) = (Usage::new(), Vec::new());
+    for file in files {
+        let path = root.join(file);
+        let text = String::from_utf8_lossy(&fs::read(&path).unwrap()).into_owned();
+        let page = match file.extension().and_then(|extension| extension.to_str()) {
+            Some("md") => Page::parse(&text),
+            Some("rs") => Page::with_spans(commands_in_source(&text)),
+            _ => Page::default(),
+        };
+
+        let mut found = BTreeSet::new();
+        let links = page.links.into_iter().map(|link| (link, path.parent().unwrap()));
+        for ((line, target), base) in links.chain(manual_references(&text).into_iter().map(|link| (link, root))) {
+            found.extend(check_link(&target, base, &path).err().map(|why| (line, format!("{target}: {why}"))));
+        }
+        let examples = page.code.into_iter().map(|code| (code, Style::Example));
+        for ((line, code), style) in examples.chain(page.spans.into_iter().map(|span| (span, Style::Mention))) {
+            let errors = shell::calls(&code).into_iter().filter_map(|call| usage.check(call, style).err());
+            found.extend(errors.map(|why| (line, format!("`{code}`: {why}"))));
+        }
+        all.extend(found.into_iter().map(|(line, what)| format!("{}:{line}: {what}", file.display())));
+    }
+    all
+}
+
+/// `target` is relative to the folder `base`, and occurs in the file `from`. Links to other sites are not followed.
+fn check_link(target: &str, base: &Path, from: &Path) -> Result<(), &'static str> {
+    if target.contains("://") || target.starts_with("mailto:") {
+        return Ok(());
+    }
+    let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
+    let path = if file.is_empty() { from.to_owned() } else { base.join(file) };
+    if !path.exists() {
+        return Err("there is no such file");
+    }
+    let has_headings = path.extension().is_some_and(|extension| extension == "md");
+    if has_headings && !anchor.is_empty() && !Page::parse(&fs::read_to_string(path).unwrap()).anchors.contains(anchor) {
+        return Err("there is no such heading");
+    }
+    Ok(())
+}
+
+/// Each `docs/PAGE.md` or `docs/PAGE.md#ANCHOR` in any text.
+fn manual_references(text: &str) -> Vec<Located> {
+    let is_in_path = |c: char| c.is_ascii_alphanumeric() || "/.#-_".contains(c);
+    let is_page =
+        |word: &&str| word.starts_with("docs/") && word.split('#').next().is_some_and(|file| file.ends_with(".md"));
+    let mut found = Vec::new();
+    for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| line.contains("docs/")) {
+        let words = line.split(|c| !is_in_path(c)).map(|word| word.trim_end_matches('.'));
+        // A string that is only a path names some file in a test, not the manual.
+        let is_whole_string = |word: &&str| !word.contains('#') && line.contains(&format!("\"{word}\""));
+        found.extend(words.filter(is_page).filter(|word| !is_whole_string(word)).map(|word| (number, word.to_owned())));
+    }
+    found
+}
+
+/// Each `pontoon …` between backticks in the strings and comments of a Rust file.
+fn commands_in_source(text: &str) -> Vec<Located> {
+    let command = |(at, _): (usize, &str)| {
+        let span = text[at + 1..].split(['`', '"']).next().unwrap_or_default();
+        let lines =
+            span.lines().map(|line| line.trim_start().trim_start_matches(['/', '!']).trim_end_matches('\\').trim());
+        (1 + text[..at].matches('\n').count(), lines.collect::<Vec<_>>().join(" "))
+    };
+    text.match_indices("`pontoon ").map(command).collect()
+}
