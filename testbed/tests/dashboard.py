@@ -143,9 +143,9 @@ def promote_and_go_back(visitor: Visitor, base: str, folder: str, name: str) -> 
     visitor.press("button", "Preview the folder")
     visitor.until("The preview is ready")
     visitor.check()
-    visitor.press("link", "Make it live or stop it")
+    visitor.press("link", "Promote or stop it")
     visitor.check()
-    visitor.press("button", "Make v3 live")
+    visitor.press("button", "Promote v3")
     visitor.until("✓ done")
     visitor.press("link", "Releases")
     visitor.until("Go back to v2")
@@ -224,7 +224,7 @@ def sign_out(visitor: Visitor, base: str, name: str) -> None:
         other.page.wait_for_url("**/sign-in*")
     else:
         other.press("button", "Restart")
-    assert "Your session has ended" in other.text(), other.text()
+    assert "Your session has expired" in other.text(), other.text()
     context.add_cookies(cookies)
     page.goto(f"{base}/hosts")
     assert page.url.startswith(f"{base}/sign-in"), "the session goes on after signing out"
@@ -246,7 +246,7 @@ def use_terminal(visitor: Visitor, link: str, name: str) -> None:
     visitor.check()
     page.locator("#terminal textarea").focus()
     page.keyboard.type("exit 3\n")
-    visitor.until("The command has ended with code 3.")
+    visitor.until("The command exited with code 3.")
 
 
 def use_service(visitor: Visitor, link: str, name: str) -> None:

@@ -94,7 +94,7 @@ fn a_link_is_good_for_one_session_and_forms_of_other_sites_for_nothing() -> Resu
     let (status, page) = sign_in("same-origin")?;
     ensure!(status < 400, "{status}: {page}");
     let (status, page) = sign_in("same-origin")?;
-    ensure!(status == 401 && page.contains("was used already"), "{status}: {page}");
+    ensure!(status == 401 && page.contains("was already used"), "{status}: {page}");
     // What is not for browsers stays as it was.
     let (status, body) = http::send(|client| client.get(format!("{base}/other")))?;
     ensure!(status == 401 && body.starts_with("{\"error\""), "{status}: {body}");

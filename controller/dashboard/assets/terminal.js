@@ -69,7 +69,7 @@ function take(kind, content) {
         room += new DataView(content.buffer, content.byteOffset).getUint32(0);
         sendTyped();
     } else if (kind === EXIT) {
-        end(`The command has ended with code ${content[0]}.`);
+        end(`The command exited with code ${content[0]}.`);
     }
 }
 

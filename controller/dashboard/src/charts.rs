@@ -24,7 +24,7 @@ pub(crate) fn line(
     let newest = points.iter().rev().find_map(|(_, value)| *value);
     let summary = match newest {
         Some(newest) => format!("{} now, at most {}", show(newest), show(highest)),
-        None => "no figures yet".to_owned(),
+        None => "no metrics yet".to_owned(),
     };
     html! {
         figure.chart {
@@ -33,7 +33,7 @@ pub(crate) fn line(
                 path d=(path(step_seconds, points, highest)) vector-effect="non-scaling-stroke" {}
             }
             details {
-                summary { "Figures" }
+                summary { "Values" }
                 table {
                     thead { tr { th scope="col" { "From" } th scope="col" { (name) } } }
                     tbody {

@@ -30,7 +30,8 @@ pub(crate) async fn check(request: Request<Body>, next: Next) -> Response {
     let changes = changes || request.headers().contains_key(UPGRADE);
     let is_update = session::is_update(request.headers());
     let mut answer = if changes && !is_same_origin(request.headers()) {
-        let why = "The form was sent by another site, or by a browser that does not say which. Open the page again.";
+        let why =
+            "The form was sent by another site, or by a browser that does not send its origin. Open the page again.";
         (StatusCode::FORBIDDEN, layout::error("Not accepted", why)).into_response()
     } else {
         next.run(request).await

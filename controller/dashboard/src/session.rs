@@ -65,7 +65,7 @@ pub(crate) struct Asked {
 }
 
 pub(crate) async fn ask(Query(Asked { token, ended }): Query<Asked>) -> Response {
-    let why = ended.then_some("Your session has ended. If you have just sent a form, nothing was changed.");
+    let why = ended.then_some("Your session has expired. If you have just sent a form, nothing was changed.");
     form(&token, why).into_response()
 }
 
@@ -110,7 +110,7 @@ pub(crate) async fn begin(
         Err(failure) => {
             let why = match failure.status {
                 StatusCode::UNAUTHORIZED if !link.is_empty() => {
-                    "This link was used already, or is too old. Make another with `pontoon dashboard`."
+                    "This link was already used or has expired. Create another with `pontoon dashboard`."
                 }
                 StatusCode::UNAUTHORIZED => "This token is unknown, has expired, or was revoked.",
                 _ => &failure.message,

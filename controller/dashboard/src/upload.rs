@@ -80,8 +80,8 @@ fn too_large() -> Failure {
     Failure {
         status: StatusCode::PAYLOAD_TOO_LARGE,
         message: format!(
-            "An upload may have {MAX_FILES} files of up to {MAX_PACKED}, and 2 GiB in all. `pontoon deploy` does not even send what \
-             .gitignore names."
+            "An upload may have {MAX_FILES} files of up to {MAX_PACKED}, and 2 GiB in all. `pontoon deploy` skips \
+             the files that .gitignore lists."
         ),
     }
 }

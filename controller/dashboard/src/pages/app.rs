@@ -110,7 +110,7 @@ fn servos_table(servos: &[Servo], usage: &Usage) -> Markup {
                                 }
                             }
                             td { (servo.process) }
-                            td { (servo.state.badge()) @if let Some(exit) = &servo.exit { br; small { "last end: " (exit.reason) } } }
+                            td { (servo.state.badge()) @if let Some(exit) = &servo.exit { br; small { "last exit: " (exit.reason) } } }
                             td { (servo.site) }
                             td { (servo.host) }
                             td { (servo.release) }
@@ -166,19 +166,19 @@ fn scale_form(app: &App, autoscale: &Autoscale) -> Markup {
                     input type="hidden" name="process" value=(process);
                     input type="hidden" name="seen" value=(described(scale));
                     label { (process) " servos" input type="number" name="count" min="0" max="1000" required value=(scale.count); }
-                    label { "Memory of each" input name="memory" required size="8" value=(scale.memory); }
-                    label { "Cores of each" input name="cpu" required size="5" value=(scale.cpu); }
+                    label { "Memory per servo" input name="memory" required size="8" value=(scale.memory); }
+                    label { "Cores per servo" input name="cpu" required size="5" value=(scale.cpu); }
                     button { "Scale " (process) }
                 }
                 @if let Some(rules) = autoscale.rules.get(process) {
-                    p.hint { "Rules keep " (process) " between " (rules.min) " and " (rules.max) " servos, and will override this number." }
+                    p.hint { "Autoscaling keeps " (process) " between " (rules.min) " and " (rules.max) " servos, and will override this number." }
                 }
                 @if let Some(status) = autoscale.status.get(process) {
                     p.hint { "Load: " (status.load) ". Autoscaling: " (message(&status.summary())) "." }
                 }
             }
             @if !autoscale.decisions.is_empty() {
-                (layout::table("Latest decisions of the rules", &["When", "Process", "Servos", "Why"], html! {
+                (layout::table("Latest autoscaling decisions", &["When", "Process", "Servos", "Why"], html! {
                     @for decision in autoscale.decisions.iter().rev().take(5) {
                         tr { td { (time(decision.at.0)) } td { (decision.process) } td { (decision.from) " to " (decision.to) } td { small { (decision.text) } } }
                     }
@@ -205,8 +205,11 @@ pub(crate) struct NewScale {
 
 pub(crate) async fn scale(api: Api, Path(name): Path<AppName>, Form(form): Form<NewScale>) -> Answer<Redirect> {
     let process: ProcessName = form.process.parse().map_err(Failure::of)?;
-    let count =
-        form.count.trim().parse().map_err(|_| Failure::invalid("The number of servos is a whole number, as in 2."))?;
+    let count = form
+        .count
+        .trim()
+        .parse()
+        .map_err(|_| Failure::invalid("The number of servos must be a whole number, as in 2."))?;
     let memory: MemoryBytes = form.memory.parse().map_err(Failure::invalid)?;
     let cpu: CpuMillis = form.cpu.parse().map_err(Failure::of)?;
     let app = api.send(call::show_app(&name)).await?;

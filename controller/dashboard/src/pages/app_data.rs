@@ -72,7 +72,7 @@ fn links_table(app: &AppName, links: &BTreeMap<String, Link>) -> Markup {
             }
         }
     };
-    layout::table("List of links", &["Name", "Leads to", "Variable", "Action"], rows)
+    layout::table("List of links", &["Name", "Target", "Variable", "Action"], rows)
 }
 
 fn volumes(data: &AppData) -> Markup {

@@ -56,7 +56,7 @@ pub(crate) fn deploy_form(app: &App) -> Markup {
                 form method="post" enctype="multipart/form-data" action=(action) {
                     label for="folder" { "A folder with the app's source" }
                     input #folder type="file" name="files" webkitdirectory multiple required;
-                    p.hint { "Drop it here or choose it. What " code { ".gitignore" } " names is left out." }
+                    p.hint { "Drop it here or choose it. What " code { ".gitignore" } " lists is excluded." }
                     button { "Deploy the folder" } " " (preview("folder"))
                 }
                 form method="post" enctype="multipart/form-data" action=(action) {

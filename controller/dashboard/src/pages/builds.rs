@@ -35,11 +35,11 @@ pub(crate) async fn show(api: Api, Path((name, build)): Path<(AppName, String)>)
         @if let Some(deployment) = &deployment { (deployments::details(deployment)) }
         @if let Some(preview) = preview {
             p { "The preview is ready. " @for url in &preview.urls { a href=(url) { (url) } " " } }
-            p { a href={ "/apps/" (name) "/releases" } { "Make it live or stop it" } }
+            p { a href={ "/apps/" (name) "/releases" } { "Promote or stop it" } }
         } @else if deployment.as_ref().is_some_and(|row| row.state == DeploymentState::Done) {
             p { a href={ "/apps/" (name) } { "Go to " (name) } }
         }
-        h3 { "Output of the build" }
+        h3 { "Build output" }
         (logs::lines_or_why(&log))
     };
     Ok(layout::app_page(

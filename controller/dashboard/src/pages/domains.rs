@@ -34,7 +34,7 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>, Query(Check { dns 
             @if let Some(check) = &checked {
                 p.problem[!check.leads_here] role="status" { (state(if check.leads_here { State::Good } else { State::Bad }, "DNS")) ": " (check.text) }
             }
-            @if domains.is_empty() { p { "The app has no domain of its own yet." } } @else {
+            @if domains.is_empty() { p { "The app has no custom domain yet." } } @else {
                 div.scroll tabindex="0" role="region" aria-label="Domains" {
                     table {
                         thead { tr { th scope="col" { "Domain" } th scope="col" { "Certificate" } th scope="col" { "Action" } } }
@@ -59,7 +59,7 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>, Query(Check { dns 
             }
             section aria-labelledby="add" {
                 h2 #add { "Add a domain" }
-                p { "Its DNS record must lead to the balancers. The certificate is then ordered, if an admin has switched that on." }
+                p { "Its DNS record must point to the balancers. The certificate is then ordered, if an admin has enabled ACME." }
                 form method="post" {
                     (layout::once())
                     label for="domain" { "Domain" }
@@ -68,7 +68,7 @@ pub(crate) async fn show(api: Api, Path(name): Path<AppName>, Query(Check { dns 
                 }
             }
             section aria-labelledby="upload" {
-                h2 #upload { "Use a certificate of your own" }
+                h2 #upload { "Use a custom certificate" }
                 form method="post" action={ "/apps/" (name) "/certificate" } {
                     (layout::once())
                     label for="chain" { "Certificate and intermediates, as PEM" }
@@ -94,7 +94,7 @@ fn certificate(domain: &Domain) -> Markup {
     };
     html! {
         (state(if certificate.error.is_some() { State::Bad } else { kind }, text))
-        @if let Some(ends) = certificate.ends { ", ends " (time(ends)) }
+        @if let Some(ends) = certificate.ends { ", expires " (time(ends)) }
         @if let Some(error) = &certificate.error { p { (error) } }
     }
 }

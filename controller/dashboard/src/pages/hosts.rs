@@ -86,7 +86,7 @@ pub(crate) async fn join(api: Api, Form(form): Form<Join>) -> Answer<Markup> {
         "/hosts",
         html! {
             h1 { "Add a machine" }
-            p { "Install Pontoon on the machine, then run this there. The token is good for one machine and one day, and is not shown again." }
+            p { "Install Pontoon on the machine, then run this there. The token is valid for one machine and one day, and is not shown again." }
             (layout::to_copy(&format!("sudo pontoon {role} join {address} --site {site} --token {token}\nsudo systemctl enable --now pontoon-{role}")))
             p { a href="/hosts" { "Back to the hosts" } }
         },

@@ -77,7 +77,7 @@ fn form(search: &Search) -> Markup {
             }
             button { "Search" }
         }
-        p.hint { "A search includes servos that are gone. Times are in UTC." }
+        p.hint { "A search includes removed servos. Times are in UTC." }
     }
 }
 
@@ -92,7 +92,7 @@ pub(crate) fn lines_or_why(log: &Answer<Log>) -> Markup {
 fn lines(log: &Log) -> Markup {
     html! {
         @if !log.is_complete {
-            p.problem { "Lines are missing: the log could not be read to its end in time. " code { "pontoon logs" } " waits longer." }
+            p.problem { "Lines are missing: the log could not be read completely before the timeout. " code { "pontoon logs" } " waits longer." }
         }
         @if log.lines.is_empty() { p { "No output." } } @else {
             pre.log tabindex="0" role="region" aria-label="Output" {

@@ -49,5 +49,5 @@ pub(crate) fn then_watch(changed: Answer<Changed>, app: &AppName, path: &str) ->
 }
 
 pub(crate) async fn missing() -> Response {
-    (StatusCode::NOT_FOUND, layout::error("No such page", "The address leads to nothing here.")).into_response()
+    (StatusCode::NOT_FOUND, layout::error("No such page", "There is no page at this address.")).into_response()
 }

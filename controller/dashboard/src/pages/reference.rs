@@ -59,7 +59,7 @@ fn endpoint(path: &str, method: &str, operation: &Value) -> Markup {
                     dd { (kind(&parameter["schema"])) ". " (text(&parameter["description"])) }
                 }
                 @if operation["requestBody"].is_object() { dt { "Body" } dd { (content(&operation["requestBody"])) } }
-                @if let Some((_, answer)) = done { dt { "Answer" } dd { (content(answer)) } }
+                @if let Some((_, answer)) = done { dt { "Response" } dd { (content(answer)) } }
             }
         }
     }

@@ -48,7 +48,7 @@ fn previews(name: &AppName, beside: &[SideRelease]) -> Markup {
                     (one.state.badge()) " gets " (one.share) "% of the requests "
                     @for url in &one.urls { a href=(url) { (url) } " " }
                     @if let Some(release) = one.release {
-                        (layout::button(&format!("/apps/{name}/releases/{}/promote", release.0), &format!("Make {release} live")))
+                        (layout::button(&format!("/apps/{name}/releases/{}/promote", release.0), &format!("Promote {release}")))
                         (layout::button(&format!("/apps/{name}/releases/{}/stop", release.0), &format!("Stop {release}")))
                     }
                 }
@@ -62,7 +62,7 @@ fn table(name: &AppName, releases: &[Release]) -> Markup {
         div.scroll tabindex="0" role="region" aria-label="Releases" {
             table {
                 caption { "Releases" }
-                thead { tr { th scope="col" { "Release" } th scope="col" { "Made" } th scope="col" { "Why" } th scope="col" { "Runtime" } th scope="col" { "State" } th scope="col" { "Action" } } }
+                thead { tr { th scope="col" { "Release" } th scope="col" { "Created" } th scope="col" { "Why" } th scope="col" { "Runtime" } th scope="col" { "State" } th scope="col" { "Action" } } }
                 tbody {
                     @for release in releases {
                         tr {
@@ -105,7 +105,7 @@ fn builds_table(name: &AppName, builds: &[Build]) -> Markup {
         div.scroll tabindex="0" role="region" aria-label="Builds" {
             table {
                 caption { "Builds" }
-                thead { tr { th scope="col" { "Build" } th scope="col" { "Begun" } th scope="col" { "State" } th scope="col" { "Release" } } }
+                thead { tr { th scope="col" { "Build" } th scope="col" { "Started" } th scope="col" { "State" } th scope="col" { "Release" } } }
                 tbody {
                     @for build in builds {
                         tr {

@@ -22,7 +22,7 @@ pub(crate) async fn show(api: Api) -> Answer<Markup> {
             h1 { "API tokens" }
             div.scroll tabindex="0" role="region" aria-label="API tokens" {
                 table {
-                    thead { tr { th scope="col" { "Name" } th scope="col" { "Scopes" } th scope="col" { "Ends" } th scope="col" { "Last used" } th scope="col" { "Action" } } }
+                    thead { tr { th scope="col" { "Name" } th scope="col" { "Scopes" } th scope="col" { "Expires" } th scope="col" { "Last used" } th scope="col" { "Action" } } }
                     tbody {
                         @for token in &tokens {
                             tr {
@@ -45,8 +45,8 @@ pub(crate) async fn show(api: Api) -> Answer<Markup> {
                     label for="scope" { "What it may do" }
                     input #scope name="scope" required list="scopes" placeholder="deploy:shop" autocomplete="off" spellcheck="false";
                     datalist #scopes { option value="admin" {} option value="read" {} }
-                    p.hint { code { "admin" } " everything, " code { "read" } " only look, " code { "deploy:APP" } " everything of one app" }
-                    label for="days" { "Days until it ends; empty: never" }
+                    p.hint { code { "admin" } " everything, " code { "read" } " read-only, " code { "deploy:APP" } " everything of one app" }
+                    label for="days" { "Days until it expires; empty: never" }
                     input #days name="days" type="number" min="1" max="3650";
                     button { "Create" }
                 }
@@ -69,7 +69,10 @@ pub(crate) async fn create(api: Api, Form(form): Form<New>) -> Answer<Markup> {
     let scope: Scope = form.scope.trim().parse().map_err(Failure::of)?;
     let days = match form.days.trim() {
         "" => None,
-        days => Some(days.parse::<u32>().map_err(|_| Failure::invalid("The days are a whole number, as in 30."))?),
+        days => Some(
+            days.parse::<u32>()
+                .map_err(|_| Failure::invalid("The number of days must be a whole number, as in 30."))?,
+        ),
     };
     let ttl_seconds = days.map(|days| u64::from(days) * 86_400);
     let body = CreateToken { name: Some(form.name.trim().to_owned()), scopes: [scope].into(), ttl_seconds };
