@@ -1,5 +1,7 @@
 //! Tests of the binary with a scripted controller: its output and its exit codes.
 
+mod dry_run;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;

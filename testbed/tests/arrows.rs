@@ -55,6 +55,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "pontoon-enrol",
             "pontoon-kit",
             "pontoon-model",
+            "pontoon-source",
             "pontoon-terminal",
         ],
     ),
@@ -65,7 +66,8 @@ const ENDS: &[&str] = &["pontoon-testbed", "pontoon-benches"];
 const OWNED: &[(&str, &str)] =
     &[("sled", "pontoon-consensus"), ("openraft", "pontoon-consensus"), ("bollard", "pontoon-agent")];
 /// Our crates that the client alone consists of: it also runs on macOS and Windows.
-const CLIENT: &[&str] = &["pontoon-api", "pontoon-backup", "pontoon-kit", "pontoon-model", "pontoon-terminal"];
+const CLIENT: &[&str] =
+    &["pontoon-api", "pontoon-backup", "pontoon-kit", "pontoon-model", "pontoon-source", "pontoon-terminal"];
 /// Dependencies that pontoon-core must not have.
 const NOT_IN_CORE: &[&str] = &["tokio", "openraft", "sled", "rand", "tonic", "hyper", "reqwest"];
 

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::deploy::{self, DeployArgs};
 use super::staged::Staged;
+use crate::args::Format;
 use crate::client::Client;
 use crate::compose::{self, Project, Service};
 use crate::error::Usage;
@@ -21,7 +22,8 @@ const PROJECT: &str = "compose.project";
 /// The label with the release that was deployed last, and the digest of its source.
 const DEPLOYED: &str = "compose.deployed";
 
-pub(super) async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<()> {
+/// The project, and the source of each of its services.
+fn load(args: DeployArgs) -> anyhow::Result<(Project, Vec<Packed>)> {
     if args.image.is_some() || args.preview || args.canary.is_some() || args.version.is_some() || args.watch {
         return Err(Usage("a compose file supports only --app (the project name) and --dry-run".into()).into());
     }
@@ -32,9 +34,11 @@ pub(super) async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<(
         project.with_context(|| format!("{} cannot be deployed, and nothing was changed", args.path.display()))?;
     project.notes.iter().for_each(|note| output::note(&format!("note: {note}")));
     let sources = project.services.iter().map(Service::pack).collect::<Result<Vec<_>, _>>()?;
-    if args.dry_run {
-        return print_plan(session, &project);
-    }
+    Ok((project, sources))
+}
+
+pub(super) async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<()> {
+    let (project, sources) = load(args)?;
     let deploying = async {
         create_apps(&session.client, &project).await?;
         let mut apps = Vec::new();
@@ -62,7 +66,8 @@ pub(super) async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<(
     })?)
 }
 
-fn print_plan(session: &Session, project: &Project) -> anyhow::Result<()> {
+pub(super) fn dry_run(format: Format, args: DeployArgs) -> anyhow::Result<()> {
+    let (project, _) = load(args)?;
     let plan = |Service { name, app, image, manifest, env, .. }: &Service| json!({ "service": name, "app": app, "dockerfile": image.dockerfile, "manifest": manifest, "variables": env.keys().collect::<Vec<_>>() });
     let row = |service: &Service| {
         let volumes: Vec<String> =
@@ -71,7 +76,7 @@ fn print_plan(session: &Session, project: &Project) -> anyhow::Result<()> {
         [service.name.clone(), service.app.to_string(), service.process.to_string(), memory, volumes.join(" ")]
     };
     let text = table(["SERVICE", "APP", "PROCESS", "MEMORY", "VOLUMES"], project.services.iter().map(row));
-    Ok(output::print(session.format, &project.services.iter().map(plan).collect::<Vec<_>>(), |_| text)?)
+    Ok(output::print(format, &project.services.iter().map(plan).collect::<Vec<_>>(), |_| text)?)
 }
 
 /// All of them first, because each has links to all.

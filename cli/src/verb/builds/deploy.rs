@@ -1,7 +1,7 @@
 //! `pontoon deploy`: pack, upload, build, wait until it is live.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use pontoon_model::{AppName, DeploymentId, ProcessName, check_version_name};
 
 use super::canary::CanaryShare;
 use super::staged::Staged;
-use super::{canary, dry_run, releases, secrets, which_app};
+use super::{canary, releases, secrets, which_app};
 use crate::args::{AppArg, Format};
 use crate::client::Client;
 use crate::error::{Interrupted, Usage};
@@ -75,7 +75,7 @@ pub struct DeployArgs {
     /// pontoon.toml)
     #[arg(long, conflicts_with = "beside")]
     pub watch: bool,
-    /// Only show how the source would be built and started, and which files would be uploaded
+    /// Only show how the source would be built and started, and which files would be uploaded. Needs no cluster
     #[arg(long, conflicts_with_all = ["beside", "watch"])]
     pub dry_run: bool,
     /// Print each file that an ignore file excludes
@@ -114,7 +114,7 @@ impl DeployArgs {
 
     /// Whether the source comes in an archive, into which only the controllers look.
     fn is_archive(&self) -> bool {
-        let is_file = self.path.is_file() && self.image.is_none() && !self.dry_run;
+        let is_file = self.path.is_file() && self.image.is_none();
         self.packed.is_some() || self.archive_url.is_some() || is_file
     }
 
@@ -172,16 +172,7 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
         return Err(Usage("deploying an archive needs an app name: add --app NAME".into()).into());
     }
     let manifest = if is_archive { Manifest::default() } else { manifest_of(&args.path)? };
-    if let Some(file) = crate::compose::find_in(&args.path).filter(|_| !args.path.join(crate::manifest::FILE).exists())
-    {
-        output::note(&format!(
-            "this deploys the folder as one app; for its services, run `pontoon deploy {}`",
-            file.display()
-        ));
-    }
-    if args.dry_run {
-        return dry_run::run(session, &args, &manifest).await;
-    }
+    note_compose_file(&args.path);
     let chosen = which_app::choose(client, &args, &manifest).await?;
     let app = chosen.name.clone();
     let secrets = secrets::read(&manifest.secrets, &args.path).await?;
@@ -258,6 +249,15 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
     Ok(app)
 }
 
+pub(super) fn note_compose_file(path: &Path) {
+    if let Some(file) = crate::compose::find_in(path).filter(|_| !path.join(crate::manifest::FILE).exists()) {
+        output::note(&format!(
+            "this deploys the folder as one app; for its services, run `pontoon deploy {}`",
+            file.display()
+        ));
+    }
+}
+
 /// Names the files that were left out, and those that look like secrets.
 fn report(packed: &Packed, verbose: bool, progress: &Progress) {
     for path in &packed.left_out {
@@ -325,7 +325,7 @@ pub(crate) fn check(path: &Path) -> anyhow::Result<()> {
     manifest_of(path).map(|_| ())
 }
 
-fn manifest_of(path: &Path) -> anyhow::Result<Manifest> {
+pub(super) fn manifest_of(path: &Path) -> anyhow::Result<Manifest> {
     // First, so that a missing directory is not reported as a missing pontoon.toml.
     if !path.is_dir() {
         return Err(PackError::NotADirectory { path: path.to_owned() }.into());
@@ -415,7 +415,7 @@ fn describe(source: &Source, origin: &Origin, image: Option<&str>) -> String {
     };
     let from = source.top_folder.as_ref().map(|folder| format!(" in the folder {folder}")).unwrap_or_default();
     let files = output::counted(source.files, "file");
-    let processes: Vec<String> = processes(source).collect();
+    let processes: Vec<String> = processes(&source.processes).collect();
     let (done, bytes) = match origin {
         Origin::Packed(packed) => ("uploaded", packed.size),
         Origin::File(_, size) => ("uploaded", *size),
@@ -425,8 +425,8 @@ fn describe(source: &Source, origin: &Origin, image: Option<&str>) -> String {
 }
 
 /// The app's processes, each with its command.
-pub(super) fn processes(source: &Source) -> impl Iterator<Item = String> {
-    source.processes.iter().map(|(name, command)| match command.as_str() {
+pub(super) fn processes(commands: &BTreeMap<ProcessName, String>) -> impl Iterator<Item = String> {
+    commands.iter().map(|(name, command)| match command.as_str() {
         "" => format!("{name}: the image's own command"),
         command => format!("{name}: {command}"),
     })

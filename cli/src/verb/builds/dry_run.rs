@@ -1,44 +1,102 @@
-//! `pontoon deploy --dry-run`: shows what a deploy would do.
+//! `pontoon deploy --dry-run`: shows what a deploy would do. It detects the source as a controller would, and needs no
+//! cluster.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::Context as _;
-use pontoon_api::call;
-use pontoon_api::query::UploadQuery;
-use pontoon_model::AppName;
+use pontoon_api::{Release, call, runtimes};
+use pontoon_model::{AppName, ProcessName, Runtime};
+use pontoon_source::{Detected, History};
 use serde_json::json;
+use tokio::time::timeout;
 
-use super::deploy::{DeployArgs, pack_on_thread, processes};
+use super::deploy::{DeployArgs, manifest_of, note_compose_file, pack_on_thread, processes};
 use super::{releases, which_app};
-use crate::manifest::Manifest;
-use crate::output;
+use crate::args::{Format, GlobalArgs};
+use crate::client::{Client, ClientError};
+use crate::context::ContextError;
+use crate::error::Usage;
+use crate::pack::Packed;
 use crate::progress::size;
+use crate::runtime::block_on;
 use crate::session::Session;
+use crate::{output, wait};
 
-pub(super) async fn run(session: &Session, args: &DeployArgs, manifest: &Manifest) -> anyhow::Result<AppName> {
-    let named = args.app.app.clone().or_else(|| manifest.name.clone());
-    // Only an existing app's name matters: the app stays in the version of its last release.
-    let app = named.or_else(|| which_app::name_from_folder(&args.path)).context(
+/// For the cluster's answer, without which the dry run goes on: somebody who is offline should not wait for retries.
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) fn run(global: &GlobalArgs, args: &DeployArgs) -> anyhow::Result<()> {
+    let manifest = manifest_of(&args.path)?;
+    note_compose_file(&args.path);
+    let app = args.app.app.clone().or(manifest.name).or_else(|| which_app::name_from_folder(&args.path)).context(
         "the name of this folder is not a valid app name: use --app NAME, or write name = \"...\" to pontoon.toml",
     )?;
-    let packed = pack_on_thread(args).await?;
-    let source = session
-        .client
-        .upload(
-            call::upload_source(&app, &UploadQuery { dry_run: true }),
-            packed.file.path(),
-            packed.size,
-            Arc::new(|_| {}),
-        )
-        .await?;
-    let runtime = releases::runtime(&source.runtime, source.language);
+    let history = history(global, &app)?;
+    let inspecting = async {
+        let packed = pack_on_thread(args).await?;
+        let archive = packed.file.path().to_owned();
+        let prepared = tokio::task::spawn_blocking(move || pontoon_source::prepare(&archive, &history)).await;
+        let detected = prepared.context("inspecting the source failed unexpectedly")??.detected;
+        print(global.output, &packed, detected)
+    };
+    block_on(wait::unless_interrupted(inspecting, "nothing was deployed"))
+}
+
+/// What only the cluster knows. Without its answer the app counts as new, and a note says so.
+fn history(global: &GlobalArgs, app: &AppName) -> anyhow::Result<History> {
+    let asked = Session::run(global, async |session| {
+        let answer = timeout(HISTORY_TIMEOUT, ask(&session.client, app)).await;
+        Ok(answer.with_context(|| format!("no controller answered within {} s", HISTORY_TIMEOUT.as_secs()))??)
+    });
+    let Err(error) = asked else { return asked };
+    if error.is::<Usage>() || error.downcast_ref().is_some_and(ClientError::is_wrong_usage) {
+        return Err(error);
+    }
+    let why = match error.downcast_ref::<ContextError>() {
+        Some(_) if global.context.is_some() => return Err(error),
+        Some(ContextError::Missing { .. }) => "no cluster is configured".to_owned(),
+        _ => error.to_string(),
+    };
+    output::note(&format!(
+        "note: this assumes that {app} is a new app, because its releases cannot be read ({why}). An existing app may keep \
+         its language version and its web process"
+    ));
+    Ok(History::default())
+}
+
+async fn ask(client: &Client, app: &AppName) -> Result<History, ClientError> {
+    let shown = match client.send(call::show_app(app)).await {
+        Err(error) if error.is_not_found() => return Ok(History::default()),
+        shown => shown?,
+    };
+    let releases = client.send(call::list_releases(app)).await?;
+    Ok(History {
+        runtime: releases.iter().max_by_key(|release| release.number).map(runtime_of),
+        // With a live release, the scale has exactly its process types.
+        live_has_web: shown.live.map(|_| shown.scale.contains_key(&ProcessName::web())),
+    })
+}
+
+/// From a label such as `python-3.11,ffmpeg`. Detection ignores the packages.
+fn runtime_of(release: &Release) -> Runtime {
+    let label = releases::runtime(&release.runtime, release.language);
+    let label = label.split(',').next().unwrap_or_default();
+    let known = runtimes::all().find(|known| known.label() == label);
+    Runtime::new(known.map_or(label, |known| known.name), &[])
+}
+
+fn print(format: Format, packed: &Packed, detected: Detected) -> anyhow::Result<()> {
+    let (runtime, because) = (detected.label(), detected.because);
+    let commands: BTreeMap<_, _> =
+        detected.processes.into_iter().map(|(name, process)| (name, process.command)).collect();
     let value = json!({
-        "runtime": runtime, "because": source.because, "processes": source.processes,
+        "runtime": runtime, "because": because, "processes": commands,
         "files": packed.files, "ignored": packed.ignored, "size": packed.size,
     });
-    output::print(session.format, &value, |_| {
-        let mut lines = vec![format!("{runtime}, detected by {}", source.because)];
-        lines.extend(processes(&source));
+    Ok(output::print(format, &value, |_| {
+        let mut lines = vec![format!("{runtime}, detected by {because}")];
+        lines.extend(processes(&commands));
         lines.push(format!("\n{} files to upload ({}):", packed.files.len(), size(packed.size)));
         lines.extend(packed.files.iter().map(|path| format!("  {}", path.display())));
         if !packed.ignored.is_empty() {
@@ -46,6 +104,5 @@ pub(super) async fn run(session: &Session, args: &DeployArgs, manifest: &Manifes
             lines.extend(packed.ignored.iter().map(|path| format!("  {}", path.display())));
         }
         lines.join("\n")
-    })?;
-    Ok(app)
+    })?)
 }

@@ -56,10 +56,12 @@ pub enum Command {
 /// Returns the exit code.
 pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
     match command {
-        Command::Deploy(args) if crate::compose::is_compose_file(&args.path) => {
-            Session::run(global, async |session| compose::run(session, *args).await)
-        }
-        Command::Deploy(args) => Session::run(global, async |session| deploy::run(session, *args).await.map(drop)),
+        Command::Deploy(args) => match (crate::compose::is_compose_file(&args.path), args.dry_run) {
+            (true, true) => compose::dry_run(global.output, *args),
+            (true, false) => Session::run(global, async |session| compose::run(session, *args).await),
+            (false, true) => dry_run::run(global, &args),
+            (false, false) => Session::run(global, async |session| deploy::run(session, *args).await.map(drop)),
+        },
         Command::Git(verb) => Session::run(global, async |session| git::run(session, verb).await),
         Command::Registry(verb) => Session::run(global, async |session| registry::run(session, verb).await),
         Command::Builds(args) => Session::run(global, async |session| build::run(session, args).await),

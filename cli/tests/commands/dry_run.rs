@@ -1,0 +1,115 @@
+//! `pontoon deploy --dry-run`, without a cluster and with one.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::process::Output;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::{Controller, app, assert_ended, error, pontoon, source, text};
+
+const AS_JSON: &[&str] = &["deploy", "--dry-run", "-o", "json"];
+const ASSUMES_NEW: &str = "note: this assumes that guestbook is a new app";
+
+/// It names no version of Python, and declares a worker but no `web`.
+fn python_app() -> TempDir {
+    let folder = source("name = \"guestbook\"\n");
+    let files = [
+        ("requirements.txt", "flask\ngunicorn\n"),
+        ("app.py", "app = Flask(__name__)\n"),
+        ("Procfile", "worker: ./work\n"),
+    ];
+    for (name, text) in files {
+        fs::write(folder.path().join(name), text).unwrap();
+    }
+    folder
+}
+
+/// The runtime and the process types.
+#[track_caller]
+fn detected(output: &Output) -> String {
+    assert_ended(output, 0);
+    let plan: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let processes: Vec<&str> = plan["processes"].as_object().unwrap().keys().map(String::as_str).collect();
+    format!("{}: {}", plan["runtime"].as_str().unwrap(), processes.join(" "))
+}
+
+fn release(number: u32, runtime: &str) -> Value {
+    json!({
+        "number": number, "created_at": 0, "live": number == 3, "reason": "build", "language": "python",
+        "runtime": runtime, "bundle": "a".repeat(64), "bundle_size": 1,
+    })
+}
+
+#[test]
+fn it_needs_no_cluster_and_no_login() {
+    let folder = python_app();
+    let output = pontoon(folder.path(), &["deploy", "--dry-run"], None);
+    assert_ended(&output, 0);
+    let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
+    assert!(stdout.starts_with("python-3.13, detected by requirements.txt"), "{stdout}");
+    for part in ["\nweb: ", "\nworker: ./work\n", "\n4 files to upload", "\n  app.py\n"] {
+        assert!(stdout.contains(part), "{part:?} is not in {stdout}");
+    }
+    assert!(stderr.contains(ASSUMES_NEW) && stderr.contains("no cluster is configured"), "{stderr}");
+}
+
+#[test]
+fn a_source_that_a_controller_would_refuse_fails() {
+    let folder = python_app();
+    fs::write(folder.path().join(".python-version"), "2.7\n").unwrap();
+    let output = pontoon(folder.path(), &["deploy", "--dry-run"], None);
+    assert_ended(&output, 1);
+    assert!(text(&output.stderr).contains("error: .python-version asks for python 2.7"), "{output:?}");
+}
+
+#[test]
+fn a_compose_file_needs_no_cluster_either() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("compose.yaml"), "name: shop\nservices:\n  cache:\n    image: valkey/valkey:8\n")
+        .unwrap();
+    let output = pontoon(folder.path(), &["deploy", "compose.yaml", "--dry-run"], None);
+    assert_ended(&output, 0);
+    assert!(text(&output.stdout).contains("shop-cache"), "{output:?}");
+}
+
+#[test]
+fn an_existing_app_keeps_its_version_and_its_lack_of_web_and_nothing_is_uploaded() {
+    let mut without_web: Value = serde_json::from_str(&app(Some(3))).unwrap();
+    without_web["scale"].as_object_mut().unwrap().remove("web");
+    // Controllers of the first release send no runtime.
+    for (last, shown, expected) in [
+        ("python-3.12,ffmpeg", app(Some(3)), "python-3.12: web worker"),
+        ("python-3.11", without_web.to_string(), "python-3.11: worker"),
+        ("", app(Some(3)), "python-3.11: web worker"),
+    ] {
+        let releases = json!([release(3, last), release(2, "python-3.9")]).to_string();
+        let controller = Controller::start(BTreeMap::from([
+            ("GET /v1/apps/guestbook", vec![(200, shown)]),
+            ("GET /v1/apps/guestbook/releases", vec![(200, releases)]),
+        ]));
+        let output = controller.pontoon(python_app().path(), AS_JSON);
+        assert_eq!(detected(&output), expected);
+        assert_eq!(text(&output.stderr), "");
+        assert_eq!(controller.requests(), ["GET /v1/apps/guestbook", "GET /v1/apps/guestbook/releases"]);
+    }
+}
+
+#[test]
+fn only_a_cluster_that_does_not_tell_causes_a_note() {
+    for (status, code, has_note) in [(404, "not_found", false), (401, "unauthorized", true), (503, "unavailable", true)]
+    {
+        let script = BTreeMap::from([("GET /v1/apps/guestbook", vec![(status, error(code, "refused"))])]);
+        let output = Controller::start(script).pontoon(python_app().path(), AS_JSON);
+        assert_eq!(detected(&output), "python-3.13: web worker");
+        assert_eq!(text(&output.stderr).contains(ASSUMES_NEW), has_note, "{output:?}");
+    }
+}
+
+#[test]
+fn a_context_that_is_named_must_exist() {
+    let output = pontoon(python_app().path(), &["deploy", "--dry-run", "--context", "typo"], None);
+    assert_ended(&output, 1);
+    assert!(text(&output.stderr).contains("error: ") && output.stdout.is_empty(), "{output:?}");
+}
