@@ -15,9 +15,21 @@ import httpx
 import pontoon_client
 from pontoon_client import AuthenticatedClient
 from pontoon_client.api.apps import create_app, list_apps, list_servos, show_app
-from pontoon_client.api.builds import show_build, show_deployment, start_build, upload_source
+from pontoon_client.api.builds import (
+    show_build,
+    show_deployment,
+    start_build,
+    upload_source,
+)
 from pontoon_client.api.scaling import show_autoscale
-from pontoon_client.models import BuildState, CreateApp, DeploymentState, ErrorCode, ServoState, StartBuild
+from pontoon_client.models import (
+    BuildState,
+    CreateApp,
+    DeploymentState,
+    ErrorCode,
+    ServoState,
+    StartBuild,
+)
 from pontoon_client.types import File
 
 APP = "generated"

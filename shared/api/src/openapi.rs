@@ -110,6 +110,7 @@ mod tests {
         let document = document();
         for value in all_values(&document) {
             assert_ne!(value["schema"], true, "{value}");
+            assert!(value.get("patternProperties").is_none(), "{value}");
             let is_constant = |choice: &Value| choice.get("const").is_some();
             assert!(!value["oneOf"].as_array().is_some_and(|all| all.iter().any(is_constant)), "{value}");
         }

@@ -195,8 +195,7 @@ fn kind(schema: &Value) -> String {
     if let Some(word) = schema["const"].as_str() {
         return format!("`{word}`");
     }
-    let values = members(&schema["patternProperties"]).map(|(_, values)| values).next();
-    let values = values.or(schema.get("additionalProperties")).filter(|values| values.is_object());
+    let values = schema.get("additionalProperties").filter(|values| values.is_object());
     let named = |name: &Value| match (text(name), values) {
         ("array", _) => format!("list of {}", kind(&schema["items"])),
         ("object", Some(values)) => format!("map of {}", kind(values)),

@@ -9,6 +9,7 @@ pub(super) fn rewrite(schema: &mut Value) {
     }
     let Some(keywords) = schema.as_object_mut() else { return };
     merge_constants(keywords);
+    open_map(keywords);
     for (keyword, value) in keywords {
         match (keyword.as_str(), value) {
             ("properties", Value::Object(fields)) => {
@@ -52,6 +53,17 @@ fn merge_constants(keywords: &mut Map<String, Value>) {
     if !description.trim().is_empty() {
         keywords.insert("description".to_owned(), description.trim().into());
     }
+}
+
+/// A map whose keys have a pattern describes its values under `patternProperties`. Generators ignore that, and their
+/// clients silently drop all entries.
+fn open_map(keywords: &mut Map<String, Value>) {
+    let Some(Value::Object(patterns)) = keywords.get("patternProperties") else { return };
+    let [(pattern, values)] = patterns.iter().collect::<Vec<_>>()[..] else { return };
+    let (names, values) = (json!({ "pattern": pattern }), values.clone());
+    keywords.remove("patternProperties");
+    keywords.insert("propertyNames".to_owned(), names);
+    keywords.insert("additionalProperties".to_owned(), values);
 }
 
 /// Generators name the class of a map after its type and field, so that of `App.scale` would clash with `AppScale`. A
