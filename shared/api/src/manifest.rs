@@ -522,7 +522,7 @@ mod tests {
             ("[limits]\ntasks = 1", "from 16 to 32768"),
             ("[limits]\ndisk = \"1K\"", "at least \"10M\""),
             ("[limits]\ndisk = \"-2G\"", "write for example 256M or 1G"),
-            ("[placement]\nlabel = 1", "no key label"),
+            ("[placement]\nlabel = 1", "unknown field `label`, expected one of `labels`"),
             ("[placement]\npriority = \"highest\"", "high"),
             ("[cron.x]\nschedule = \"@daily\"\ncommand = \" \"", "[cron.x] command is empty"),
             ("[cron.x]\nschedule = \"@daily\"\ncommand = \"y\"\ntimeout = \"25h\"", "24h"),
