@@ -10,9 +10,9 @@ use axum::extract::{FromRef, FromRequest, FromRequestParts, OptionalFromRequest,
 use axum::extract::{Path as AxumPath, Query as AxumQuery};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
+use http::{HeaderMap, Method};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use pontoon_api::ErrorCode;
 use pontoon_api::query::{Consistency, ConsistencyQuery, Parameters};
@@ -152,7 +152,7 @@ impl<T: Parameters, S: Send + Sync> FromRequestParts<S> for Query<T> {
     }
 }
 
-/// The state, as recent as `?consistency=` and `?at_index=N` require.
+/// The state, as recent as `?consistency=` and `?at_index=N` of a read require.
 pub(crate) struct Snapshot(pub(crate) Arc<State>);
 
 impl<S: Send + Sync> FromRequestParts<S> for Snapshot
@@ -162,7 +162,10 @@ where
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, shared: &S) -> ApiResult<Self> {
-        let Query(ConsistencyQuery { at_index, consistency }) = Query::from_request_parts(parts, shared).await?;
+        let ConsistencyQuery { at_index, consistency } = match parts.method {
+            Method::GET | Method::HEAD => Query::from_request_parts(parts, shared).await?.0,
+            _ => ConsistencyQuery::default(),
+        };
         let api = Api::from_ref(shared);
         // At least what was committed when this controller started.
         let mut index = at_index.unwrap_or_default().max(api.consensus.recovered_at());

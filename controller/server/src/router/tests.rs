@@ -37,6 +37,7 @@ fn example(parameter: &Value) -> String {
 async fn refusal(api: &Fixture, endpoint: Endpoint, query: &[String], headers: &[(&str, &str)]) -> String {
     let segments = endpoint.path().split('/').map(|segment| match segment {
         "{role}" => "agent",
+        "{token}" => "t999",
         "{name}" => "localhost",
         _ if segment.starts_with('{') => "7",
         _ => segment,
