@@ -179,7 +179,7 @@ mod tests {
                 "line 1: there is no key colour; there are name, processes, health, deploy, build, static, limits, stop_signals, placement, secrets, files, volumes, snapshots, service, cron, autoscale, scale",
             ),
             ("[static]\nindex = 1", "line 2: there is no key index; there are root, fallback"),
-            ("[health]\npath = \"healthz\"", "begins with /"),
+            ("[health]\npath = \"healthz\"", "must begin with /"),
             ("[build]\nruntime = \"cobol\"", "line 2"),
             ("[scale]\nweb = -1", "web = -1"),
         ] {

@@ -293,7 +293,7 @@ fn an_invalid_manifest_is_refused_without_a_request() {
             "name = \"guestbook\"\n[helth]\npath = \"/\"",
             "pontoon.toml, line 2: there is no key helth; did you mean health?",
         ),
-        ("name = \"guestbook\"\n[health]\npath = \"healthz\"", "begins with /"),
+        ("name = \"guestbook\"\n[health]\npath = \"healthz\"", "must begin with /"),
     ] {
         let output = controller.pontoon(source(manifest).path(), &["deploy"]);
         assert_ended(&output, 1);

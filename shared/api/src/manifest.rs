@@ -169,12 +169,12 @@ impl StaticSection {
         };
         if let Some(root) = self.root.as_ref().filter(|root| !is_inside(root)) {
             return Err(format!(
-                "[static] root is {root:?}; it is a folder of the source, in letters, digits and . _ - /, as in \"public\""
+                "[static] root is {root:?}; it must be a folder of the source, with only letters, digits and . _ - /, as in \"public\""
             ));
         }
         if let Some(page) = self.fallback.as_ref().filter(|page| !is_inside(page) || page.is_empty()) {
             return Err(format!(
-                "[static] fallback is {page:?}; it is a file below root, in letters, digits and . _ - /, as in \"index.html\""
+                "[static] fallback is {page:?}; it must be a file below root, with only letters, digits and . _ - /, as in \"index.html\""
             ));
         }
         Ok(())
@@ -277,10 +277,10 @@ impl Manifest {
 
     fn check_volumes(&self) -> Result<(), String> {
         if self.snapshots.every.is_some_and(|every| !every.is_zero() && every.as_secs() < 60) {
-            return Err("[snapshots] every is at least \"1m\", or 0 for no scheduled snapshots".into());
+            return Err("[snapshots] every must be at least \"1m\", or 0 for no scheduled snapshots".into());
         }
         if self.snapshots.keep.is_some_and(|keep| !(1..=100).contains(&keep)) {
-            return Err("[snapshots] keep is from 1 to 100".into());
+            return Err("[snapshots] keep must be from 1 to 100".into());
         }
         if self.volumes.len() > VolumeSettings::MOST {
             return Err(format!("[volumes] has more than {}", VolumeSettings::MOST));
@@ -322,25 +322,25 @@ impl Manifest {
             return Err("[deploy] postdeploy is empty; write the command that checks a new release".into());
         }
         if self.deploy.release_timeout.is_some_and(|timeout| timeout.is_zero() || timeout > MAX_RELEASE_TIMEOUT) {
-            return Err("[deploy] release_timeout is from \"1s\" to \"60m\"".into());
+            return Err("[deploy] release_timeout must be from \"1s\" to \"60m\"".into());
         }
         if self.deploy.watch.is_some_and(|watch| watch > MAX_WATCH) {
-            return Err("[deploy] watch is from 0, which switches it off, to \"15m\"".into());
+            return Err("[deploy] watch must be from 0 (off) to \"15m\"".into());
         }
         if self.deploy.drain.is_some_and(|drain| drain > MAX_DRAIN) {
-            return Err("[deploy] drain is from 0 to \"24h\"".into());
+            return Err("[deploy] drain must be from 0 to \"24h\"".into());
         }
         if self.limits.disk.as_ref().is_some_and(|size| size.parse().is_ok_and(|MemoryBytes(bytes)| bytes < MIN_DISK)) {
-            return Err("[limits] disk is at least \"10M\"".into());
+            return Err("[limits] disk must be at least \"10M\"".into());
         }
         if let Some(Err(why)) = self.limits.disk.as_ref().map(|size| size.parse::<MemoryBytes>()) {
             return Err(format!("[limits] disk: {why}"));
         }
         if self.limits.tasks.is_some_and(|tasks| !MAX_TASKS.contains(&tasks)) {
-            return Err(format!("[limits] tasks is from {} to {}", MAX_TASKS.start(), MAX_TASKS.end()));
+            return Err(format!("[limits] tasks must be from {} to {}", MAX_TASKS.start(), MAX_TASKS.end()));
         }
         if let Some((name, signal)) = self.stop_signals.iter().find(|(_, signal)| !SIGNALS.contains(&signal.as_str())) {
-            return Err(format!("[stop_signals] {name} is {signal:?}; it is one of {}", SIGNALS.join(", ")));
+            return Err(format!("[stop_signals] {name} is {signal:?}; it must be one of {}", SIGNALS.join(", ")));
         }
         secrets::check(&self.secrets, &self.files)?;
         if let Some(wrong) = self.placement.labels.keys().find_map(|name| check_name(name).err()) {
@@ -352,18 +352,22 @@ impl Manifest {
         let is_too_long =
             |section: &CronSection| section.timeout.is_some_and(|time| time.is_zero() || time > MAX_JOB_TIMEOUT);
         if let Some((name, _)) = self.cron.iter().find(|(_, section)| is_too_long(section)) {
-            return Err(format!("[cron.{name}] timeout is from \"1s\" to \"24h\""));
+            return Err(format!("[cron.{name}] timeout must be from \"1s\" to \"24h\""));
         }
         if self.health.kind == CheckKind::Tcp && self.health.path.is_some() {
-            return Err("[health] type = \"tcp\" asks for a connection only; remove it, or path".into());
+            return Err(
+                "[health] type = \"tcp\" only checks that a connection opens; remove either type or path".into()
+            );
         }
         if let Some(path) = self.health.path.as_ref().filter(|path| {
             !path.starts_with('/') || path.bytes().any(|byte| byte <= b' ' || byte == 0x7f) || path.len() > 1024
         }) {
-            return Err(format!("[health] path is {path:?}; it begins with / and has no spaces, as in \"/healthz\""));
+            return Err(format!(
+                "[health] path is {path:?}; it must begin with / and have no spaces, as in \"/healthz\""
+            ));
         }
         if self.health.timeout.is_some_and(|timeout| timeout.is_zero() || timeout > MAX_HEALTH_TIMEOUT) {
-            return Err("[health] timeout is from \"1s\" to \"15m\"".into());
+            return Err("[health] timeout must be from \"1s\" to \"15m\"".into());
         }
         self.site.check()
     }
@@ -372,13 +376,13 @@ impl Manifest {
         let Some(path) = &self.build.dockerfile else { return Ok(()) };
         if path.starts_with('/') || path.split('/').any(|part| part == "..") || !is_dockerfile(path) {
             return Err(format!(
-                "[build] dockerfile is {path:?}; it is a file of the source with \"Dockerfile\" in its name, as in \
-                 \"docker/web.Dockerfile\""
+                "[build] dockerfile is {path:?}; it must be a file of the source with \"Dockerfile\" in its name, as \
+                 in \"docker/web.Dockerfile\""
             ));
         }
         match self.build.runtime.map(|chosen| chosen.language()) {
             None | Some("dockerfile") => Ok(()),
-            Some(other) => Err(format!("[build] has a dockerfile, but the runtime {other}; remove one of them")),
+            Some(other) => Err(format!("[build] sets both a dockerfile and the runtime {other}; remove one of them")),
         }
     }
 }
@@ -399,7 +403,7 @@ pub fn check_packages(packages: &[String]) -> Result<(), String> {
         return Err(format!("has {package:?}, which is not the name of a Debian package, as in \"ffmpeg\""));
     }
     if packages.len() > MAX_PACKAGES {
-        return Err(format!("has {} packages; there may be {MAX_PACKAGES}", packages.len()));
+        return Err(format!("has {} packages; the limit is {MAX_PACKAGES}", packages.len()));
     }
     Ok(())
 }
@@ -505,12 +509,12 @@ mod tests {
             ("name = \"Bad Name\"", "app name"),
             ("[processes]\n\"Web!\" = \"x\"", "process name"),
             ("[processes]\nweb = \"  \"", "[processes] web is empty"),
-            ("[health]\npath = \"healthz\"", "begins with /"),
+            ("[health]\npath = \"healthz\"", "must begin with /"),
             ("[health]\ntimeout = \"soon\"", "\"2m\""),
             ("[health]\ntimeout = -1", "60"),
             ("[health]\ntimeout = \"0s\"", "from \"1s\""),
             ("[health]\ntype = \"grpc\"", "grpc"),
-            ("[health]\ntype = \"tcp\"\npath = \"/\"", "connection only"),
+            ("[health]\ntype = \"tcp\"\npath = \"/\"", "only checks that a connection opens"),
             ("[deploy]\nrelease = \" \"", "[deploy] release is empty"),
             ("[deploy]\nrelease_timeout = \"2d\"", "2d"),
             ("[deploy]\nrelease_timeout = \"61m\"", "60m"),

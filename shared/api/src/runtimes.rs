@@ -79,8 +79,8 @@ impl FromStr for Chosen {
             let mut languages: Vec<&str> = all().map(|known| known.language).collect();
             languages.dedup();
             match of_language.is_empty() {
-                true => format!("there is no runtime {text:?}; there are {}", languages.join(", ")),
-                false => format!("there is no runtime {text:?}; there are {}", of_language.join(", ")),
+                true => format!("there is no runtime {text:?}; the runtimes are {}", languages.join(", ")),
+                false => format!("there is no runtime {text:?}; the runtimes are {}", of_language.join(", ")),
             }
         })
     }

@@ -41,7 +41,7 @@ fn read_fields(name: &str, fields: &toml::Table, one: &mut SetScale) -> Result<(
             ("memory", value) => one.memory = Some(memory_of(value)?),
             ("cpu", value) => one.cpu = Some(cpu_of(value)?),
             ("sites", toml::Value::Table(sites)) => one.sites = Some(sites_of(sites)?),
-            _ => return Err(format!("{name}.{field} is unknown; there are count, memory, cpu and sites")),
+            _ => return Err(format!("{name}.{field} is unknown; the keys are count, memory, cpu and sites")),
         }
     }
     Ok(())

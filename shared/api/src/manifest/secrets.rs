@@ -18,7 +18,7 @@ pub(super) fn check(secrets: &BTreeMap<String, String>, files: &BTreeMap<String,
         return Err(format!("[secrets] {name} is empty; write the command that prints its value"));
     }
     if files.len() > MAX_FILES {
-        return Err(format!("[files] has {} files; there may be {MAX_FILES}", files.len()));
+        return Err(format!("[files] has {} files; the limit is {MAX_FILES}", files.len()));
     }
     match files.keys().find(|path| !is_free_path(path)) {
         None => Ok(()),
@@ -27,7 +27,7 @@ pub(super) fn check(secrets: &BTreeMap<String, String>, files: &BTreeMap<String,
             let hint = match is_variable(path) {
                 true => format!("write the path first, as in \"/run/secrets/key.pem\" = \"{path}\""),
                 false => format!(
-                    "it is the whole path of a file, not below {}, as in \"/run/secrets/key.pem\" = \"{name}\"",
+                    "it must be an absolute file path outside {}, as in \"/run/secrets/key.pem\" = \"{name}\"",
                     RESERVED.join(", ")
                 ),
             };
@@ -72,7 +72,7 @@ mod tests {
         // Written the other way round.
         assert!(refused(&[], &[("KEY", "KEY")]).contains("write the path first"));
         for path in ["key.pem", "/", "/a/../b", "/a//b", "/a/", "/proc/1/mem", "/.pontoon/init", "/dev"] {
-            assert!(refused(&[], &[(path, "KEY")]).contains("the whole path of a file"), "{path}");
+            assert!(refused(&[], &[(path, "KEY")]).contains("an absolute file path"), "{path}");
         }
         assert_eq!(refused(&[], &[("/device.key", "KEY")]), "");
     }
