@@ -12,6 +12,7 @@ mod ports;
 mod properties;
 mod scenarios;
 mod sealing;
+mod sleeping;
 mod trust;
 mod undo;
 mod workers;

@@ -31,6 +31,8 @@ impl State {
         let on_hosts = other.flat_map(|host| self.servos_on(host)).map(|servo| &servo.app);
         let beside = rows(&old.edge.beside, &self.edge.beside).map(|row| &row.app);
         let ports = rows(&old.edge.ports, &self.edge.ports).map(|row| &row.app);
-        apps.chain(deployments).chain(servos).chain(on_hosts).chain(ports).chain(beside).cloned().collect()
+        // A route says whether a request wakes its app.
+        let rules = rows(&old.autoscale, &self.autoscale).map(|row| &row.app);
+        apps.chain(rules).chain(deployments).chain(servos).chain(on_hosts).chain(ports).chain(beside).cloned().collect()
     }
 }
