@@ -5,6 +5,7 @@
 
 mod folder;
 mod pack;
+mod pause;
 mod sizes;
 #[cfg(test)]
 mod tests;

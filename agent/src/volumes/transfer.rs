@@ -123,19 +123,12 @@ impl Volumes {
     }
 
     fn while_paused(&self, app: &AppName, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        let (servos, started) = (self.running(app)?, Instant::now());
-        let set = |servo: &ServoId, paused| {
-            Handle::current().block_on(self.runtime.set_paused(*servo, paused)).map_err(io::Error::other)
+        let started = Instant::now();
+        let set = |servo, paused| {
+            Handle::current().block_on(self.runtime.set_paused(servo, paused)).map_err(io::Error::other)
         };
-        let mut result = servos.iter().try_for_each(|servo| set(servo, true)).and_then(|()| work());
-        for servo in &servos {
-            // Fails if the servo was stopped meanwhile, and may then have written.
-            result = result.and(set(servo, false));
-        }
+        let result = super::pause::while_paused(app, || self.running(app), set, work);
         tracing::info!(%app, paused_ms = started.elapsed().as_millis(), "paused an app for a snapshot");
-        if !self.running(app)?.is_subset(&servos) {
-            return Err(io::Error::other(format!("a servo of {app} started during the snapshot; try again")));
-        }
         result
     }
 
