@@ -1,9 +1,10 @@
 //! Streams output as NDJSON: one line of JSON per line of output.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::fs::File;
 use std::future::ready;
 use std::io::Read as _;
+use std::pin::pin;
 
 use axum::body::{Body, Bytes};
 use axum::extract::State as Context;
@@ -35,6 +36,9 @@ const BUFFER: usize = 256;
 const MAX_LOG: u64 = 16 * 1024 * 1024;
 
 fn check(filter: &LogFilter, follow: bool) -> ApiResult<()> {
+    if filter.since.zip(filter.until).is_some_and(|(since, until)| since > until) {
+        return Err(ApiError::invalid("`since` is later than `until`, so no line could match; swap them"));
+    }
     match follow && filter.until.is_some() {
         true => Err(ApiError::invalid("`follow` waits for new lines, which `until` would hide; leave out one of them")),
         false => Ok(()),
@@ -161,7 +165,7 @@ async fn read_all(
         }
     }
     if query.past {
-        read_kept(&api, &app, &state, since, &sender).await;
+        read_kept(&api, &app, &state, since, query.tail, &sender).await;
     }
     let (mut feed, mut read) = (api.feed.clone(), BTreeSet::new());
     let mut query = OutputQuery { follow: query.follow, tail: query.tail };
@@ -189,19 +193,44 @@ async fn read_all(
 }
 
 /// The output of servos that are gone, from all hosts.
-async fn read_kept(api: &Api, app: &AppName, state: &State, since: Option<u64>, sender: &mpsc::Sender<LogLine>) {
+async fn read_kept(
+    api: &Api,
+    app: &AppName,
+    state: &State,
+    since: Option<u64>,
+    tail: Option<u32>,
+    sender: &mpsc::Sender<LogLine>,
+) {
     let since = Timestamp(since.unwrap_or_default());
     let hosts = state.hosts().filter(|host| host.state == HostState::Up).map(|host| host.name.clone());
     join_all(hosts.map(async |host| {
         // What an unreachable host has kept is missing, as its running servos are.
-        let mut lines = api.logs.kept(&api.feed, host, app, since).await;
-        while let Some((source, line)) = lines.next().await {
-            if sender.send(log_line(&source, line)).await.is_err() {
-                return;
-            }
-        }
+        let lines = api.logs.kept(&api.feed, host, app, since).await.map(|(source, line)| log_line(&source, line));
+        send_tails(lines, tail, sender).await
     }))
     .await;
+}
+
+/// Sends all lines, or the last `tail` of each source. A host sends one source after the other. `None` if the reader is gone.
+async fn send_tails(
+    lines: impl Stream<Item = LogLine>,
+    tail: Option<u32>,
+    sender: &mpsc::Sender<LogLine>,
+) -> Option<()> {
+    let (mut lines, mut newest) = (pin!(lines), VecDeque::<LogLine>::new());
+    loop {
+        let next = lines.next().await;
+        if tail.is_none() || newest.back().map(|line| &line.source) != next.as_ref().map(|line| &line.source) {
+            for line in newest.drain(..) {
+                sender.send(line).await.ok()?;
+            }
+        }
+        let Some(next) = next else { return Some(()) };
+        newest.push_back(next);
+        if tail.is_some_and(|tail| newest.len() > tail as usize) {
+            newest.pop_front();
+        }
+    }
 }
 
 /// The last lines of an app's newest deployment, if it failed: its servos are gone, and their own output with them.
@@ -270,4 +299,32 @@ fn ndjson(filter: LogFilter, lines: impl Stream<Item = LogLine> + Send + 'static
 
 fn log_line(source: &str, line: ProtoLine) -> LogLine {
     LogLine { at: line.at.map(|at| at.0), source: source.to_owned(), stderr: line.stderr, text: line.text }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn tail_counts_the_lines_of_each_servo_that_is_gone() {
+        let line = |(source, text): (&str, &str)| LogLine {
+            at: None,
+            source: source.into(),
+            stderr: false,
+            text: text.into(),
+        };
+        let all = [("web.s1", "a"), ("web.s1", "b"), ("web.s1", "c"), ("web.s2", "d")];
+        for (tail, expected) in [(None, "abcd"), (Some(2), "bcd"), (Some(0), "")] {
+            let (sender, receiver) = mpsc::channel(BUFFER);
+            send_tails(stream::iter(all.map(line)), tail, &sender).await.unwrap();
+            drop(sender);
+            assert_eq!(ReceiverStream::new(receiver).map(|line| line.text).collect::<String>().await, expected);
+        }
+    }
+
+    #[test]
+    fn a_time_span_that_ends_before_it_begins_is_refused() {
+        let span = |since, until| LogFilter { since: Some(since), until: Some(until), ..LogFilter::default() };
+        assert!(check(&span(5, 5), false).is_ok() && check(&span(5, 1), false).is_err());
+    }
 }
