@@ -20,12 +20,19 @@ pub struct LogFilter {
 
 impl LogFilter {
     pub fn matches(&self, line: &LogLine) -> bool {
-        let is_source = |name: &String| line.source == *name || line.source.split('.').any(|part| part == name);
+        let is_source = |name: &String| {
+            line.source == *name || line.source.split('.').any(|part| part == name || is_id(part, name))
+        };
         self.since.is_none_or(|since| line.at.is_none_or(|at| at >= since))
             && self.until.is_none_or(|until| line.at.is_some_and(|at| at <= until))
             && self.servo.as_ref().is_none_or(is_source)
             && self.text.as_ref().is_none_or(|text| line.text.to_lowercase().contains(&text.to_lowercase()))
     }
+}
+
+/// Whether `number` is the servo `id` as the API's JSON has it: 12 for `s12`.
+fn is_id(id: &str, number: &str) -> bool {
+    id.strip_prefix('s') == Some(number) && number.parse::<u64>().is_ok()
 }
 
 #[cfg(test)]
@@ -50,7 +57,7 @@ mod tests {
     fn a_source_is_named_by_its_servo_its_process_type_or_both() {
         let matches =
             |servo: &str| LogFilter { servo: Some(servo.into()), ..LogFilter::default() }.matches(&line(None));
-        assert_eq!(["s12", "web", "web.s12"].map(matches), [true; 3]);
+        assert_eq!(["s12", "12", "web", "web.s12"].map(matches), [true; 4]);
         assert_eq!(["s1", "s2", "we", "worker.s12"].map(matches), [false; 4]);
     }
 

@@ -7,7 +7,6 @@ use pontoon_api::log_filter::LogFilter;
 use pontoon_api::query::LogQuery;
 use pontoon_api::{LogLine, call};
 use pontoon_kit::{Backoff, clock};
-use pontoon_model::ServoId;
 
 use crate::args::{AppArg, parse_duration};
 use crate::client::ClientError;
@@ -46,9 +45,9 @@ pub struct Search {
     /// Only lines that contain this text (case-insensitive)
     #[arg(long, value_name = "TEXT")]
     grep: Option<String>,
-    /// Only lines of this servo, e.g. s12
+    /// Only lines of this servo or process type, e.g. s12 or worker
     #[arg(long, value_name = "SERVO")]
-    servo: Option<ServoId>,
+    servo: Option<String>,
 }
 
 impl Search {
@@ -59,7 +58,7 @@ impl Search {
     /// `now` in Unix milliseconds.
     fn filter(&self, now: u64) -> LogFilter {
         let ago = |time: Duration| now.saturating_sub(time.as_millis() as u64);
-        let (text, servo) = (self.grep.clone(), self.servo.map(|id| id.to_string()));
+        let (text, servo) = (self.grep.clone(), self.servo.clone());
         LogFilter { since: self.since.map(ago), until: self.until.map(ago), text, servo }
     }
 }
@@ -158,8 +157,8 @@ mod tests {
         assert!(found(Search { since: Some(minute), until: Some(half), ..Search::default() }));
         assert!(!found(Search { since: Some(half), ..Search::default() }));
         assert!(!found(Search { until: Some(minute + half), ..Search::default() }));
-        assert!(found(Search { grep: Some("LISTEN".into()), servo: Some(ServoId(12)), ..Search::default() }));
-        assert!(!found(Search { servo: Some(ServoId(2)), ..Search::default() }));
+        assert!(found(Search { grep: Some("LISTEN".into()), servo: Some("s12".into()), ..Search::default() }));
+        assert!(!found(Search { servo: Some("s2".into()), ..Search::default() }));
     }
 
     #[test]
