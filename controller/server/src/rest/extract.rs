@@ -145,9 +145,13 @@ impl<T: Parameters, S: Send + Sync> FromRequestParts<S> for Query<T> {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> ApiResult<Self> {
-        let AxumQuery(value) = AxumQuery::from_request_parts(parts, state)
-            .await
-            .map_err(|rejection| ApiError::invalid(rejection.body_text()))?;
+        let AxumQuery(value) = AxumQuery::from_request_parts(parts, state).await.map_err(|rejection| {
+            let text = rejection.body_text();
+            let why = text.strip_prefix("Failed to deserialize query string: ").unwrap_or(&text);
+            ApiError::invalid(format!(
+                "the query is not valid ({why}); give each parameter once, with the type that /v1/openapi.json lists"
+            ))
+        })?;
         Ok(Self(value))
     }
 }
