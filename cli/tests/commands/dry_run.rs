@@ -43,6 +43,15 @@ fn release(number: u32, runtime: &str) -> Value {
 }
 
 #[test]
+fn autoscaling_of_a_misspelt_process_type_is_refused() {
+    let folder = python_app();
+    std::fs::write(folder.path().join("pontoon.toml"), "name = 'shop'\n[autoscale.wroker]\nmax = 3\ncpu = 70").unwrap();
+    let output = pontoon(folder.path(), &["deploy", "--dry-run"], None);
+    assert_ended(&output, 1);
+    assert!(text(&output.stderr).contains("[autoscale] names the process type wroker"), "{}", text(&output.stderr));
+}
+
+#[test]
 fn it_needs_no_cluster_and_no_login() {
     let folder = python_app();
     let output = pontoon(folder.path(), &["deploy", "--dry-run"], None);

@@ -14,6 +14,8 @@ use super::{SourceError, own_image, procfile, versions, web};
 /// What was detected in a source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Detected {
+    /// The process types that `[autoscale]` names.
+    pub autoscaled: Vec<ProcessName>,
     pub language: Language,
     /// What it is built with.
     pub builder: Runtime,
@@ -77,7 +79,7 @@ pub fn detect(files: &Inspection, history: &History) -> Result<Detected, SourceE
     let mut scaled = manifest.scaled().filter(|name| *name != "web" || !manifest.turns_web_off());
     if let Some(name) = scaled.find(|name| !commands.keys().any(|process| process.as_str() == *name)) {
         return Err(SourceError::Bad(format!(
-            "pontoon.toml: [scale] names the process type {name}, which has no command"
+            "pontoon.toml: [scale] names the process type {name}, which has no command; its other keys are memory and cpu"
         )));
     }
 
@@ -103,6 +105,7 @@ pub fn detect(files: &Inspection, history: &History) -> Result<Detected, SourceE
     because.extend([commands_from].into_iter().filter(|from| !from.is_empty()));
     because.dedup();
     Ok(Detected {
+        autoscaled: manifest.autoscale.keys().cloned().collect(),
         language,
         builder,
         processes: commands.into_iter().map(|(name, command)| (name, Process { command })).collect(),

@@ -38,6 +38,9 @@ pub(super) fn run(global: &GlobalArgs, args: &DeployArgs) -> anyhow::Result<()> 
         let archive = packed.file.path().to_owned();
         let prepared = tokio::task::spawn_blocking(move || pontoon_source::prepare(&archive, &history)).await;
         let detected = prepared.context("inspecting the source failed unexpectedly")??.detected;
+        if let Some(unknown) = detected.autoscaled.iter().find(|name| !detected.processes.contains_key(name)) {
+            anyhow::bail!("pontoon.toml: [autoscale] names the process type {unknown}, which has no command");
+        }
         print(global.output, &packed, detected)
     };
     block_on(wait::unless_interrupted(inspecting, "nothing was deployed"))
