@@ -71,7 +71,8 @@ pub fn detect(files: &Inspection, history: &History) -> Result<Detected, SourceE
         (commands_from, is_site, build) = (web.because, web.is_site, web.build);
     } else if let Some(web) = web::to_add(rules, files, &manifest, &commands, history) {
         commands.insert(ProcessName::web(), web.command);
-        (commands_from, is_site, build) = (format!("{}, {from}", web.because), web.is_site, web.build);
+        let because = if web.because == language_from { from.to_owned() } else { format!("{}, {from}", web.because) };
+        (commands_from, is_site, build) = (because, web.is_site, web.build);
     }
     if let Some(command) = &manifest.deploy.release {
         commands.insert(ProcessName::release(), command.clone());
