@@ -98,6 +98,7 @@ pub async fn run(session: &Session, args: ScaleArgs) -> anyhow::Result<()> {
     for change in &changes {
         last = session.client.send(call::set_scale(&app, change)).await?;
     }
+    note_autoscaling(&session.client, &app, &changes).await;
     let processes: Vec<ProcessName> =
         changes.into_iter().map(|change| change.process.unwrap_or_else(ProcessName::web)).collect();
     // A new size starts a deployment; then wait for that.
@@ -107,6 +108,18 @@ pub async fn run(session: &Session, args: ScaleArgs) -> anyhow::Result<()> {
     let on_interrupt = format!("scaling continues in the cluster; `pontoon ps --app {app}` shows its progress");
     let message = wait::unless_interrupted(until_scaled(&session.client, &app, &processes), &on_interrupt).await?;
     Ok(output::print(session.format, &last, |_| message)?)
+}
+
+async fn note_autoscaling(client: &Client, app: &AppName, changes: &[SetScale]) {
+    // Not fatal: the scale is set, and controllers of the first release have no autoscaling.
+    let Ok(autoscale) = client.send(call::show_autoscale(app)).await else { return };
+    for process in changes.iter().filter(|change| change.count.is_some()).filter_map(|change| change.process.as_ref()) {
+        if autoscale.rules.contains_key(process) {
+            output::note(&format!(
+                "note: {process} has autoscaling rules, which may change this number again; `pontoon autoscale off --app {app}` removes them"
+            ));
+        }
+    }
 }
 
 /// One change for each named process type.
