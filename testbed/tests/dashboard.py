@@ -148,8 +148,8 @@ def promote_and_go_back(visitor: Visitor, base: str, folder: str, name: str) -> 
     visitor.press("button", "Promote v3")
     visitor.until("✓ done")
     visitor.press("link", "Releases")
-    visitor.until("Go back to v2")
-    visitor.press("button", "Go back to v1")
+    visitor.until("Roll back to v2")
+    visitor.press("button", "Roll back to v1")
     visitor.until("✓ done")
     visitor.press("link", "Releases")
     visitor.until("rollback to v1")
@@ -193,8 +193,8 @@ def break_the_app(visitor: Visitor, base: str, name: str) -> None:
     visitor.page.goto(f"{base}/apps/{name}")
     assert f"broken: {MARKUP}" in visitor.text(), visitor.text()
     visitor.press("link", "Releases")
-    assert "! failed" in visitor.text() and "Go back to v6" not in visitor.text(), visitor.text()
-    assert "v6" in visitor.text() and "Go back to v4" in visitor.text(), visitor.text()
+    assert "! failed" in visitor.text() and "Roll back to v6" not in visitor.text(), visitor.text()
+    assert "v6" in visitor.text() and "Roll back to v4" in visitor.text(), visitor.text()
 
 
 def watch_updates(visitor: Visitor, base: str, name: str) -> None:

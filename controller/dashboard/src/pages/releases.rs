@@ -73,7 +73,7 @@ fn table(name: &AppName, releases: &[Release]) -> Markup {
                             td { (outcome(name, release)) }
                             td {
                                 @if release.state == Some(ReleaseState::Replaced) {
-                                    (layout::button(&format!("/apps/{name}/releases/{}/rollback", release.number.0), &format!("Go back to {}", release.number)))
+                                    (layout::button(&format!("/apps/{name}/releases/{}/rollback", release.number.0), &format!("Roll back to {}", release.number)))
                                 }
                             }
                         }
