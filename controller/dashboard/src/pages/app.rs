@@ -110,7 +110,7 @@ fn servos_table(servos: &[Servo], usage: &Usage) -> Markup {
                                 }
                             }
                             td { (servo.process) }
-                            td { (servo.state.badge()) @if let Some(exit) = &servo.exit { br; small { "last exit: " (exit.reason) } } }
+                            td { (servo_badge(servo)) @if let Some(exit) = &servo.exit { br; small { "last exit: " (exit.reason) } } }
                             td { (servo.site) }
                             td { (servo.host) }
                             td { (servo.release) }
@@ -226,4 +226,13 @@ pub(crate) async fn scale(api: Api, Path(name): Path<AppName>, Form(form): Form<
 
 pub(crate) async fn restart(api: Api, Path(name): Path<AppName>, Form(Once { key }): Form<Once>) -> Answer<Redirect> {
     then_watch(api.send_once(call::restart(&name), key.as_deref()).await, &name, &format!("/apps/{name}"))
+}
+
+/// A one-off is meant to exit.
+fn servo_badge(servo: &pontoon_api::Servo) -> maud::Markup {
+    let has_succeeded = servo.one_off.is_some() && servo.exit.as_ref().is_some_and(|exit| exit.code == 0);
+    match servo.state {
+        ServoState::Exited if has_succeeded => crate::layout::state(crate::layout::State::Good, &servo.state),
+        _ => servo.state.badge(),
+    }
 }
