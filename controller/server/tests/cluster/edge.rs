@@ -87,7 +87,7 @@ async fn a_balancer_gets_the_keys_at_any_controller_and_the_same_at_each() {
     let cluster = Cluster::start(3).await;
     until("the level that has keys", async || {
         let status = cluster.send(0, call::show_status()).await;
-        if status["feature_level"] == 3 { Ok(()) } else { Err(status.to_string()) }
+        if status["feature_level"].as_u64() >= Some(3) { Ok(()) } else { Err(status.to_string()) }
     })
     .await;
     let mut of_each = Vec::new();
@@ -105,7 +105,7 @@ async fn changes_reach_balancers_at_every_controller_and_new_sessions_start_with
     let cluster = Cluster::start(3).await;
     until("the level that has domains", async || {
         let status = cluster.send(0, call::show_status()).await;
-        if status["feature_level"] == 3 { Ok(()) } else { Err(status.to_string()) }
+        if status["feature_level"].as_u64() >= Some(3) { Ok(()) } else { Err(status.to_string()) }
     })
     .await;
     cluster.send(0, create_app("shop")).await;
