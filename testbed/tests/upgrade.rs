@@ -295,7 +295,7 @@ fn upgraded(upgrading: &mut Upgrading) -> Result<()> {
     let rises = format!("the cluster is at {LEVEL}. Once all controllers run it, the level rises");
     ensure!(before.contains(&rises), "{before}");
     let before = nothing_in_the_way(&upgrading.cluster, &upgrading.older)?;
-    ensure!(before.contains("every controller can still be downgraded"), "{before}");
+    ensure!(before.contains("every controller can run this version"), "{before}");
 
     upgrading.controllers()?;
     upgrading.agents()?;

@@ -56,7 +56,7 @@ fn effect(now: u32, version: &str, level: u32) -> String {
         ),
         std::cmp::Ordering::Equal => format!(
             "this is version {version}, which reads feature levels up to {level}, the cluster's current level: every \
-             controller can still be downgraded"
+             controller can run this version, but none of a lower level"
         ),
         std::cmp::Ordering::Less => format!(
             "this is version {version}, which reads feature levels up to {level} only. The cluster is at {now}, so \
@@ -112,6 +112,6 @@ mod tests {
         assert!(too_old(3, 2).is_some_and(|why| why.contains("is at feature level 3")));
         assert_eq!((too_old(3, 3), too_old(3, 4)), (None, None));
         assert!(effect(3, "0.1.0", 2).contains("cannot join"));
-        assert!(effect(3, "0.1.0", 3).contains("can still be downgraded"));
+        assert!(effect(3, "0.1.0", 3).contains("every controller can run this version"));
     }
 }
