@@ -270,6 +270,27 @@ fn a_superseded_deployment_exits_with_1() {
 }
 
 #[test]
+fn a_compose_file_that_needs_a_higher_feature_level_creates_no_app() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("compose.yaml"), "name: shop\nservices:\n  web:\n    build: .\n").unwrap();
+    fs::write(folder.path().join("Dockerfile"), "FROM scratch\nARG TOKEN\n").unwrap();
+    let status = serde_json::json!({
+        "controller": "c1", "leader": "c1", "leader_silent": false, "index": 9, "feature_level": 4, "base_domain": "localhost",
+        "controllers": 3, "hosts": 1, "hosts_up": 1, "balancers": 1, "apps": 0, "servos": 0, "servos_ready": 0, "problems": [],
+        "version": "0.1.0",
+    });
+    let controller = Controller::start([("GET /v1/status", vec![(200, status.to_string())])].into());
+    let output = controller.pontoon(folder.path(), &["deploy", "compose.yaml"]);
+    assert_ended(&output, 1);
+    assert!(
+        text(&output.stderr).contains("needs feature level 5, but the cluster is at 4"),
+        "{}",
+        text(&output.stderr)
+    );
+    assert!(controller.requests().iter().all(|request| request == "GET /v1/status"), "{:?}", controller.requests());
+}
+
+#[test]
 fn a_new_app_is_deleted_if_its_source_is_refused() {
     let mut script = until_the_build();
     script.insert("POST /v1/apps/guestbook/source", vec![(422, error("bad_source", "a link leaves the tree: data"))]);

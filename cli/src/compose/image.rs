@@ -12,7 +12,7 @@ use super::{Node, Shared, read};
 pub(crate) struct Image {
     pub(crate) dockerfile: String,
     /// Whether the Dockerfile has an `ARG`.
-    pub(super) has_arguments: bool,
+    pub has_arguments: bool,
     /// The folder that it is built from.
     pub(crate) context: Option<PathBuf>,
     /// Further files and folders of this machine, by their names in the source.

@@ -1,7 +1,9 @@
 //! `pontoon deploy compose.yaml`: deploys each service that has changed as an app.
 
+use std::time::{Duration, Instant};
+
 use anyhow::{Context, bail, ensure};
-use pontoon_api::{App, ChangeLabels, CreateApp, SetScale, call};
+use pontoon_api::{App, ChangeLabels, CreateApp, SetScale, Status, call};
 use pontoon_model::{AppName, DeploymentId, Digest};
 use serde_json::json;
 
@@ -21,6 +23,10 @@ use crate::wait;
 const PROJECT: &str = "compose.project";
 /// The label with the release that was deployed last, and the digest of its source.
 const DEPLOYED: &str = "compose.deployed";
+/// The feature level of `[build] variables = false`.
+const ISOLATED_BUILDS: u32 = 5;
+/// A new cluster reaches its feature level within this time.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The project, and the source of each of its services.
 fn load(args: DeployArgs) -> anyhow::Result<(Project, Vec<Packed>)> {
@@ -40,6 +46,7 @@ fn load(args: DeployArgs) -> anyhow::Result<(Project, Vec<Packed>)> {
 pub(super) async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<()> {
     let (project, sources) = load(args)?;
     let deploying = async {
+        check_level(&session.client, &project).await?;
         create_apps(&session.client, &project).await?;
         let mut apps = Vec::new();
         for (service, source) in project.services.iter().zip(&sources) {
@@ -77,6 +84,23 @@ pub(super) fn dry_run(format: Format, args: DeployArgs) -> anyhow::Result<()> {
     };
     let text = table(["SERVICE", "APP", "PROCESS", "MEMORY", "VOLUMES"], project.services.iter().map(row));
     Ok(output::print(format, &project.services.iter().map(plan).collect::<Vec<_>>(), |_| text)?)
+}
+
+/// Refuses early what the cluster would refuse only after the project's apps were created.
+async fn check_level(client: &Client, project: &Project) -> anyhow::Result<()> {
+    let Some(service) = project.services.iter().find(|service| service.image.has_arguments) else { return Ok(()) };
+    let deadline = Instant::now() + LEVEL_TIMEOUT;
+    // If the token may not read the status, the deploy itself finds out.
+    while let Ok(Status { feature_level: now @ ..ISOLATED_BUILDS, .. }) = client.send(call::show_status()).await {
+        ensure!(
+            Instant::now() < deadline,
+            "nothing was changed: the Dockerfile of {} has an ARG, and keeping `environment` out of its build needs feature level \
+             {ISOLATED_BUILDS}, but the cluster is at {now}. Upgrade all controllers first; `pontoon upgrade --check` lists them",
+            service.name
+        );
+        tokio::time::sleep(LEVEL_TIMEOUT / 10).await;
+    }
+    Ok(())
 }
 
 /// All of them first, because each has links to all.
