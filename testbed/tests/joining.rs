@@ -227,9 +227,12 @@ fn cold_start(made: &mut Made, n: usize) -> Result<()> {
     }
     made.until_whole()?;
     made.until_serves()?;
-    let labels = made.json(&["label", APP])?;
-    ensure!(labels["start"].as_str() == Some(&n.to_string()), "{labels}");
-    Ok(())
+    // Until a leader is elected, a controller may not know that its last entries were committed.
+    until("the label that was acknowledged", PATIENCE, || {
+        let labels = made.json(&["label", APP])?;
+        ensure!(labels["start"].as_str() == Some(&n.to_string()), "{labels}");
+        Ok(())
+    })
 }
 
 #[test]
