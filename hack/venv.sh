@@ -6,7 +6,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 venv=$(realpath -m "${CARGO_TARGET_DIR:-target}")/$1
 shift
-wanted="$(python3 --version): $*"
+# Its scripts name its own folder, and its Python is a link to the system's: it breaks if either has moved.
+wanted="$(python3 -c 'import sys; print(sys.executable, sys.version)') in $venv: $*"
 mkdir -p "$(dirname "$venv")"
 # Tests that run at the same time install it once.
 exec 9>"$venv.lock"
