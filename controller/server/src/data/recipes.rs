@@ -26,7 +26,7 @@ macro_rules! recipe {
 impl Recipe {
     pub(crate) fn of(kind: Kind) -> Self {
         match kind.name {
-            "postgres" => recipe!("postgres"),
+            "postgres" => recipe!("postgres", "postgres.sh"),
             "mariadb" => recipe!("mariadb"),
             "valkey" => recipe!("valkey"),
             _ => recipe!("mongodb", "Dockerfile"),
