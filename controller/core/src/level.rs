@@ -47,3 +47,6 @@ pub(crate) const FIRST_IDS: u32 = 5;
 
 /// From this level on a client's idempotency key is scoped to its request, and also covers running a job.
 pub const SCOPED_KEYS: u32 = 5;
+
+/// From this level on a release says what the scripts of its service can do.
+pub const SERVICE_CAPABILITIES: u32 = 5;

@@ -40,7 +40,7 @@ pub use base::units::{CpuMillis, MemoryBytes};
 pub use builds::build::{Build, BuildFacts, BuildOutcome, BuildState};
 pub use builds::runtime::Runtime;
 pub use data::backups::{BackupProgress, BackupTarget, BackupsRow, StoredBackup};
-pub use data::service::ServiceSettings;
+pub use data::service::{Capability, ServiceSettings};
 pub use data::snapshot::{
     Copies, CopiesRow, EndedTask, Leftover, Location, Place, SnapshotSchedule, VolumeAction, VolumeSnapshot, VolumeTask,
 };

@@ -52,6 +52,12 @@ pub(crate) async fn start(
         check_web(&api.feed.snapshot(), &app, &files, &detected)?;
         check_something_runs(&api.feed.snapshot(), &app, &detected)?;
     }
+    if let Some(service) = &mut detected.settings.service
+        && api.feed.look(|state| state.feature_level() < level::SERVICE_CAPABILITIES)
+    {
+        // It runs all the same. Commands that need one say that it must be updated first.
+        service.supports.clear();
+    }
     let image_for = detected.settings.architecture.take();
     if api.feed.look(|state| state.feature_level() >= level::FACTS) {
         detected.settings.build_memory = Some(detected.build_memory());

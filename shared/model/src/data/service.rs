@@ -1,10 +1,13 @@
 //! Services: apps such as databases, which other apps attach.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
-use crate::Link;
+use crate::{Link, wire};
 
 /// `[service]`. The commands are lines as in a Procfile.
+#[wire]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ServiceSettings {
@@ -26,6 +29,17 @@ pub struct ServiceSettings {
     /// Makes a standby the primary, in its running servo.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promote: Option<String>,
+    /// What the scripts of a built-in kind can do beyond the commands above.
+    #[since(5)]
+    pub supports: BTreeSet<Capability>,
+}
+
+/// A service that was created by an earlier version lacks these until it is updated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Capability {
+    /// Its servos can be members of a replicated service: it has `member.sh`.
+    Replicas,
 }
 
 impl ServiceSettings {
@@ -33,6 +47,9 @@ impl ServiceSettings {
     pub const POSTGRES: &str = "postgres";
     /// The variable of a service with its password.
     pub const PASSWORD: &str = "SERVICE_PASSWORD";
+    /// The variable of a PostgreSQL service with the password of [`Self::REPLICATION_ROLE`].
+    pub const REPLICATION_PASSWORD: &str = "SERVICE_REPLICATION_PASSWORD";
+    pub const REPLICATION_ROLE: &str = "pontoon_replication";
     /// The variable of a standby with the host name of its primary.
     pub const PRIMARY: &str = "PONTOON_PRIMARY";
     /// The variable of the restore command with the path of the dump.
