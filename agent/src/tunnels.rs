@@ -25,7 +25,9 @@ impl Tunnels {
 
     pub(crate) async fn serve(self, purpose: Purpose, tunnel: Tunnel) {
         match purpose {
-            Purpose::Connect { from, servo, port } => self.internal.serve(from, servo, port, tunnel).await,
+            Purpose::Connect { from, servo, port, member } => {
+                self.internal.serve(from, servo, port, member, tunnel).await
+            }
             Purpose::Transfer(transfer) => self.volumes.serve(transfer, tunnel).await,
         }
     }

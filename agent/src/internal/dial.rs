@@ -22,8 +22,13 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_m
 const RELAY_FOR: Duration = Duration::from_secs(10 * 60);
 
 /// `None` if the app has no such name.
-pub(super) fn targets<'a>(table: &'a InternalTable, app: &AppName, name: &str) -> Option<&'a Vec<InternalTarget>> {
-    table.apps.get(app)?.names.get(name)
+pub(super) fn targets<'a>(
+    table: &'a InternalTable,
+    app: &AppName,
+    name: &str,
+    port: u16,
+) -> Option<&'a Vec<InternalTarget>> {
+    table.apps.get(app)?.targets(name, port)
 }
 
 impl Internal {
@@ -33,7 +38,7 @@ impl Internal {
         let trying = async {
             let mut backoff = Backoff::new(RETRY.0, RETRY.1);
             loop {
-                let mut ready = targets(&self.table.borrow(), app, name).cloned().unwrap_or_default();
+                let mut ready = targets(&self.table.borrow(), app, name, port).cloned().unwrap_or_default();
                 ready.retain(|target| target.rank.is_some());
                 ready.shuffle(&mut rand::rng());
                 ready.sort_by_key(|target| target.rank);
@@ -50,15 +55,16 @@ impl Internal {
     }
 
     async fn open(self: &Arc<Self>, target: &InternalTarget, port: u16) -> io::Result<Tunnel> {
-        let (from, servo) = (self.host.clone(), target.servo);
+        let (from, servo, member) = (self.host.clone(), target.servo, target.member);
+        let port = target.port.unwrap_or(port);
         if target.host == self.host {
             let (near, far) = Tunnel::pair();
-            tokio::spawn(Arc::clone(self).serve(from, servo, port, far));
+            tokio::spawn(Arc::clone(self).serve(from, servo, port, member, far));
             return Ok(near);
         }
         let request = TunnelPart::Request(TunnelRequest {
             host: target.host.clone(),
-            purpose: Purpose::Connect { from, servo, port },
+            purpose: Purpose::Connect { from, servo, port, member },
         });
         let unreachable = || self.unreachable.lock().unwrap_or_else(PoisonError::into_inner);
         unreachable().retain(|_, since| since.elapsed() < RELAY_FOR);

@@ -93,7 +93,10 @@ impl Internal {
         // After a detach or a failover, the app must not go on writing to the old database.
         let unlinked = async {
             let is_gone = |table: &InternalTable| {
-                !targets(table, &caller.app, name).into_iter().flatten().any(|target| target.servo == servo)
+                !targets(table, &caller.app, name, destination.port())
+                    .into_iter()
+                    .flatten()
+                    .any(|target| target.servo == servo)
             };
             let _ = self.table.subscribe().wait_for(is_gone).await;
             sleep(LINGER).await;

@@ -7,6 +7,7 @@
 mod addresses;
 mod carry;
 mod dial;
+mod gates;
 mod listen;
 
 use std::collections::HashMap;
@@ -17,7 +18,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use pontoon_kit::file;
-use pontoon_model::{AppName, HostName, InternalTable, ServoId, wire};
+use pontoon_model::{AppName, HostName, InternalTable, MemberUse, ServoId, wire};
 use pontoon_proto::{Tunnel, TunnelPart};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
@@ -26,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use addresses::AddressBlock;
 pub(crate) use carry::InFlight;
+pub(crate) use gates::Gates;
 
 use crate::config::Config;
 use crate::controllers::Controllers;
@@ -42,6 +44,7 @@ pub(crate) struct Internal {
     /// Has the table for a start without controllers.
     file: PathBuf,
     in_flight: InFlight,
+    pub(crate) gates: Gates,
     /// Limits the connections that each app opens.
     permits: Mutex<HashMap<AppName, Arc<Semaphore>>>,
     /// Agents that could not be reached directly, and when.
@@ -67,6 +70,7 @@ impl Internal {
             table: watch::Sender::new(table),
             file,
             in_flight,
+            gates: Gates::default(),
             permits: Mutex::default(),
             unreachable: Mutex::default(),
             listing: tokio::sync::Mutex::default(),
@@ -109,14 +113,28 @@ impl Internal {
     }
 
     /// Connects a tunnel from the host `from` to a servo of this host.
-    pub(crate) async fn serve(self: Arc<Self>, from: HostName, servo: ServoId, port: u16, mut tunnel: Tunnel) {
+    pub(crate) async fn serve(
+        self: Arc<Self>,
+        from: HostName,
+        servo: ServoId,
+        port: u16,
+        member: Option<MemberUse>,
+        mut tunnel: Tunnel,
+    ) {
         let serving = async {
             let endpoint = self.endpoint(|endpoint| endpoint.servo == servo).await?;
             let activity = self.in_flight.add(servo);
             admit(&self.table.borrow(), &from, &endpoint)?;
+            // A released agent does not say what it connects for.
+            let wanted = is_member(&self.table.borrow(), &endpoint).then(|| member.unwrap_or(MemberUse::Write));
+            let closed = self.gates.pass(servo, wanted)?;
             let stream = timeout(LOCAL_TIMEOUT, TcpStream::connect((endpoint.ip, port))).await??;
             tunnel.sender.send(TunnelPart::Accepted).await?;
-            carry::carry(stream, &mut tunnel, Some(&activity)).await
+            tokio::select! {
+                biased;
+                error = closed => Err(error),
+                result = carry::carry(stream, &mut tunnel, Some(&activity)) => result,
+            }
         };
         let result = serving.await;
         tunnel.close(result).await;
@@ -134,6 +152,11 @@ fn admit(table: &InternalTable, from: &HostName, to: &Endpoint) -> io::Result<()
     }
 }
 
+fn is_member(table: &InternalTable, to: &Endpoint) -> bool {
+    let mut targets = table.apps.get(&to.app).into_iter().flat_map(|routes| routes.names.values().flatten());
+    targets.any(|target| target.servo == to.servo && target.member.is_some())
+}
+
 #[cfg(test)]
 mod tests {
     use pontoon_model::{InternalRoutes, InternalTarget};
@@ -145,7 +168,8 @@ mod tests {
         let (linked, other): (HostName, HostName) = ("a".parse().unwrap(), "b".parse().unwrap());
         let to = Endpoint { servo: ServoId(1), app: "db".parse().unwrap(), ip: [127, 0, 0, 1].into(), names: vec![] };
         let table = |rank| {
-            let target = InternalTarget { servo: to.servo, host: linked.clone(), agent: None, rank };
+            let target =
+                InternalTarget { servo: to.servo, host: linked.clone(), agent: None, rank, port: None, member: None };
             let routes = InternalRoutes {
                 names: [("server.internal".into(), vec![target])].into(),
                 callers: [linked.clone()].into(),

@@ -61,5 +61,7 @@ fn target(state: &State, from: &Host, servo: &Servo) -> Option<InternalTarget> {
         host: host.name.clone(),
         agent: host.facts.blobs_at,
         rank: is_ready.then_some(rank),
+        port: None,
+        member: None,
     })
 }

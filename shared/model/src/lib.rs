@@ -65,7 +65,7 @@ pub use traffic::acme::{
 pub use traffic::certificate::{Certificate, CertificateOrigin};
 pub use traffic::domain::{Domain, DomainRow, InvalidDomain};
 pub use traffic::edge::{EdgeEntry, EdgeKey, EdgeKeys, EdgeStamp, EdgeTable};
-pub use traffic::link::{InternalRoutes, InternalTable, InternalTarget, Link, LinksRow};
+pub use traffic::link::{InternalRoutes, InternalTable, InternalTarget, Link, LinksRow, MemberUse};
 pub use traffic::peer::{PeerRow, Reach};
 pub use traffic::port::{PortRow, PortSettings, ProxyHeader};
 pub use traffic::route::{Route, RouteServo, RouteTable};

@@ -123,9 +123,16 @@ fn agents(text: &mut String) {
 
 fn tunnels(text: &mut String) {
     let request = |purpose| TunnelRequest { host: name("a"), purpose };
-    let connect = request(Purpose::Connect { from: name("b"), servo: ServoId(3), port: 5432 });
+    let connect = request(Purpose::Connect { from: name("b"), servo: ServoId(3), port: 5432, member: None });
     message(text, "AgentDirective::TunnelWanted", &AgentDirective::TunnelWanted { stream: 8, request: connect });
-    let target = InternalTarget { servo: ServoId(3), host: name("a"), agent: Some(known().grpc), rank: Some(1) };
+    let target = InternalTarget {
+        servo: ServoId(3),
+        host: name("a"),
+        agent: Some(known().grpc),
+        rank: Some(1),
+        port: None,
+        member: None,
+    };
     let routes = InternalRoutes { names: [("db".into(), vec![target])].into(), callers: [name("b")].into() };
     let table = InternalTable { apps: [(name("shop"), routes)].into() };
     message(text, "InternalTable", &table);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
-use pontoon_model::{AppName, HostName, ServoId, wire};
+use pontoon_model::{AppName, HostName, MemberUse, ServoId, wire};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -68,6 +68,9 @@ pub enum Purpose {
         from: HostName,
         servo: ServoId,
         port: u16,
+        /// As in [`pontoon_model::InternalTarget`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        member: Option<MemberUse>,
     },
     Transfer(Transfer),
 }
@@ -253,7 +256,8 @@ mod tests {
     #[test]
     fn an_agent_can_neither_read_volumes_nor_speak_for_another_host() {
         let request = |purpose| TunnelRequest { host: "b".parse().unwrap(), purpose };
-        let connect = request(Purpose::Connect { from: "a".parse().unwrap(), servo: ServoId(1), port: 80 });
+        let connect =
+            request(Purpose::Connect { from: "a".parse().unwrap(), servo: ServoId(1), port: 80, member: None });
         assert!(connect.check_agent("a").is_ok() && connect.check_agent("c").is_err());
         assert!(
             request(Purpose::Transfer(Transfer::Read { folder: "shop/_snapshot.1".into() })).check_agent("a").is_err()

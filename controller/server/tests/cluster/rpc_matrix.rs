@@ -221,7 +221,7 @@ async fn as_another(cluster: &Cluster, path: &str) -> Option<Result<(), Status>>
         }
         "/pontoon.Agents/Tunnel" => {
             let host: HostName = "one".parse().unwrap();
-            let purpose = Purpose::Connect { from: host.clone(), servo: ServoId(1), port: 80 };
+            let purpose = Purpose::Connect { from: host.clone(), servo: ServoId(1), port: 80, member: None };
             let request = tokio_stream::iter([TunnelPart::Request(TunnelRequest { host, purpose })]);
             first_of(AgentsClient::new(channel(Role::Agent)).tunnel(request).await).await
         }

@@ -63,10 +63,30 @@ pub struct InternalTable {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InternalRoutes {
-    /// The servos behind each name that the app may use.
+    /// The servos behind each name that the app may use. A key `NAME:PORT` takes precedence for that port.
     pub names: BTreeMap<String, Vec<InternalTarget>>,
     /// The hosts that may connect to the app.
     pub callers: BTreeSet<HostName>,
+}
+
+impl InternalRoutes {
+    /// `None` if the app has no such name.
+    pub fn targets(&self, name: &str, port: u16) -> Option<&Vec<InternalTarget>> {
+        self.names.get(&Self::key(name, port)).or_else(|| self.names.get(name))
+    }
+
+    pub fn key(name: &str, port: u16) -> String {
+        format!("{name}:{port}")
+    }
+}
+
+/// What a connection to a member of a replicated service is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MemberUse {
+    Write,
+    Read,
+    Replicate,
 }
 
 /// A servo behind an internal name. Connections to it are closed once it is no longer listed.
@@ -78,4 +98,10 @@ pub struct InternalTarget {
     pub agent: Option<SocketAddr>,
     /// Lower ranks are tried first; `None` if it takes no new connections.
     pub rank: Option<u8>,
+    /// The servo's port, if it is not the one that the caller has connected to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<u16>,
+    /// Set if the servo is a member of a replicated service. Its agent decides on each connection, so none may bypass it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<MemberUse>,
 }
