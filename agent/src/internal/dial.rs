@@ -1,104 +1,138 @@
-//! Opens a tunnel to a servo behind a name.
+//! Connects a client to a servo behind a name, for as long as the name leads there.
 
 use std::io;
-use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::{FuturesUnordered, StreamExt};
-use pontoon_kit::{Backoff, Role, rpc};
-use pontoon_model::{AppName, InternalTable, InternalTarget, ServoId};
-use pontoon_proto::services::neighbours_client::NeighboursClient;
+use pontoon_kit::Backoff;
+use pontoon_model::{AppName, InternalTable, InternalTarget, MemberUse};
 use pontoon_proto::{Purpose, Tunnel, TunnelPart, TunnelRequest};
 use rand::seq::SliceRandom;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
 
 use super::Internal;
+use super::carry::carry;
+use super::reach::Way;
 
 /// How long a new connection waits for a servo: enough for a database to restart.
 const HOLD: Duration = Duration::from_secs(30);
 const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
-/// For this long, an agent that could not be reached directly is reached through the controllers first.
-const RELAY_FOR: Duration = Duration::from_secs(10 * 60);
+/// For the last bytes from a servo that is gone.
+const LINGER: Duration = Duration::from_secs(2);
 
-/// `None` if the app has no such name.
-pub(super) fn targets<'a>(
-    table: &'a InternalTable,
-    app: &AppName,
-    name: &str,
-    port: u16,
-) -> Option<&'a Vec<InternalTarget>> {
-    table.apps.get(app)?.targets(name, port)
+/// What a servo of `app` has connected to.
+#[derive(Clone, Copy)]
+pub(super) struct Destination<'a> {
+    pub(super) app: &'a AppName,
+    pub(super) name: &'a str,
+    pub(super) port: u16,
+}
+
+impl Destination<'_> {
+    fn targets<'t>(&self, table: &'t InternalTable) -> &'t [InternalTarget] {
+        table.apps.get(self.app).and_then(|routes| routes.targets(self.name, self.port)).map_or(&[], Vec::as_slice)
+    }
+}
+
+/// Why a servo has not taken a connection.
+enum Failure {
+    Unreachable(io::Error),
+    Refused(io::Error),
 }
 
 impl Internal {
+    /// Returns when the connection has ended; with an error if no servo has taken it.
+    pub(super) async fn connect(self: &Arc<Self>, stream: TcpStream, to: Destination<'_>) -> io::Result<()> {
+        let (target, mut tunnel, way) = self.dial(to).await?;
+        // Commits must not depend on a controller. A standby reconnects by itself, which a client may not do.
+        let is_detour = way == Way::Relayed && target.member == Some(MemberUse::Replicate);
+        let result = tokio::select! {
+            biased;
+            () = self.until_unlinked(to, &target) => Err(io::Error::other("the name no longer points to this servo")),
+            () = self.until_reachable(&target.host), if is_detour => Err(io::Error::other("the direct way works again")),
+            result = carry(stream, &mut tunnel, None) => result,
+        };
+        tunnel.close(result).await;
+        Ok(())
+    }
+
+    /// After a detach or a failover, the app must not go on writing to the old database.
+    async fn until_unlinked(&self, to: Destination<'_>, target: &InternalTarget) {
+        // A single server may become a member while the connection is open.
+        let mut is_member = target.member.is_some();
+        let is_gone = |table: &InternalTable| {
+            let listed = to.targets(table).iter().find(|listed| listed.servo == target.servo);
+            listed.inspect(|listed| is_member = listed.member.is_some()).is_none()
+        };
+        self.until_table(is_gone).await;
+        if !is_member {
+            sleep(LINGER).await;
+        }
+    }
+
+    async fn until_table(&self, is_wanted: impl FnMut(&InternalTable) -> bool) {
+        // Cannot fail, as `self` has the sender.
+        let _ = self.table.subscribe().wait_for(is_wanted).await;
+    }
+
     /// Tries all servos again and again, the best first, until one accepts or the time is up.
-    pub(super) async fn dial(self: &Arc<Self>, app: &AppName, name: &str, port: u16) -> io::Result<(ServoId, Tunnel)> {
+    async fn dial(self: &Arc<Self>, to: Destination<'_>) -> io::Result<(InternalTarget, Tunnel, Way)> {
         let mut last = io::Error::other("no servo is ready, or the link was removed");
         let trying = async {
             let mut backoff = Backoff::new(RETRY.0, RETRY.1);
-            loop {
-                let mut ready = targets(&self.table.borrow(), app, name, port).cloned().unwrap_or_default();
-                ready.retain(|target| target.rank.is_some());
+            'tables: loop {
+                let known = to.targets(&self.table.borrow()).to_vec();
+                let mut ready: Vec<_> = known.iter().filter(|target| target.rank.is_some()).collect();
                 ready.shuffle(&mut rand::rng());
                 ready.sort_by_key(|target| target.rank);
                 for target in ready {
-                    match async { self.open(&target, port).await?.accepted().await }.await {
-                        Ok(tunnel) => return (target.servo, tunnel),
-                        Err(error) => last = error,
-                    }
+                    // An attempt to reach a dead host takes seconds.
+                    let opened = tokio::select! {
+                        biased;
+                        () = self.until_table(|table| is_superseded(target, &known, to.targets(table))) => continue 'tables,
+                        opened = self.open(target, to.port) => opened,
+                    };
+                    last = match opened {
+                        Ok((tunnel, way)) => return (target.clone(), tunnel, way),
+                        // Its gate may open at any moment, and clients wait for that during a switchover.
+                        Err(Failure::Refused(error))
+                            if matches!(target.member, Some(MemberUse::Write | MemberUse::Read)) =>
+                        {
+                            backoff.reset();
+                            error
+                        }
+                        Err(Failure::Refused(error) | Failure::Unreachable(error)) => error,
+                    };
                 }
-                sleep(backoff.wait()).await;
+                if timeout(backoff.wait(), self.until_table(|table| to.targets(table) != known)).await.is_ok() {
+                    backoff.reset();
+                }
             }
         };
+        let Destination { app, name, port } = to;
         timeout(HOLD, trying).await.map_err(|_| io::Error::other(format!("{app} cannot reach {name}:{port}: {last}")))
     }
 
-    async fn open(self: &Arc<Self>, target: &InternalTarget, port: u16) -> io::Result<Tunnel> {
+    async fn open(self: &Arc<Self>, target: &InternalTarget, port: u16) -> Result<(Tunnel, Way), Failure> {
         let (from, servo, member) = (self.host.clone(), target.servo, target.member);
         let port = target.port.unwrap_or(port);
-        if target.host == self.host {
+        let (tunnel, way) = if target.host == self.host {
             let (near, far) = Tunnel::pair();
             tokio::spawn(Arc::clone(self).serve(from, servo, port, member, far));
-            return Ok(near);
-        }
-        let request = TunnelPart::Request(TunnelRequest {
-            host: target.host.clone(),
-            purpose: Purpose::Connect { from, servo, port, member },
-        });
-        let unreachable = || self.unreachable.lock().unwrap_or_else(PoisonError::into_inner);
-        unreachable().retain(|_, since| since.elapsed() < RELAY_FOR);
-        if let Some(agent) = target.agent.filter(|agent| !unreachable().contains_key(agent)) {
-            match self.direct(agent, request.clone()).await {
-                Ok(tunnel) => return Ok(tunnel),
-                Err(error) => tracing::debug!(%agent, %error, "cannot reach another agent directly"),
-            }
-            unreachable().insert(agent, Instant::now());
-        }
-        self.relayed(request).await.ok_or_else(|| {
-            // The host or the controllers are down, so the direct way may be the first to work again.
-            unreachable().retain(|agent, _| Some(*agent) != target.agent);
-            io::Error::other(format!("host {} cannot be reached, directly or through a controller", target.host))
-        })
+            (near, Way::Direct)
+        } else {
+            let purpose = Purpose::Connect { from, servo, port, member };
+            let request = TunnelPart::Request(TunnelRequest { host: target.host.clone(), purpose });
+            self.reach(target, request).await.map_err(Failure::Unreachable)?
+        };
+        Ok((tunnel.accepted().await.map_err(Failure::Refused)?, way))
     }
+}
 
-    async fn direct(&self, agent: SocketAddr, request: TunnelPart) -> io::Result<Tunnel> {
-        let channel = rpc::channel(agent, Role::Agent, &self.controllers.credentials).map_err(io::Error::other)?;
-        let mut client = NeighboursClient::new(channel);
-        Tunnel::call(request, |parts| client.tunnel(parts)).await.map_err(io::Error::other)
-    }
-
-    /// Asks all controllers; the one that has the session of the other host answers.
-    async fn relayed(&self, request: TunnelPart) -> Option<Tunnel> {
-        let mut calls = FuturesUnordered::new();
-        for address in self.controllers.list.addresses() {
-            let (mut client, request) = (self.controllers.dedicated_client(address).ok()?, request.clone());
-            calls.push(async move { Tunnel::call(request, |parts| client.tunnel(parts)).await });
-        }
-        loop {
-            if let Ok(tunnel) = calls.next().await? {
-                return Some(tunnel);
-            }
-        }
-    }
+/// Whether `target` has changed, or a better one has appeared. Other changes must not restart an attempt: during a large deployment
+/// they may come faster than a distant host answers.
+fn is_superseded(target: &InternalTarget, before: &[InternalTarget], now: &[InternalTarget]) -> bool {
+    let is_better = |other: &InternalTarget| other.rank.is_some() && other.rank < target.rank;
+    !now.contains(target) || now.iter().any(|other| is_better(other) && !before.contains(other))
 }

@@ -27,6 +27,10 @@ impl Gates {
         });
     }
 
+    pub(super) fn subscribe(&self) -> watch::Receiver<BTreeMap<ServoId, Gate>> {
+        self.0.subscribe()
+    }
+
     /// Admits a connection, and returns a future that ends when it must be closed. `wanted` is `None` if the servo is no member.
     pub(super) fn pass(
         &self,

@@ -4,13 +4,12 @@ use std::io;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use pontoon_model::{AppName, InternalTable};
+use pontoon_model::AppName;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
-use super::carry::carry;
-use super::dial::targets;
+use super::dial::Destination;
 use super::{AddressBlock, Internal};
 use crate::firewall::redirect;
 
@@ -21,8 +20,6 @@ const POLL: Duration = Duration::from_secs(1);
 /// How often to check the rules: reloading a firewall may delete them.
 const CHECK_RULES: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_secs(10);
-/// For the last bytes from a servo that is gone.
-const LINGER: Duration = Duration::from_secs(2);
 
 impl Internal {
     /// Never returns.
@@ -89,24 +86,7 @@ impl Internal {
         let name = AddressBlock::of(&self.host).name(&caller.names, *destination.ip());
         let name = name.ok_or_else(|| io::Error::other(format!("{} has no name for {destination}", caller.app)))?;
         let _permit = self.permit(&caller.app)?;
-        let (servo, mut tunnel) = self.dial(&caller.app, name, destination.port()).await?;
-        // After a detach or a failover, the app must not go on writing to the old database.
-        let unlinked = async {
-            let is_gone = |table: &InternalTable| {
-                !targets(table, &caller.app, name, destination.port())
-                    .into_iter()
-                    .flatten()
-                    .any(|target| target.servo == servo)
-            };
-            let _ = self.table.subscribe().wait_for(is_gone).await;
-            sleep(LINGER).await;
-        };
-        let result = tokio::select! {
-            result = carry(stream, &mut tunnel, None) => result,
-            () = unlinked => Err(io::Error::other("the name no longer points to this servo")),
-        };
-        tunnel.close(result).await;
-        Ok(())
+        self.connect(stream, Destination { app: &caller.app, name, port: destination.port() }).await
     }
 
     fn permit(&self, app: &AppName) -> io::Result<OwnedSemaphorePermit> {

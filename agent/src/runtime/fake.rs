@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use super::{BuildJob, Found, FoundState, Launch, Runtime, RuntimeError, RuntimeEvent, Used};
+use super::{BuildJob, Endpoint, Found, FoundState, Launch, Runtime, RuntimeError, RuntimeEvent, Used};
 use crate::diff::Origin;
 
 /// How long a servo takes to stop: enough for the agent to report why.
@@ -36,6 +36,7 @@ struct Inner {
     calls: Vec<String>,
     storage: Option<PathBuf>,
     written: BTreeMap<ServoId, MemoryBytes>,
+    endpoints: Arc<[Endpoint]>,
 }
 
 struct FakeServo {
@@ -70,6 +71,11 @@ impl FakeRuntime {
     /// Simulates that a servo has written so much.
     pub fn has_written(&self, servo: ServoId, bytes: MemoryBytes) {
         self.inner().written.insert(servo, bytes);
+    }
+
+    /// Simulates that these servos run on a bridge network.
+    pub fn set_endpoints(&self, endpoints: Vec<Endpoint>) {
+        self.inner().endpoints = endpoints.into();
     }
 
     /// The same servos, on a host that has another address now.
@@ -170,6 +176,10 @@ impl Runtime for FakeRuntime {
     fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>> {
         let found = self.inner().servos.values().map(|fake| fake.found.clone()).collect();
         Box::pin(std::future::ready(Ok(found)))
+    }
+
+    fn endpoints(&self) -> Arc<[Endpoint]> {
+        Arc::clone(&self.inner().endpoints)
     }
 
     fn prepare(&self, launch: Launch) -> BoxFuture<'_, Result<(), RuntimeError>> {
