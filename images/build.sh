@@ -6,10 +6,12 @@ set -euo pipefail
 
 usage() {
     cat <<'USAGE'
-usage: build.sh [--runtime NAME]... [--force]
+usage: build.sh [--runtime NAME]... [--force] [--run-only]
 
-  --runtime NAME   only the images of this runtime, as in the file runtimes; NAME,PACKAGE,... adds Debian packages
+  --runtime NAME   only the images of this runtime, as in the file runtimes; NAME,PACKAGE,... adds Debian packages, and a last
+                   ,@LABEL installs them anew for each label
   --force          make them again even if their recipe has not changed (takes in Debian's security updates)
+  --run-only       only the images that servos run in
 
 Environment:
   PONTOON_DEBIAN_MIRROR   where debootstrap takes Debian from (where this machine's apt does, if it is a Debian)
@@ -42,6 +44,7 @@ readonly official_pull_seconds=900
 readonly -a usual_runtimes=(procfile python-3.13 node-24 static)
 
 force=false
+kinds=(run build)
 # Everything temporary; the debootstrap tree in it belongs to root. Not in /tmp, which since Debian 13 is memory, and takes no devices.
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/pontoon-images.XXXXXX")
 readonly work
@@ -265,6 +268,18 @@ has_upstream() { # IMAGE
 
 # ---- images --------------------------------------------------------------------------------------
 
+# Sums up what apt prints.
+show_progress() {
+    local line unpacked=0 configured=0
+    while IFS= read -r line; do
+        case $line in
+            *'Need to get '*) say "  downloading ${line##*Need to get }" ;;
+            *'Unpacking '*) ((++unpacked % 10)) || say "  unpacked $unpacked packages" ;;
+            *'Setting up '*) ((++configured % 10)) || say "  set up $configured of $unpacked packages" ;;
+        esac
+    done
+}
+
 quietly_build() { # IMAGE DOCKER_BUILD_ARGS...
     local image=$1 name
     local log=$work/${image//\//-}.log
@@ -273,7 +288,7 @@ quietly_build() { # IMAGE DOCKER_BUILD_ARGS...
     for name in http_proxy https_proxy no_proxy; do
         [ -z "${!name:-}" ] || proxies+=(--build-arg "$name=${!name}")
     done
-    if ! "$docker" build --tag "$image" ${proxies[@]+"${proxies[@]}"} "$@" >"$log" 2>&1; then
+    if ! "$docker" build --tag "$image" ${proxies[@]+"${proxies[@]}"} "$@" 2>&1 | tee "$log" | show_progress; then
         show_end "$log"
         die "could not make $image: $(last_lines "$log")"
     fi
@@ -311,7 +326,10 @@ put_context() { # run|build RUNTIME DIRECTORY
     mkdir -p "$3/pontoon"
     if [[ $2 = *,* ]]; then
         name=${2#*,}
-        printf 'FROM %s\nUSER root\nRUN /pontoon/add-packages %s\nUSER app\n' "$(image_of "$1" "${2%%,*}")" "${name//,/ }" >"$3/Dockerfile"
+        name=${name%,@*}
+        # With the whole runtime in the instruction, Docker's cache does not answer for another @LABEL.
+        printf 'FROM %s\nUSER root\nRUN /pontoon/add-packages %s # %s\nUSER app\n' \
+            "$(image_of "$1" "${2%%,*}")" "${name//,/ }" "$2" >"$3/Dockerfile"
         return
     fi
     read -r language version suite < <(facts "$2")
@@ -360,10 +378,11 @@ make_suite() { # SUITE
 }
 
 make_runtime() { # RUNTIME
-    local plain=${1%%,*}
-    make_image run "$plain"
-    make_image build "$plain"
-    [ "$plain" = "$1" ] || { make_image run "$1"; make_image build "$1"; }
+    local kind plain=${1%%,*}
+    for kind in "${kinds[@]}"; do
+        make_image "$kind" "$plain"
+        [ "$plain" = "$1" ] || make_image "$kind" "$1"
+    done
 }
 
 # Runs a function for each name at the same time: what they make shares nothing, and waits mostly for the network and the disk.
@@ -388,6 +407,7 @@ main() {
             --runtime) [ $# -ge 2 ] || die "--runtime needs the name of a runtime"; runtimes+=("$2"); shift ;;
             --runtime=*) runtimes+=("${1#*=}") ;;
             --force) force=true ;;
+            --run-only) kinds=(run) ;;
             -h | --help) usage; exit 0 ;;
             *) usage >&2; die "unknown argument: $1" ;;
         esac
@@ -401,7 +421,7 @@ main() {
         [ "${runtimes[i]}" != base ] || runtimes[i]=procfile
         read -r language version suite < <(facts "${runtimes[i]}") ||
             die "unknown runtime '${runtimes[i]}': there are $(awk '!/^#/ { printf "%s%s", comma, $1; comma = ", " }' "$here/runtimes")"
-        [[ ${runtimes[i]} =~ ^[a-z0-9.,+-]+$ ]] || die "'${runtimes[i]}' contains characters that are not valid in a package name"
+        [[ ${runtimes[i]} =~ ^[a-z0-9.,+-]+(,@[0-9.-]+)?$ ]] || die "'${runtimes[i]}' contains characters that are not valid in a package name"
         is_official "$suite" || suites[$suite]=
     done
 

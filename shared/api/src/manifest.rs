@@ -141,6 +141,8 @@ pub struct BuildSection {
     pub runtime: Option<Chosen>,
     /// Extra Debian packages, in the build and in the servos.
     pub packages: Vec<String>,
+    /// A label, such as a date. When it changes, hosts install `packages` anew, or pull the images of a Dockerfile.
+    pub refresh: Option<String>,
     /// The Dockerfile, if it has another name or is not in the top folder.
     pub dockerfile: Option<String>,
     /// The process type that runs the image's own command, if that is not `web`.
@@ -309,6 +311,12 @@ impl Manifest {
             rules.check().map_err(|why| format!("[autoscale.{process}] {why}"))?;
         }
         check_packages(&self.build.packages).map_err(|why| format!("[build] packages {why}"))?;
+        let is_label = |label: &str| {
+            (1..=32).contains(&label.len()) && label.bytes().all(|byte| byte.is_ascii_digit() || b"-.".contains(&byte))
+        };
+        if self.build.refresh.as_deref().is_some_and(|label| !is_label(label)) {
+            return Err("[build] refresh must be a date or a number, as in \"2026-12-24\"".into());
+        }
         self.check_dockerfile()?;
         self.check_volumes()?;
         self.service.iter().try_for_each(ServiceSettings::check).map_err(|why| format!("[service] {why}"))?;
@@ -534,6 +542,7 @@ mod tests {
             ("[scale]\nweb = -1", "[scale] web = -1"),
             ("[build]\nruntime = \"cobol\"", "cobol"),
             ("[build]\npackages = [\"--purge\"]", "--purge"),
+            ("[build]\nrefresh = \"1,sudo\"", "a date or a number"),
             ("[build]\ndockerfile = \"../Dockerfile\"", "docker/web.Dockerfile"),
             ("[build]\ndockerfile = \"build.txt\"", "build.txt"),
             ("[build]\ndockerfile = \"Dockerfile\"\nruntime = \"node\"", "the runtime node"),

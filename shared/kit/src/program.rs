@@ -50,7 +50,12 @@ impl Drop for ProcessGroup {
 
 /// Runs `command` without input, and ends it after `limit` or when the caller stops waiting.
 pub async fn run(command: &mut Command, limit: Duration) -> Result<(), ProgramError> {
-    command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
+    run_with_output(command, Stdio::null(), limit).await
+}
+
+/// Like [`run`], with its standard output going to `output`.
+pub async fn run_with_output(command: &mut Command, output: Stdio, limit: Duration) -> Result<(), ProgramError> {
+    command.process_group(0).stdin(Stdio::null()).stdout(output).stderr(Stdio::piped());
     let mut running = command.spawn().map_err(ProgramError::Start)?;
     let mut group = ProcessGroup::of(&running);
     // A task of its own, as a program that is ended may print while it cleans up, and would die of a closed pipe.

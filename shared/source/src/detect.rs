@@ -58,7 +58,8 @@ pub fn detect(files: &Inspection, history: &History) -> Result<Detected, SourceE
         ));
     }
     let packages = if is_image { Vec::new() } else { packages(files, &manifest, &version)? };
-    let builder = Runtime::new(version.name, &packages);
+    let refresh = manifest.build.refresh.as_deref().filter(|_| is_image || !packages.is_empty());
+    let builder = Runtime::new(version.name, &packages).refreshed(refresh);
 
     let from = if manifest.processes.is_empty() { "Procfile" } else { "[processes] of pontoon.toml" };
     let mut commands = procfile;

@@ -21,6 +21,7 @@ use tar::{Builder, EntryType, Header};
 use tokio::sync::mpsc;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
+use super::image_builder::Needed;
 use super::servo::{LOG_FILE, limits, log_config};
 use super::{DockerRuntime, USER, caches, describe, labels, logs, network, status, unreachable};
 use crate::archive::{self, APP_ID, ArchiveError};
@@ -79,10 +80,11 @@ impl DockerRuntime {
         // Left over if the agent was killed during this build.
         self.remove_container(name).await.map_err(engine_failed)?;
         let options = CreateContainerOptionsBuilder::default().name(name).build();
-        let create = || self.engine.create_container(Some(options.clone()), self.build_body(&job.spec));
+        let needed = images_needed(job).await;
+        let create = || self.engine.create_container(Some(options.clone()), self.build_body(&job.spec, needed));
         match create().await {
             Err(error) if status(&error) == Some(404) => {
-                self.build_images(job).await?;
+                self.build_images(job, needed).await?;
                 create().await.map_err(engine_failed)?;
             }
             created => drop(created.map_err(engine_failed)?),
@@ -94,18 +96,19 @@ impl DockerRuntime {
     }
 
     /// Builds the images of the app's runtime, which are missing at its first build on this host.
-    async fn build_images(&self, job: &BuildJob) -> Result<(), RuntimeError> {
+    async fn build_images(&self, job: &BuildJob, needed: Needed) -> Result<(), RuntimeError> {
         let runtime = job.spec.runtime();
         let text =
             format!("-----> Building the images for {runtime} apps on this host (only once, takes some minutes)");
         let at = Some(Timestamp(pontoon_kit::clock::unix_millis()));
         // Only fails if nothing reads the log.
         let _ = job.output.send(LogLine { at, stderr: false, text }).await;
-        let missing = |why| failed(RuntimeError::ImageMissing { image: runtime.build_image(), why }.to_string());
-        self.image_builder.build(&runtime).await.map_err(missing)
+        let (image, _) = command_of(&job.spec, needed);
+        let missing = |why| failed(RuntimeError::ImageMissing { image, why }.to_string());
+        self.image_builder.build(&runtime, needed, Some(&job.output)).await.map_err(missing)
     }
 
-    fn build_body(&self, spec: &BuildSpec) -> ContainerCreateBody {
+    fn build_body(&self, spec: &BuildSpec, needed: Needed) -> ContainerCreateBody {
         let mut env: BTreeMap<String, String> = spec.env.clone();
         env.extend(PROXY_VARIABLES.iter().filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?))));
         let mut binds = vec![format!("{}:/cache", caches::name_of(&self.settings, spec))];
@@ -115,11 +118,12 @@ impl DockerRuntime {
         }
         let mut build_labels = labels::own(&self.settings);
         build_labels.insert(labels::BUILD.into(), spec.id.0.to_string());
+        let (image, entrypoint) = command_of(spec, needed);
         ContainerCreateBody {
-            image: Some(spec.runtime().build_image()),
+            image: Some(image),
             user: Some(USER.into()),
             env: Some(env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()),
-            entrypoint: Some(vec!["/pontoon/build".into()]),
+            entrypoint: Some(entrypoint),
             cmd: Some(Vec::new()),
             working_dir: Some("/app".into()),
             labels: Some(build_labels),
@@ -210,6 +214,38 @@ impl DockerRuntime {
                 ArchiveError::TooLarge(_) => failed(format!("the built app is too large: {error}")),
                 other => failed(format!("cannot pack the built app: {}", with_causes(&other))),
             })
+    }
+}
+
+/// A Procfile app without `bin/build`, such as a database, has nothing to build. Its packages are then not installed a second time, in a
+/// build image.
+async fn images_needed(job: &BuildJob) -> Needed {
+    let (runtime, source) = (job.spec.runtime(), job.source.clone());
+    if !runtime.name().starts_with("procfile") || runtime.packages().next().is_none() {
+        return Needed::BothImages;
+    }
+    match tokio::task::spawn_blocking(move || may_have_build_script(File::open(source)?)).await {
+        Ok(Ok(false)) => Needed::RunImage,
+        _ => Needed::BothImages,
+    }
+}
+
+fn may_have_build_script(source: impl io::Read) -> io::Result<bool> {
+    for entry in tar::Archive::new(GzDecoder::new(source)).entries()? {
+        let entry = entry?;
+        let is_link = entry.header().entry_type().is_symlink();
+        if entry.path()?.ends_with("bin/build") || (is_link && entry.path()?.ends_with("bin")) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The image and the entry point of a build.
+fn command_of(spec: &BuildSpec, needed: Needed) -> (String, Vec<String>) {
+    match needed {
+        Needed::BothImages => (spec.runtime().build_image(), vec!["/pontoon/build".into()]),
+        Needed::RunImage => (spec.runtime().run_image(), vec!["echo".into(), "-----> Nothing to build".into()]),
     }
 }
 

@@ -117,6 +117,9 @@ impl DockerRuntime {
             .memswap(memory)
             // Servos have priority.
             .cpushares(256);
+        if spec.runtime().refresh().is_some() {
+            options = options.pull("true");
+        }
         if let Some(cores) = self.limits.cores {
             options = options.cpuperiod(CPU_PERIOD).cpuquota(cpu.min(cores * 1000) as i32 * (CPU_PERIOD / 1000));
         }

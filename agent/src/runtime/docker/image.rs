@@ -25,7 +25,7 @@ use serde_json::json;
 use tar::{Builder, Header};
 use tokio_util::io::ReaderStream;
 
-use super::image_builder::ImageBuilder;
+use super::image_builder::{ImageBuilder, Needed};
 use super::{DockerSettings, USER, describe, status, unreachable};
 use crate::archive;
 use crate::hashing::Hashing;
@@ -63,7 +63,7 @@ impl Images {
         let base_name = &runtime.run_image();
         let base = match engine.inspect_image(base_name).await {
             Err(error) if status(&error) == Some(404) => {
-                let built = image_builder.build(&runtime).await;
+                let built = image_builder.build(&runtime, Needed::RunImage, None).await;
                 built.map_err(|why| RuntimeError::ImageMissing { image: base_name.into(), why })?;
                 engine.inspect_image(base_name).await.map_err(unreachable)?
             }

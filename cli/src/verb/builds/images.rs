@@ -8,6 +8,7 @@ use anyhow::{Context as _, anyhow, bail};
 use clap::{Args, Subcommand};
 use pontoon_api::manifest::check_packages;
 use pontoon_api::runtimes;
+use pontoon_model::Runtime;
 
 /// Packed by build.rs.
 static RECIPES: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/images.tar"));
@@ -28,12 +29,16 @@ pub struct BuildArgs {
     /// Rebuild images even if their recipe has not changed
     #[arg(long)]
     pub force: bool,
+    /// Build only the images that servos run in, not those for builds
+    #[arg(long)]
+    pub run_only: bool,
 }
 
 /// A name of `images/runtimes`, or `base`, the former name of `procfile`, and packages.
 fn parse_runtime(text: &str) -> Result<String, String> {
-    let (name, packages) = text.split_once(',').unwrap_or((text, ""));
-    let packages: Vec<String> = packages.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect();
+    let runtime = Runtime::from(text.to_owned());
+    let name = runtime.name();
+    let packages: Vec<String> = runtime.packages().filter(|name| !name.is_empty()).map(str::to_owned).collect();
     check_packages(&packages).map_err(|why| format!("the list of packages {why}"))?;
     if name == "base" || runtimes::all().any(|known| known.name == name) {
         return Ok(text.to_owned());
@@ -57,6 +62,9 @@ pub fn run(verb: &Verb) -> anyhow::Result<()> {
     }
     if args.force {
         script.arg("--force");
+    }
+    if args.run_only {
+        script.arg("--run-only");
     }
     let mut running = script.stderr(Stdio::piped()).spawn().context("cannot run bash: is it installed?")?;
     let reason = running.stderr.take().and_then(|errors| relay(BufReader::new(errors), io::stderr()));

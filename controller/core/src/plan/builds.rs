@@ -125,6 +125,9 @@ fn place(draft: &mut Draft<'_>, build: &Build, busy: &BTreeSet<HostName>) -> Opt
     let process = ProcessName::web();
     let want = Want::of_build(build, &process);
     let last = draft.state.last_build(&build.app).and_then(|last| last.host.clone());
+    // The build of a service makes the image that its server needs.
+    let own = draft.state.service(&build.app).and(draft.state.volumes_of(&build.app)).map(|row| row.host.clone());
+    let last = own.or(last);
     let no_fit = match placement::choose_builder(&draft.state, &want, busy, last.as_ref()) {
         Ok(host) => {
             draft.decide(Op::PlaceBuild { build: build.id, version: build.version, host: host.name.clone() });

@@ -22,6 +22,23 @@ impl Runtime {
         Self([&[name.to_owned()], packages].concat().join(","))
     }
 
+    /// Other images with the same packages, which hosts therefore install anew: `python-3.13,ffmpeg,@2026-12-24`.
+    pub fn refreshed(self, label: Option<&str>) -> Self {
+        match label {
+            Some(label) => Self(format!("{},@{label}", self.0)),
+            None => self,
+        }
+    }
+
+    /// The label of [`Self::refreshed`].
+    pub fn refresh(&self) -> Option<&str> {
+        self.0.split_once(",@").map(|(_, label)| label)
+    }
+
+    pub fn packages(&self) -> impl Iterator<Item = &str> {
+        self.0.split(',').skip(1).filter(|part| !part.starts_with('@'))
+    }
+
     /// The name without packages.
     pub fn name(&self) -> &str {
         self.0.split(',').next().unwrap_or_default()
@@ -94,6 +111,9 @@ mod tests {
         // As `printf python-3.13,ffmpeg,libstdc++6 | sha256sum` says, which images/build.sh uses.
         assert_eq!(with_packages.run_image(), "pontoon/run-python-3.13-af5eb8c77940:1");
         assert_eq!(with_packages.language(), Language::Python);
+        let refreshed = with_packages.clone().refreshed(Some("2026-12-24"));
+        assert_ne!(refreshed.run_image(), with_packages.run_image());
+        assert!(refreshed.packages().eq(["ffmpeg", "libstdc++6"]) && refreshed.refresh() == Some("2026-12-24"));
     }
 
     #[test]
