@@ -230,6 +230,9 @@ fn a_standby_that_misses_the_end_of_the_wal_or_no_longer_follows_is_not_promoted
         ("pontoon.toml", manifest.as_str()),
         ("service.sh", include_str!("../../images/services/postgres/service.sh")),
         ("postgres.sh", include_str!("../../images/services/postgres/postgres.sh")),
+        ("accounts.sql", include_str!("../../images/services/postgres/accounts.sql")),
+        ("database.sql", include_str!("../../images/services/postgres/database.sql")),
+        ("hand-over.sql", include_str!("../../images/services/postgres/hand-over.sql")),
         ("common.sh", include_str!("../../images/services/common.sh")),
     ];
     let source = app::write(folder.path(), "abrupt", &files)?.to_string_lossy().into_owned();

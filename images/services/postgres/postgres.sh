@@ -4,15 +4,45 @@
 . ./common.sh
 
 export PATH=/usr/lib/postgresql/17/bin:$PATH PGDATA=/data/postgres PGHOST=/tmp PGUSER=postgres PGDATABASE=postgres
-export PGPASSWORD=$SERVICE_PASSWORD PGCTLTIMEOUT=900
+# A service that was created by an earlier version and deployed from a folder has only one password.
+export SERVICE_REPLICATION_PASSWORD=${SERVICE_REPLICATION_PASSWORD:-$SERVICE_PASSWORD}
+# The local socket needs no password, and only replication connects to other servers.
+export PGPASSWORD=$SERVICE_REPLICATION_PASSWORD PGCTLTIMEOUT=900
 
 sql() { psql --no-psqlrc --quiet --no-align --tuples-only --set ON_ERROR_STOP=1 "$@"; }
 
-# ALTER SYSTEM overrides these.
+# Self-signed, so it encrypts but proves nothing. Links have already authenticated both ends.
+make_certificate() {
+    [ ! -s /tmp/server.crt ] || return 0
+    local said
+    said=$(umask 077 && openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -noenc -days 3650 -subj /CN=postgres \
+        -keyout /tmp/server.key -out /tmp/server.crt 2>&1) || { echo "$said" >&2; return 1; }
+}
+
+# Lets the app create these extensions, as it can those that PostgreSQL itself calls trusted. None of them reaches files or servers.
+trust_extensions() {
+    local name folder=/usr/share/postgresql/17/extension
+    mkdir -p /tmp/trusted$folder
+    for name in vector postgis pg_stat_statements; do
+        [ ! -e $folder/$name.control ] || { cat $folder/$name.control; printf '\ntrusted = true\n'; } >/tmp/trusted$folder/$name.control
+    done
+}
+
+# Before a server starts on the volume. ALTER SYSTEM overrides these settings.
 configure() {
+    # The socket for one-offs, which share the volume. After a crash, the process id in its lock file may belong to another program.
+    rm -f /data/.s.PGSQL.*
+    make_certificate
+    trust_extensions
     cat >/tmp/pontoon.conf <<EOF
 listen_addresses = '*'
-unix_socket_directories = '/tmp'
+unix_socket_directories = '/tmp, /data'
+unix_socket_permissions = 0700
+ssl = on
+ssl_cert_file = '/tmp/server.crt'
+ssl_key_file = '/tmp/server.key'
+# A setting of Debian's: control files below this folder come first.
+extension_destdir = '/tmp/trusted'
 shared_buffers = $(($(memory_mb) / 4))MB
 # Containers have only 64 MB in /dev/shm.
 dynamic_shared_memory_type = sysv

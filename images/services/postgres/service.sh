@@ -1,12 +1,12 @@
 #!/bin/bash
-# PostgreSQL. Apps connect as the superuser `app`; `postgres` has no password and can only use the local socket.
+# PostgreSQL. Apps connect as `app`, who owns the database `app`. The superuser `postgres` can only use the local socket.
 # shellcheck source=postgres.sh source-path=SCRIPTDIR
 . ./postgres.sh
 
 initialize() {
     rm -rf "$PGDATA.new"
     if [ -n "${PONTOON_PRIMARY:-}" ]; then
-        local primary=(--host "$PONTOON_PRIMARY" --username app)
+        local primary=(--host "$PONTOON_PRIMARY" --username pontoon_replication)
         sql "${primary[@]}" -c "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = 'standby'"
         pg_basebackup "${primary[@]}" --pgdata "$PGDATA.new" --checkpoint fast --create-slot --slot standby --write-recovery-conf
     else
@@ -20,20 +20,44 @@ initialize() {
 
 start_privately() { pg_ctl start --silent --options "-c listen_addresses='' $*"; }
 
-# Restored data may come from a service with another password.
-set_up_account() {
+# Runs SQL in the app's database, whatever settings the app has given that.
+in_app_database() {
+    PGOPTIONS='-c role=none -c search_path=pg_catalog -c default_transaction_read_only=off -c statement_timeout=1min -c lock_timeout=2s' \
+        sql --dbname app "$@"
+}
+
+accounts() {
+    sql --file accounts.sql
+    in_app_database --file database.sql >/dev/null || echo "could not update the extensions and privileges of the database app" >&2
+}
+
+# Before clients can connect, and only after a change: restored data may come from a service with other passwords.
+set_up_accounts() {
     local mark
-    mark=$(printf %s "$SERVICE_PASSWORD" | sha256sum)
+    mark=$({
+        printf '%s\n' "${SERVICE_USER:-}" "$SERVICE_PASSWORD" "${SERVICE_PREVIOUS_PASSWORD:-}" "$SERVICE_REPLICATION_PASSWORD"
+        cat accounts.sql database.sql /usr/share/postgresql/17/extension/*.control
+    } | sha256sum)
     [ "$mark" != "$(cat /data/account 2>/dev/null)" ] || return 0
     start_privately
-    sql <<'SQL'
-SELECT 'CREATE ROLE app LOGIN SUPERUSER' WHERE NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'app') \gexec
-SELECT 'CREATE DATABASE app OWNER app' WHERE NOT EXISTS (SELECT FROM pg_database WHERE datname = 'app') \gexec
-\getenv password SERVICE_PASSWORD
-ALTER ROLE app PASSWORD :'password';
-SQL
+    accounts
     pg_ctl stop --silent
     echo "$mark" >/data/account
+}
+
+# PostgreSQL keeps some connections free for superusers.
+connect() {
+    local facts status=0
+    export PSQL_HISTORY=/tmp/history
+    facts=$(sql -c "SELECT datallowconn, pg_is_in_recovery() FROM pg_database WHERE datname = 'app'") || exit
+    if [[ $facts != t* ]]; then
+        echo "the database app is missing or closed, so this is the database postgres" >&2
+        exec psql --set ON_ERROR_STOP=1 "$@"
+    fi
+    PGOPTIONS='-c role=none' psql --dbname app --set ON_ERROR_STOP=1 "$@" || status=$?
+    [ "$facts" = 't|t' ] || in_app_database -c 'SET synchronous_commit = local' --file hand-over.sql </dev/null ||
+        echo "the app can use what you have created, but does not own all of it yet; the next session tries again" >&2
+    exit $status
 }
 
 case $1 in
@@ -43,15 +67,22 @@ case $1 in
         [ -d "$PGDATA" ] || initialize
         # After a crash, the process ids in these may belong to other programs.
         rm -f "$PGDATA/postmaster.pid" /tmp/.s.PGSQL.*
-        [ -e "$PGDATA/standby.signal" ] || set_up_account
+        if [ ! -e "$PGDATA/standby.signal" ]; then
+            set_up_accounts
+        elif [ -n "${PONTOON_PRIMARY:-}" ]; then
+            # A standby of an earlier version has the app's password in its settings.
+            exec postgres -c primary_conninfo="host=$PONTOON_PRIMARY user=pontoon_replication"
+        fi
         exec postgres
         ;;
     check)
-        current=$(sql --host 127.0.0.1 --username app \
-            -c "SELECT NOT pg_is_in_recovery() OR EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')")
+        # Not as the app, which may have used up its connections. A server that is only being set up does not listen on TCP.
+        PGPASSWORD='' PGSSLMODE=disable pg_isready --host 127.0.0.1
+        current=$(sql -c "SELECT NOT pg_is_in_recovery() OR EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')")
         [ "$current" = t ] || { echo "the standby receives nothing from its primary" >&2; exit 1; }
         ;;
-    connect) PSQL_HISTORY=/tmp/history exec psql --username app --dbname app --set ON_ERROR_STOP=1 "${@:2}" ;;
+    accounts) accounts ;;
+    connect) connect "${@:2}" ;;
     dump) exec pg_dumpall ;;
     restore)
         configure
