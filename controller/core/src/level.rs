@@ -48,5 +48,8 @@ pub(crate) const FIRST_IDS: u32 = 5;
 /// From this level on a client's idempotency key is scoped to its request, and also covers running a job.
 pub const SCOPED_KEYS: u32 = 5;
 
+/// From this level on the one-offs of a service grow with its memory.
+pub(crate) const SERVICE_ONE_OFFS: u32 = 5;
+
 /// From this level on a release says what the scripts of its service can do.
 pub const SERVICE_CAPABILITIES: u32 = 5;

@@ -35,7 +35,7 @@ use crate::router::{self, Shared};
 use crate::sealing::{SealingKeeper, SealingKeys};
 use crate::sessions::requests::RequestStats;
 use crate::sessions::usage::UsageReports;
-use crate::sessions::{AgentDirectory, ConnectedMachines, Heartbeats, Logs, Tails, Terminals};
+use crate::sessions::{AgentDirectory, ConnectedMachines, Heartbeats, Logs, Tails, Terminals, Tunnels};
 use crate::tasks::Tasks;
 
 /// The client's address.
@@ -69,12 +69,13 @@ impl Fixture {
         // Nothing listens on this address: a single controller connects to no other.
         let grpc = SocketAddr::from(([127, 0, 0, 1], 1));
         let member = Member { id, name: name.clone(), grpc };
+        let credentials = Credentials::new(identity).unwrap();
         let started = Consensus::start(ConsensusConfig {
             id,
             name: name.clone(),
             data_dir: folder.path().to_owned(),
             members: vec![member],
-            credentials: Credentials::new(identity).unwrap(),
+            credentials: credentials.clone(),
             timing: Timing::lan(),
             auto_timing: false,
             joins: false,
@@ -116,6 +117,7 @@ impl Fixture {
                 peers: peers.clone(),
             },
             data_dir: folder.path().to_owned(),
+            tunnels: Tunnels::new(AgentDirectory::default(), consensus.feed(), credentials),
             consensus: Arc::new(consensus),
             fetcher: Fetcher::new(store.clone(), peers.clone()),
             replicator: Replicator::new(store.clone(), peers.clone()),

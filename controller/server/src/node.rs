@@ -611,6 +611,7 @@ impl Parts {
             replicator: self.replicator.clone(),
             logs: self.logs.clone(),
             terminals: self.terminals.clone(),
+            tunnels: self.tunnels.clone(),
             heartbeats: self.heartbeats.clone(),
             wait_reasons: self.wait_reasons.clone(),
             limits: Limits::default(),

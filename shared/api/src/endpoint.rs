@@ -251,6 +251,13 @@ generate::endpoints! {
         /// The URL of a service, with its password.
         ShowServiceUrl: GET "/v1/apps/{app}/service-url", OwnApp,
             show_service_url(app: &AppName) => services::ServiceUrl;
+        /// Builds and deploys the current built-in source of the service's kind. Its data, settings and extensions stay.
+        UpdateService: POST "/v1/apps/{app}/service-update", OwnApp,
+            update_service(app: &AppName), body services::UpdateService => Build;
+        /// A TCP connection to the service, over a WebSocket. Binary messages carry the bytes, and an empty one ends its
+        /// direction.
+        ConnectToService: GET "/v1/apps/{app}/service-connection", OwnApp,
+            connect_to_service(app: &AppName) => WebSocket;
         /// The whole state at one index, as an unencrypted tar archive. `pontoon backup` encrypts it.
         Backup: GET "/v1/backup", Admin,
             backup(), query BackupQuery => Tar;

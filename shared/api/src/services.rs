@@ -2,9 +2,9 @@
 
 use crate::states::ServiceState;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use pontoon_model::{AppName, BuildId, HostName, Link, MemoryBytes, Timestamp};
+use pontoon_model::{AppName, BuildId, Capability, HostName, Link, MemoryBytes, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +46,10 @@ pub struct Service {
     pub connect: Option<String>,
     pub attached: Vec<Attachment>,
     pub supports_standby: bool,
+    /// What its scripts can do. A service of an earlier version gains these by an update.
+    #[serde(default)]
+    #[schemars(with = "Vec<String>")]
+    pub supports: BTreeSet<Capability>,
     pub standby: Option<AppName>,
     pub standby_of: Option<AppName>,
     pub last_backup: Option<Timestamp>,
@@ -70,17 +74,31 @@ pub struct CreateService {
     pub password: Option<String>,
     pub memory: Option<MemoryBytes>,
     pub host: Option<HostName>,
+    /// As in `UpdateService`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extensions: Vec<String>,
 }
 
 impl CreateService {
     pub fn named(name: AppName) -> Self {
-        Self { name, kind: None, standby_of: None, password: None, memory: None, host: None }
+        Self { name, kind: None, standby_of: None, password: None, memory: None, host: None, extensions: Vec::new() }
     }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CreatedService {
     pub build: Option<BuildId>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct UpdateService {
+    /// Installs the newest minor version, instead of using the images that hosts have.
+    pub refresh: bool,
+    /// Extensions of PostgreSQL to install besides those that it has: `postgis`, or NAME for Debian's `postgresql-17-NAME`.
+    pub extensions: Vec<String>,
+    /// Allows replacing a source that is not a built-in one.
+    pub replace: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

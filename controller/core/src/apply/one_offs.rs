@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
-use pontoon_model::{App, AppName, Desired, Live, ProcessName, ReleaseNumber, Servo, ServoId, Size};
+use pontoon_model::{App, AppName, Desired, Live, MemoryBytes, ProcessName, ReleaseNumber, Servo, ServoId, Size};
 
 use super::deploys::nothing_live;
 use crate::command::{EndOneOff, RestartServo};
 use crate::placement::{self, RunsOn, Want};
-use crate::{Outcome, Rejected, Reply, State};
+use crate::{Outcome, Rejected, Reply, State, level};
 
 /// In bytes; the command is stored in the replicated state.
 const MAX_COMMAND: usize = 8 * 1024;
+/// A dump's client holds one row at a time, so it does not need all the memory of a large database.
+const MAX_SERVICE_ONE_OFF: MemoryBytes = MemoryBytes::mib(1024);
 
 impl State {
     /// Runs a command in a new servo of `release`, or of the live one.
@@ -45,13 +47,27 @@ impl State {
     ) -> Result<ServoId, Rejected> {
         self.check_limits(app, 1)?;
         let runs = release.or(app.live).ok_or_else(|| nothing_live(&app.name))?;
-        let size = app.scale.get(&ProcessName::web()).map_or(Size::default(), |scale| scale.size);
+        let size = self.one_off_size(app);
         let release = self.release(&app.name, runs.release).cloned();
         let runs_on = release.as_deref().map_or(RunsOn::Any, RunsOn::Release);
         let want = Want { app: &app.name, process, deployment: runs.deployment, size, site: None, runs_on };
         let host = placement::choose(self, &want)
             .map_err(|no_fit| Rejected::conflict(format!("the command cannot run now: {no_fit}")))?;
         Ok(self.add_servo(&want, &host, runs.release, Some(command.into())))
+    }
+
+    /// That of `web`. A service has none, and its one-offs grow with its server.
+    fn one_off_size(&self, app: &App) -> Size {
+        let is_service = self.service(&app.name).is_some() && self.feature_level() >= level::SERVICE_ONE_OFFS;
+        let server = self.live_release(&app.name).and_then(|release| release.main_process()).filter(|_| is_service);
+        let default = Size::default();
+        match (app.scale.get(&ProcessName::web()), server) {
+            (Some(web), _) => web.size,
+            (None, Some(server)) => {
+                Size { memory: app.scale_of(server).size.memory.clamp(default.memory, MAX_SERVICE_ONE_OFF), ..default }
+            }
+            (None, None) => default,
+        }
     }
 
     fn servo_or_reject(&self, app: &App, id: ServoId) -> Result<Arc<Servo>, Rejected> {

@@ -89,6 +89,8 @@ const MATRIX: &[(&str, &str, &str)] = &[
     ("GET", "/v1/services", "yes yes yes yes"),
     ("POST", "/v1/services", "yes no no no"),
     ("GET", "/v1/apps/{app}/service-url", "yes no yes no"),
+    ("POST", "/v1/apps/{app}/service-update", "yes no yes no"),
+    ("GET", "/v1/apps/{app}/service-connection", "yes no yes no"),
     ("GET", "/v1/pools", "yes yes no no"),
     ("PUT", "/v1/pools/{pool}", "yes no no no"),
     ("DELETE", "/v1/pools/{pool}", "yes no no no"),
@@ -268,6 +270,8 @@ fn has_reached(path: &str, status: u16) -> bool {
             "/t999",
             "/backups/stored",
             "/service-url",
+            "/service-update",
+            "/service-connection",
         ]
         .iter()
         .any(|end| path.ends_with(end))

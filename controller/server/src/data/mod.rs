@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub(crate) mod links;
+pub(crate) mod proxy;
 pub(crate) mod recipes;
 pub(crate) mod services;
 pub(crate) mod volumes;

@@ -1,10 +1,72 @@
 //! The sources of the services that come with Pontoon, from `images/services`.
 
-use std::io;
+use std::collections::BTreeMap;
+use std::io::{self, Read};
 
 use flate2::Compression;
+use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use pontoon_api::services::Kind;
+use pontoon_model::{Digest, ServiceSettings};
+
+/// An empty file that tells built-in sources from adapted copies.
+const MARK: &str = "built-in";
+/// The sources of feature level 4 have no mark. These are the digests of their `pontoon.toml` followed by their `service.sh`.
+const UNMARKED: [&str; 4] = ["659e7f23d484", "60c83b509abd", "f85ebeff6961", "23a87254b253"];
+/// In bytes; more than any file of a recipe has.
+const MAX_FILE: u64 = 64 * 1024;
+
+/// What differs between the services of one kind.
+#[derive(Debug, Default)]
+pub(crate) struct Additions {
+    pub(crate) packages: Vec<String>,
+    /// `[build] refresh`
+    pub(crate) refresh: Option<String>,
+}
+
+impl Additions {
+    pub(crate) fn add_extensions(&mut self, kind: Kind, extensions: &[String]) -> Result<(), String> {
+        for name in extensions {
+            if kind.name != ServiceSettings::POSTGRES {
+                return Err(format!("only PostgreSQL has extensions, and this is {}", kind.name));
+            }
+            let package = match name.as_str() {
+                "postgis" => "postgresql-17-postgis-3".to_owned(),
+                "vector" => "postgresql-17-pgvector".to_owned(),
+                name => format!("postgresql-17-{name}"),
+            };
+            self.packages.push(package);
+            pontoon_api::manifest::check_packages(&self.packages).map_err(|_| {
+                format!(
+                    "{name:?} is not the NAME of a Debian package postgresql-17-NAME, such as postgis or cron. The extensions \
+                     that come with PostgreSQL, such as pg_trgm, need only CREATE EXTENSION"
+                )
+            })?;
+        }
+        Ok(())
+    }
+
+    fn applied_to(&self, manifest: &str) -> String {
+        let packages: String = self.packages.iter().map(|name| format!("{name:?}, ")).collect();
+        let refresh = self.refresh.as_ref().map(|label| format!("refresh = {label:?}\n")).unwrap_or_default();
+        let manifest = manifest.replacen("packages = [", &format!("packages = [{packages}"), 1);
+        manifest.replacen("[build]\n", &format!("[build]\n{refresh}"), 1)
+    }
+}
+
+/// Whether a tar.gz is a recipe of this version or of an earlier one.
+pub(crate) fn is_built_in(source: impl Read) -> io::Result<bool> {
+    let mut files = BTreeMap::new();
+    for entry in tar::Archive::new(GzDecoder::new(source)).entries()? {
+        let entry = entry?;
+        let path = entry.path()?.into_owned();
+        if let Some(name) = [MARK, "pontoon.toml", "service.sh"].into_iter().find(|name| path.as_os_str() == *name) {
+            entry.take(MAX_FILE).read_to_end(files.entry(name).or_insert_with(Vec::new))?;
+        }
+    }
+    let has_mark = files.contains_key(MARK);
+    Ok(has_mark || UNMARKED.contains(&&*Digest::of(&files.into_values().flatten().collect::<Vec<u8>>()).short()))
+}
 
 /// Files, each with its name.
 pub(crate) struct Recipe(&'static [(&'static str, &'static str)]);
@@ -26,7 +88,7 @@ macro_rules! recipe {
 impl Recipe {
     pub(crate) fn of(kind: Kind) -> Self {
         match kind.name {
-            "postgres" => recipe!("postgres", "postgres.sh"),
+            "postgres" => recipe!("postgres", "postgres.sh", "accounts.sql", "database.sql", "hand-over.sql"),
             "mariadb" => recipe!("mariadb"),
             "valkey" => recipe!("valkey"),
             _ => recipe!("mongodb", "Dockerfile"),
@@ -34,9 +96,10 @@ impl Recipe {
     }
 
     /// A tar.gz, as if it had been uploaded.
-    pub(crate) fn pack(&self) -> io::Result<Vec<u8>> {
+    pub(crate) fn pack(&self, additions: &Additions) -> io::Result<Vec<u8>> {
         let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
-        for (name, text) in self.0 {
+        for (name, text) in self.0.iter().chain(&[(MARK, "")]) {
+            let text = if *name == "pontoon.toml" { additions.applied_to(text) } else { (*text).to_owned() };
             let mut header = tar::Header::new_gnu();
             header.set_mode(0o644);
             header.set_size(text.len() as u64);
@@ -55,11 +118,32 @@ mod tests {
     #[test]
     fn every_recipe_is_a_service_without_a_public_process() {
         for kind in Kind::ALL {
-            let source = Recipe::of(kind).pack().unwrap();
+            let source = Recipe::of(kind).pack(&Additions::default()).unwrap();
+            assert!(is_built_in(&source[..]).unwrap());
             let detected = detect(&inspect(&source[..]).unwrap(), &Default::default()).unwrap();
             let service = detected.settings.service.unwrap();
             assert_eq!((&*service.kind, &*service.variable), (kind.name, kind.variable));
             assert_eq!(detected.processes.keys().map(|name| name.as_str()).collect::<Vec<_>>(), ["server"]);
         }
+    }
+
+    #[test]
+    fn an_extension_or_a_refresh_leads_to_other_images() {
+        let kind = Kind::named("postgres").unwrap();
+        let runtime = |additions: &Additions| {
+            let source = Recipe::of(kind).pack(additions).unwrap();
+            detect(&inspect(&source[..]).unwrap(), &Default::default()).unwrap().settings.runtime.unwrap()
+        };
+        let mut additions = Additions::default();
+        let plain = runtime(&additions);
+        additions.add_extensions(kind, &["vector".into()]).unwrap();
+        assert_eq!(runtime(&additions), plain);
+        additions.add_extensions(kind, &["postgis".into()]).unwrap();
+        assert!(runtime(&additions).packages().any(|name| name == "postgresql-17-postgis-3"));
+        let refreshed = runtime(&Additions { refresh: Some("2026-12-24-18".into()), ..Additions::default() });
+        assert!(refreshed.packages().eq(plain.packages()) && refreshed.run_image() != plain.run_image());
+
+        assert!(additions.add_extensions(kind, &["pg_trgm".into()]).unwrap_err().contains("only CREATE EXTENSION"));
+        assert!(Additions::default().add_extensions(Kind::named("valkey").unwrap(), &["postgis".into()]).is_err());
     }
 }

@@ -1,14 +1,17 @@
 //! Services: apps whose manifest has `[service]`.
 
+use std::collections::BTreeMap;
+
 use axum::extract::State as Context;
-use pontoon_api::services::{Attachment, CreateService, CreatedService, Kind, Service, ServiceUrl};
+use pontoon_api::services::{Attachment, CreateService, CreatedService, Kind, Service, ServiceUrl, UpdateService};
 use pontoon_api::source::MAX_PACKED;
 use pontoon_api::states::ServiceState;
-use pontoon_api::{SetScale, StartBuild};
-use pontoon_core::{State, command, volumes};
-use pontoon_model::{AppName, Digest, HostName, Link, ServiceSettings};
+use pontoon_api::{Build, SetScale, StartBuild};
+use pontoon_core::{State, command, level, volumes};
+use pontoon_kit::clock;
+use pontoon_model::{AppName, Digest, HostName, Link, Runtime, ServiceSettings};
 
-use super::recipes::Recipe;
+use super::recipes::{Additions, Recipe, is_built_in};
 use super::volumes::handlers::last_snapshot;
 use crate::apps::env;
 use crate::apps::handlers::set_scale;
@@ -29,7 +32,7 @@ pub(crate) async fn list(caller: Caller, paging: Paging<Service>, Snapshot(state
 }
 
 fn service(state: &State, name: &AppName) -> Option<Service> {
-    let ServiceSettings { kind, variable, connect, promote, .. } = state.service(name)?.clone();
+    let ServiceSettings { kind, variable, connect, promote, supports, .. } = state.service(name)?.clone();
     let attachment = |(app, name, link): (&AppName, &String, &Link)| {
         Some(Attachment { app: app.clone(), link: name.clone(), variable: link.variable.clone()? })
     };
@@ -42,6 +45,7 @@ fn service(state: &State, name: &AppName) -> Option<Service> {
         connect,
         attached: state.links_to(name).filter_map(attachment).collect(),
         supports_standby: promote.is_some(),
+        supports,
         standby: state.standby_of(name).cloned(),
         standby_of: state.primary_of(name).cloned(),
         last_backup: last_snapshot(state, name),
@@ -73,10 +77,11 @@ pub(crate) async fn url(
 }
 
 pub(crate) fn url_of(api: &Api, state: &State, service: &AppName, link: &str) -> ApiResult<String> {
-    Ok(settings_of(state, service)?.url_for(link, &password_of(api, state, service)?))
+    let user = variable_of(api, state, service, ServiceSettings::USER)?;
+    Ok(settings_of(state, service)?.with_user(user.as_deref()).url_for(link, &password_of(api, state, service)?))
 }
 
-fn settings_of<'a>(state: &'a State, name: &AppName) -> ApiResult<&'a ServiceSettings> {
+pub(super) fn settings_of<'a>(state: &'a State, name: &AppName) -> ApiResult<&'a ServiceSettings> {
     state
         .service(name)
         .ok_or_else(|| ApiError::not_found(format!("there is no service {name}; see `pontoon service list`")))
@@ -84,16 +89,32 @@ fn settings_of<'a>(state: &'a State, name: &AppName) -> ApiResult<&'a ServiceSet
 
 fn password_of(api: &Api, state: &State, name: &AppName) -> ApiResult<String> {
     let variable = ServiceSettings::PASSWORD;
+    variable_of(api, state, name, variable)?
+        .ok_or_else(|| ApiError::conflict(format!("{name} has no {variable}; set it with `pontoon env set`")))
+}
+
+fn variable_of(api: &Api, state: &State, name: &AppName, variable: &str) -> ApiResult<Option<String>> {
     let sealed = find_app(state, name)?.env.get(variable);
-    let sealed =
-        sealed.ok_or_else(|| ApiError::conflict(format!("{name} has no {variable}; set it with `pontoon env set`")))?;
-    Ok(api.sealing.open_one(&env::place(name, variable), sealed)?)
+    Ok(sealed.map(|sealed| api.sealing.open_one(&env::place(name, variable), sealed)).transpose()?)
+}
+
+/// The variables that a standby shares with its primary.
+fn credentials_of(api: &Api, state: &State, name: &AppName) -> ApiResult<BTreeMap<String, String>> {
+    let mut found = BTreeMap::from([(ServiceSettings::PASSWORD.to_owned(), password_of(api, state, name)?)]);
+    for variable in [ServiceSettings::USER, ServiceSettings::PREVIOUS_PASSWORD, ServiceSettings::REPLICATION_PASSWORD] {
+        found.extend(variable_of(api, state, name, variable)?.map(|value| (variable.to_owned(), value)));
+    }
+    Ok(found)
+}
+
+fn random_password() -> String {
+    format!("{:032x}", rand::random::<u128>())
 }
 
 /// What a new service is made of.
 struct Plan {
     source: Option<Digest>,
-    password: String,
+    env: BTreeMap<String, String>,
     host: Option<HostName>,
     scale: Option<SetScale>,
 }
@@ -121,14 +142,27 @@ pub(crate) async fn create(
 }
 
 async fn plan(api: &Api, state: &State, body: &CreateService) -> ApiResult<Plan> {
-    let password = body.password.clone().unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()));
+    let password = body.password.clone().unwrap_or_else(random_password);
     if password.is_empty() || password.len() > MAX_PASSWORD || password.contains(char::is_control) {
         return Err(ApiError::invalid(format!(
             "a password must have 1 to {MAX_PASSWORD} bytes, and no line breaks or other control characters"
         )));
     }
-    let source = match &body.kind {
-        Some(kind) => Some(store_recipe(api, kind).await?),
+    let kind = body.kind.as_deref().map(Kind::named).transpose().map_err(ApiError::invalid)?;
+    let mut env = BTreeMap::from([(ServiceSettings::PASSWORD.to_owned(), password)]);
+    // A folder may have an adapted copy of PostgreSQL's recipe.
+    if kind.is_none_or(|kind| kind.name == ServiceSettings::POSTGRES) {
+        env.insert(ServiceSettings::REPLICATION_PASSWORD.to_owned(), random_password());
+    }
+    let source = match kind {
+        Some(kind) => {
+            let mut additions = Additions { refresh: newest_refresh(state, kind), ..Additions::default() };
+            additions.add_extensions(kind, &body.extensions).map_err(ApiError::invalid)?;
+            Some(store_recipe(api, kind, &additions).await?)
+        }
+        None if !body.extensions.is_empty() => {
+            return Err(ApiError::invalid("add the packages of your own service under [build] in its pontoon.toml"));
+        }
         None if body.memory.is_some() => {
             return Err(ApiError::invalid("set the memory of your own service under [scale] in its pontoon.toml"));
         }
@@ -142,20 +176,31 @@ async fn plan(api: &Api, state: &State, body: &CreateService) -> ApiResult<Plan>
         memory: Some(memory),
         ..SetScale::default()
     });
-    Ok(Plan { source, password, host: body.host.clone(), scale })
+    Ok(Plan { source, env, host: body.host.clone(), scale })
 }
 
-async fn store_recipe(api: &Api, kind: &str) -> ApiResult<Digest> {
-    let recipe = Recipe::of(Kind::named(kind).map_err(ApiError::invalid)?);
+fn runtime_of<'a>(state: &'a State, name: &AppName) -> Option<&'a Runtime> {
+    state.live_release(name)?.settings.runtime.as_ref()
+}
+
+/// So that a new service is not older than those that were updated, and shares their images.
+fn newest_refresh(state: &State, kind: Kind) -> Option<String> {
+    let same = state.apps().filter(|app| state.service(&app.name).is_some_and(|service| service.kind == kind.name));
+    same.filter_map(|app| runtime_of(state, &app.name)?.refresh()).max().map(str::to_owned)
+}
+
+async fn store_recipe(api: &Api, kind: Kind, additions: &Additions) -> ApiResult<Digest> {
     let mut incoming = api.store.begin(MAX_PACKED).await?;
-    incoming.write(&recipe.pack().map_err(|error| ApiError::internal(&error))?).await?;
+    incoming.write(&Recipe::of(kind).pack(additions).map_err(|error| ApiError::internal(&error))?).await?;
     Ok(incoming.keep(None).await?.digest)
 }
 
 /// A standby has the source, password and size of its primary.
 fn plan_standby(api: &Api, state: &State, body: &CreateService, primary: &AppName) -> ApiResult<Plan> {
-    if body.kind.is_some() || body.password.is_some() || body.memory.is_some() {
-        return Err(ApiError::invalid("a standby has the kind, password and memory of its primary; leave these out"));
+    if body.kind.is_some() || body.password.is_some() || body.memory.is_some() || !body.extensions.is_empty() {
+        return Err(ApiError::invalid(
+            "a standby has the kind, password, extensions and memory of its primary; leave these out",
+        ));
     }
     let settings = settings_of(state, primary)?;
     if settings.promote.is_none() {
@@ -175,7 +220,7 @@ fn plan_standby(api: &Api, state: &State, body: &CreateService, primary: &AppNam
     let size = process.map(|process| app.scale_of(process).size).unwrap_or_default();
     Ok(Plan {
         source: Some(build.source.digest),
-        password: password_of(api, state, primary)?,
+        env: credentials_of(api, state, primary)?,
         host: Some(volumes::standby_host(state, primary, body.host.as_ref())?),
         scale: Some(SetScale {
             process: process.cloned(),
@@ -196,8 +241,7 @@ async fn set_up(api: &Api, body: &CreateService, plan: Plan) -> ApiResult<Applie
         api.propose(Key::none(), set_scale(app, scale)).await?;
     }
     let configure = |state: &State| {
-        let env =
-            env::sealed(api, state, app, &[(ServiceSettings::PASSWORD.to_owned(), plan.password.clone())].into())?;
+        let env = env::sealed(api, state, app, &plan.env)?;
         let link = body
             .standby_of
             .iter()
@@ -211,4 +255,87 @@ async fn set_up(api: &Api, body: &CreateService, plan: Plan) -> ApiResult<Applie
     let Applied { index, body } =
         builds::handlers::start(Context(api.clone()), Key::none(), Path(app.clone()), Json(build)).await?;
     Ok(Applied { index, body: CreatedService { build: Some(body.id) } })
+}
+
+pub(crate) async fn update(
+    Context(api): Context<Api>,
+    key: Key,
+    Path(name): Path<AppName>,
+    Json(body): Json<UpdateService>,
+) -> ApiResult<Applied<Build>> {
+    update_recipe(&api, key, &name, &body).await
+}
+
+/// Starts a build of the current built-in recipe for an existing service. Its release is deployed like any other.
+pub(crate) async fn update_recipe(
+    api: &Api,
+    key: Key,
+    name: &AppName,
+    how: &UpdateService,
+) -> ApiResult<Applied<Build>> {
+    let state = api.state_to_seal_by().await?;
+    let kind = check_update(api, &state, name, how).await?;
+    let runtime = runtime_of(&state, name);
+    // By the hour, so that services that are updated together share their images.
+    let now = clock::rfc3339(clock::unix_millis() / 1000)[.."2026-12-24T18".len()].replace('T', "-");
+    let mut additions = Additions {
+        packages: runtime.into_iter().flat_map(Runtime::packages).map(str::to_owned).collect(),
+        refresh: if how.refresh { Some(now) } else { runtime.and_then(Runtime::refresh).map(str::to_owned) },
+    };
+    additions.add_extensions(kind, &how.extensions).map_err(ApiError::invalid)?;
+    if kind.name == ServiceSettings::POSTGRES {
+        stage_replication_password(api, &state, name).await?;
+    }
+    let source = store_recipe(api, kind, &additions).await?;
+    let build = StartBuild { source, beside: None, version: None, canary: None, preview: None };
+    builds::handlers::start(Context(api.clone()), key, Path(name.clone()), Json(build)).await
+}
+
+async fn check_update(api: &Api, state: &State, name: &AppName, how: &UpdateService) -> ApiResult<Kind> {
+    let own = |how_else: &str| {
+        ApiError::conflict(format!(
+            "{name} runs a source of your own; update it with `pontoon deploy ./FOLDER --app {name}`{how_else}"
+        ))
+    };
+    let kind = &settings_of(state, name)?.kind;
+    let kind = Kind::ALL.into_iter().find(|known| known.name == kind).ok_or_else(|| own(""))?;
+    // Agents of earlier versions report no instance, and cannot refresh images.
+    let has_old_agent = how.refresh && state.hosts_that_belong().any(|host| host.facts.instance.is_none());
+    if state.feature_level() < level::SERVICE_CAPABILITIES || has_old_agent {
+        return Err(ApiError::conflict("some controllers or agents run an older Pontoon; upgrade them first"));
+    }
+    let release = state.live_release(name);
+    let release =
+        release.ok_or_else(|| ApiError::conflict(format!("{name} has not started yet; wait until it is ready")))?;
+    if let Some(build) = state.build_of(name, release.bundle.digest).filter(|_| !how.replace) {
+        api.fetcher.ensure(&build.source.digest).await?;
+        let path = api.store.path(&build.source.digest);
+        let read = tokio::task::spawn_blocking(move || is_built_in(std::fs::File::open(path)?)).await;
+        if !read.map_err(|error| ApiError::internal(&error))?.map_err(|error| ApiError::internal(&error))? {
+            return Err(own(&format!(
+                ", or go back to the built-in one with `pontoon service update {name} --replace`"
+            )));
+        }
+    }
+    Ok(kind)
+}
+
+/// A service of an earlier version has none. A standby gets that of its primary.
+async fn stage_replication_password(api: &Api, state: &State, name: &AppName) -> ApiResult<()> {
+    let variable = ServiceSettings::REPLICATION_PASSWORD;
+    if find_app(state, name)?.env.contains_key(variable) {
+        return Ok(());
+    }
+    let password = match state.primary_of(name) {
+        None => random_password(),
+        Some(primary) => variable_of(api, state, primary, variable)?.ok_or_else(|| {
+            ApiError::conflict(format!("{name} is a standby; `pontoon service update {primary}` updates both"))
+        })?,
+    };
+    let stage = |state: &State| {
+        let set = env::sealed(api, state, name, &[(variable.to_owned(), password.clone())].into())?;
+        Ok(command::StageEnv { app: name.clone(), set, unset: Vec::new() })
+    };
+    let (_, index) = api.propose_sealed(Key::none(), stage).await?;
+    state_at(&api.feed, index).await.map(drop)
 }

@@ -23,6 +23,9 @@ const PUSHES: usize = 8;
 /// Connected terminal sessions: each may hold 2 MiB of packets on a slow connection.
 const TERMINALS: usize = 64;
 
+/// Connections of `pontoon service proxy`: each has a tunnel, and may hold 1 MiB.
+const CONNECTIONS: usize = 256;
+
 /// The permits for each kind of request. Clones share them.
 #[derive(Debug, Clone)]
 pub struct Limits {
@@ -32,6 +35,7 @@ pub struct Limits {
     pub(crate) backups: Arc<Semaphore>,
     pub(crate) pushes: Arc<Semaphore>,
     pub(crate) terminals: Arc<Semaphore>,
+    pub(crate) connections: Arc<Semaphore>,
 }
 
 impl Default for Limits {
@@ -45,6 +49,7 @@ impl Default for Limits {
             backups: permits(BACKUPS),
             pushes: permits(PUSHES),
             terminals: permits(TERMINALS),
+            connections: permits(CONNECTIONS),
         }
     }
 }

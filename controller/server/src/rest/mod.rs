@@ -42,7 +42,7 @@ use crate::leader::WaitReasons;
 use crate::sealing::SealingKeys;
 use crate::sessions::requests::RequestStats;
 use crate::sessions::usage::UsageReports;
-use crate::sessions::{ConnectedMachines, Heartbeats, Logs, Tails, Terminals};
+use crate::sessions::{ConnectedMachines, Heartbeats, Logs, Tails, Terminals, Tunnels};
 use token_uses::TokenUses;
 
 pub use auth::TokenHash;
@@ -110,6 +110,7 @@ pub struct ApiParts {
     pub replicator: Replicator,
     pub logs: Logs,
     pub terminals: Terminals,
+    pub tunnels: Tunnels,
     /// The agents and balancers that are connected here.
     pub connected: ConnectedMachines,
     /// The request counts that those balancers report.

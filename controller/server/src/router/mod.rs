@@ -137,6 +137,8 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::ListServices => route(endpoint, data::services::list),
         Endpoint::CreateService => route(endpoint, data::services::create),
         Endpoint::ShowServiceUrl => route(endpoint, data::services::url),
+        Endpoint::UpdateService => route(endpoint, data::services::update),
+        Endpoint::ConnectToService => route(endpoint, data::proxy::open),
         Endpoint::ListPools => route(endpoint, pools::handlers::list),
         Endpoint::PutPool => route(endpoint, pools::handlers::put),
         Endpoint::RemovePool => route(endpoint, pools::handlers::remove),

@@ -28,7 +28,11 @@ impl Tunnels {
 
     /// Starts a transfer, through whichever controller has the session of the host.
     pub(crate) async fn open(&self, host: &HostName, transfer: Transfer) -> io::Result<Tunnel> {
-        let request = TunnelRequest { host: host.clone(), purpose: Purpose::Transfer(transfer) };
+        self.open_for(host, Purpose::Transfer(transfer)).await
+    }
+
+    pub(crate) async fn open_for(&self, host: &HostName, purpose: Purpose) -> io::Result<Tunnel> {
+        let request = TunnelRequest { host: host.clone(), purpose };
         if let Some(tunnel) = self.open_here(request.clone()).await {
             return tunnel.accepted().await;
         }

@@ -40,6 +40,12 @@ pub struct ServiceSettings {
 pub enum Capability {
     /// Its servos can be members of a replicated service: it has `member.sh`.
     Replicas,
+    /// It has `transfer.sh`, which exports and imports dumps in a one-off.
+    Transfer,
+    /// It also accepts [`ServiceSettings::PREVIOUS_PASSWORD`].
+    PreviousPassword,
+    /// An account has only one password, so the previous one is that of the account which [`ServiceSettings::USER`] does not name.
+    AlternateUser,
 }
 
 impl ServiceSettings {
@@ -47,6 +53,11 @@ impl ServiceSettings {
     pub const POSTGRES: &str = "postgres";
     /// The variable of a service with its password.
     pub const PASSWORD: &str = "SERVICE_PASSWORD";
+    /// The variable with the password that is being replaced, while apps still use it.
+    pub const PREVIOUS_PASSWORD: &str = "SERVICE_PREVIOUS_PASSWORD";
+    /// The variable with the one of [`Self::USERS`] that has the password; the first by default.
+    pub const USER: &str = "SERVICE_USER";
+    pub const USERS: [&str; 2] = ["app", "app_alt"];
     /// The variable of a PostgreSQL service with the password of [`Self::REPLICATION_ROLE`].
     pub const REPLICATION_PASSWORD: &str = "SERVICE_REPLICATION_PASSWORD";
     pub const REPLICATION_ROLE: &str = "pontoon_replication";
@@ -69,6 +80,22 @@ impl ServiceSettings {
         };
         let password: String = password.bytes().map(escape).collect();
         self.url.replace("{host}", &format!("{link}{}", Link::SUFFIX)).replace("{password}", &password)
+    }
+
+    /// The same settings, whose URL has the other one of [`Self::USERS`] if `user` says so.
+    pub fn with_user(&self, user: Option<&str>) -> Self {
+        let [first, second] = Self::USERS;
+        let mut settings = self.clone();
+        if user == Some(second) && self.supports.contains(&Capability::AlternateUser) {
+            settings.url = self.url.replacen(&format!("://{first}:"), &format!("://{second}:"), 1);
+        }
+        settings
+    }
+
+    /// The port in its URL.
+    pub fn port(&self) -> Option<u16> {
+        let (_, rest) = self.url.split_once("{host}:")?;
+        rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
     }
 
     pub fn check(&self) -> Result<(), String> {
