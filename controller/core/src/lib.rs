@@ -21,6 +21,7 @@ pub mod level;
 pub mod observed;
 pub mod placement;
 pub mod plan;
+pub mod replication;
 pub mod state;
 pub mod view;
 pub mod volumes;

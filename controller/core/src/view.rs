@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use pontoon_model::{
     App, AppName, Assignment, Build, BuildSpec, CpuMillis, Digest, EdgeEntry, EdgeKey, EdgeTable, HealthCheck, Host,
-    HostName, HostState, Location, MemoryBytes, Phase, PortRow, ProcessName, Release, ReleaseNumber, Route, RouteServo,
-    RouteTable, Runtime, Secret, SecretPlace, ServiceSettings, Servo, ServoId, ServoSpec, SideRelease, Size,
-    VolumeMount, VolumesRow, side_release,
+    HostName, HostState, Location, MemoryBytes, Phase, PortRow, ProcessName, Release, ReleaseNumber, ReplicationRow,
+    Route, RouteServo, RouteTable, Runtime, Secret, SecretPlace, ServiceSettings, Servo, ServoId, ServoSpec,
+    SideRelease, Size, VolumeMount, VolumesRow, side_release,
 };
 
 use crate::level::{self, CAREFUL_DEPLOYS};
-use crate::{State, internal};
+use crate::{State, internal, replication};
 
 /// Time between SIGTERM and SIGKILL, as in Heroku and Kubernetes.
 pub const STOP_GRACE: Duration = Duration::from_secs(30);
@@ -72,7 +72,7 @@ fn servo_spec<E>(
     state: &State,
     host: &Host,
     servo: &Servo,
-    open: impl FnMut(&SecretPlace, &Secret) -> Result<String, E>,
+    mut open: impl FnMut(&SecretPlace, &Secret) -> Result<String, E>,
 ) -> Result<Option<ServoSpec>, E> {
     let Some(release) = state.release(&servo.app, servo.release) else { return Ok(None) };
     let command = match &servo.one_off {
@@ -82,7 +82,7 @@ fn servo_spec<E>(
             None => return Ok(None),
         },
     };
-    let mut env = opened(&servo.app, &release.env, open)?;
+    let mut env = opened(&servo.app, &release.env, &mut open)?;
     let files = move_to_files(&mut env, &release.settings.files);
     for (key, value) in [
         ("PONTOON_APP", servo.app.to_string()),
@@ -131,7 +131,11 @@ fn servo_spec<E>(
         volumes: BTreeMap::new(),
         names: Vec::new(),
         container_suffix: Some(format!("{}.{}", servo.app, servo.process)),
+        member: replication::orders(state, servo, open)?,
     };
+    if let Some(orders) = spec.member.as_ref().filter(|orders| !orders.standalone) {
+        spec.env.insert(ReplicationRow::MEMBER_VARIABLE.to_owned(), orders.member.to_string());
+    }
     add_volumes(state, release, servo, &mut spec);
     if host.facts.privileged {
         internal::add_names(state, release, &mut spec);
@@ -162,7 +166,11 @@ fn add_volumes(state: &State, release: &Release, servo: &Servo, spec: &mut Servo
             let task = state.volume_task(&servo.app).filter(|task| task.loader == Some(servo.id))?;
             Some(VolumesRow::folder_of(&servo.app, name, task.attempt))
         }
-        false => state.volumes_of(&servo.app)?.folder(name),
+        false => {
+            let folder = state.volumes_of(&servo.app)?.folder(name)?;
+            let member = state.replicated(&servo.app).and_then(|row| row.member_with(servo.id));
+            Some(member.map_or(folder, |(_, member)| VolumesRow::folder_of(&servo.app, name, member.generation)))
+        }
     };
     let has_files = |folder: &String| {
         state.volumes_of(&servo.app).is_some_and(|row| {

@@ -145,7 +145,7 @@ fn best(state: &State, mut hosts: Vec<&Arc<Host>>, is_worse: impl Fn(&Host) -> b
 }
 
 /// The hosts that could run the app if they had its volumes; at least one.
-fn hosts_for<'a>(
+pub(crate) fn hosts_for<'a>(
     state: &'a State,
     app: &AppName,
     memory: MemoryBytes,

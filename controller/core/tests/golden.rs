@@ -369,6 +369,9 @@ fn commands() -> Vec<Command> {
             stage: true,
         }
         .into(),
+        SetReplicated { app: name("db"), replicated: true }.into(),
+        ForcePrimary { app: name("db"), member: MemberId(2) }.into(),
+        ReportMembers { host: name("a"), incarnation: Incarnation(4), reports: member_reports() }.into(),
         NoteClone { host: name("a"), address: Some([10, 0, 0, 1].into()) }.into(),
         #[cfg(feature = "next-level")]
         NextLevelProbe { app, note: "n".into() }.into(),
@@ -426,8 +429,65 @@ fn pool_settings() -> PoolSettings {
     }
 }
 
+fn member_report(state: MemberState) -> MemberReport {
+    MemberReport { epoch: 7, state, unreachable: [name("b")].into() }
+}
+
+fn member_reports() -> BTreeMap<ServoId, MemberReport> {
+    use MemberState::*;
+    let (position, why) = (WalPosition { timeline: 2, lsn: 9 }, || "why".into());
+    let detached = Detached { position, newest_timeline: 3 };
+    let standbys = [Starting, Copying, detached, Rewinding, Connecting, CatchingUp, Streaming];
+    let others = [Isolated, Serving { confirmed: Some(4) }, Down { why: why() }, Broken { why: why() }];
+    (1..).map(ServoId).zip(standbys.into_iter().chain(others).map(member_report)).collect()
+}
+
+fn replication(at: Timestamp) -> ReplicationRow {
+    let member = |standing| Member {
+        host: name("a"),
+        generation: 7,
+        standing,
+        servo: Some(ServoId(3)),
+        standalone: true,
+        report: Some(member_report(MemberState::Streaming)),
+        reported_at: at,
+        away_since: Some(at),
+    };
+    let (primary, fork) = (MemberId(1), Some(WalPosition { timeline: 2, lsn: 9 }));
+    let standings = [Standing::Voter, Standing::Joining, Standing::Leaving { revision: 4 }];
+    ReplicationRow {
+        app: name("db"),
+        version: 8,
+        term: Term { epoch: 7, stage: Stage::HandingOver, primary, timeline: 3, fork, revision: 4 },
+        since: at,
+        why: Some("why".into()),
+        members: (1..).map(MemberId).zip(standings.map(member)).collect(),
+        last_member: MemberId(3),
+    }
+}
+
+fn replication_ops() -> Vec<Op> {
+    use pontoon_core::plan::ReplicationChange::*;
+    let (member, why) = (MemberId(2), || "why".into());
+    let changes = [
+        Begin,
+        Add { host: name("a") },
+        Place { member, deployment: DeploymentId(6) },
+        Admit { member },
+        Retire { member },
+        Remove { member },
+        NoteAway { member, away: true },
+        Secure,
+        Protect,
+        HandOver { why: why() },
+        Depose { why: why() },
+        Elect { member, fork: WalPosition { timeline: 2, lsn: 9 }, timeline: 3 },
+    ];
+    changes.map(|change| Op::Replicate { app: name("db"), version: 8, change }).into()
+}
+
 fn link() -> Link {
-    Link { app: name("db"), process: Some(name("server")), variable: Some("URL".into()), standby: true }
+    Link { app: name("db"), process: Some(name("server")), variable: Some("URL".into()), standby: true, read: false }
 }
 
 fn snapshot() -> VolumeSnapshot {
@@ -585,6 +645,7 @@ fn commands_with_later_fields() -> Vec<Command> {
         .into(),
         DescribeHost { host: name("a"), incarnation: Incarnation(4), facts }.into(),
         StartVolumeTask { app: app(), action: VolumeAction::Failover { lossless: true } }.into(),
+        ApplyPlan { ops: replication_ops() }.into(),
     ]
 }
 
@@ -835,6 +896,7 @@ fn golden_bytes_of_every_row() {
         autoscale: [(ProcessName::web(), Some(autoscale_rules()))].into(),
     };
     row(&mut text, "UndoRow", &UndoRow { deployment: DeploymentId(6), app: name("web"), undo });
+    row(&mut text, "ReplicationRow", &replication(at));
     row(&mut text, "LogDrainsRow", &LogDrainsRow { drains: [("logs".into(), log_drain())].into() });
     row(&mut text, "BackupsRow", &BackupsRow { target: backup_target(), progress });
     row(&mut text, "WebhooksRow", &WebhooksRow { hooks, notices: vec![notice], told });

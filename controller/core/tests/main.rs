@@ -10,6 +10,7 @@ mod golden;
 mod pools;
 mod ports;
 mod properties;
+mod replication;
 mod scenarios;
 mod sealing;
 mod sleeping;

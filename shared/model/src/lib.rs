@@ -32,7 +32,8 @@ pub use apps::undo::{Previous, Undo, UndoRow};
 pub use base::architecture::Architecture;
 pub use base::digest::{BlobRef, Digest};
 pub use base::ids::{
-    BuildId, ControllerId, DeploymentId, IdempotencyKey, Incarnation, ReleaseNumber, RouteVersion, ServoId, TokenId,
+    BuildId, ControllerId, DeploymentId, IdempotencyKey, Incarnation, MemberId, ReleaseNumber, RouteVersion, ServoId,
+    TokenId,
 };
 pub use base::names::{AppName, BalancerName, ControllerName, HostName, InvalidName, ProcessName, SiteName};
 pub use base::time::Timestamp;
@@ -40,6 +41,9 @@ pub use base::units::{CpuMillis, MemoryBytes};
 pub use builds::build::{Build, BuildFacts, BuildOutcome, BuildState};
 pub use builds::runtime::Runtime;
 pub use data::backups::{BackupProgress, BackupTarget, BackupsRow, StoredBackup};
+pub use data::replication::{
+    Member, MemberOrders, MemberReport, MemberState, ReplicationRow, Stage, Standing, Term, WalPosition,
+};
 pub use data::service::{Capability, ServiceSettings};
 pub use data::snapshot::{
     Copies, CopiesRow, EndedTask, Leftover, Location, Place, SnapshotSchedule, VolumeAction, VolumeSnapshot, VolumeTask,

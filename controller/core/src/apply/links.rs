@@ -55,6 +55,18 @@ impl State {
         Link::check_name(name).map_err(Rejected::invalid)?;
         let target = self.app_or_reject(&link.app)?;
         link.process.iter().try_for_each(|process| self.check_process(&target, process))?;
+        if link.standby && self.replication_of(&link.app).is_some() {
+            return Err(Rejected::conflict(format!(
+                "{0} is replicated, so it already has standbys; `pontoon service url {0} --read` reads from them",
+                link.app
+            )));
+        }
+        if link.read && self.replication_of(&link.app).is_none() {
+            return Err(Rejected::conflict(format!(
+                "{0} has no standbys to read from; add them with `pontoon service replicas {0} 3`",
+                link.app
+            )));
+        }
         if let Some(other) = self.standby_of(&link.app).filter(|other| link.standby && *other != from) {
             return Err(Rejected::conflict(format!("{} already has the standby {other}", link.app)));
         }

@@ -19,6 +19,7 @@ mod one_offs;
 pub(crate) mod ops;
 mod pools;
 pub mod ports;
+mod replication;
 mod sealing;
 mod side_release;
 pub(crate) mod tokens;
@@ -113,6 +114,9 @@ impl State {
             Command::PruneVolumes(command) => self.prune_volumes(command),
             Command::ForgetLeftover(command) => self.forget_leftover(command),
             Command::ChangeLinks(command) => self.change_links(command),
+            Command::SetReplicated(command) => self.set_replicated(command),
+            Command::ForcePrimary(command) => self.force_primary(command),
+            Command::ReportMembers(command) => self.report_members(command),
             Command::StageEnv(command) => self.stage_env(command),
             Command::BuildSource(command) => self.build_source(command),
             Command::StartBuild(command) => {
@@ -249,6 +253,7 @@ fn needs_deduplication(command: &Command) -> bool {
         command,
         Command::ApplyPlan(_)
             | Command::ReportServos(_)
+            | Command::ReportMembers(_)
             | Command::ReportBuild(_)
             | Command::EndBuild(_)
             | Command::DescribeHost(_)

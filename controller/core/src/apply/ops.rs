@@ -142,6 +142,7 @@ impl State {
                 }
                 over
             }
+            Op::Replicate { app, version, change } => self.change_replication(app, *version, change).is_some(),
             Op::ForgetBalancer { name, version } => {
                 let fits = self.balancers.get(name).is_some_and(|row| row.version == *version);
                 if fits {

@@ -47,6 +47,11 @@ impl State {
                 self.check_detached(app)?;
                 self.readable_volumes(app)?;
             }
+            VolumeAction::Move { .. } if self.replicated(app).is_some() => {
+                return Err(Rejected::conflict(format!(
+                    "{app} is replicated, so its members move one at a time; run `pontoon host drain` for the host to leave"
+                )));
+            }
             VolumeAction::Move { to } => {
                 let from = &self.readable_volumes(app)?.host;
                 if to.as_ref() == Some(from) {
@@ -234,6 +239,7 @@ impl State {
                 )));
             }
         };
+        self.dissolve_members(app, &why);
         let moves = old.as_ref().is_some_and(|row| row.host != *to);
         self.set_aside(app, |name| moves || names.contains(name), &why, delete_at);
         let mut volumes = self.volumes_of(app).map(|row| row.volumes.clone()).unwrap_or_default();

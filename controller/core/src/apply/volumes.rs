@@ -74,6 +74,8 @@ impl State {
     /// For an app that is being destroyed. Its volumes wait for the next app of this name, but a new service starts empty.
     pub(super) fn release_volumes(&mut self, app: &AppName) {
         self.end_volume_task(app, Some("the app was destroyed".into()));
+        self.dissolve_members(app, "the service was destroyed");
+        self.remove_replication(app);
         let is_service = self.service(app).is_some();
         self.set_aside(app, |_| is_service, "the service was destroyed", None);
     }

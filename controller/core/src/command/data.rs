@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pontoon_model::{AppName, HostName, Link, Location, Secret, VolumeAction, VolumeSnapshot, wire};
+use pontoon_model::{
+    AppName, HostName, Incarnation, Link, Location, MemberId, MemberReport, Secret, ServoId, VolumeAction,
+    VolumeSnapshot, wire,
+};
 use serde::{Deserialize, Serialize};
 
 /// Sets aside a volume that no servo uses.
@@ -90,4 +93,29 @@ pub struct ChangeLinks {
     pub env: BTreeMap<String, Secret>,
     /// Leaves the running servos as they are.
     pub stage: bool,
+}
+
+/// Gives a PostgreSQL service three members, or makes it a single server again.
+#[wire(kind = 231, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetReplicated {
+    pub app: AppName,
+    pub replicated: bool,
+}
+
+/// Gives up the members that cannot be reached, and goes on with the data of `member`. Commits may be lost.
+#[wire(kind = 232, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForcePrimary {
+    pub app: AppName,
+    pub member: MemberId,
+}
+
+/// What an agent reports about the members on its host, by their servos.
+#[wire(kind = 233, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportMembers {
+    pub host: HostName,
+    pub incarnation: Incarnation,
+    pub reports: BTreeMap<ServoId, MemberReport>,
 }

@@ -176,6 +176,9 @@ commands! {
     PruneVolumes,
     ForgetLeftover,
     ChangeLinks,
+    SetReplicated,
+    ForcePrimary,
+    ReportMembers,
     NoteClone,
     #[cfg(feature = "next-level")]
     NextLevelProbe,

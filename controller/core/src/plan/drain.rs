@@ -42,12 +42,13 @@ pub(super) fn step(draft: &mut Draft<'_>) {
     }
 }
 
-/// Whether its deployment is live, in progress, or a side release.
+/// Whether its deployment is live, in progress, or a side release. Members of a replicated service are replaced one at a time.
 fn is_wanted(draft: &Draft<'_>, servo: &Servo) -> bool {
     draft.state.app(&servo.app).is_some_and(|app| {
         app.deployment == Some(servo.deployment)
             || app.live.is_some_and(|live| live.deployment == servo.deployment)
             || draft.state.beside(&app.name, servo.deployment).is_some()
+            || draft.state.replicated(&app.name).is_some()
     })
 }
 

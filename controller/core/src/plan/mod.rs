@@ -12,6 +12,7 @@ mod in_place;
 mod liveness;
 pub mod op;
 pub mod overdue;
+mod replication;
 pub mod rollout;
 pub mod storage;
 mod watch;
@@ -28,7 +29,7 @@ use crate::{Observed, State};
 
 pub(crate) use gc::{KEPT_PER_APP, surplus_releases};
 pub use liveness::HostsSeen;
-pub use op::Op;
+pub use op::{Op, ReplicationChange};
 
 /// Limit of one command. An op takes about 100 bytes, so this is far below the 512 KiB of a log entry.
 const OPS_PER_COMMAND: usize = 1_000;
@@ -200,6 +201,7 @@ fn pass(state: &State, observed: &Observed, input: &PlanInput, seen: &mut Option
     liveness::step(&mut draft, seen);
     builds::step(&mut draft);
     overdue::step(&mut draft);
+    replication::step(&mut draft);
     rollout::step(&mut draft);
     drain::step(&mut draft);
     gc::step(&mut draft);

@@ -1,8 +1,8 @@
 //! The planner's decisions. Most name the version of the row they were based on, and `apply` drops them if it has changed since.
 
 use pontoon_model::{
-    AppName, Architecture, BalancerName, BuildId, DeploymentId, HostName, HostState, ProcessName, ReleaseNumber,
-    ServoId, Size,
+    AppName, Architecture, BalancerName, BuildId, DeploymentId, HostName, HostState, MemberId, ProcessName,
+    ReleaseNumber, ServoId, Size, WalPosition,
 };
 use serde::{Deserialize, Serialize};
 
@@ -70,4 +70,53 @@ pub enum Op {
     /// Creates a servo of a deployment that starts when `old`, a live one on the same host, has ended. `apply` checks again that the
     /// host has the memory then.
     ReplaceServo { deployment: DeploymentId, version: u64, old: ServoId },
+    // The ops below are only written for replicated services, which need feature level 5.
+    /// Changes the members or the primary of a replicated service. Every report changes the row's version, so the decision is
+    /// only applied to the reports that it was made from.
+    Replicate { app: AppName, version: u64, change: ReplicationChange },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplicationChange {
+    /// Makes the single server the first member.
+    Begin,
+    Add {
+        host: HostName,
+    },
+    /// Gives a member a new servo.
+    Place {
+        member: MemberId,
+        deployment: DeploymentId,
+    },
+    /// Makes a member a voter.
+    Admit {
+        member: MemberId,
+    },
+    /// Has a voter leave.
+    Retire {
+        member: MemberId,
+    },
+    Remove {
+        member: MemberId,
+    },
+    NoteAway {
+        member: MemberId,
+        away: bool,
+    },
+    /// Has the single server wait for a standby at each commit.
+    Secure,
+    /// Records that all its commits are in a standby, too.
+    Protect,
+    HandOver {
+        why: String,
+    },
+    /// Begins an epoch without a primary.
+    Depose {
+        why: String,
+    },
+    Elect {
+        member: MemberId,
+        fork: WalPosition,
+        timeline: u32,
+    },
 }

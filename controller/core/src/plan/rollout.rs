@@ -57,6 +57,7 @@ fn advance(draft: &mut Draft<'_>, app: &App) {
     let Some(deployment) = app.deployment.and_then(|id| draft.state.deployment(id)).cloned() else { return };
     match deployment.phase {
         Phase::Releasing { .. } => hooks::release(draft, app, &deployment),
+        Phase::Starting if draft.state.replicated(&app.name).is_some() => {}
         Phase::Starting if in_place::is_wanted(draft, app, &deployment) => in_place::step(draft, app, &deployment),
         Phase::InPlace { .. } => in_place::step(draft, app, &deployment),
         Phase::Starting | Phase::Mixed | Phase::Postdeploy { .. } => start(draft, app, &deployment),
@@ -231,9 +232,9 @@ pub(super) fn fail(draft: &mut Draft<'_>, deployment: &Deployment, reason: Strin
     draft.decide(Op::FailDeployment { deployment: deployment.id, version: deployment.version, reason, last_lines });
 }
 
-/// The live release, unless a deployment drains its servos on purpose.
+/// The live release, unless a deployment drains its servos on purpose, or they are members of a replicated service.
 fn kept(draft: &Draft<'_>, app: &App) -> Option<(DeploymentId, Arc<Release>)> {
-    let live = app.live?;
+    let live = app.live.filter(|_| draft.state.replicated(&app.name).is_none())?;
     let other = app.deployment.filter(|id| *id != live.deployment).and_then(|id| draft.state.deployment(id));
     let release = draft.state.release(&app.name, live.release).cloned()?;
     (!other.is_some_and(|deployment| deployment.phase.is_mixed())).then_some((live.deployment, release))

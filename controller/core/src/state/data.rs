@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pontoon_model::{
-    AppName, Copies, CopiesRow, HostState, Link, LinksRow, ProcessName, ServiceSettings, Servo, VolumeAction,
-    VolumeTask, VolumesRow,
+    AppName, Copies, CopiesRow, HostState, Link, LinksRow, ProcessName, ReplicationRow, ServiceSettings, Servo,
+    VolumeAction, VolumeTask, VolumesRow,
 };
 
 use super::State;
@@ -73,8 +73,25 @@ impl State {
         builds.max_by_key(|build| build.id)?.settings.service.as_ref()
     }
 
-    /// The servo that runs a service.
+    pub fn replications(&self) -> impl Iterator<Item = &Arc<ReplicationRow>> {
+        self.replication.values()
+    }
+
+    /// `None` unless the service is to have three members.
+    pub fn replication_of(&self, app: &AppName) -> Option<&Arc<ReplicationRow>> {
+        self.replication.get(app)
+    }
+
+    /// Like [`State::replication_of`], once it has members. Until then its servo is placed and replaced like any other.
+    pub fn replicated(&self, app: &AppName) -> Option<&Arc<ReplicationRow>> {
+        self.replication_of(app).filter(|row| !row.members.is_empty())
+    }
+
+    /// The servo that runs a service, or its primary.
     pub fn server_of<'a>(&'a self, service: &'a AppName) -> Option<&'a Arc<Servo>> {
+        if let Some(row) = self.replicated(service) {
+            return self.servo(row.primary()?.servo?).filter(|servo| servo.desired.is_run());
+        }
         let process = self.live_release(service)?.main_process()?;
         self.servos_of(service).find(|servo| servo.process == *process && servo.desired.is_run())
     }
@@ -108,6 +125,16 @@ impl State {
             Some(row) => self.volumes.insert(app.clone(), row.into()),
             None => self.volumes.remove(app),
         };
+        self.touch_plan();
+    }
+
+    pub(crate) fn put_replication(&mut self, row: ReplicationRow) {
+        self.replication.insert(row.app.clone(), ReplicationRow { version: self.header.index, ..row }.into());
+        self.touch_plan();
+    }
+
+    pub(crate) fn remove_replication(&mut self, app: &AppName) {
+        self.replication.remove(app);
         self.touch_plan();
     }
 

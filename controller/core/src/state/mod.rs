@@ -22,8 +22,8 @@ use imbl::{OrdMap, OrdSet};
 use pontoon_model::{
     ApiToken, App, AppName, AutoscaleRow, BackupsRow, Balancer, BalancerName, Build, BuildId, ChosenTiming, Controller,
     ControllerId, CopiesRow, Deployment, DeploymentId, Digest, Host, HostName, JobsRow, LinksRow, LogDrainsRow,
-    PoolRow, Release, ReleaseNumber, RouteVersion, Servo, ServoId, Timestamp, TokenId, UndoRow, VolumesRow,
-    WebhooksRow, wire,
+    PoolRow, Release, ReleaseNumber, ReplicationRow, RouteVersion, Servo, ServoId, Timestamp, TokenId, UndoRow,
+    VolumesRow, WebhooksRow, wire,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -66,6 +66,7 @@ pub struct State {
     pub(crate) pools: OrdMap<String, Arc<PoolRow>>,
     pub(crate) volumes: OrdMap<AppName, Arc<VolumesRow>>,
     pub(crate) copies: OrdMap<AppName, Arc<CopiesRow>>,
+    pub(crate) replication: OrdMap<AppName, Arc<ReplicationRow>>,
     pub(crate) first_ids: OrdMap<AppName, Arc<FirstIdRow>>,
     pub(crate) links: OrdMap<AppName, Arc<LinksRow>>,
     pub(crate) undo: OrdMap<DeploymentId, Arc<UndoRow>>,

@@ -6,8 +6,9 @@ use pontoon_model::wire::{self, Envelope, Wire, WireError, decode_envelope};
 use pontoon_model::{
     AccessRow, AcmeRow, ApiToken, App, AuthorityRow, AutoscaleRow, BackupsRow, Balancer, Build, Certificate, Challenge,
     ChosenTiming, Controller, CopiesRow, Deployment, DomainRow, EdgeKeys, EdgeStamp, Founding, Host, JobsRow,
-    JoinToken, LinksRow, LogDrainsRow, Machine, OpenPortsRow, OrderRow, PeerRow, PoolRow, PortRow, Release, RevokedKey,
-    RouteVersion, SealingKey, Servo, SideReleasesRow, SourcesRow, TrafficRow, UndoRow, VolumesRow, WebhooksRow,
+    JoinToken, LinksRow, LogDrainsRow, Machine, OpenPortsRow, OrderRow, PeerRow, PoolRow, PortRow, Release,
+    ReplicationRow, RevokedKey, RouteVersion, SealingKey, Servo, SideReleasesRow, SourcesRow, TrafficRow, UndoRow,
+    VolumesRow, WebhooksRow,
 };
 
 use super::answers::AnsweredRow;
@@ -68,6 +69,7 @@ impl State {
             .chain(rows(self.copies.values().cloned(), level))
             .chain(rows(self.autoscale.values().cloned(), level))
             .chain(rows(self.undo.values().cloned(), level))
+            .chain(rows(self.replication.values().cloned(), level))
             .chain(rows(self.first_ids.values().cloned(), level))
             .chain(self.edge_stamp().iter().map(wire::encode).collect::<Vec<_>>())
             .chain(self.answers.rows().map(|row| wire::encode(&row)))
@@ -230,6 +232,10 @@ impl State {
             CopiesRow::KIND => {
                 let row = decode_envelope::<CopiesRow>(&envelope)?;
                 self.copies.insert(row.app.clone(), row.into());
+            }
+            ReplicationRow::KIND => {
+                let row = decode_envelope::<ReplicationRow>(&envelope)?;
+                self.replication.insert(row.app.clone(), row.into());
             }
             FirstIdRow::KIND => {
                 let row = decode_envelope::<FirstIdRow>(&envelope)?;

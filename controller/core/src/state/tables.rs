@@ -35,7 +35,7 @@ impl State {
         self.header.route_version = RouteVersion(self.header.index);
     }
 
-    fn touch_assignment(&mut self, host: &HostName) {
+    pub(crate) fn touch_assignment(&mut self, host: &HostName) {
         if let Some(host) = self.hosts.get_mut(host) {
             Arc::make_mut(host).generation = self.header.index;
         }

@@ -48,6 +48,8 @@ ids! {
     Incarnation(u64), "i";
     /// Version of the route table or edge table: the Raft index of its last change.
     RouteVersion(u64), "r";
+    /// A member of a replicated service; never reused within that service.
+    MemberId(u32), "m";
     /// An API token; never reused within a cluster.
     TokenId(u64), "t";
 }

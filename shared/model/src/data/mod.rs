@@ -1,6 +1,7 @@
 //! Volumes and their snapshots, services, and the cluster's own backups.
 
 pub mod backups;
+pub mod replication;
 pub mod service;
 pub mod snapshot;
 pub mod volume;

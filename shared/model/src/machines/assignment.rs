@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::legacy::{self, InvalidInstruction};
 use crate::wire::{JSON_LEVEL, WireError};
 use crate::{
-    AppName, BlobRef, BuildId, DeploymentId, Desired, HealthCheck, HostName, Language, MemoryBytes, ProcessName,
-    ReleaseNumber, Runtime, ServoId, Size, wire,
+    AppName, BlobRef, BuildId, DeploymentId, Desired, HealthCheck, HostName, Language, MemberOrders, MemoryBytes,
+    ProcessName, ReleaseNumber, Runtime, ServoId, Size, wire,
 };
 
 /// Everything that one host should run. The agent removes what is not listed.
@@ -111,6 +111,9 @@ pub struct ServoSpec {
     /// there is none while the agent can still be downgraded.
     #[since(5)]
     pub container_suffix: Option<String>,
+    /// Set if it is a member of a replicated service. Unlike the other fields, this one changes while the servo runs.
+    #[since(5)]
+    pub member: Option<MemberOrders>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,6 +158,7 @@ impl ServoSpec {
             volumes: BTreeMap::new(),
             names: Vec::new(),
             container_suffix: None,
+            member: None,
         }
     }
 

@@ -21,6 +21,9 @@ pub struct Link {
     /// Whether it leads from a standby to its primary.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,
+    /// Whether the variable has the read URL of a replicated service.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub read: bool,
 }
 
 impl Link {
@@ -30,7 +33,7 @@ impl Link {
     pub const SUFFIX: &str = ".internal";
 
     pub fn to(app: AppName) -> Self {
-        Self { app, process: None, variable: None, standby: false }
+        Self { app, process: None, variable: None, standby: false, read: false }
     }
 
     /// Allows the names that services have in compose files.

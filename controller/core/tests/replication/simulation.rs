@@ -1,0 +1,81 @@
+//! Random faults between any two steps. No acknowledged commit is ever lost, and the service recovers once the faults end.
+
+use std::time::Duration;
+
+use pontoon_core::command::{DrainHost, Restart};
+use pontoon_core::plan::ReplicationChange;
+use proptest::prelude::Rng;
+use proptest::test_runner::{RngAlgorithm, TestRng};
+
+use super::machines::{Cluster, Sabotage, name};
+
+const STEPS: u32 = 1500;
+
+/// `PONTOON_SIM_SEEDS` says how many; `PONTOON_SIM_SEED` replays one.
+fn seeds() -> std::ops::Range<u64> {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
+    number("PONTOON_SIM_SEED").map_or(0..number("PONTOON_SIM_SEEDS").unwrap_or(40), |seed| seed..seed + 1)
+}
+
+/// Returns the cluster after the faults, or the commits that were lost.
+fn simulate(seed: u64, sabotage: Option<Sabotage>) -> Result<Cluster, Vec<u64>> {
+    let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &[seed.to_le_bytes(); 4].concat());
+    let mut below = |limit: usize| random.next_u32() as usize % limit;
+    let mut cluster = Cluster::new(&["a/east", "b/west", "c/north", "d/east", "e/west"][..3 + seed as usize % 3]);
+    cluster.sabotage = sabotage;
+    cluster.run(below(2) as u32 * 10);
+    for _ in 0..STEPS {
+        let host = cluster.hosts[below(cluster.hosts.len())].clone();
+        match below(400) {
+            0..2 => cluster.crash(&host),
+            2 => cluster.lose(host.as_str()),
+            3..5 => cluster.world.silent.push(host),
+            5 => drop(cluster.cut_off.insert(host)),
+            6..9 => cluster.mend(),
+            9 if cluster.members().is_settled() && cluster.is_identical() => cluster.wipe(&host),
+            10 => drop(cluster.world.apply_unchecked(DrainHost { host, drain: below(2) == 0 })),
+            11 => drop(cluster.world.apply_unchecked(Restart { app: name("db") })),
+            12 => cluster.world.tick(Duration::from_secs(31 * 60)),
+            13..15 => cluster.run(2),
+            15..35 => cluster.world.tick(Duration::from_millis(below(4000) as u64)),
+            35..80 => cluster.plan(),
+            80..140 => cluster.assign(&host),
+            140..240 => cluster.step(&host),
+            240..300 => cluster.report(&host),
+            300..360 => cluster.replicate(&host, 1 + below(8)),
+            _ => cluster.write(),
+        }
+        check(&cluster)?;
+    }
+    cluster.mend();
+    for host in cluster.hosts.clone() {
+        cluster.world.apply_unchecked(DrainHost { host, drain: false }).unwrap();
+    }
+    cluster.run(40);
+    check(&cluster).map(|()| cluster)
+}
+
+fn check(cluster: &Cluster) -> Result<(), Vec<u64>> {
+    Some(cluster.lost()).filter(|lost| !lost.is_empty()).map_or(Ok(()), Err)
+}
+
+#[test]
+fn no_acknowledged_commit_is_lost_and_the_service_recovers() {
+    let (mut elections, mut removals) = (0, 0);
+    for seed in seeds() {
+        let cluster = simulate(seed, None).unwrap_or_else(|lost| panic!("seed {seed} loses the commits {lost:?}"));
+        let members = cluster.members();
+        assert!(members.is_settled() && cluster.is_identical(), "seed {seed} does not recover: {:#?}", members.row);
+        elections += cluster.changes.iter().filter(|change| matches!(change, ReplicationChange::Elect { .. })).count();
+        removals += cluster.changes.iter().filter(|change| matches!(change, ReplicationChange::Retire { .. })).count();
+    }
+    println!("{elections} elections, {removals} voters replaced");
+    assert!(seeds().count() == 1 || (elections > 2 * seeds().count() && removals > 0), "the faults are too mild");
+}
+
+#[test]
+fn the_simulation_notices_each_broken_rule() {
+    for sabotage in [Sabotage::Asynchronous, Sabotage::WrongStandby, Sabotage::NoFence] {
+        assert!((0..200).any(|seed| simulate(seed, Some(sabotage)).is_err()), "{sabotage:?} loses nothing");
+    }
+}

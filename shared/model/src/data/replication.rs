@@ -1,0 +1,213 @@
+//! Replicated PostgreSQL services: their members, what each is ordered to do, and what it reports (docs/decisions/0037).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{AppName, HostName, Link, MemberId, ServoId, Timestamp, wire};
+
+/// The members of a replicated service, and which one is the primary.
+#[wire(kind = 77, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicationRow {
+    pub app: AppName,
+    /// Raft index of the last change of this row.
+    pub version: u64,
+    pub term: Term,
+    /// When the stage began.
+    pub since: Timestamp,
+    /// Why the last epoch began.
+    pub why: Option<String>,
+    /// Empty until the service runs as a single server, which becomes the first member.
+    pub members: BTreeMap<MemberId, Member>,
+    pub last_member: MemberId,
+}
+
+/// What all members must agree on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Term {
+    /// The Raft index at which it began. It has at most one primary.
+    pub epoch: u64,
+    pub stage: Stage,
+    /// During an election, the former one.
+    pub primary: MemberId,
+    /// The timeline that the primary is promoted to, which no other promotion gets; 0 before the first one.
+    pub timeline: u32,
+    /// Where the primary's WAL ended when it was elected. What others have beyond that was never acknowledged.
+    pub fork: Option<WalPosition>,
+    /// Counts the changes of members and their standing.
+    pub revision: u32,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Stage {
+    /// The primary commits by itself, while the other members copy it.
+    #[default]
+    Single,
+    /// It is told to wait for a standby, but may still have commits that none has.
+    Securing,
+    /// Every acknowledged commit is in two voters.
+    Protected,
+    /// Like `Protected`, while the primary shuts down for a switchover.
+    HandingOver,
+    /// There is no primary. Members stop replicating, and report their positions.
+    Electing,
+}
+
+/// The end of a member's WAL. The order is that of elections: first the timeline of the last record, then its position.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct WalPosition {
+    pub timeline: u32,
+    pub lsn: u64,
+}
+
+/// One copy of the data. A copy that must be made again is another member.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    pub host: HostName,
+    /// Of its volume's folder.
+    pub generation: u64,
+    pub standing: Standing,
+    /// The last one that was placed for it.
+    pub servo: Option<ServoId>,
+    /// Whether that servo runs PostgreSQL by itself, as a single server does, instead of waiting for its agent.
+    pub standalone: bool,
+    /// The last report of that servo.
+    pub report: Option<MemberReport>,
+    /// When the state in the report last changed.
+    pub reported_at: Timestamp,
+    pub away_since: Option<Timestamp>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Standing {
+    /// It counts neither for commits nor in elections.
+    Joining,
+    Voter,
+    /// It may have the only second copy of a commit, so elections count it until the primary has confirmed this revision.
+    Leaving {
+        revision: u32,
+    },
+}
+
+/// What the agent of a member is to do.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberOrders {
+    pub member: MemberId,
+    pub term: Term,
+    /// Whether commits may count on it.
+    pub votes: bool,
+    pub standalone: bool,
+    /// The members that may replicate from the primary.
+    pub standbys: BTreeSet<MemberId>,
+    /// Of [`ServiceSettings::REPLICATION_ROLE`](crate::ServiceSettings::REPLICATION_ROLE).
+    pub password: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberReport {
+    /// The newest one that it has stored.
+    pub epoch: u64,
+    pub state: MemberState,
+    /// The hosts of other members that its agent cannot reach directly.
+    pub unreachable: BTreeSet<HostName>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MemberState {
+    Starting,
+    Copying,
+    /// It replicates from nobody, and has replayed all of its WAL.
+    Detached {
+        position: WalPosition,
+        /// The highest timeline that it has heard of.
+        newest_timeline: u32,
+    },
+    Rewinding,
+    /// A standby without a connection to the primary.
+    Connecting,
+    CatchingUp,
+    Streaming,
+    /// A primary that takes no clients, because no standby has caught up with it.
+    Isolated,
+    Serving {
+        /// The newest revision since which a voter has caught up with it.
+        confirmed: Option<u32>,
+    },
+    Down {
+        why: String,
+    },
+    /// Its data is missing or cannot follow the primary.
+    Broken {
+        why: String,
+    },
+}
+
+impl ReplicationRow {
+    /// How many members a replicated service has.
+    pub const REPLICAS: usize = 3;
+    /// PostgreSQL's, and that of the URL.
+    pub const PORT: u16 = 5432;
+    /// That of the read URL.
+    pub const READ_PORT: u16 = 5433;
+    /// The name at which members reach each other, each at its own port.
+    pub const MEMBERS_NAME: &str = "server.internal";
+    /// The variable of a servo that starts PostgreSQL only when its agent says so.
+    pub const MEMBER_VARIABLE: &str = "PONTOON_MEMBER";
+
+    pub fn port_of(member: MemberId) -> u16 {
+        10_000 + (member.0 % 50_000) as u16
+    }
+
+    /// The read URL that belongs to the URL of a service. A password in it is escaped, so it cannot contain the port.
+    pub fn read_url(url: &str) -> String {
+        url.replace(&format!("{}:{}", Link::SUFFIX, Self::PORT), &format!("{}:{}", Link::SUFFIX, Self::READ_PORT))
+    }
+
+    /// `None` during an election.
+    pub fn primary(&self) -> Option<&Member> {
+        self.members.get(&self.term.primary).filter(|_| self.term.stage != Stage::Electing)
+    }
+
+    pub fn member_with(&self, servo: ServoId) -> Option<(MemberId, &Member)> {
+        self.members.iter().find(|(_, member)| member.servo == Some(servo)).map(|(id, member)| (*id, member))
+    }
+
+    /// What a member has reported in this epoch.
+    pub fn state_of<'a>(&self, member: &'a Member) -> Option<&'a MemberState> {
+        member.report.as_ref().filter(|report| report.epoch == self.term.epoch).map(|report| &report.state)
+    }
+}
+
+impl Term {
+    /// Whether a member whose WAL ends at `position` has nothing that the primary lacks.
+    pub fn is_continuation_of(&self, position: WalPosition) -> bool {
+        let is_before = |fork: WalPosition| position.timeline == fork.timeline && position.lsn <= fork.lsn;
+        position.timeline == self.timeline || self.fork.is_none_or(is_before)
+    }
+}
+
+impl MemberState {
+    pub fn is_replicating(&self) -> bool {
+        matches!(self, Self::CatchingUp | Self::Streaming)
+    }
+
+    /// Why it does not run.
+    pub fn trouble(&self) -> Option<&str> {
+        match self {
+            Self::Down { why } | Self::Broken { why } => Some(why),
+            _ => None,
+        }
+    }
+}
+
+/// Without the password.
+impl fmt::Debug for MemberOrders {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MemberOrders").field("member", &self.member).field("term", &self.term).finish_non_exhaustive()
+    }
+}
