@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pontoon_model::{BuildId, BuildOutcome, ServoId, ServoReport};
+use pontoon_model::{AppName, BuildId, BuildOutcome, MemberOrders, ServoId, ServoReport};
 use tokio::sync::watch;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -13,6 +13,8 @@ pub(crate) struct Board {
     pub(crate) servos: BTreeMap<ServoId, Arc<ServoReport>>,
     /// The log of a one-off ends with its process; other servos are restarted.
     pub(crate) one_offs: std::collections::BTreeSet<ServoId>,
+    /// The members of replicated services that should run. Their orders are in the journal.
+    pub(crate) members: BTreeMap<ServoId, (AppName, MemberOrders)>,
     /// Every assigned build, with its outcome once it has ended.
     pub(crate) builds: BTreeMap<BuildId, Option<BuildOutcome>>,
 }

@@ -1,10 +1,10 @@
-//! Runs a command in a servo for the agent itself: a health check or a dump.
+//! Runs a command in a servo for the agent itself: a health check, a dump, or a shell that it gives commands.
 
 use std::io;
 
 use futures_util::StreamExt;
 use pontoon_model::ServoId;
-use pontoon_terminal::{Frame, Frames};
+use pontoon_terminal::{Frame, Frames, MAX_DATA};
 use tokio::io::AsyncWriteExt;
 
 use crate::runtime::{Entered, Entry, Runtime};
@@ -21,11 +21,30 @@ pub(crate) struct Exec {
 
 impl Exec {
     pub(crate) async fn start(runtime: &dyn Runtime, servo: ServoId, command: &str) -> io::Result<Self> {
+        let mut exec = Self::with_input(runtime, servo, command).await?;
+        exec.send(Frame::InputEnd).await;
+        Ok(exec)
+    }
+
+    /// Like [`Exec::start`], but its standard input stays open.
+    pub(crate) async fn with_input(runtime: &dyn Runtime, servo: ServoId, command: &str) -> io::Result<Self> {
         let entry = Entry { servo, command: command.to_owned(), terminal: None, ends_servo: false };
-        let mut entered = runtime.enter(entry).await.map_err(io::Error::other)?;
-        // Fails if the command has already ended, which its output then says.
-        let _ = entered.input.write_all(&Frame::InputEnd.to_bytes()).await;
+        let entered = runtime.enter(entry).await.map_err(io::Error::other)?;
         Ok(Self { entered, frames: Frames::default(), errors: Vec::new() })
+    }
+
+    /// Also forgets what the command has written to standard error so far.
+    pub(crate) async fn input(&mut self, bytes: &[u8]) {
+        self.errors.clear();
+        for part in bytes.chunks(MAX_DATA) {
+            self.send(Frame::Input(part.to_vec())).await;
+        }
+    }
+
+    async fn send(&mut self, frame: Frame) {
+        // Fails if the command has already ended, which its output then says.
+        let _ = self.entered.input.write_all(&frame.to_bytes()).await;
+        let _ = self.entered.input.flush().await;
     }
 
     /// The next part of its standard output; `None` once it has succeeded.

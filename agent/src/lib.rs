@@ -31,6 +31,7 @@ mod lines;
 mod logs;
 mod neighbours;
 mod reconcile;
+mod replication;
 mod session;
 mod terminals;
 #[cfg(test)]

@@ -31,6 +31,7 @@ use crate::kept_logs::KeptLogs;
 use crate::logs::LogReader;
 use crate::neighbours;
 use crate::reconcile::{ListenSettings, Outputs, Reconciler};
+use crate::replication;
 use crate::runtime::docker::{DockerRuntime, DockerSettings};
 use crate::runtime::process::ProcessRuntime;
 use crate::runtime::{Runtime, RuntimeError};
@@ -178,10 +179,14 @@ async fn run_on(
     let _guard = parts_end.clone().drop_guard();
     let mut parts = JoinSet::new();
     // Only root can read all files of volumes and change the rules of iptables.
+    let (members, lag) = (watch::Sender::default(), watch::Sender::default());
     let tunnels = (runtime.bridge().is_some() && nix::unistd::geteuid().is_root()).then(|| {
         let internal =
             Arc::new(Internal::new(&config, Arc::clone(&runtime), Arc::clone(&controllers), reconciler.in_flight()));
         parts.spawn(Arc::clone(&internal).run(parts_end.clone()));
+        let (reports, lag) = (members.clone(), lag.clone());
+        let host = replication::Host { runtime: Arc::clone(&runtime), internal: Arc::clone(&internal), reports, lag };
+        parts.spawn(host.run(board_feed.clone(), parts_end.clone()));
         let (host, runtime, shutdown) = (config.name.clone(), Arc::clone(&runtime), parts_end.clone());
         Tunnels { internal, volumes: Volumes { host, root: folders.volumes(), runtime, shutdown } }
     });
@@ -198,7 +203,10 @@ async fn run_on(
     let (usage, measured) = watch::channel(HostUsage::default());
     let (sizes, volumes) = watch::channel(Sizes::new());
     parts.spawn(volumes::measure(folders.volumes(), sizes, parts_end.clone()));
-    parts.spawn(Meter { runtime: Arc::clone(&runtime), disks: measured_disks, volumes }.run(usage, parts_end.clone()));
+    parts.spawn(
+        Meter { runtime: Arc::clone(&runtime), disks: measured_disks, volumes, lag: lag.subscribe() }
+            .run(usage, parts_end.clone()),
+    );
     let firewall = Firewall::new(&config).with(Arc::clone(&runtime));
     let (sources, known_sources) = watch::channel(firewall.remembered());
     let (firewall_report, firewall_reports) = watch::channel(None);
@@ -218,6 +226,7 @@ async fn run_on(
         sources,
         firewall: firewall_reports,
         usage: measured,
+        members: members.subscribe(),
         tunnels,
         logs: LogReader {
             runtime: Arc::clone(&runtime),

@@ -25,6 +25,7 @@ use crate::controllers::{Client, Controllers};
 use crate::firewall::{FirewallReport, Sources};
 use crate::instance::Instance;
 use crate::logs::LogReader;
+use crate::replication::Reports;
 use crate::terminals::Terminals;
 use crate::tunnels::Tunnels;
 
@@ -80,6 +81,7 @@ pub(crate) struct Session {
     pub(crate) sources: watch::Sender<Sources>,
     pub(crate) firewall: watch::Receiver<FirewallReport>,
     pub(crate) usage: watch::Receiver<HostUsage>,
+    pub(crate) members: watch::Receiver<Reports>,
     pub(crate) credentials: Credentials,
     /// Requests for a new certificate.
     pub(crate) renewal: RenewalRequests,
@@ -222,6 +224,8 @@ impl Open<'_> {
         let mut firewall = self.session.firewall.clone();
         firewall.mark_changed();
         let mut usage = self.session.usage.clone();
+        let mut members = self.session.members.clone();
+        members.mark_changed();
         let mut beat = tokio::time::interval(HEARTBEAT);
         beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -240,6 +244,10 @@ impl Open<'_> {
                 Ok(()) = usage.changed(), if self.reads_usage => {
                     let usage = usage.borrow_and_update().clone();
                     self.send(vec![AgentMessage::Usage { usage }]).await
+                }
+                Ok(()) = members.changed() => {
+                    let reports = members.borrow_and_update().clone();
+                    reports.is_empty() || self.send(vec![AgentMessage::Members(reports)]).await
                 }
                 _ = beat.tick() => {
                     self.sequence += 1;

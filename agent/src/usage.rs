@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::capacity;
+use crate::replication::Lag;
 use crate::runtime::{Runtime, Used};
 use crate::volumes::Sizes;
 
@@ -22,6 +23,7 @@ pub(crate) struct Meter {
     /// A folder on each disk that servos and builds write to.
     pub(crate) disks: Vec<PathBuf>,
     pub(crate) volumes: watch::Receiver<Sizes>,
+    pub(crate) lag: watch::Receiver<Lag>,
 }
 
 /// Counters at one time, which only grow.
@@ -49,6 +51,7 @@ impl Meter {
                 pressure: pressure(),
                 servos: servos(&before, &now),
                 volumes: self.volumes.borrow().clone(),
+                lag: self.lag.borrow().clone(),
             });
             before = now;
         }

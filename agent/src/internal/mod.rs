@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use addresses::AddressBlock;
 pub(crate) use carry::InFlight;
-pub(crate) use gates::Gates;
+pub(crate) use gates::{Gate, Gates};
 
 use crate::config::Config;
 use crate::controllers::Controllers;

@@ -22,6 +22,12 @@ impl Reconciler {
                 .filter(|spec| spec.one_off)
                 .map(|spec| spec.id)
                 .collect(),
+            members: assignment
+                .iter()
+                .flat_map(|assignment| &assignment.servos)
+                .filter(|spec| spec.desired.is_run())
+                .filter_map(|spec| Some((spec.id, (spec.app.clone(), spec.member.clone()?))))
+                .collect(),
             builds: assignment
                 .iter()
                 .flat_map(|assignment| &assignment.builds)

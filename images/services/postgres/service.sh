@@ -64,6 +64,9 @@ case $1 in
     serve)
         lock_volume
         configure
+        [ -z "${PONTOON_MEMBER:-}" ] || exec bash member.sh
+        # What a member has left.
+        [ ! -e /data/epoch ] || rm -rf "$PGDATA"/{standby.signal,pg_replslot/pontoon_m*} /data/{incomplete,epoch}
         [ -d "$PGDATA" ] || initialize
         # After a crash, the process ids in these may belong to other programs.
         rm -f "$PGDATA/postmaster.pid" /tmp/.s.PGSQL.*
@@ -76,6 +79,8 @@ case $1 in
         exec postgres
         ;;
     check)
+        # The agent watches the server of a member.
+        [ -z "${PONTOON_MEMBER:-}" ] || exec test -p /tmp/member.fifo
         # Not as the app, which may have used up its connections. A server that is only being set up does not listen on TCP.
         PGPASSWORD='' PGSSLMODE=disable pg_isready --host 127.0.0.1
         current=$(sql -c "SELECT NOT pg_is_in_recovery() OR EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')")

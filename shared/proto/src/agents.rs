@@ -1,11 +1,11 @@
 //! Messages of the session between an agent and a controller.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use pontoon_model::{
     AppName, Assignment, BuildFacts, BuildId, BuildOutcome, Capacity, HostFacts, HostName, Incarnation, InternalTable,
-    MemoryBytes, RuntimeKind, ServoReport, SiteName, wire,
+    MemberReport, MemoryBytes, RuntimeKind, ServoId, ServoReport, SiteName, wire,
 };
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +40,9 @@ pub enum AgentMessage {
         #[legacy_json]
         usage: HostUsage,
     },
+    /// The state of all members of replicated services on this host; sent at every change. Only hosts that have been assigned one
+    /// send it, so the controllers are at level 5.
+    Members(BTreeMap<ServoId, MemberReport>),
 }
 
 /// Identifies an agent and describes its host.

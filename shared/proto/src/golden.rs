@@ -237,6 +237,21 @@ fn level_5(text: &mut String) {
     };
     let build = BuildSpec { runtime, dockerfile: Some("Dockerfile".into()), cache_id: Some(4), ..build_spec() };
     message(text, "AgentDirective::Assignment", &AgentDirective::Assignment(assignment(servo, build, 5)));
+    members(text);
+}
+
+fn members(text: &mut String) {
+    let (member, primary, position) = (MemberId(2), MemberId(1), WalPosition { timeline: 2, lsn: 9 });
+    let term = Term { epoch: 7, stage: Stage::Protected, primary, timeline: 3, fork: Some(position), revision: 4 };
+    let (standbys, password) = ([member].into(), "secret".into());
+    let orders = MemberOrders { member, term, votes: true, standalone: true, standbys, password };
+    let assignment = assignment(ServoSpec { member: Some(orders), ..servo() }, build_spec(), 5);
+    message(text, "AgentDirective::Assignment", &AgentDirective::Assignment(assignment));
+    let state = MemberState::Detached { position, newest_timeline: 3 };
+    let report = MemberReport { epoch: 7, state, unreachable: [name("b")].into() };
+    message(text, "AgentMessage::Members", &AgentMessage::Members([(ServoId(3), report)].into()));
+    let usage = HostUsage { lag: [(ServoId(3), [(member, 9)].into())].into(), ..HostUsage::default() };
+    message(text, "AgentMessage::Usage", &AgentMessage::Usage { usage });
 }
 
 pub(crate) fn balancer_hello() -> BalancerHello {

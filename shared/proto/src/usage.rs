@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pontoon_model::{AppName, ControllerId, CpuMillis, HostName, MemoryBytes, Pressure, ServoId, wire};
+use pontoon_model::{AppName, ControllerId, CpuMillis, HostName, MemberId, MemoryBytes, Pressure, ServoId, wire};
 use serde::{Deserialize, Serialize};
 
 /// How often an agent reports.
@@ -28,6 +28,9 @@ pub struct HostUsage {
     /// The disk space of volumes, by folder.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, MemoryBytes>,
+    /// For each primary of a replicated service: the bytes of WAL that its connected standbys have yet to replay.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub lag: BTreeMap<ServoId, BTreeMap<MemberId, u64>>,
 }
 
 /// What a servo uses.

@@ -88,7 +88,9 @@ macro_rules! recipe {
 impl Recipe {
     pub(crate) fn of(kind: Kind) -> Self {
         match kind.name {
-            "postgres" => recipe!("postgres", "postgres.sh", "accounts.sql", "database.sql", "hand-over.sql"),
+            "postgres" => {
+                recipe!("postgres", "postgres.sh", "member.sh", "accounts.sql", "database.sql", "hand-over.sql")
+            }
             "mariadb" => recipe!("mariadb"),
             "valkey" => recipe!("valkey"),
             _ => recipe!("mongodb", "Dockerfile"),

@@ -28,7 +28,7 @@ use super::reports::PendingReports;
 use super::usage::UsageReports;
 use super::{
     AgentDirectory, BalancerSourcesFeed, ConnectedMachines, ControllersFeed, Heartbeats, LEAVE_GRACE, Logs,
-    OUTBOX_CAPACITY, SESSION_TIMEOUT, Terminals, Tunnels, agent_blobs, key_of, peering, push_trust, sources,
+    OUTBOX_CAPACITY, SESSION_TIMEOUT, Terminals, Tunnels, agent_blobs, key_of, members, peering, push_trust, sources,
     wait_until_leaderless,
 };
 use crate::blobs::{BlobStore, Fetcher, Replicator};
@@ -189,9 +189,11 @@ impl AgentsService {
         tracing::info!(host = %hello.host, site = %hello.site, incarnation = %hello.incarnation, "an agent is connected");
         let reports = Arc::new(PendingReports::default());
         let (open_ports, reported) = watch::channel(None);
+        let (members, members_reported) = watch::channel(None);
         let update = |state: &State, why: &Option<String>| sources::open_ports_update(state, &hello.host, why);
         tokio::select! {
-            ended = self.receive(&hello, &mut inbound, &reports, &open_ports) => ended,
+            ended = self.receive(&hello, &mut inbound, &reports, &open_ports, &members) => ended,
+            () = peering::keep_recorded(&self.feed, &self.proposer, members_reported, |state, reports| members::update(state, &hello, reports)) => Ok(()),
             ended = self.push_balancer_sources(index, outbox), if capabilities.sources => ended,
             () = peering::keep_recorded(&self.feed, &self.proposer, reported, update) => Ok(()),
             ended = self.push_assignments(&hello, session::level_of(&headers), index, outbox) => ended,
@@ -258,6 +260,7 @@ impl AgentsService {
         inbound: &mut Streaming<AgentMessage>,
         reports: &PendingReports,
         open_ports: &watch::Sender<Option<Option<String>>>,
+        members: &watch::Sender<Option<members::Reports>>,
     ) -> Result<(), Status> {
         while let Some(message) = inbound.message().await? {
             // Reports become commands, which every controller must be able to read.
@@ -274,6 +277,7 @@ impl AgentsService {
                 }
                 AgentMessage::OpenPorts { why } => drop(open_ports.send_replace(Some(why))),
                 AgentMessage::Usage { usage } => self.usage.record(&hello.host, usage),
+                AgentMessage::Members(reports) => drop(members.send_replace(Some(reports))),
                 AgentMessage::Hello(_) => return Err(Status::invalid_argument("a second Hello in one session")),
             }
         }

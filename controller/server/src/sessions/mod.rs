@@ -12,6 +12,7 @@ mod directory;
 mod edge;
 mod known;
 mod logs;
+mod members;
 mod peering;
 mod pieces;
 mod relay;

@@ -1,0 +1,198 @@
+# shellcheck shell=bash
+# The functions that the agent calls in the container of a member. It brings them along, because the first member may be a service of
+# an earlier version. A function that fails ends the shell.
+set -euo pipefail
+PATH=$(echo /usr/lib/postgresql/*/bin):$PATH
+export PGDATA=/data/postgres PGPASSFILE=/tmp/member.pgpass PGCONNECT_TIMEOUT=3
+unset PGPASSWORD
+
+# The container's main process has this open once it waits for a start; see member.sh of the recipe.
+readonly trigger=/tmp/member.fifo
+readonly auto=$PGDATA/postgresql.auto.conf
+readonly segment_bytes=$((16 << 20))
+
+attach() {
+    [ -n "${PONTOON_MEMBER:-}" ] || return 0
+    until [ -p $trigger ]; do sleep 0.05; done
+    : >$trigger
+}
+
+stored_epoch() {
+    local epoch
+    epoch=$(cat /data/epoch 2>/dev/null) || true
+    echo "${epoch:-0}"
+}
+
+# In place, which also works on a full disk.
+store_epoch() {
+    printf '%020d' "$1" | dd of=/data/epoch conv=notrunc,fsync status=none
+    sync /data
+}
+
+set_password() { (umask 077 && printf '*:*:*:*:%s\n' "$1" >$PGPASSFILE); }
+
+data() {
+    if [ ! -s $PGDATA/global/pg_control ]; then echo missing
+    elif [ -e /data/rewinding ]; then echo damaged
+    elif [ -e /data/incomplete ]; then echo incomplete
+    else echo whole; fi
+}
+
+# Sets $pid, and fails if the server does not run.
+find_server() {
+    local file=$PGDATA/postmaster.pid
+    [ -z "${PONTOON_MEMBER:-}" ] || file=/tmp/member.pid
+    { read -r pid <$file && kill -0 "$pid"; } 2>/dev/null
+}
+
+status() {
+    if ! find_server; then echo stopped
+    elif ! pg_isready --quiet --host /tmp --username postgres; then echo starting
+    else rm -f /data/incomplete && echo ready; fi
+}
+
+reload() { ! find_server || [ ! -e $PGDATA/postmaster.pid ] || kill -HUP "$pid"; }
+
+configure() { # LINES
+    printf %s "$1" >/tmp/member.conf.new
+    mv /tmp/member.conf.new /tmp/member.conf
+    grep -q member.conf /tmp/pontoon.conf || echo "include '/tmp/member.conf'" >>/tmp/pontoon.conf
+    reload
+}
+
+# ALTER SYSTEM must not tell a standby where to replicate from.
+without_ours() { sed -E '/^(primary_|recovery_|restore_command|synchronous_standby_names|wal_retrieve_retry_interval)/d'; }
+
+replace_settings() {
+    without_ours >$auto.new
+    sync $auto.new
+    mv $auto.new $auto
+}
+
+write_settings() { # BASE64
+    base64 --decode <<<"$1" | replace_settings
+    reload
+}
+
+fetch_settings() { # PRIMARY
+    local text
+    text=$(psql -XAtc "SELECT encode(pg_read_binary_file('postgresql.auto.conf'), 'base64') WHERE NOT pg_is_in_recovery()" "$1" 2>/dev/null) || return 0
+    [ -z "$text" ] || write_settings "$text"
+}
+
+# A standby does not start with less of these than its primary had.
+limits() {
+    local control pair name theirs own
+    control=$(LC_ALL=C pg_controldata)
+    for pair in max_connections max_worker_processes max_wal_senders max_prepared_transactions:max_prepared_xacts \
+        max_locks_per_transaction:max_locks_per_xact; do
+        name=${pair%:*}
+        [[ $control =~ ${pair#*:}\ setting:\ +([0-9]+) ]]
+        theirs=${BASH_REMATCH[1]} own=$(postgres -C "$name")
+        [ "$own" -ge "$theirs" ] || echo "--$name=$theirs"
+    done
+}
+
+start() { # SYNCHRONOUS_STANDBY_NAMES
+    local file level
+    # The newest timeline must not be one that reserve_timeline has skipped.
+    for file in $(find $PGDATA/pg_wal -maxdepth 1 -name '*.history' | sort -r); do
+        [ ! -s "$file" ] || break
+        rm "$file"
+    done
+    without_ours <$auto | cmp -s - $auto || replace_settings <$auto
+    touch $PGDATA/standby.signal
+    rm -f $PGDATA/postmaster.pid /tmp/.s.PGSQL.* /tmp/member.pid
+    level=$(postgres -C wal_level)
+    {
+        limits
+        # Options win over ALTER SYSTEM. After a crash, commits that no standby has would be visible, so the agent restarts it.
+        printf '%s\n' "--synchronous_standby_names=$1" --synchronous_commit=on --fsync=on --full_page_writes=on \
+            "--wal_level=${level/minimal/replica}" --hot_standby=on --restart_after_crash=off --port=5432 '--listen_addresses=*' \
+            --wal_keep_size=512MB --wal_sender_timeout=30s --wal_receiver_timeout=30s
+    } >/tmp/member.options
+    echo >$trigger
+    until [ -s /tmp/member.pid ]; do sleep 0.01; done
+}
+
+await_exit() { # SECONDS
+    local tries=$(($1 * 100))
+    while find_server; do
+        ((tries-- > 0)) || return 1
+        sleep 0.01
+    done
+}
+
+stop() { # SIGNAL
+    local signal process
+    for signal in "$1" QUIT; do
+        find_server || return 0
+        kill "-$signal" "$pid" || true
+        ! await_exit 4 || return 0
+    done
+    for process in /proc/[0-9]*; do
+        [ "$(cat "$process/comm" 2>/dev/null)" != postgres ] || kill -KILL "${process#/proc/}" || true
+    done
+    await_exit 4
+}
+
+timelines() {
+    local own newest
+    own=$(psql -XAtc IDENTIFY_SYSTEM 'host=/tmp user=postgres dbname=postgres replication=database' | cut -d '|' -f 2)
+    newest=$(find $PGDATA/pg_wal -maxdepth 1 -name '*.history' -printf '%f\n' | sort | tail -n 1)
+    newest=${newest%.history}
+    echo "$own $((16#${newest:-1} > own ? 16#${newest:-1} : own))"
+}
+
+# PostgreSQL takes the first number without a history file, and its standbys ask for the file of every number on the way.
+reserve_timeline() { # NUMBER
+    local number file
+    for ((number = 2; number < $1; number++)); do
+        printf -v file '%s/pg_wal/%08X.history' $PGDATA $number
+        [ -e "$file" ] || : >"$file"
+    done
+}
+
+is_expected() { # PRIMARY SLOT
+    psql -XAtc "SELECT NOT pg_is_in_recovery() FROM pg_replication_slots WHERE slot_name = '$2'" "$1" 2>/dev/null || true
+}
+
+copy() { # PRIMARY SLOT
+    rm -rf $PGDATA.new
+    pg_basebackup --dbname "$1" --pgdata $PGDATA.new --slot "$2" --checkpoint fast --no-manifest --no-password
+    touch /data/incomplete
+    mv $PGDATA.new $PGDATA
+    sync /data
+}
+
+# Keeps the WAL that a rewind is about to remove, for pg_waldump: at most 16 files, and only those of the last rewind.
+set_aside() { # TIMELINE FROM TO
+    local segment file first=$(($2 / segment_bytes))
+    rm -rf /data/diverged
+    mkdir /data/diverged || return 0
+    for ((segment = first; segment <= $3 / segment_bytes && segment < first + 16; segment++)); do
+        printf -v file '%08X%08X%08X' "$1" $((segment >> 8)) $((segment & 255))
+        cp "$PGDATA/pg_wal/$file" /data/diverged/ || true
+    done
+}
+
+# Prints why it failed.
+rewind() { # PRIMARY
+    local said
+    touch /data/rewinding
+    sync /data
+    if said=$(LC_ALL=C pg_rewind --target-pgdata $PGDATA --source-server "$1" --progress --no-ensure-shutdown 2>&1); then
+        mv /data/rewinding /data/incomplete
+    else
+        # It says this before it changes the first file.
+        [[ $said == *'need to copy'* ]] || rm /data/rewinding
+        echo "pg_rewind failed: $(grep -v '^$' <<<"$said" | tail -n 2 | paste -s -d ' ' | cut -c 1-300)"
+    fi
+    sync /data
+}
+
+# Prints why it failed.
+accounts() {
+    local said
+    said=$(cd /app && PGOPTIONS='-c synchronous_commit=local' timeout 30 bash service.sh accounts 2>&1) || echo "failed: ${said: -300}"
+}

@@ -1,0 +1,288 @@
+//! The steps of a primary. It takes clients only once a voter has all of its WAL, and only as long as a voter is connected.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::time::Duration;
+
+use pontoon_model::{MemberId, MemberState, ServiceSettings, Stage};
+use serde::Deserialize;
+use tokio::time::{Instant, sleep};
+
+use super::server::{Data, SYNCHRONOUS, Shutdown, Status, VOTER, exited, slot};
+use super::{QUICK, Role, STEADY, Step, broken, down};
+
+/// It has replayed its WAL before, so a promotion only writes a few files.
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long it keeps its clients without a voter. They cannot commit meanwhile, but they can read, and another primary may have been
+/// elected.
+const ALONE: Duration = Duration::from_secs(3);
+/// For how long it is watched closely while clients wait.
+const EAGER: Duration = Duration::from_secs(5);
+
+const STATUS: &str = r"SELECT pg_is_in_recovery() AS in_recovery, current_setting('synchronous_standby_names') AS synchronous,
+    CASE WHEN pg_is_in_recovery() THEN 0 ELSE pg_current_wal_flush_lsn() - '0/0' END AS flushed,
+    CASE WHEN pg_is_in_recovery() THEN 0 ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int END AS timeline,
+    md5(pg_read_binary_file('postgresql.auto.conf')) AS settings,
+    (SELECT coalesce(json_object_agg(substr(slot_name, 10), (SELECT row_to_json(standby) FROM (
+        SELECT application_name AS name, coalesce(flush_lsn - '0/0', 0) AS flushed, replay_lsn - '0/0' AS replayed
+        FROM pg_stat_replication WHERE pid = active_pid) standby)), '{}')
+     FROM pg_replication_slots WHERE slot_name ~ '^pontoon_m\d+$') AS slots";
+/// ALTER SYSTEM writes only to a file, so standbys get its settings from this table. They leave out the same lines (`without_ours`).
+const STORE_SETTINGS: &str = r"CREATE TABLE IF NOT EXISTS public.pontoon_settings (content bytea NOT NULL);
+    WITH old AS (DELETE FROM public.pontoon_settings) INSERT INTO public.pontoon_settings SELECT convert_to(regexp_replace(
+        pg_read_file('postgresql.auto.conf'),
+        '^(primary_|recovery_|restore_command|synchronous_standby_names|wal_retrieve_retry_interval).*\n', '', 'gn'), getdatabaseencoding())";
+
+#[derive(Deserialize)]
+struct Primary {
+    in_recovery: bool,
+    synchronous: String,
+    flushed: u64,
+    timeline: u32,
+    /// A hash of what was set with ALTER SYSTEM.
+    settings: String,
+    /// `None` for a member that is not connected.
+    slots: BTreeMap<MemberId, Option<Standby>>,
+}
+
+#[derive(Deserialize)]
+struct Standby {
+    name: String,
+    flushed: u64,
+    replayed: Option<u64>,
+}
+
+pub(super) struct Leading {
+    /// The newest revision since which a voter has caught up; `None` while it is isolated.
+    confirmed: Option<u32>,
+    /// A revision, and how far a voter must have come to confirm it.
+    awaited: Option<(u32, u64)>,
+    /// When the wait for a voter began, or one was last connected.
+    since: Instant,
+    is_open: bool,
+    has_accounts: bool,
+    /// What was last applied.
+    password: Option<String>,
+    settings: String,
+}
+
+impl Default for Leading {
+    fn default() -> Self {
+        let (since, settings) = (Instant::now(), String::new());
+        Self { confirmed: None, awaited: None, since, is_open: false, has_accounts: false, password: None, settings }
+    }
+}
+
+impl Step<'_> {
+    /// Only for a server that has run without a break since it reported its position. So each timeline is begun once, from the WAL that
+    /// won the election.
+    pub(super) async fn promote(&mut self) -> io::Result<(Role, Duration)> {
+        let status: Primary = self.server.row(STATUS).await?;
+        self.keep_slots(&status).await?;
+        self.server.reserve_timeline(self.orders.term.timeline).await?;
+        self.server.execute("SELECT CASE WHEN pg_is_in_recovery() THEN pg_promote(false) END").await?;
+        let began = Instant::now();
+        while self.server.execute("SELECT pg_is_in_recovery()").await? == "t" {
+            if began.elapsed() > PROMOTION_TIMEOUT {
+                return Ok(down(format!("its promotion took more than {} s", PROMOTION_TIMEOUT.as_secs())));
+            }
+            sleep(QUICK / 2).await;
+        }
+        Ok((Role::Leading(Leading::default()), Duration::ZERO))
+    }
+
+    /// After a restart of the agent, or for the single server. A member that has stopped is the primary again only by an election.
+    pub(super) async fn resume_leading(&mut self) -> io::Result<(Role, Duration)> {
+        if !self.orders.standalone && self.server.data().await? == Data::Missing {
+            return Ok(broken("its data is gone"));
+        }
+        match self.server.status().await? {
+            Status::Ready => Ok((Role::Leading(Leading::default()), Duration::ZERO)),
+            _ if self.orders.standalone => {
+                self.outputs.report(MemberState::Starting);
+                Ok((Role::Unknown, 10 * QUICK))
+            }
+            _ => Err(exited()),
+        }
+    }
+
+    pub(super) async fn lead(&mut self, mut leading: Leading) -> io::Result<(Role, Duration)> {
+        let (status, term): (Primary, _) = (self.server.row(STATUS).await?, self.orders.term);
+        if status.in_recovery || (!self.orders.standalone && status.timeline != term.timeline) {
+            return Ok(down("it was restarted"));
+        }
+        if term.stage == Stage::HandingOver {
+            return self.hand_over().await;
+        }
+        self.keep_password(&mut leading).await?;
+        let has_slots = self.keep_slots(&status).await?;
+        let is_synchronous = status.synchronous == SYNCHRONOUS;
+        if term.stage == Stage::Single {
+            leading.is_open = true;
+        } else if !is_synchronous {
+            if leading.confirmed.take().is_some() {
+                self.outputs.close();
+                leading.is_open = false;
+            }
+            self.make_synchronous().await?;
+            (leading.awaited, leading.since) = (None, Instant::now());
+        } else {
+            leading.note(&status, has_slots.then_some(term.revision));
+        }
+        if !leading.is_open {
+            self.outputs.close();
+            self.outputs.report(MemberState::Isolated);
+        } else {
+            self.outputs.open(true);
+            self.maintain(&mut leading, &status).await?;
+            self.outputs.report(MemberState::Serving { confirmed: leading.confirmed });
+        }
+        let is_waiting = term.stage != Stage::Single && leading.confirmed != Some(term.revision);
+        let pause = if is_waiting && leading.since.elapsed() < EAGER {
+            QUICK * if leading.is_open { 5 } else { 1 }
+        } else {
+            STEADY
+        };
+        Ok((Role::Leading(leading), pause))
+    }
+
+    /// What can wait until clients are served.
+    async fn maintain(&mut self, leading: &mut Leading, status: &Primary) -> io::Result<()> {
+        if !leading.has_accounts && !self.orders.standalone {
+            if let Some(why) = self.server.set_up_accounts().await? {
+                tracing::error!(servo = %self.outputs.servo, why, "cannot bring the roles and passwords of a service up to date");
+            }
+            leading.password = None;
+        }
+        leading.has_accounts = true;
+        if leading.settings != status.settings {
+            self.server.execute(STORE_SETTINGS).await?;
+            leading.settings.clone_from(&status.settings);
+        }
+        let lag = |(id, standby): (&MemberId, &Option<Standby>)| {
+            Some((*id, status.flushed.saturating_sub(standby.as_ref()?.replayed?)))
+        };
+        self.outputs.set_lag(status.slots.iter().filter_map(lag).collect());
+        Ok(())
+    }
+
+    /// The single server was started without this option.
+    async fn make_synchronous(&mut self) -> io::Result<()> {
+        self.server
+            .execute("ALTER SYSTEM RESET synchronous_standby_names; ALTER SYSTEM RESET synchronous_commit")
+            .await?;
+        self.server.configure(&[("synchronous_standby_names", SYNCHRONOUS)]).await?;
+        // Commits wait once the checkpointer has read the setting, which it does before a checkpoint.
+        let began = Instant::now();
+        while self.server.execute("SHOW synchronous_standby_names").await? != SYNCHRONOUS {
+            if began.elapsed() > EAGER {
+                return Err(io::Error::other("PostgreSQL does not read its configuration; its log says why"));
+            }
+            sleep(QUICK).await;
+        }
+        self.server.checkpoint().await
+    }
+
+    async fn keep_password(&mut self, leading: &mut Leading) -> io::Result<()> {
+        if leading.password.as_ref() == Some(&self.orders.password) {
+            return Ok(());
+        }
+        let (role, password) = (ServiceSettings::REPLICATION_ROLE, self.orders.password.replace('\'', "''"));
+        let sql = format!(
+            "DO $$ BEGIN CREATE ROLE {role}; EXCEPTION WHEN duplicate_object THEN END $$;
+             ALTER ROLE {role} LOGIN REPLICATION PASSWORD '{password}';
+             GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean), pg_read_binary_file(text),
+                 pg_read_binary_file(text, bigint, bigint, boolean) TO {role}"
+        );
+        self.server.execute(&sql).await?;
+        leading.password = Some(self.orders.password.clone());
+        Ok(())
+    }
+
+    /// Lets exactly the ordered standbys in. Returns whether that was so before.
+    async fn keep_slots(&mut self, status: &Primary) -> io::Result<bool> {
+        let existing: BTreeSet<MemberId> = status.slots.keys().copied().collect();
+        for member in self.orders.standbys.difference(&existing) {
+            let slot = slot(*member);
+            let sql = format!(
+                "SELECT pg_create_physical_replication_slot('{slot}', true) \
+                 WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '{slot}')"
+            );
+            self.server.execute(&sql).await?;
+        }
+        for member in existing.difference(&self.orders.standbys) {
+            // If the standby is still or again connected, the next step tries again.
+            let slot = slot(*member);
+            let sql = format!(
+                "DO $$ BEGIN PERFORM pg_terminate_backend(active_pid), pg_sleep(0.02) FROM pg_replication_slots \
+                     WHERE slot_name = '{slot}' AND active; \
+                 PERFORM pg_drop_replication_slot('{slot}'); EXCEPTION WHEN object_in_use OR undefined_object THEN END $$"
+            );
+            self.server.execute(&sql).await?;
+        }
+        Ok(existing == self.orders.standbys)
+    }
+
+    /// After a clean shutdown the standbys have all WAL, also of commits that did not wait, and this member needs no rewind.
+    async fn hand_over(&mut self) -> io::Result<(Role, Duration)> {
+        self.server.checkpoint().await?;
+        self.outputs.close();
+        self.server.stop(Shutdown::Fast).await?;
+        Ok(down("it has handed over"))
+    }
+}
+
+impl Leading {
+    /// Opens or closes by what the standbys have. `revision` is given if the slots are as it says.
+    fn note(&mut self, status: &Primary, revision: Option<u32>) {
+        let voters = status.slots.values().flatten().filter(|standby| standby.name == VOTER);
+        let furthest = voters.map(|standby| standby.flushed).max();
+        if let Some(revision) = revision.filter(|revision| self.confirmed != Some(*revision)) {
+            let known = self.awaited.filter(|(awaited, _)| *awaited == revision);
+            self.awaited = known.or(Some((revision, status.flushed)));
+        }
+        if let Some((revision, _)) = self.awaited.take_if(|(_, lsn)| furthest >= Some(*lsn)) {
+            (self.confirmed, self.is_open) = (Some(revision), true);
+        }
+        if self.is_open && furthest.is_some() {
+            self.since = Instant::now();
+        } else if self.is_open && self.since.elapsed() > ALONE {
+            (self.confirmed, self.awaited, self.is_open) = (None, None, false);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn status(flushed: u64, standbys: &[(&str, u64)]) -> Primary {
+        let standby = |(id, (name, flushed)): (u32, &(&str, u64))| {
+            (MemberId(id), Some(Standby { name: (*name).into(), flushed: *flushed, replayed: None }))
+        };
+        let (synchronous, slots) = (SYNCHRONOUS.into(), (1..).zip(standbys).map(standby).collect());
+        Primary { in_recovery: false, synchronous, flushed, timeline: 2, settings: String::new(), slots }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clients_are_taken_once_a_voter_has_caught_up_and_until_none_is_left() {
+        let mut leading = Leading::default();
+        leading.note(&status(100, &[(VOTER, 90), ("pontoon_joining", 100)]), Some(7));
+        assert!(!leading.is_open);
+        leading.note(&status(120, &[(VOTER, 100)]), Some(7));
+        assert!(leading.is_open && leading.confirmed == Some(7));
+
+        // A member leaves. What it alone has acknowledged lies before the moment in which its slot is gone.
+        leading.note(&status(200, &[(VOTER, 150), (VOTER, 200)]), None);
+        leading.note(&status(210, &[(VOTER, 200)]), Some(8));
+        assert!(leading.is_open && leading.confirmed == Some(7));
+        leading.note(&status(220, &[(VOTER, 210)]), Some(8));
+        assert_eq!(leading.confirmed, Some(8));
+
+        tokio::time::advance(ALONE + QUICK).await;
+        leading.note(&status(230, &[("pontoon_joining", 230)]), Some(8));
+        assert!(!leading.is_open);
+        leading.note(&status(230, &[(VOTER, 220)]), Some(8));
+        assert!(!leading.is_open);
+    }
+}

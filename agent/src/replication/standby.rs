@@ -1,0 +1,311 @@
+//! The steps of a standby. In each epoch it first stops replicating and finds the end of its WAL. Then it follows the new primary, after a
+//! rewind if it has WAL that the primary lacks.
+
+use std::io;
+use std::time::Duration;
+
+use pontoon_model::{MemberState, Stage, WalPosition};
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use super::server::{Data, Rewound, Shutdown, Status, exited};
+use super::{QUICK, Role, STEADY, Step, broken, down};
+
+/// How long replay must have stood still if it ends before the received WAL does, in the middle of a record: three of its retries.
+const REPLAY_SETTLED: Duration = Duration::from_millis(300);
+/// How long the WAL receiver may take to exit before the server is restarted.
+const RECEIVER_EXIT: Duration = Duration::from_secs(5);
+/// How long a standby without a connection keeps its clients, and says nothing of it. That is enough to reconnect.
+const RECONNECT: Duration = Duration::from_millis(700);
+/// How long it may fail to replicate from a primary that answers, before it is rewound, and again before it is given up.
+const STUCK: Duration = Duration::from_secs(15);
+/// In bytes of WAL: a standby has caught up below the first, and has fallen behind above the second.
+const LAG: (u64, u64) = (16 << 20, 128 << 20);
+/// For how long after a change it is watched closely.
+const EAGER: Duration = Duration::from_secs(3);
+
+const STATUS: &str = "SELECT pg_is_in_recovery() AS in_recovery, current_setting('primary_conninfo') <> '' AS has_primary, \
+    coalesce(pg_last_wal_receive_lsn() - '0/0', 0) AS received, coalesce(pg_last_wal_replay_lsn() - '0/0', 0) AS replayed, \
+    EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup' AND wait_event = 'RecoveryRetrieveRetryInterval') AS is_waiting, \
+    CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END AS is_paused, \
+    (SELECT row_to_json(receiver) FROM (SELECT pid, status = 'streaming' AS is_streaming, received_tli AS timeline, \
+        coalesce(latest_end_lsn - '0/0', 0) AS primary_end FROM pg_stat_wal_receiver) receiver) AS receiver, \
+    to_regclass('public.pontoon_settings') IS NOT NULL AS has_settings";
+/// Queries could hold up replay.
+const CLEAR: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
+    WHERE backend_type IN ('client backend', 'walsender') AND pid <> pg_backend_pid()";
+/// Those from its time as the primary would keep WAL for ever.
+const DROP_SLOTS: &str = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active";
+const OTHER_SETTINGS: &str = "SELECT encode(content, 'base64') FROM public.pontoon_settings WHERE content <> pg_read_binary_file('postgresql.auto.conf')";
+
+#[derive(Deserialize)]
+struct Standby {
+    in_recovery: bool,
+    has_primary: bool,
+    received: u64,
+    replayed: u64,
+    /// Replay has found no more WAL.
+    is_waiting: bool,
+    is_paused: bool,
+    receiver: Option<Receiver>,
+    has_settings: bool,
+}
+
+#[derive(Deserialize)]
+struct Receiver {
+    pid: u32,
+    is_streaming: bool,
+    timeline: u32,
+    primary_end: u64,
+}
+
+pub(super) struct Detaching {
+    began: Instant,
+    is_ready: bool,
+    /// Where replay has been waiting, and since when.
+    waiting: Option<(u64, Instant)>,
+    /// It could not follow the primary, although its position says that it can.
+    must_rewind: bool,
+}
+
+pub(super) struct Detached {
+    position: WalPosition,
+    must_rewind: bool,
+}
+
+pub(super) struct Following {
+    votes: bool,
+    /// Whether the server accepts connections.
+    is_ready: bool,
+    was_rewound: bool,
+    /// The process id of the WAL receiver at the last step.
+    receiver: Option<u32>,
+    began: Instant,
+    /// When it last got new WAL, or was connected and had all there is.
+    progress: (u64, Instant),
+    /// Since when it has got nothing although the primary answers.
+    stuck_since: Option<Instant>,
+    state: MemberState,
+}
+
+impl Step<'_> {
+    fn has_primary(&self) -> bool {
+        self.orders.term.stage != Stage::Electing && self.orders.standbys.contains(&self.orders.member)
+    }
+
+    pub(super) async fn begin_detaching(&mut self) -> io::Result<(Role, Duration)> {
+        self.outputs.close();
+        if self.orders.standalone {
+            self.server.stop(Shutdown::Immediate).await?;
+            return Ok(down("it is being restarted as a standby"));
+        }
+        match self.server.data().await? {
+            Data::Missing if self.orders.votes => return Ok(broken("its data is gone")),
+            Data::Missing => return self.copy().await,
+            Data::Damaged => return Ok(broken("a rewind was interrupted")),
+            Data::Incomplete if self.has_primary() => {
+                self.server.stop(Shutdown::Immediate).await?;
+                return self.start_following(true).await;
+            }
+            Data::Incomplete | Data::Whole => {}
+        }
+        self.start_detaching(false).await
+    }
+
+    async fn start_detaching(&mut self, must_rewind: bool) -> io::Result<(Role, Duration)> {
+        self.server.replicate(None).await?;
+        let is_ready =
+            self.server.status().await? == Status::Ready && self.server.row::<Standby>(STATUS).await?.in_recovery;
+        if is_ready {
+            self.server.execute(CLEAR).await?;
+        } else {
+            self.outputs.report(MemberState::Starting);
+            self.server.stop(Shutdown::Immediate).await?;
+            if self.has_primary() {
+                self.server.fetch_settings(self.orders).await?;
+            }
+            self.server.start().await?;
+        }
+        Ok((Role::Detaching(Detaching { began: Instant::now(), is_ready, waiting: None, must_rewind }), Duration::ZERO))
+    }
+
+    async fn copy(&mut self) -> io::Result<(Role, Duration)> {
+        self.outputs.report(MemberState::Copying);
+        if !self.has_primary() || !self.server.is_expected(self.orders).await? {
+            return Ok((Role::Unknown, STEADY));
+        }
+        self.server.copy(self.orders).await?;
+        self.start_following(false).await
+    }
+
+    /// Whether a server that was started accepts connections.
+    async fn has_started(&mut self) -> io::Result<bool> {
+        match self.server.status().await? {
+            Status::Stopped => Err(exited()),
+            status => Ok(status == Status::Ready),
+        }
+    }
+
+    async fn standby(&mut self) -> io::Result<Standby> {
+        let standby: Standby = self.server.row(STATUS).await?;
+        if !standby.in_recovery {
+            self.server.stop(Shutdown::Immediate).await?;
+            return Err(io::Error::other("it was promoted outside Pontoon"));
+        }
+        if standby.is_paused {
+            self.server.execute("SELECT pg_wal_replay_resume()").await?;
+        }
+        Ok(standby)
+    }
+
+    pub(super) async fn detach(&mut self, mut detaching: Detaching) -> io::Result<(Role, Duration)> {
+        if !detaching.is_ready {
+            detaching.is_ready = self.has_started().await?;
+            if !detaching.is_ready && self.has_primary() && self.server.data().await? == Data::Incomplete {
+                return Ok((Role::Unknown, Duration::ZERO));
+            }
+            let pause = if detaching.began.elapsed() < EAGER { 5 * QUICK } else { STEADY };
+            return Ok((Role::Detaching(detaching), pause));
+        }
+        let standby = self.standby().await?;
+        let is_attached = standby.has_primary || standby.receiver.is_some();
+        if is_attached && detaching.began.elapsed() > RECEIVER_EXIT {
+            self.server.stop(Shutdown::Immediate).await?;
+            return Ok((Role::Unknown, Duration::ZERO));
+        }
+        let is_at_end = standby.is_waiting && !is_attached;
+        match detaching.waiting.filter(|(lsn, _)| *lsn == standby.replayed && !is_attached) {
+            Some((lsn, since)) if is_at_end && (lsn >= standby.received || since.elapsed() > REPLAY_SETTLED) => {
+                let (timeline, newest_timeline) = self.server.timelines().await?;
+                let position = WalPosition { timeline, lsn };
+                self.outputs.report(MemberState::Detached { position, newest_timeline });
+                // Each retry is logged, and an election may take hours.
+                self.server.configure(&[]).await?;
+                return Ok((Role::Detached(Detached { position, must_rewind: detaching.must_rewind }), Duration::ZERO));
+            }
+            Some(_) => {}
+            None => detaching.waiting = is_at_end.then(|| (standby.replayed, Instant::now())),
+        }
+        Ok((Role::Detaching(detaching), QUICK))
+    }
+
+    pub(super) async fn begin_following(&mut self, detached: Detached) -> io::Result<(Role, Duration)> {
+        if !self.has_primary() {
+            // Notices if the server has exited.
+            self.standby().await?;
+            return Ok((Role::Detached(detached), STEADY));
+        }
+        let term = &self.orders.term;
+        if term.is_continuation_of(detached.position) && !detached.must_rewind {
+            self.server.replicate(Some(self.orders)).await?;
+            self.server.execute(DROP_SLOTS).await?;
+            return Ok((Role::Following(self.following(true, false)), QUICK));
+        }
+        if term.fork.is_some() && detached.position.timeline > term.timeline {
+            return Ok(down(format!(
+                "it has timeline {}, which is newer than the primary's",
+                detached.position.timeline
+            )));
+        }
+        self.outputs.report(MemberState::Rewinding);
+        match self.server.rewind(self.orders, detached.position).await? {
+            Rewound::Done => self.start_following(true).await,
+            Rewound::NotYet => Ok((Role::Detached(detached), STEADY)),
+            Rewound::Failed(why) => Ok(broken(why)),
+        }
+    }
+
+    async fn start_following(&mut self, was_rewound: bool) -> io::Result<(Role, Duration)> {
+        self.outputs.report(MemberState::Starting);
+        self.server.replicate(Some(self.orders)).await?;
+        self.server.start().await?;
+        Ok((Role::Following(self.following(false, was_rewound)), 5 * QUICK))
+    }
+
+    fn following(&self, is_ready: bool, was_rewound: bool) -> Following {
+        let (votes, began, state) = (self.orders.votes, Instant::now(), MemberState::Connecting);
+        Following {
+            votes,
+            is_ready,
+            was_rewound,
+            receiver: None,
+            began,
+            progress: (0, began),
+            stuck_since: None,
+            state,
+        }
+    }
+
+    pub(super) async fn follow(&mut self, mut following: Following) -> io::Result<(Role, Duration)> {
+        if !self.has_primary() {
+            return Ok((Role::Unknown, Duration::ZERO));
+        }
+        let pause = if following.began.elapsed() < EAGER { 5 * QUICK } else { STEADY };
+        if following.votes != self.orders.votes {
+            self.server.replicate(Some(self.orders)).await?;
+            following.votes = self.orders.votes;
+        }
+        if !following.is_ready {
+            following.is_ready = self.has_started().await?;
+            following.progress.1 = Instant::now();
+            return Ok((Role::Following(following), pause));
+        }
+        let standby = self.standby().await?;
+        // A receiver also says that it streams in the moment before the primary refuses it.
+        let before = std::mem::replace(&mut following.receiver, standby.receiver.as_ref().map(|receiver| receiver.pid));
+        let receiver =
+            standby.receiver.as_ref().filter(|receiver| receiver.is_streaming && before == Some(receiver.pid));
+        let is_new = following.progress.0 != 0 && standby.replayed > following.progress.0;
+        let term = self.orders.term;
+        let is_current = |receiver: &&Receiver| {
+            term.fork.is_none_or(|fork| receiver.timeline == term.timeline && standby.received > fork.lsn)
+        };
+        following.progress =
+            (standby.replayed, if is_new || receiver.is_some() { Instant::now() } else { following.progress.1 });
+        match receiver.filter(is_current) {
+            Some(receiver) => {
+                let limit = if following.state == MemberState::Streaming { LAG.1 } else { LAG.0 };
+                let is_behind = receiver.primary_end.saturating_sub(standby.replayed) > limit;
+                following.state = if is_behind { MemberState::CatchingUp } else { MemberState::Streaming };
+                (following.stuck_since, following.was_rewound) = (None, false);
+                // What it shows is in two voters, on the primary's timeline, so no later primary will lack it.
+                if following.votes {
+                    self.outputs.open(false);
+                }
+                if standby.has_settings {
+                    self.copy_settings().await?;
+                }
+            }
+            None if following.progress.1.elapsed() < RECONNECT => {}
+            None => {
+                self.outputs.close();
+                following.state = MemberState::Connecting;
+            }
+        }
+        self.outputs.report(following.state.clone());
+        if following.progress.1.elapsed() > STUCK {
+            return self.check_stuck(following).await;
+        }
+        let is_in_doubt =
+            receiver.is_none() && (following.receiver.is_some() || following.state != MemberState::Connecting);
+        Ok((Role::Following(following), if is_in_doubt { 5 * QUICK } else { pause }))
+    }
+
+    async fn copy_settings(&mut self) -> io::Result<()> {
+        let settings = self.server.execute(OTHER_SETTINGS).await?;
+        if settings.is_empty() { Ok(()) } else { self.server.write_settings(&settings).await }
+    }
+
+    /// The primary may have removed WAL that it needs, or it may be on a timeline whose promotion was interrupted.
+    async fn check_stuck(&mut self, mut following: Following) -> io::Result<(Role, Duration)> {
+        let answers = self.server.is_expected(self.orders).await?;
+        following.stuck_since = answers.then(|| following.stuck_since.unwrap_or_else(Instant::now));
+        match following.stuck_since.is_some_and(|since| since.elapsed() > STUCK) {
+            false => Ok((Role::Following(following), 4 * STEADY)),
+            true if following.was_rewound => {
+                Ok(broken("it cannot replicate from the primary, probably because it is too far behind"))
+            }
+            true => self.start_detaching(true).await,
+        }
+    }
+}
