@@ -258,6 +258,13 @@ generate::endpoints! {
         /// direction.
         ConnectToService: GET "/v1/apps/{app}/service-connection", OwnApp,
             connect_to_service(app: &AppName) => WebSocket;
+        /// Gives a PostgreSQL service three members, or makes it a single server again. `replication` in the list of services shows
+        /// the progress.
+        SetReplicas: PUT "/v1/apps/{app}/replicas", OwnApp,
+            set_replicas(app: &AppName), body replication::SetReplicas => replication::ReplicasSet;
+        /// Gives up the members of a replicated service that cannot be reached, and goes on with the one that is left. Commits may be lost.
+        ForceFailover: POST "/v1/apps/{app}/replicas/force", Admin,
+            force_failover(app: &AppName), body replication::ForceFailover => Changed;
         /// The whole state at one index, as an unencrypted tar archive. `pontoon backup` encrypts it.
         Backup: GET "/v1/backup", Admin,
             backup(), query BackupQuery => Tar;

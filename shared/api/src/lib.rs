@@ -25,6 +25,7 @@ pub mod pools;
 pub mod ports;
 pub mod problems;
 pub mod query;
+pub mod replication;
 pub mod request;
 pub mod requests;
 pub mod response;

@@ -1,5 +1,6 @@
 //! Services, and the links between apps.
 
+use crate::replication::Replication;
 use crate::states::ServiceState;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,6 +54,8 @@ pub struct Service {
     pub standby: Option<AppName>,
     pub standby_of: Option<AppName>,
     pub last_backup: Option<Timestamp>,
+    /// `None` for a single server.
+    pub replication: Option<Replication>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -77,11 +80,23 @@ pub struct CreateService {
     /// As in `UpdateService`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extensions: Vec<String>,
+    /// 1 (the default) or, for PostgreSQL, 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<u32>,
 }
 
 impl CreateService {
     pub fn named(name: AppName) -> Self {
-        Self { name, kind: None, standby_of: None, password: None, memory: None, host: None, extensions: Vec::new() }
+        Self {
+            name,
+            kind: None,
+            standby_of: None,
+            password: None,
+            memory: None,
+            host: None,
+            replicas: None,
+            extensions: Vec::new(),
+        }
     }
 }
 
@@ -105,6 +120,8 @@ pub struct UpdateService {
 pub struct ServiceUrl {
     /// With the password. It works in apps that have a link to the service.
     pub url: String,
+    /// Of a replicated service: the URL that reads from the nearest standby.
+    pub read_url: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -138,6 +138,48 @@ open_enums! {
         Gone = "gone",
     }
 
+    /// The part that a member has in a replicated service.
+    MemberRole {
+        Primary = "primary",
+        Standby = "standby",
+        /// Commits do not count on it yet.
+        Joining = "joining",
+        Leaving = "leaving",
+    }
+
+    /// The state of a member of a replicated service.
+    MemberState {
+        /// A primary that takes clients.
+        Serving = "serving",
+        /// A primary that takes no clients, because no standby has caught up with it.
+        Isolated = "isolated",
+        /// A standby that keeps up with the primary.
+        Streaming = "streaming",
+        /// A standby that is catching up.
+        Behind = "behind",
+        /// A standby without a connection to the primary.
+        Connecting = "connecting",
+        /// It has reported its position for an election.
+        Detached = "detached",
+        Starting = "starting",
+        Copying = "copying",
+        Rewinding = "rewinding",
+        /// It has no servo, for example because its host is drained.
+        Stopped = "stopped",
+        Down = "down",
+        /// Its data cannot be used, so it will be replaced.
+        Broken = "broken",
+        /// Its host is silent.
+        Lost = "lost",
+    }
+
+    /// The largest failure that a replicated service would survive now.
+    Survives {
+        Site = "site",
+        Host = "host",
+        Nothing = "nothing",
+    }
+
     /// The state of one run of a cron job.
     RunState {
         Running = "running",

@@ -1,8 +1,8 @@
 //! `pontoon exec`: runs a command in a servo that is running.
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use clap::Args;
-use pontoon_api::states::ServoState;
+use pontoon_api::states::{MemberRole, ServoState};
 use pontoon_api::{Servo, call};
 use pontoon_model::{AppName, ProcessName, ServoId};
 
@@ -27,7 +27,7 @@ pub async fn run(session: &Session, args: ExecArgs) -> anyhow::Result<u8> {
     let app = app_of(&args.app)?;
     let servo = match servo {
         Some(servo) => servo,
-        None => choose(&app, &session.client.send(call::list_servos(&app)).await?)?,
+        None => default_servo(session, &app).await?,
     };
     let entry = Entry {
         app,
@@ -50,6 +50,26 @@ fn split(words: &[String]) -> Result<(Option<ServoId>, String), Usage> {
         return Err(Usage("no command given; add one, as in pontoon exec s12 bash".into()));
     }
     Ok((named, shell_command(command)))
+}
+
+/// Of a replicated service, the primary.
+async fn default_servo(session: &Session, app: &AppName) -> anyhow::Result<ServoId> {
+    let servos = session.client.send(call::list_servos(app)).await?;
+    if servos.len() < 2 || servos.iter().any(|servo| servo.process == ProcessName::web()) {
+        return choose(app, &servos);
+    }
+    // Controllers of the first release know no services.
+    let services = session
+        .client
+        .send(call::list_services())
+        .await
+        .or_else(|error| if error.is_not_found() { Ok(Vec::new()) } else { Err(error) })?;
+    let replication = services.into_iter().find(|service| service.name == *app).and_then(|service| service.replication);
+    let Some(members) = replication.map(|replication| replication.members).filter(|members| !members.is_empty()) else {
+        return choose(app, &servos);
+    };
+    let primary = members.iter().find(|member| member.role == MemberRole::Primary).and_then(|member| member.servo);
+    primary.with_context(|| format!("{app} has no primary now; `pontoon service show {app}` shows its members, and `pontoon exec SERVO` enters one"))
 }
 
 /// A web servo that is ready, or else another one.

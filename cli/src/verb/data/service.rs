@@ -1,6 +1,7 @@
 //! `pontoon service`: databases and other apps that apps attach.
 
 mod create;
+mod replicas;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
@@ -34,6 +35,9 @@ pub enum Verb {
         app: AppArg,
         #[command(flatten)]
         how: AttachArgs,
+        /// Give it the URL that reads from the nearest standby, by default as DATABASE_READ_URL
+        #[arg(long)]
+        read: bool,
         #[command(flatten)]
         wait: WaitArg,
     },
@@ -47,7 +51,13 @@ pub enum Verb {
         wait: WaitArg,
     },
     /// Print the URL of a service, with its password
-    Url(NameArg),
+    Url {
+        #[command(flatten)]
+        service: NameArg,
+        /// Print the URL that reads from the nearest standby of a replicated service
+        #[arg(long)]
+        read: bool,
+    },
     /// Open the shell of a service, such as psql; it also reads piped input
     Connect {
         #[command(flatten)]
@@ -65,12 +75,17 @@ pub enum Verb {
         #[command(flatten)]
         restore: task::RestoreArgs,
     },
-    /// Add a standby replica of a PostgreSQL service in another site
+    /// Give a PostgreSQL service three members with automatic failover, or make it a single server again
+    Replicas(replicas::ReplicasArgs),
+    /// Add an asynchronous standby of a PostgreSQL service in another site
     Standby(create::StandbyArgs),
     /// Fail over: promote a standby to primary, and switch all attached apps to it
     Promote {
         #[command(flatten)]
         service: NameArg,
+        /// For a replicated service with only one member left: go on with that one, although commits may be lost
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         yes: YesArg,
     },
@@ -113,15 +128,22 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<u8> {
         Verb::Show(NameArg { name }) => {
             let (service, data) = (find(session, &name).await?, client.send(call::show_data(&name)).await?);
             let both = serde_json::json!({ "service": service, "data": data });
-            output::print(format, &both, |_| format!("{}\n\n{}", list(&[service]), volume::show(&data)))?;
+            let members = service
+                .replication
+                .as_ref()
+                .map(|replication| replicas::show(replication) + "\n\n")
+                .unwrap_or_default();
+            output::print(format, &both, |_| format!("{}\n\n{members}{}", list(&[service]), volume::show(&data)))?;
         }
-        Verb::Attach { service, app, how, wait } => attach(session, &service.name, &app_of(&app)?, how, &wait).await?,
+        Verb::Attach { service, app, how, read: true, wait } => {
+            replicas::attach_reader(session, &service.name, &app_of(&app)?, how, &wait).await?
+        }
+        Verb::Attach { service, app, how, read: false, wait } => {
+            attach(session, &service.name, &app_of(&app)?, how, &wait).await?
+        }
         Verb::Detach { service, app, wait } => detach(session, &service.name, &app_of(&app)?, &wait).await?,
-        Verb::Url(service) => {
-            output::print(format, &client.send(call::show_service_url(&service.name)).await?, |found| {
-                found.url.clone()
-            })?
-        }
+        Verb::Url { service, read } => url(session, &service.name, read).await?,
+        Verb::Replicas(args) => replicas::set(session, args).await?,
         Verb::Connect { service: NameArg { name }, arguments } => {
             let command = find(session, &name).await?.connect;
             let command =
@@ -131,7 +153,10 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<u8> {
         }
         Verb::Backup(service) => task::snapshot(session, &find(session, &service.name).await?.name).await?,
         Verb::Restore { service, restore } => task::restore(session, &service.name, restore).await?,
-        Verb::Promote { service, yes } => promote(session, &service.name, &yes).await?,
+        Verb::Promote { service, force: true, yes } => {
+            replicas::force(session, &find(session, &service.name).await?, &yes).await?
+        }
+        Verb::Promote { service, force: false, yes } => promote(session, &service.name, &yes).await?,
         Verb::Destroy { service, no_backup, yes } => destroy(session, &service.name, no_backup, &yes).await?,
     }
     Ok(0)
@@ -140,6 +165,15 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<u8> {
 async fn find(session: &Session, name: &AppName) -> anyhow::Result<Service> {
     let found = session.client.send(call::list_services()).await?.into_iter().find(|service| service.name == *name);
     found.with_context(|| format!("there is no service {name}; see `pontoon service list`"))
+}
+
+async fn url(session: &Session, name: &AppName, read: bool) -> anyhow::Result<()> {
+    let found = session.client.send(call::show_service_url(name)).await?;
+    let url = if read { found.read_url.clone() } else { Some(found.url.clone()) };
+    let url = url.with_context(|| {
+        format!("{name} has no standbys to read from; add them with `pontoon service replicas {name} 3`")
+    })?;
+    Ok(output::print(session.format, &found, |_| url)?)
 }
 
 async fn attach(
@@ -179,6 +213,11 @@ async fn detach(session: &Session, name: &AppName, app: &AppName, wait: &WaitArg
 
 async fn promote(session: &Session, name: &AppName, yes: &YesArg) -> anyhow::Result<()> {
     let standby = find(session, name).await?;
+    if standby.replication.is_some() {
+        bail!(
+            "{name} fails over by itself, and `pontoon restart --app {name}` switches over; if it has only one member left, add --force"
+        );
+    }
     let primary = standby.standby_of.with_context(|| format!("{name} is not a standby; see `pontoon service list`"))?;
     let running = find(session, &primary).await?;
     let lossless = matches!(running.state, ServiceState::Ready | ServiceState::Unhealthy)
@@ -223,6 +262,8 @@ fn list(services: &[Service]) -> String {
     let row = |service: &Service| {
         let apps: Vec<&str> = service.attached.iter().map(|attachment| attachment.app.as_str()).collect();
         let role = service.standby_of.as_ref().map(|primary| format!(" (standby of {primary})")).unwrap_or_default();
+        let role =
+            service.replication.as_ref().map_or(role, |replication| format!(" ({} replicas)", replication.replicas));
         [
             service.name.to_string(),
             format!("{}{role}", service.kind),

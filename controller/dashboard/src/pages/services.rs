@@ -50,7 +50,12 @@ fn facts(service: &Service) -> Markup {
             div { dt { "Kind" } dd { (service.kind) } }
             div { dt { "State" } dd { (service.state.badge()) } }
             div { dt { "Last backup" } dd { (time_or_never(service.last_backup)) } }
-            @if let Some(primary) = &service.standby_of {
+            @if let Some(replication) = &service.replication {
+                div { dt { "Failover" } dd { (if replication.failover_possible { "possible now" } else { "not possible now" }) } }
+                @for member in &replication.members {
+                    div { dt { "Member on " (member.host) } dd { (member.role) ", " (member.state) } }
+                }
+            } @else if let Some(primary) = &service.standby_of {
                 div { dt { "Standby of" } dd { (link("primary", primary)) ". " (offer(primary, "failover", "", "Promote")) } }
             } @else if let Some(standby) = &service.standby {
                 div { dt { "Standby" } dd { (link("standby", standby)) } }

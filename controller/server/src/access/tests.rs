@@ -88,6 +88,8 @@ const MATRIX: &[(&str, &str, &str)] = &[
     ("PATCH", "/v1/apps/{app}/links", "yes no yes no"),
     ("GET", "/v1/services", "yes yes yes yes"),
     ("POST", "/v1/services", "yes no no no"),
+    ("PUT", "/v1/apps/{app}/replicas", "yes no yes no"),
+    ("POST", "/v1/apps/{app}/replicas/force", "yes no no no"),
     ("GET", "/v1/apps/{app}/service-url", "yes no yes no"),
     ("POST", "/v1/apps/{app}/service-update", "yes no yes no"),
     ("GET", "/v1/apps/{app}/service-connection", "yes no yes no"),

@@ -6,7 +6,7 @@ use axum::extract::State as Context;
 use pontoon_api::Changed;
 use pontoon_api::services::ChangeLinks;
 use pontoon_core::{State, command};
-use pontoon_model::{AppName, Link};
+use pontoon_model::{AppName, Link, ReplicationRow};
 
 use super::services;
 use crate::apps::env;
@@ -76,7 +76,8 @@ fn urls(api: &Api, state: &State, app: &AppName, body: &ChangeLinks) -> ApiResul
                 "{app} already has the variable {variable}; choose another name (--as NAME), or overwrite it (--replace)"
             )));
         }
-        urls.insert(variable.clone(), services::url_of(api, state, &link.app, name)?);
+        let url = services::url_of(api, state, &link.app, name)?;
+        urls.insert(variable.clone(), if link.read { ReplicationRow::read_url(&url) } else { url });
     }
     Ok(urls)
 }

@@ -4,6 +4,7 @@ pub mod backup;
 pub(crate) mod links;
 pub(crate) mod proxy;
 pub(crate) mod recipes;
+pub(crate) mod replication;
 pub(crate) mod services;
 pub(crate) mod volumes;
 

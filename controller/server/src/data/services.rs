@@ -7,11 +7,14 @@ use pontoon_api::services::{Attachment, CreateService, CreatedService, Kind, Ser
 use pontoon_api::source::MAX_PACKED;
 use pontoon_api::states::ServiceState;
 use pontoon_api::{Build, SetScale, StartBuild};
+use pontoon_core::replication::{Members, check_room};
 use pontoon_core::{State, command, level, volumes};
 use pontoon_kit::clock;
-use pontoon_model::{AppName, Digest, HostName, Link, Runtime, ServiceSettings};
+use pontoon_model::{AppName, Digest, HostName, Link, MemoryBytes, ReplicationRow, Runtime, ServiceSettings};
+use pontoon_proto::ReportedUsage;
 
 use super::recipes::{Additions, Recipe, is_built_in};
+use super::replication;
 use super::volumes::handlers::last_snapshot;
 use crate::apps::env;
 use crate::apps::handlers::set_scale;
@@ -27,11 +30,22 @@ use crate::rest::params::find_app;
 /// In bytes. The limit of some database clients.
 const MAX_PASSWORD: usize = 100;
 
-pub(crate) async fn list(caller: Caller, paging: Paging<Service>, Snapshot(state): Snapshot) -> Paged<Service> {
-    paging.page(state.apps().filter(|app| caller.can_read(&app.name)).filter_map(|app| service(&state, &app.name)))
+pub(crate) async fn list(
+    Context(api): Context<Api>,
+    caller: Caller,
+    paging: Paging<Service>,
+    Snapshot(state): Snapshot,
+) -> Paged<Service> {
+    let usage = match state.replications().next() {
+        Some(_) => api.usage.of_all(api.consensus.id(), &api.members.peers).await,
+        None => Vec::new(),
+    };
+    paging.page(
+        state.apps().filter(|app| caller.can_read(&app.name)).filter_map(|app| service(&state, &app.name, &usage)),
+    )
 }
 
-fn service(state: &State, name: &AppName) -> Option<Service> {
+fn service(state: &State, name: &AppName, usage: &[ReportedUsage]) -> Option<Service> {
     let ServiceSettings { kind, variable, connect, promote, supports, .. } = state.service(name)?.clone();
     let attachment = |(app, name, link): (&AppName, &String, &Link)| {
         Some(Attachment { app: app.clone(), link: name.clone(), variable: link.variable.clone()? })
@@ -44,11 +58,12 @@ fn service(state: &State, name: &AppName) -> Option<Service> {
         variable,
         connect,
         attached: state.links_to(name).filter_map(attachment).collect(),
-        supports_standby: promote.is_some(),
+        supports_standby: promote.is_some() && state.replication_of(name).is_none(),
         supports,
         standby: state.standby_of(name).cloned(),
         standby_of: state.primary_of(name).cloned(),
         last_backup: last_snapshot(state, name),
+        replication: replication::describe::replication(state, name, usage),
     })
 }
 
@@ -60,6 +75,9 @@ pub(crate) fn state_of(state: &State, name: &AppName) -> ServiceState {
             .any(|build| build.app == *name && !matches!(build.state, pontoon_model::BuildState::Ended { .. }));
         return if is_building || app.deployment.is_some() { ServiceState::Creating } else { ServiceState::Failed };
     };
+    if let Some(row) = state.replicated(name).filter(|_| app.scale_of(process).count.total() > 0) {
+        return if (Members { state, row }).is_serving() { ServiceState::Ready } else { ServiceState::Waiting };
+    }
     match state.servos_of(name).filter(|servo| servo.process == *process).min_by_key(|servo| servo.desired) {
         Some(servo) => state.servo_word(servo).into(),
         None if app.scale_of(process).count.total() == 0 => ServiceState::Stopped,
@@ -72,8 +90,10 @@ pub(crate) async fn url(
     Path(name): Path<AppName>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<ServiceUrl>> {
-    let attached = state.links_to(&name).find(|(_, _, link)| link.variable.is_some());
-    Ok(Json(ServiceUrl { url: url_of(&api, &state, &name, attached.map_or(name.as_str(), |(_, link, _)| link))? }))
+    let attached =
+        state.links_to(&name).filter(|(_, _, link)| link.variable.is_some()).min_by_key(|(_, _, link)| link.read);
+    let url = url_of(&api, &state, &name, attached.map_or(name.as_str(), |(_, link, _)| link))?;
+    Ok(Json(ServiceUrl { read_url: state.replication_of(&name).map(|_| ReplicationRow::read_url(&url)), url }))
 }
 
 pub(crate) fn url_of(api: &Api, state: &State, service: &AppName, link: &str) -> ApiResult<String> {
@@ -129,6 +149,9 @@ pub(crate) async fn create(
             "an app, a service or a volume already uses the name {name}; choose another"
         )));
     }
+    if body.replicas.map_or(Ok(false), replication::is_replicated)? {
+        check_replicas(&state, &body)?;
+    }
     let plan = match &body.standby_of {
         Some(primary) => plan_standby(&api, &state, &body, primary)?,
         None => plan(&api, &state, &body).await?,
@@ -139,6 +162,17 @@ pub(crate) async fn create(
         api.propose(Key::none(), command::DestroyApp { name: name.clone() }).await?;
     }
     created
+}
+
+fn check_replicas(state: &State, body: &CreateService) -> ApiResult<()> {
+    /// As in the recipe.
+    const MEMORY: MemoryBytes = MemoryBytes::mib(256);
+    let kind = body.kind.as_deref().map(Kind::named).transpose().map_err(ApiError::invalid)?;
+    if kind.is_none_or(|kind| kind.name != ServiceSettings::POSTGRES) || body.standby_of.is_some() {
+        return Err(ApiError::invalid("only a service of the kind postgres can be created with replicas"));
+    }
+    let first = volumes::new_host(state, &body.name, body.host.as_ref())?;
+    Ok(check_room(state, &body.name, &first, body.memory.unwrap_or(MEMORY))?)
 }
 
 async fn plan(api: &Api, state: &State, body: &CreateService) -> ApiResult<Plan> {
@@ -236,6 +270,9 @@ async fn set_up(api: &Api, body: &CreateService, plan: Plan) -> ApiResult<Applie
     let app = &body.name;
     if let Some(host) = plan.host {
         api.propose(Key::none(), command::PlaceVolumes { app: app.clone(), host }).await?;
+    }
+    if body.replicas.is_some_and(|replicas| replicas > 1) {
+        api.propose(Key::none(), command::SetReplicated { app: app.clone(), replicated: true }).await?;
     }
     if let Some(scale) = plan.scale {
         api.propose(Key::none(), set_scale(app, scale)).await?;

@@ -6,6 +6,7 @@ use axum::extract::State as Context;
 use axum::response::{IntoResponse, Response};
 use http::header::CONTENT_TYPE;
 use pontoon_api::problems::Problem;
+use pontoon_api::states::MemberRole;
 use pontoon_core::State;
 use pontoon_kit::metrics::{self, Kind, Labels, Metrics};
 use pontoon_model::{CpuMillis, HostState, Pressure, ProcessName, Servo};
@@ -13,6 +14,7 @@ use pontoon_proto::ReportedUsage;
 
 use super::problems::ProblemTimes;
 use super::status;
+use crate::data::replication::describe;
 use crate::rest::Api;
 use crate::rest::extract::Snapshot;
 
@@ -32,6 +34,7 @@ pub(crate) async fn show(
     }
     add_hosts(&mut all, &state);
     add_apps(&mut all, &state);
+    add_replication(&mut all, &state, &usage);
     usage.iter().for_each(|report| add_usage(&mut all, &state, report));
     ([(CONTENT_TYPE, metrics::CONTENT_TYPE)], all.into_text()).into_response()
 }
@@ -55,6 +58,22 @@ fn add_apps(all: &mut Metrics, state: &State) {
         let ready = state.servos_of(&app.name).filter(serves).count();
         all.add("pontoon_app_servos_ready", Kind::Gauge, labels, ready);
         all.add("pontoon_app_servos_wanted", Kind::Gauge, labels, app.scale_of(&web).count.total());
+    }
+}
+
+fn add_replication(all: &mut Metrics, state: &State, usage: &[ReportedUsage]) {
+    for row in state.replications() {
+        let Some(service) = describe::replication(state, &row.app, usage) else { continue };
+        let labels: Labels<'_> = &[("app", &row.app)];
+        all.add("pontoon_service_serving", Kind::Gauge, labels, u8::from(service.serving));
+        all.add("pontoon_service_failover_possible", Kind::Gauge, labels, u8::from(service.failover_possible));
+        for member in service.members {
+            let labels: Labels<'_> = &[("app", &row.app), ("member", &member.id), ("host", &member.host)];
+            all.add("pontoon_member_primary", Kind::Gauge, labels, u8::from(member.role == MemberRole::Primary));
+            if let Some(lag) = member.lag_bytes {
+                all.add("pontoon_member_lag_bytes", Kind::Gauge, labels, lag);
+            }
+        }
     }
 }
 

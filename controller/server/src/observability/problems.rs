@@ -14,7 +14,7 @@ use pontoon_model::{App, AppName, Timestamp};
 use pontoon_proto::RequestCounts;
 
 use super::{log_drain, webhook};
-use crate::data::{backup, volumes};
+use crate::data::{backup, replication, volumes};
 use crate::machines::problems::controllers::ThisController;
 use crate::machines::problems::{balancers, controllers, hosts};
 use crate::scaling::pools;
@@ -70,6 +70,7 @@ pub(crate) fn of_apps(state: &State, reports: &MachineReports, facts: &AppFacts)
         let (responses, waiting) = (reports.responses.get(&app.name), facts.waiting.get(&app.name));
         problems.extend(apps::problems::all(state, app, serving, responses, waiting.map(Vec::as_slice)));
         problems.extend(volumes::problems::all(state, app, &reports.volumes));
+        problems.extend(replication::problems::all(state, &app.name));
     }
     problems
 }

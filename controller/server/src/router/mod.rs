@@ -136,6 +136,8 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::ChangeLinks => route(endpoint, data::links::change),
         Endpoint::ListServices => route(endpoint, data::services::list),
         Endpoint::CreateService => route(endpoint, data::services::create),
+        Endpoint::SetReplicas => route(endpoint, data::replication::set_replicas),
+        Endpoint::ForceFailover => route(endpoint, data::replication::force),
         Endpoint::ShowServiceUrl => route(endpoint, data::services::url),
         Endpoint::UpdateService => route(endpoint, data::services::update),
         Endpoint::ConnectToService => route(endpoint, data::proxy::open),

@@ -10,7 +10,7 @@ use pontoon_api::services::{CreateService, Kind};
 use pontoon_api::source::MAX_TEXT;
 use pontoon_model::{AppName, HostName, MemoryBytes};
 
-use super::{AttachArgs, NameArg, attach, find};
+use super::{AttachArgs, NameArg, attach, find, replicas};
 use crate::args::WaitArg;
 use crate::error::Usage;
 use crate::output::{self, or_none};
@@ -36,6 +36,9 @@ pub struct CreateArgs {
     /// Host that stores its data
     #[arg(long)]
     pub host: Option<HostName>,
+    /// 3 gives PostgreSQL a member on each of three hosts, with automatic failover
+    #[arg(long, value_name = "COUNT")]
+    pub replicas: Option<u32>,
     /// Read its password from this file, or - for standard input [default: a random password]
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
@@ -53,7 +56,7 @@ pub struct StandbyArgs {
 }
 
 pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<()> {
-    let CreateArgs { kind, service: NameArg { name }, attach: app, how, memory, host, password_file } = args;
+    let CreateArgs { kind, service: NameArg { name }, attach: app, how, memory, host, replicas, password_file } = args;
     if app.is_none() && (how.variable.is_some() || how.replace) {
         return Err(Usage("--as and --replace need --attach APP".into()).into());
     }
@@ -74,8 +77,16 @@ pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<(
         );
     }
     let password = password_file.as_deref().map(read_password).transpose()?;
-    create(session, &CreateService { kind, password, memory, host, ..CreateService::named(name.clone()) }, packed)
-        .await?;
+    create(
+        session,
+        &CreateService { kind, password, memory, host, replicas, ..CreateService::named(name.clone()) },
+        packed,
+    )
+    .await?;
+    if replicas.is_some_and(|replicas| replicas > 1) {
+        let service = replicas::until_replicated(session, &name).await?;
+        replicas::summary(&service).iter().flat_map(|text| text.lines()).for_each(output::note);
+    }
     if let Some(app) = app {
         return attach(session, &name, &app, how, &WaitArg { no_wait: false }).await;
     }

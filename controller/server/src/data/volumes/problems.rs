@@ -16,15 +16,12 @@ const NEARLY_FULL: u128 = 90;
 pub(crate) fn all(state: &State, app: &App, reported: &[Volume]) -> Vec<Problem> {
     let Some(row) = state.volumes_of(&app.name) else { return Vec::new() };
     let full = reported.iter().filter(|volume| volume.app == app.name).map(full);
-    let others = [
-        host_lost(state, app, row),
-        blocks_drain(state, row),
-        snapshot_failed(state, &app.name),
-        no_remote_snapshot(state, row),
-        test_restore_failed(state, &app.name),
-        service_not_ready(state, &app.name),
-    ];
-    full.chain(others).flatten().collect()
+    // A replicated service depends on no single host, and has problems of its own.
+    let single = [host_lost(state, app, row), blocks_drain(state, row), service_not_ready(state, &app.name)];
+    let single = single.into_iter().filter(|_| state.replicated(&app.name).is_none());
+    let others =
+        [snapshot_failed(state, &app.name), no_remote_snapshot(state, row), test_restore_failed(state, &app.name)];
+    full.chain(single).chain(others).flatten().collect()
 }
 
 fn full(volume: &Volume) -> Option<Problem> {

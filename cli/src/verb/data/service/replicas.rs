@@ -1,0 +1,212 @@
+//! `pontoon service replicas`, `pontoon service promote --force`, and the members in `pontoon service show`.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use clap::Args;
+use pontoon_api::call;
+use pontoon_api::problems::ProblemKind;
+use pontoon_api::replication::{ForceFailover, Member, Replication, SetReplicas};
+use pontoon_api::services::{ChangeLinks, Service};
+use pontoon_api::states::{MemberRole, MemberState, ServiceState, Survives};
+use pontoon_model::{AppName, Link};
+
+use super::{AttachArgs, NameArg, find, link};
+use crate::args::WaitArg;
+use crate::confirm::YesArg;
+use crate::output::{self, or_none, table};
+use crate::progress::{self, Progress};
+use crate::session::Session;
+use crate::verb::builds::deploy;
+use crate::wait;
+
+/// How long members may take to copy the data before the command stops watching.
+const COPY_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
+/// How long nothing may be under way, or a member may be down.
+const PATIENCE: Duration = Duration::from_secs(90);
+/// For a single server to start, which may include its recovery after a crash.
+const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+#[derive(Debug, Args)]
+pub struct ReplicasArgs {
+    #[command(flatten)]
+    pub service: NameArg,
+    /// 3 for automatic failover, or 1 for a single server
+    pub replicas: u32,
+}
+
+pub(super) async fn set(
+    session: &Session,
+    ReplicasArgs { service: NameArg { name }, replicas }: ReplicasArgs,
+) -> anyhow::Result<()> {
+    let client = &session.client;
+    let set = client.send(call::set_replicas(&name, &SetReplicas { replicas })).await?;
+    if replicas == 1 {
+        let service = until_single(session, &name).await?;
+        let done = format!("{name} is a single server on {}", or_none(service.host.as_ref()));
+        return Ok(output::print(session.format, &service, |_| done)?);
+    }
+    if let Some(id) = set.build {
+        let build = wait::appeared(async || client.send(call::show_build(&name, id)).await).await?;
+        let updating = async { deploy::until_live(client, &name, build).await.with_context(|| stays_single(&name)) };
+        wait::unless_interrupted(updating, &continues(&name)).await?;
+    }
+    let service = until_replicated(session, &name).await?;
+    Ok(output::print(session.format, &service, |service| summary(service).unwrap_or_default())?)
+}
+
+fn continues(name: &AppName) -> String {
+    format!("the cluster continues to add replicas to {name}; see `pontoon service show {name}`")
+}
+
+fn stays_single(name: &AppName) -> String {
+    format!(
+        "{name} does not have its replicas yet, and the cluster keeps trying; `pontoon service replicas {name} 1` stops that"
+    )
+}
+
+/// Returns when the service has all its members, and could fail over.
+pub(super) async fn until_replicated(session: &Session, name: &AppName) -> anyhow::Result<Service> {
+    let (progress, began, mut last_fine) = (Progress::start(), Instant::now(), Instant::now());
+    let waiting = async {
+        loop {
+            let service = find(session, name).await?;
+            let replication = service.replication.as_ref().context("somebody has made it a single server again")?;
+            if replication.settled {
+                return Ok(service);
+            }
+            let is_stuck = |member: &Member| {
+                matches!(
+                    member.state,
+                    MemberState::Down | MemberState::Broken | MemberState::Lost | MemberState::Stopped
+                )
+            };
+            if replication.members.len() >= replication.replicas as usize && !replication.members.iter().any(is_stuck) {
+                last_fine = Instant::now();
+            }
+            let states: Vec<String> =
+                replication.members.iter().map(|member| format!("{} {}", member.host, state(member))).collect();
+            if last_fine.elapsed() > PATIENCE || began.elapsed() > COPY_TIMEOUT {
+                bail!("its members are: {}. See `pontoon status` and `pontoon logs --app {name}`", states.join(", "));
+            }
+            progress.now(&format!("adding replicas: {}", states.join(", ")));
+            tokio::time::sleep(wait::POLL * 3).await;
+        }
+    };
+    wait::unless_interrupted(async { waiting.await.with_context(|| stays_single(name)) }, &continues(name)).await
+}
+
+/// Returns when a single server runs.
+async fn until_single(session: &Session, name: &AppName) -> anyhow::Result<Service> {
+    let (progress, began) = (Progress::start(), Instant::now());
+    progress.now(&format!("restarting {name}"));
+    let waiting = async {
+        loop {
+            let service = find(session, name).await?;
+            if matches!(service.state, ServiceState::Ready | ServiceState::Stopped) {
+                return Ok(service);
+            }
+            if began.elapsed() > START_TIMEOUT {
+                bail!(
+                    "{name} has given up its other members, but is {}; see `pontoon logs --app {name}`",
+                    service.state
+                );
+            }
+            tokio::time::sleep(wait::POLL * 3).await;
+        }
+    };
+    wait::unless_interrupted(waiting, &format!("{name} is still restarting; see `pontoon service show {name}`")).await
+}
+
+pub(super) async fn force(session: &Session, service: &Service, yes: &YesArg) -> anyhow::Result<()> {
+    let (name, replication) = (&service.name, service.replication.as_ref());
+    let members = replication.map_or(&[][..], |replication| &replication.members);
+    let survivor =
+        members.iter().find(|member| Some(member.id) == replication.and_then(|replication| replication.survivor));
+    let Some(survivor) = survivor else {
+        let mut problems = replication.into_iter().flat_map(|replication| &replication.problems);
+        match problems.find(|problem| problem.kind == ProblemKind::ServiceNotReady) {
+            Some(problem) => bail!("{problem}"),
+            None => bail!(
+                "{name} does not wait for a member, so there is nothing to force; see `pontoon service show {name}`"
+            ),
+        }
+    };
+    let others: Vec<String> =
+        members.iter().filter(|member| member.id != survivor.id).map(|member| member.host.to_string()).collect();
+    let (host, others) = (&survivor.host, others.join(" and "));
+    let loss = match survivor.role {
+        MemberRole::Primary => format!("{host} was the last primary, so it has every commit"),
+        _ => format!("Commits that had reached only {others} are lost, and it is not known whether there are any"),
+    };
+    yes.confirm(name, &format!(
+        "goes on with the data on {host} alone. {loss}. If {others} are only cut off, they may still serve their own apps, so switch them off first"
+    ))?;
+    session.client.send(call::force_failover(name, &ForceFailover { member: survivor.id })).await?;
+    let service = until_single(session, name).await?;
+    let done = format!(
+        "{name} runs on {host} as a single server, and gets new members when hosts are there for them. {loss}. The files on {others} are \
+         kept; see `pontoon volume show --app {name}`"
+    );
+    Ok(output::print(session.format, &service, |_| done)?)
+}
+
+/// The read URL gets a link of its own, because a link has one variable.
+pub(super) async fn attach_reader(
+    session: &Session,
+    name: &AppName,
+    app: &AppName,
+    how: AttachArgs,
+    wait: &WaitArg,
+) -> anyhow::Result<()> {
+    let variable = how.variable.unwrap_or_else(|| "DATABASE_READ_URL".to_owned());
+    let done = format!("attached the standbys of {name} to {app} as {variable}");
+    let link = Link { variable: Some(variable), read: true, ..Link::to(name.clone()) };
+    let change =
+        ChangeLinks { set: [(format!("{name}-read"), link)].into(), replace: how.replace, ..ChangeLinks::default() };
+    link::change(session, app, &change, wait, &done).await
+}
+
+fn state(member: &Member) -> String {
+    member.reason.as_ref().map_or_else(|| member.state.to_string(), |reason| format!("{} ({reason})", member.state))
+}
+
+/// What a replicated service survives, and what stands in the way of more.
+pub(super) fn summary(service: &Service) -> Option<String> {
+    let replication = service.replication.as_ref()?;
+    let hosts: Vec<&str> = replication.members.iter().map(|member| member.host.as_str()).collect();
+    let mut text = format!("{} has members on {}", service.name, hosts.join(", "));
+    if replication.survives == Survives::Site {
+        text += ", and survives the loss of a site";
+    }
+    let lasting = |kind| matches!(kind, ProblemKind::MembersShareSite | ProblemKind::MembersUnreachable);
+    let warnings = replication.problems.iter().filter(|problem| lasting(problem.kind));
+    Some(warnings.fold(text, |text, problem| format!("{text}\nwarning: {problem}")))
+}
+
+pub(super) fn show(replication: &Replication) -> String {
+    let row = |member: &Member| {
+        [
+            member.id.to_string(),
+            member.role.to_string(),
+            member.host.to_string(),
+            or_none(member.site.as_ref()),
+            or_none(member.servo),
+            or_none(member.lag_bytes.map(progress::size)),
+            state(member),
+        ]
+    };
+    let mut text =
+        table(["MEMBER", "ROLE", "HOST", "SITE", "SERVO", "LAG", "STATE"], replication.members.iter().map(row));
+    text += &match replication.failover_possible {
+        true => format!("\n\nfailover: possible now; it survives the loss of a {}", replication.survives),
+        false => "\n\nfailover: not possible now".to_owned(),
+    };
+    if let Some(reason) = &replication.reason {
+        text += &format!("\nlast change: {} ago, {}", output::age(replication.since.0), output::one_line(reason));
+    }
+    replication
+        .problems
+        .iter()
+        .fold(text, |text, problem| format!("{text}\nproblem: {}", output::one_line(&problem.to_string())))
+}

@@ -1,0 +1,114 @@
+//! Problems of replicated services.
+
+use std::collections::BTreeSet;
+
+use pontoon_api::problems::Severity::{Critical, Warning};
+use pontoon_api::problems::{Problem, ProblemKind as Kind};
+use pontoon_api::states::{MemberRole, MemberState, ServiceState};
+use pontoon_core::State;
+use pontoon_core::replication::{Members, Survives};
+use pontoon_model::{AppName, HostState, ReplicationRow, Stage};
+
+use super::describe;
+use crate::data::services;
+
+pub(crate) fn all(state: &State, app: &AppName) -> Vec<Problem> {
+    let is_running = |_: &_| services::state_of(state, app) != ServiceState::Stopped;
+    let Some(row) = state.replicated(app).filter(is_running) else { return Vec::new() };
+    let members = Members { state, row };
+    let worst = not_serving(members).or_else(|| no_failover(members)).or_else(|| shared_site(members));
+    [worst, behind(members), unreachable(members)].into_iter().flatten().collect()
+}
+
+/// For example `m2 on pi is lost`, for each member that is not well.
+fn unwell(members: Members<'_>) -> Vec<String> {
+    let all = members.all().map(|(id, member)| describe::member(members, id, member, &[]));
+    let sentence = |member: pontoon_api::replication::Member| {
+        let reason = member.reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
+        format!("{} on {} is {}{reason}", member.id, member.host, member.state)
+    };
+    all.filter(|member| {
+        !matches!(member.state, MemberState::Serving | MemberState::Streaming) || member.role == MemberRole::Joining
+    })
+    .map(sentence)
+    .collect()
+}
+
+fn not_serving(members: Members<'_>) -> Option<Problem> {
+    let app = &members.row.app;
+    (!members.is_serving()).then(|| {
+        let problem = Problem::of_app(Critical, Kind::ServiceNotReady, app, format!("no primary is serving: {}", unwell(members).join(", ")));
+        problem.next_step(match members.survivor() {
+            Ok(_) => format!(
+                "it waits for another member, so as to lose no commit. If none returns, `pontoon service promote {app} --force` goes on without them"
+            ),
+            Err(rejected) => rejected.message,
+        })
+    })
+}
+
+fn no_failover(members: Members<'_>) -> Option<Problem> {
+    let app = &members.row.app;
+    (!members.can_fail_over()).then(|| {
+        let mut causes = unwell(members);
+        if members.row.members.len() < ReplicationRow::REPLICAS {
+            causes.push(format!("it has only {} of {} members", members.row.members.len(), ReplicationRow::REPLICAS));
+        }
+        if matches!(members.row.term.stage, Stage::Single | Stage::Securing) {
+            causes.push("commits do not wait for a standby yet".to_owned());
+        }
+        let problem = Problem::of_app(
+            Warning,
+            Kind::FailoverImpossible,
+            app,
+            format!("it could not fail over now: {}", causes.join(", ")),
+        );
+        problem
+            .next_step(format!("see `pontoon service show {app}`; a member that stays away for 30 minutes is replaced"))
+    })
+}
+
+fn shared_site(members: Members<'_>) -> Option<Problem> {
+    (members.is_settled() && members.survives() == Survives::Host).then(|| {
+        let sites: Vec<String> = members.sites(members.voters()).iter().map(ToString::to_string).collect();
+        let message = format!(
+            "it survives the loss of a host, but not of a site: all its members are in {}",
+            sites.join(" and ")
+        );
+        Problem::of_app(Warning, Kind::MembersShareSite, &members.row.app, message)
+            .next_step("with hosts in three sites, its members spread out by themselves")
+    })
+}
+
+fn behind(members: Members<'_>) -> Option<Problem> {
+    let behind = Some(&pontoon_model::MemberState::CatchingUp);
+    let (id, member) = members.standbys().find(|(_, member)| members.state_of(member) == behind)?;
+    let message = format!(
+        "its standby {id} on {} is far behind, so it answers with old data, and a failover would take longer",
+        member.host
+    );
+    Some(
+        Problem::of_app(Warning, Kind::StandbyBehind, &members.row.app, message)
+            .next_step("check the disk and the connection of that host"),
+    )
+}
+
+fn unreachable(members: Members<'_>) -> Option<Problem> {
+    let (mut pairs, mut ports) = (Vec::new(), BTreeSet::new());
+    for (_, member) in members.all().filter(|(_, member)| members.is_present(member)) {
+        let others =
+            member.report.iter().flat_map(|report| &report.unreachable).filter_map(|name| members.state.host(name));
+        for other in others.filter(|host| host.state == HostState::Up) {
+            pairs.push(format!("{} cannot reach {}", member.host, other.name));
+            ports.insert(match other.facts.blobs_at {
+                Some(address) => format!("open TCP port {0} of {1} ({2}) and keep it with `neighbour_port = {0}` in its agent's configuration", address.port(), other.name, address.ip()),
+                None => format!("let the agent of {} listen for other agents", other.name),
+            });
+        }
+    }
+    (!pairs.is_empty()).then(|| {
+        let message = format!("{}, so replication between them depends on a controller", pairs.join(", "));
+        let ports: Vec<String> = ports.into_iter().collect();
+        Problem::of_app(Warning, Kind::MembersUnreachable, &members.row.app, message).next_step(ports.join(", and "))
+    })
+}

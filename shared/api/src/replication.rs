@@ -1,0 +1,67 @@
+//! PostgreSQL services with three members.
+
+use pontoon_model::{BuildId, HostName, MemberId, ServoId, SiteName, Timestamp};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::problems::Problem;
+use crate::states::{MemberRole, MemberState, Survives};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Replication {
+    /// How many members it should have.
+    pub replicas: u32,
+    /// Grows with every failover and switchover.
+    pub epoch: u64,
+    /// Why the epoch began, unless it is the first.
+    pub reason: Option<String>,
+    /// When the primary was elected, or the election began.
+    pub since: Timestamp,
+    /// Whether a primary takes clients.
+    pub serving: bool,
+    /// Whether the standbys could take over now, with every commit.
+    pub failover_possible: bool,
+    /// Whether it has all its members, and none is copying, behind or about to be replaced.
+    pub settled: bool,
+    pub survives: Survives,
+    /// Empty until the service runs.
+    pub members: Vec<Member>,
+    /// The member that a forced failover would keep, if one is possible.
+    pub survivor: Option<MemberId>,
+    /// Those of `GET /v1/status` that concern its replication.
+    pub problems: Vec<Problem>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Member {
+    pub id: MemberId,
+    pub host: HostName,
+    pub site: Option<SiteName>,
+    pub servo: Option<ServoId>,
+    pub role: MemberRole,
+    pub state: MemberState,
+    /// Why it is down or broken.
+    pub reason: Option<String>,
+    /// The WAL that a connected standby has yet to replay, as measured within the last ten seconds.
+    pub lag_bytes: Option<u64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetReplicas {
+    /// 3, or 1 for a single server.
+    pub replicas: u32,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ReplicasSet {
+    /// Updates a service whose scripts are too old for replicas.
+    pub build: Option<BuildId>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ForceFailover {
+    /// The request is refused unless this is the `survivor`.
+    pub member: MemberId,
+}
