@@ -26,7 +26,7 @@ fn settled(hosts: &[&str]) -> Cluster {
 fn run_until_settled(cluster: &mut Cluster) {
     cluster.changes.clear();
     cluster.run(20);
-    assert!(cluster.members().is_settled(), "{:#?}", cluster.members().row);
+    assert!(cluster.members().is_settled(), "{:?}", cluster.members().row);
     assert_eq!((cluster.lost(), check::violations(&cluster.world.state)), (vec![], vec![]));
     assert!(cluster.world.plan().ops.is_empty());
 }
@@ -164,6 +164,16 @@ fn a_restart_is_one_switchover_and_needs_all_members() {
     cluster.run(62);
     assert!(matches!(last_phase(&cluster), Phase::Failed { reason, .. } if reason.contains("is not running")));
     assert_eq!(cluster.acknowledged.len(), written + 62 * 4);
+}
+
+#[test]
+fn a_restart_does_not_wait_for_ever_for_a_standby_that_runs_but_does_not_replicate() {
+    let mut cluster = settled(&THREE_SITES);
+    cluster.cut_off.insert(name(&standbys(&cluster)[0]));
+    cluster.run(1);
+    cluster.world.apply(Restart { app: name("db") }).unwrap();
+    cluster.run(62);
+    assert!(matches!(last_phase(&cluster), Phase::Failed { reason, .. } if reason.contains("does not replicate")));
 }
 
 #[test]

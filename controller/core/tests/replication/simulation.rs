@@ -65,7 +65,7 @@ fn no_acknowledged_commit_is_lost_and_the_service_recovers() {
     for seed in seeds() {
         let cluster = simulate(seed, None).unwrap_or_else(|lost| panic!("seed {seed} loses the commits {lost:?}"));
         let members = cluster.members();
-        assert!(members.is_settled() && cluster.is_identical(), "seed {seed} does not recover: {:#?}", members.row);
+        assert!(members.is_settled() && cluster.is_identical(), "seed {seed} does not recover: {:?}", members.row);
         elections += cluster.changes.iter().filter(|change| matches!(change, ReplicationChange::Elect { .. })).count();
         removals += cluster.changes.iter().filter(|change| matches!(change, ReplicationChange::Retire { .. })).count();
     }

@@ -61,6 +61,7 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
     let processes = state.release(&row.app, row.release).map(|release| release.processes.keys());
     let wanted =
         processes.into_iter().flatten().map(|process| state.scale_of(app, row.id, process).count.total()).sum();
+    let wanted = state.replicated(&row.app).map_or(wanted, |service| service.members.len() as u32);
     let up: Vec<_> = state
         .servos_of(&row.app)
         .filter(|servo| servo.deployment == row.id && servo.one_off.is_none())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pontoon_model::{HostState, Member, MemberState, Stage, Standing};
+use pontoon_model::{HostState, Member, MemberId, MemberState, Stage, Standing};
 
 use super::{Draft, ReplicationChange as Change, has_passed, servos};
 use crate::replication::Members;
@@ -66,7 +66,12 @@ fn elect(draft: &mut Draft<'_>, members: Members<'_>) -> Option<Change> {
     if members.standbys().any(is_awaited) && !has_passed(draft, members.row.since, STRAGGLERS) {
         return None;
     }
-    let (member, _, fork) = reported.max_by_key(|(id, member, position)| {
+    // The former primary may have WAL that was never acknowledged. That must not undo a switchover.
+    let is_eligible = |(id, member, _): &(MemberId, &Member, _)| {
+        let is_leaving = servos::must_hand_over(members, member) || !servos::is_current(members, member);
+        *id != members.row.term.primary || !is_leaving || reported.clone().count() == members.quorum()
+    };
+    let (member, _, fork) = reported.clone().filter(is_eligible).max_by_key(|(id, member, position)| {
         let stays = member.standing == Standing::Voter && !servos::must_hand_over(members, member);
         (*position, stays, servos::is_current(members, member), *id != members.row.term.primary)
     })?;

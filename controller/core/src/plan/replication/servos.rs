@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_model::{
-    App, Capability, Deployment, DeploymentId, HostState, Member, MemberId, Phase, Servo, Stage, Standing,
+    App, Capability, Deployment, DeploymentId, HostState, Member, MemberId, MemberState, Phase, Servo, Stage, Standing,
 };
 
 use super::{Draft, Op, ReplicationChange as Change, decide, has_passed};
@@ -154,19 +154,24 @@ fn has_failed(draft: &mut Draft<'_>, members: Members<'_>, app: &App, deployment
         if memory > own && members.is_present(member) && free + own < memory {
             why = Some(format!("{host} has no room for member {id} with {memory}; free some memory there"));
         }
-        let Some(away_since) = member.away_since else { continue };
+        let is_idle = |state: &&MemberState| {
+            matches!(state, MemberState::Connecting | MemberState::Isolated | MemberState::Detached { .. })
+        };
+        let idle_since = members.state_of(member).filter(is_idle).map(|_| member.reported_at);
+        let Some(since) = member.away_since.or(idle_since) else { continue };
         let trouble = member.report.as_ref().and_then(|report| report.state.trouble());
         let reason = match trouble {
             _ if members.is_drained(member) => format!("{host}, the host of member {id}, is drained"),
             Some(trouble) if members.host_is(member, HostState::Up) => {
                 format!("member {id} on {host} is down: {trouble}")
             }
+            _ if member.away_since.is_none() => format!("member {id} on {host} does not replicate"),
             _ => format!("member {id} on {host} is not running"),
         };
         // Its host may be installing PostgreSQL.
         let is_starting =
             members.is_present(member) && members.servo(member).is_some_and(|servo| !servo.status.is_up());
-        if !is_starting && has_passed(draft, away_since.max(deployment.started_at), PATIENCE) {
+        if !is_starting && has_passed(draft, since.max(deployment.started_at), PATIENCE) {
             why = Some(format!(
                 "{reason}, and the others only restart while all members run; see `pontoon service show {}`",
                 app.name
