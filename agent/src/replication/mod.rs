@@ -146,24 +146,33 @@ struct Step<'a> {
 async fn run_member(mut outputs: Outputs, app: AppName, mut orders: watch::Receiver<MemberOrders>) {
     let _probing =
         AbortOnDropHandle::new(tokio::spawn(probe(outputs.host.clone(), outputs.servo, app, orders.clone())));
-    let mut backoff = Backoff::new(RETRY.0, RETRY.1);
+    let (mut backoff, mut has_run) = (Backoff::new(RETRY.0, RETRY.1), false);
     loop {
-        let Err(error) = drive(&mut outputs, &mut orders, &mut backoff).await;
+        let state = match Server::attach(Arc::clone(&outputs.host.runtime), outputs.servo).await {
+            Ok(server) => {
+                has_run = true;
+                let Err(error) = drive(server, &mut outputs, &mut orders, &mut backoff).await;
+                MemberState::Down { why: error.to_string() }
+            }
+            // Its container is being created. For a primary that is reason enough to elect another.
+            Err(_) if !has_run && !leads(&orders.borrow()) => MemberState::Starting,
+            Err(error) => MemberState::Down { why: error.to_string() },
+        };
         outputs.close();
-        // Without its container the stored epoch is not known. Being down is true in any epoch.
+        // Without its container the stored epoch is not known. These two states are true in any epoch.
         outputs.epoch = outputs.epoch.max(orders.borrow().term.epoch);
-        outputs.report(MemberState::Down { why: error.to_string() });
-        let _ = tokio::time::timeout(backoff.wait(), orders.changed()).await;
+        outputs.report(state);
+        let _ = tokio::time::timeout(if has_run { backoff.wait() } else { STEADY }, orders.changed()).await;
     }
 }
 
 /// Takes steps until one fails.
 async fn drive(
+    mut server: Server,
     outputs: &mut Outputs,
     feed: &mut watch::Receiver<MemberOrders>,
     backoff: &mut Backoff,
 ) -> io::Result<std::convert::Infallible> {
-    let mut server = Server::attach(Arc::clone(&outputs.host.runtime), outputs.servo).await?;
     outputs.epoch = server.stored_epoch().await?;
     let mut role = Role::Unknown;
     loop {
@@ -191,8 +200,7 @@ async fn drive(
 impl Step<'_> {
     /// Returns the next role, and the pause before the next step.
     async fn take(&mut self, role: Role) -> io::Result<(Role, Duration)> {
-        let MemberOrders { member, term, .. } = self.orders;
-        let leads = term.primary == *member && term.stage != Stage::Electing;
+        let (term, leads) = (self.orders.term, leads(self.orders));
         match role {
             // These orders are from before it reported its position, or from a cluster that was restored from a backup.
             _ if term.epoch < self.outputs.epoch => {
@@ -213,6 +221,10 @@ impl Step<'_> {
             Role::Following(following) => self.follow(following).await,
         }
     }
+}
+
+fn leads(orders: &MemberOrders) -> bool {
+    orders.term.primary == orders.member && orders.term.stage != Stage::Electing
 }
 
 fn down(why: impl Into<String>) -> (Role, Duration) {

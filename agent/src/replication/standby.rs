@@ -258,7 +258,9 @@ impl Step<'_> {
         let is_new = following.progress.0 != 0 && standby.replayed > following.progress.0;
         let term = self.orders.term;
         let is_current = |receiver: &&Receiver| {
-            term.fork.is_none_or(|fork| receiver.timeline == term.timeline && standby.received > fork.lsn)
+            // After a restart, PostgreSQL only counts as received what goes beyond what it has replayed.
+            let end = standby.received.max(standby.replayed);
+            term.fork.is_none_or(|fork| receiver.timeline == term.timeline && end > fork.lsn)
         };
         following.progress =
             (standby.replayed, if is_new || receiver.is_some() { Instant::now() } else { following.progress.1 });
