@@ -20,6 +20,7 @@ mod logs;
 mod maintenance;
 mod moving;
 mod openapi;
+mod point_in_time;
 mod pools;
 mod ports;
 mod pushing;

@@ -97,7 +97,7 @@ fn host_of(cluster: &Cluster, service: &str) -> Result<(String, usize)> {
 }
 
 /// Kills the agent and the containers of a service's host. Returns the number of the agent.
-fn lose_host_of(cluster: &mut Cluster, service: &str) -> Result<usize> {
+pub fn lose_host_of(cluster: &mut Cluster, service: &str) -> Result<usize> {
     let (host, agent) = host_of(cluster, service)?;
     cluster.agents[agent].kill()?;
     let (of_cluster, of_host) =
@@ -233,6 +233,7 @@ fn a_standby_that_misses_the_end_of_the_wal_or_no_longer_follows_is_not_promoted
         ("accounts.sql", include_str!("../../images/services/postgres/accounts.sql")),
         ("database.sql", include_str!("../../images/services/postgres/database.sql")),
         ("hand-over.sql", include_str!("../../images/services/postgres/hand-over.sql")),
+        ("backup.sh", include_str!("../../images/services/postgres/backup.sh")),
         ("common.sh", include_str!("../../images/services/common.sh")),
     ];
     let source = app::write(folder.path(), "abrupt", &files)?.to_string_lossy().into_owned();

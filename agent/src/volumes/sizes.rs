@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use pontoon_model::MemoryBytes;
+use pontoon_model::{Location, MemoryBytes};
 use pontoon_proto::USAGE_EVERY;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -43,5 +43,7 @@ fn of_all(root: &Path) -> Sizes {
         walked.ok()?;
         Some((folder.strip_prefix(root).ok()?.to_str()?.to_owned(), MemoryBytes(bytes)))
     };
-    children(root.to_owned()).flat_map(children).filter_map(size).collect()
+    // There are thousands of these, and the sizes are reported.
+    let is_chunk = |folder: &PathBuf| folder.file_prefix().is_some_and(|prefix| prefix == Location::WAL);
+    children(root.to_owned()).flat_map(children).filter(|folder| !is_chunk(folder)).filter_map(size).collect()
 }

@@ -11,6 +11,7 @@
 //! tokio, and its `clippy.toml` bans the rest. Read [`command`], then [`mod@plan`], then a scenario in `tests/scenarios`.
 
 pub mod apply;
+pub mod archive;
 pub mod balance;
 pub mod certificates;
 pub mod check;

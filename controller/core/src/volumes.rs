@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use pontoon_model::{
     AppName, DeploymentId, Host, HostName, HostState, MemoryBytes, Place, ProcessName, Release, Size, SnapshotSchedule,
-    Timestamp, VolumeAction, VolumesRow,
+    Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
 };
 
 use crate::command::StartVolumeTask;
 use crate::placement::{self, Refusal, RunsOn, Want};
-use crate::{Rejected, State};
+use crate::{Rejected, State, archive};
 
 /// The first snapshot comes early, so that new data is not without a copy for a whole day.
 const FIRST_SNAPSHOT: Duration = Duration::from_secs(3600);
@@ -39,15 +39,17 @@ fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> 
     let (app, copies) = (&row.app, state.copies_of(&row.app));
     let every = Duration::from_secs(schedule(state, app).every_secs.into());
     let next_snapshot = match copies.and_then(|copies| copies.snapshots.last()) {
-        Some(last) if is_snapshot_misplaced(state, row, &last.location.place) && has_settled(state, app, now) => {
-            last.at
-        }
+        Some(last) if is_snapshot_misplaced(state, row, last) && has_settled(state, app, now) => last.at,
         Some(last) => last.at.plus(every),
         None => row.volumes.values().map(|volume| volume.created_at).min()?.plus(every.min(FIRST_SNAPSHOT)),
     };
     // Also for an app that sleeps or only runs jobs. A standby has the data of its primary.
     let is_used = state.live_release(app).is_some_and(|release| !release.settings.volumes.is_empty());
-    let needs_snapshot = is_used && !every.is_zero() && now >= next_snapshot && state.primary_of(app).is_none();
+    let needs_snapshot = is_used
+        && !every.is_zero()
+        && now >= next_snapshot
+        && state.primary_of(app).is_none()
+        && !archive::awaits_first_base(state, app);
     let wanted =
         [(state.is_left(&row.host), VolumeAction::Move { to: None }), (needs_snapshot, VolumeAction::Snapshot)];
     wanted.into_iter().filter(|(is_wanted, _)| *is_wanted).map(|(_, action)| action).find(|action| {
@@ -55,14 +57,15 @@ fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> 
     })
 }
 
-/// Whether the volumes have moved to `place`, or it is gone, and there is a better one.
-fn is_snapshot_misplaced(state: &State, row: &VolumesRow, place: &Place) -> bool {
-    !is_apart(state, row, place) && is_apart(state, row, &snapshot_place(state, row))
+/// Whether the volumes have moved to the place of a snapshot or its WAL, or that is gone, and there is a better one.
+fn is_snapshot_misplaced(state: &State, row: &VolumesRow, snapshot: &VolumeSnapshot) -> bool {
+    (!is_apart(state, row, &snapshot.location.place) || archive::is_chain_at_risk(state, row, snapshot))
+        && is_apart(state, row, &snapshot_place(state, row))
 }
 
 /// Whether the app runs again after its last task. A service that is starting cannot make a dump, and pausing a container while its
 /// health command starts can hang Docker.
-fn has_settled(state: &State, app: &AppName, now: Timestamp) -> bool {
+pub(crate) fn has_settled(state: &State, app: &AppName, now: Timestamp) -> bool {
     let last = state.copies_of(app).and_then(|copies| copies.ended.last());
     last.is_none_or(|task| now.since(task.at) >= PLACED_WITHIN)
         && state.volume_users(app).all(|servo| servo.status.is_up())
@@ -88,12 +91,6 @@ pub fn snapshot_place(state: &State, row: &VolumesRow) -> Place {
         return Place::Storage(backups.target.url.clone());
     }
     let site = state.host(&row.host).map(|host| &host.site);
-    let is_usable = |host: &&Arc<Host>| {
-        host.state == HostState::Up
-            && !host.is_left()
-            && !host.is_low_on_disk()
-            && unfit_for_data(state, host).is_none()
-    };
     // Spread, so that no host has all snapshots of an app.
     let held = |host: &Host| {
         let all = state.copies_of(&row.app).into_iter().flat_map(|copies| &copies.snapshots);
@@ -101,9 +98,13 @@ pub fn snapshot_place(state: &State, row: &VolumesRow) -> Place {
     };
     let best = state
         .hosts()
-        .filter(is_usable)
+        .filter(|host| takes_snapshots(state, host))
         .min_by_key(|host| (host.name == row.host, Some(&host.site) == site, held(host)));
     Place::Host(best.map_or(&row.host, |host| &host.name).clone())
+}
+
+pub(crate) fn takes_snapshots(state: &State, host: &Host) -> bool {
+    host.state == HostState::Up && !host.is_left() && !host.is_low_on_disk() && unfit_for_data(state, host).is_none()
 }
 
 /// Another host with room for all servos of the app: `wanted`, or the best one, preferably in the same site.

@@ -72,7 +72,8 @@ fn snapshot(world: &mut World, unverified: Option<&str>) -> Outcome {
     step(
         world,
         TaskStep::Stored(
-            VolumeSnapshot { number: 0, at, location, size: 1, digest, volumes, dump_of, unverified }.into(),
+            VolumeSnapshot { number: 0, at, location, size: 1, digest, volumes, dump_of, unverified, base: None }
+                .into(),
         ),
     )
 }
@@ -319,7 +320,7 @@ proptest! {
             let _ = match which {
                 0 => snapshot(&mut world, None),
                 1 => start(&mut world, VolumeAction::Move { to: None }),
-                2 => start(&mut world, VolumeAction::Restore { snapshot: newest, to: None }),
+                2 => start(&mut world, VolumeAction::restore(newest, None)),
                 3 => step(&mut world, TaskStep::Begin),
                 4 => step(&mut world, TaskStep::Reserve(new.into())),
                 5 => step(&mut world, TaskStep::Halt),

@@ -357,10 +357,11 @@ fn commands() -> Vec<Command> {
         .into(),
         RemoveVolume { app: name("web"), volume: "data".into() }.into(),
         PlaceVolumes { app: name("web"), host: name("a") }.into(),
-        StartVolumeTask { app: name("web"), action: VolumeAction::Restore { snapshot: 2, to: Some(name("a")) } }.into(),
+        StartVolumeTask { app: name("web"), action: VolumeAction::restore(2, Some(name("a"))) }.into(),
         AdvanceVolumeTask { app: name("web"), attempt: 7, step: TaskStep::Stored(snapshot().into()) }.into(),
         PruneVolumes { app: name("web"), snapshots: true }.into(),
         ForgetLeftover { app: name("web"), location: snapshot().location }.into(),
+        AdvanceWalArchive { app: name("db"), step: ArchiveStep::Append { series: 4, chunk: chunk() } }.into(),
         ChangeLinks {
             app: name("web"),
             set: [("db".into(), link())].into(),
@@ -500,6 +501,7 @@ fn snapshot() -> VolumeSnapshot {
         volumes: ["data".into()].into(),
         dump_of: Some("postgres".into()),
         unverified: Some("why".into()),
+        base: None,
     }
 }
 
@@ -520,6 +522,33 @@ fn copies(at: Timestamp) -> Copies {
             loader: Some(ServoId(3)),
         }),
         ended: vec![EndedTask { id: 6, action: VolumeAction::Snapshot, at, error: Some("why".into()) }],
+        archive: WalArchive::default(),
+    }
+}
+
+fn chunk() -> ChunkHeader {
+    let from = ArchivePosition { system: 7, timeline: 1, lsn: 100 };
+    ChunkHeader { at: Timestamp(5), from, to: ArchivePosition { timeline: 2, lsn: 200, ..from } }
+}
+
+fn archived_copies(at: Timestamp) -> Copies {
+    let base =
+        BaseBackup { finished_at: at, wal: Some(WalStart { history: 3, chunk: 1 }), reason: BaseReason::NewHistory };
+    let series = vec![ChunkSeries { id: 4, place: Place::Host(name("a")), start: 1, end: 9 }];
+    let history = WalHistory {
+        id: 3,
+        began_at: at,
+        follows_gap: true,
+        is_open: true,
+        until: at,
+        end: chunk().to,
+        next_chunk: 9,
+        series,
+    };
+    Copies {
+        snapshots: vec![VolumeSnapshot { base: Some(base), ..snapshot() }],
+        archive: WalArchive { histories: vec![history], error: Some("why".into()), first_base_task: Some(6) },
+        ..Copies::default()
     }
 }
 
@@ -646,6 +675,16 @@ fn commands_with_later_fields() -> Vec<Command> {
         DescribeHost { host: name("a"), incarnation: Incarnation(4), facts }.into(),
         StartVolumeTask { app: app(), action: VolumeAction::Failover { lossless: true } }.into(),
         ApplyPlan { ops: replication_ops() }.into(),
+        StartVolumeTask {
+            app: app(),
+            action: VolumeAction::Restore {
+                snapshot: 2,
+                to: None,
+                until: Some(RecoveryTarget::Time(Timestamp(5))),
+                from: Some(name("db")),
+            },
+        }
+        .into(),
     ]
 }
 
@@ -887,6 +926,8 @@ fn golden_bytes_of_every_row() {
     let volumes = [("data".into(), Volume { created_at: at, generation: 7, has_files: false })].into();
     row(&mut text, "VolumesRow", &VolumesRow { app: name("web"), host: name("a"), volumes });
     row(&mut text, "CopiesRow", &CopiesRow { app: name("web"), copies: copies(at) });
+    row(&mut text, "CopiesRow", &CopiesRow { app: name("db"), copies: archived_copies(at) });
+    row(&mut text, "ChunkHeader", &chunk());
     row(&mut text, "LinksRow", &LinksRow { app: name("web"), links: [("db".into(), link())].into() });
     let undo = Undo {
         env: [("NEW".into(), None), ("OLD".into(), Some("old".into()))].into(),

@@ -1,5 +1,6 @@
 //! Tests of the pure core: commands, planner and stored bytes.
 
+mod archive;
 mod certificates;
 mod common;
 mod data;

@@ -88,13 +88,15 @@ case $1 in
         ;;
     accounts) accounts ;;
     connect) connect "${@:2}" ;;
-    dump) exec pg_dumpall ;;
+    dump) exec bash backup.sh base ;;
     restore)
+        if bash backup.sh recognize; then exec bash backup.sh restore; fi
         configure
         initialize
         start_privately -c fsync=off
-        # That role exists in every new cluster.
-        sed '0,/^CREATE ROLE postgres;$/{//d}' "$PONTOON_DUMP" | sql >/dev/null
+        # That role exists in every new cluster. Functions in generated columns and indexes may rely on the usual search path.
+        sed -e '/^COPY .* FROM stdin;$/,/^\\\.$/b' -e '0,/^CREATE ROLE postgres;$/{//d}' \
+            -e "s/^SELECT pg_catalog.set_config('search_path', '', false);\$/SET search_path = public;/" "$PONTOON_DUMP" | sql >/dev/null
         vacuumdb --all --analyze-only --quiet
         pg_ctl stop --silent
         sync --file-system /data

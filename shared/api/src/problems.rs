@@ -69,6 +69,8 @@ pub enum ProblemKind {
     SnapshotFailed,
     NoRemoteSnapshot,
     TestRestoreFailed,
+    WalArchiveFailing,
+    WalArchiveGap,
     ServiceNotReady,
     FailoverImpossible,
     MembersShareSite,

@@ -66,13 +66,16 @@ pub struct Attachment {
     pub variable: String,
 }
 
-/// Without `kind` and `standby_of`, deploy the source of the service next.
+/// Without `kind`, `standby_of` and `like`, deploy the source of the service next.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateService {
     pub name: AppName,
     pub kind: Option<String>,
     pub standby_of: Option<AppName>,
+    /// Instead of `kind`: an empty service with the source and memory of this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub like: Option<AppName>,
     /// Random by default.
     pub password: Option<String>,
     pub memory: Option<MemoryBytes>,
@@ -91,6 +94,7 @@ impl CreateService {
             name,
             kind: None,
             standby_of: None,
+            like: None,
             password: None,
             memory: None,
             host: None,

@@ -1,6 +1,8 @@
 //! Volumes: folders of apps that outlive their servos.
 
-use pontoon_model::{AppName, EndedTask, HostName, Leftover, MemoryBytes, Timestamp, VolumeAction, VolumeSnapshot};
+use pontoon_model::{
+    AppName, EndedTask, HostName, Leftover, MemoryBytes, RestorableRange, Timestamp, VolumeAction, VolumeSnapshot,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +42,12 @@ pub struct AppData {
     pub task: Option<RunningTask>,
     /// The last ten tasks.
     pub ended: Vec<EndedTask>,
+    /// The times that a PostgreSQL service can be restored to, for each of its base backups.
+    #[serde(default)]
+    pub restorable: Vec<RestorableRange>,
+    /// Why its WAL cannot be archived.
+    #[serde(default)]
+    pub archive_error: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -40,6 +40,10 @@ pub use base::time::Timestamp;
 pub use base::units::{CpuMillis, MemoryBytes};
 pub use builds::build::{Build, BuildFacts, BuildOutcome, BuildState};
 pub use builds::runtime::Runtime;
+pub use data::archive::{
+    ArchivePosition, BaseBackup, BaseReason, ChunkHeader, ChunkSeries, RecoveryTarget, RestorableRange, WalArchive,
+    WalHistory, WalStart,
+};
 pub use data::backups::{BackupProgress, BackupTarget, BackupsRow, StoredBackup};
 pub use data::replication::{
     Member, MemberOrders, MemberReport, MemberState, ReplicationRow, Stage, Standing, Term, WalPosition,

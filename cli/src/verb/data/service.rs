@@ -1,7 +1,9 @@
 //! `pontoon service`: databases and other apps that apps attach.
 
 mod create;
+mod moment;
 mod replicas;
+mod restore;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
@@ -68,13 +70,10 @@ pub enum Verb {
     },
     /// Back up a service, and verify the backup with a test restore
     Backup(NameArg),
-    /// Restore a service from a backup, on another host if the current one is lost
-    Restore {
-        #[command(flatten)]
-        service: NameArg,
-        #[command(flatten)]
-        restore: task::RestoreArgs,
-    },
+    /// Restore a service from a backup or to a point in time, on another host if the current one is lost
+    Restore(restore::RestoreServiceArgs),
+    /// Copy a service with its current data into a new one, for example for staging
+    Fork(restore::ForkArgs),
     /// Give a PostgreSQL service three members with automatic failover, or make it a single server again
     Replicas(replicas::ReplicasArgs),
     /// Add an asynchronous standby of a PostgreSQL service in another site
@@ -152,7 +151,8 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<u8> {
             return exec::run(session, ExecArgs { app: AppArg { app: Some(name) }, words: vec![line] }).await;
         }
         Verb::Backup(service) => task::snapshot(session, &find(session, &service.name).await?.name).await?,
-        Verb::Restore { service, restore } => task::restore(session, &service.name, restore).await?,
+        Verb::Restore(args) => restore::restore(session, args).await?,
+        Verb::Fork(args) => restore::fork(session, args).await?,
         Verb::Promote { service, force: true, yes } => {
             replicas::force(session, &find(session, &service.name).await?, &yes).await?
         }

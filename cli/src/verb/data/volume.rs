@@ -1,5 +1,6 @@
 //! `pontoon volume`: folders of apps that outlive their servos.
 
+pub(super) mod ranges;
 pub(super) mod task;
 
 use anyhow::{Context, bail};
@@ -149,6 +150,7 @@ pub(super) fn show(data: &AppData) -> String {
     if !data.snapshots.is_empty() {
         parts.push(table(["SNAPSHOT", "TAKEN", "SIZE", "WHERE", "CONTENT"], data.snapshots.iter().map(snapshot)));
     }
+    parts.extend(ranges::show(data));
     if !data.leftovers.is_empty() {
         parts.push(table(["SET ASIDE", "WHERE", "WHEN", "WHY", "DELETED"], data.leftovers.iter().map(leftover)));
     }

@@ -2,6 +2,7 @@
 
 mod acme;
 pub(crate) mod apps;
+mod archive;
 mod autoscale;
 mod backups;
 mod deploys;
@@ -111,6 +112,7 @@ impl State {
             Command::PlaceVolumes(command) => self.place_volumes(command),
             Command::StartVolumeTask(command) => self.start_volume_task(command),
             Command::AdvanceVolumeTask(command) => self.advance_volume_task(command),
+            Command::AdvanceWalArchive(command) => self.advance_wal_archive(command),
             Command::PruneVolumes(command) => self.prune_volumes(command),
             Command::ForgetLeftover(command) => self.forget_leftover(command),
             Command::ChangeLinks(command) => self.change_links(command),

@@ -81,6 +81,7 @@ impl State {
             ..ReplicationRow::clone(&row)
         });
         self.dissolve_members(app, "another member was promoted by force; this one may have later commits");
+        self.begin_new_history(app);
         Ok(Reply::Done)
     }
 

@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pontoon_model::{
-    AppName, Count, Desired, EndedTask, HostName, HostState, Location, ProcessName, Scale, ServiceSettings, Servo,
-    Volume, VolumeAction, VolumeSnapshot, VolumeTask, VolumesRow,
+    AppName, BaseReason, Copies, Count, Desired, EndedTask, HostName, HostState, Location, ProcessName, RecoveryTarget,
+    Scale, ServiceSettings, Servo, Volume, VolumeAction, VolumeSnapshot, VolumeTask, VolumesRow,
 };
 
 use super::deploys::nothing_live;
 use crate::command::{AdvanceVolumeTask, DestroyApp, StartVolumeTask, TaskStep};
 use crate::level::LOSSLESS_FAILOVER;
 use crate::placement::{self, RunsOn, Want};
-use crate::{Outcome, Rejected, Reply, State, volumes};
+use crate::{Outcome, Rejected, Reply, State, archive, volumes};
 
 /// How long the old host keeps volumes that have moved: long enough to notice that something is wrong.
 const KEPT_AFTER_MOVE: Duration = Duration::from_secs(24 * 3600);
@@ -24,13 +24,16 @@ impl State {
     pub(super) fn start_volume_task(&mut self, StartVolumeTask { app, action }: &StartVolumeTask) -> Outcome {
         self.check_no_task(app)?;
         let (id, started_at, action) = (self.header.index, self.header.time, self.checked_action(app, action)?);
+        // Of a first base backup, which is taken later instead.
+        self.discard_attempt(app);
         let task = VolumeTask { id, started_at, action, attempt: id, halted: false, scratch: Vec::new(), loader: None };
-        self.change_copies(app, |copies| copies.task = Some(task));
+        self.change_copies(app, |copies| (copies.task, copies.archive.first_base_task) = (Some(task), None));
         Ok(Reply::Done)
     }
 
     pub(super) fn check_no_task(&self, app: &AppName) -> Result<(), Rejected> {
-        self.volume_task(app).map_or(Ok(()), |task| {
+        let gives_way = self.copies_of(app).is_some_and(Copies::is_taking_first_base);
+        self.volume_task(app).filter(|_| !gives_way).map_or(Ok(()), |task| {
             Err(Rejected::conflict(format!(
                 "{app} is busy {}; wait, or run `pontoon volume cancel --app {app}`",
                 task.action
@@ -64,12 +67,17 @@ impl State {
                 }
                 return Ok(VolumeAction::Move { to: Some(volumes::new_host(self, app, to.as_ref())?) });
             }
-            VolumeAction::Restore { snapshot, to } => {
-                self.check_snapshot(app, *snapshot)?;
+            VolumeAction::Restore { snapshot, to, until, from } => {
+                self.check_snapshot(app, from.as_ref().unwrap_or(app), *snapshot, *until)?;
                 let current = self.readable_volumes(app).ok().map(|row| row.host.clone());
                 let stays = current.filter(|host| to.as_ref().map_or(!self.is_left(host), |to| to == host));
                 let to = stays.map_or_else(|| volumes::new_host(self, app, to.as_ref()), Ok)?;
-                return Ok(VolumeAction::Restore { snapshot: *snapshot, to: Some(to) });
+                return Ok(VolumeAction::Restore {
+                    snapshot: *snapshot,
+                    to: Some(to),
+                    until: *until,
+                    from: from.clone(),
+                });
             }
             VolumeAction::Failover { lossless } => {
                 let standby = self.standby_or_reject(app)?;
@@ -117,11 +125,22 @@ impl State {
         Err(Rejected::conflict(format!("the volumes of {app} are on {}, {why}", row.host)))
     }
 
-    fn check_snapshot(&self, app: &AppName, number: u32) -> Result<(), Rejected> {
-        let mut all = self.copies_of(app).into_iter().flat_map(|copies| &copies.snapshots);
-        let snapshot = all.find(|snapshot| snapshot.number == number).ok_or_else(|| {
-            Rejected::not_found(format!("{app} has no snapshot {number}; `pontoon volume show --app {app}` lists them"))
+    fn check_snapshot(
+        &self,
+        app: &AppName,
+        source: &AppName,
+        number: u32,
+        until: Option<RecoveryTarget>,
+    ) -> Result<(), Rejected> {
+        let snapshot = self.copies_of(source).and_then(|copies| copies.snapshot(number)).ok_or_else(|| {
+            Rejected::not_found(format!(
+                "{source} has no snapshot {number}; `pontoon volume show --app {source}` lists them"
+            ))
         })?;
+        if source != app {
+            self.app_or_reject(app)?;
+        }
+        until.map_or(Ok(()), |target| self.check_target(source, snapshot, target))?;
         if let Some(primary) = self.primary_of(app) {
             return Err(Rejected::conflict(format!(
                 "{app} is a standby and gets its data from {primary}; restore that instead"
@@ -132,6 +151,11 @@ impl State {
             Some(kind) if service.is_none_or(|service| service.kind != *kind) => Err(Rejected::conflict(format!(
                 "snapshot {number} is a dump, which only a {kind} service can load; run `pontoon service create {kind} {app}` first"
             ))),
+            Some(_) if snapshot.base.is_some() && !archive::has_base_backups(self, app) => {
+                Err(Rejected::conflict(format!(
+                    "snapshot {number} is a base backup, which this version of {app} cannot load; run `pontoon service update {app}` first"
+                )))
+            }
             _ => Ok(()),
         }
     }
@@ -207,14 +231,11 @@ impl State {
     fn keep_snapshot(&mut self, app: &AppName, task: &VolumeTask, snapshot: &VolumeSnapshot) {
         self.change_task(app, |task| task.scratch.retain(|location| *location != snapshot.location));
         let keep = volumes::schedule(self, app).keep as usize;
-        let mut kept = BTreeSet::new();
+        let (base, mut kept) = (snapshot.base.map(|base| self.described_base(app, base)), BTreeSet::new());
         self.change_copies(app, |copies| {
             copies.snapshots_made += 1;
-            copies.snapshots.push(VolumeSnapshot { number: copies.snapshots_made, ..snapshot.clone() });
-            let newest = copies.snapshots.iter().rev();
-            // Dumps that could not be restored never push out the last good one.
-            let verified = newest.clone().find(|snapshot| snapshot.unverified.is_none());
-            kept.extend(newest.take(keep).chain(verified).map(|snapshot| snapshot.number));
+            copies.snapshots.push(VolumeSnapshot { number: copies.snapshots_made, base, ..snapshot.clone() });
+            kept = retained(&copies.snapshots, keep);
         });
         self.delete_snapshots(app, |number| !kept.contains(&number));
         if task.action != VolumeAction::Destroy {
@@ -232,7 +253,10 @@ impl State {
             VolumeAction::Move { to: Some(to) } if old.as_ref().is_some_and(|row| row.volumes.keys().eq(names)) => {
                 (to, format!("it moved to {to}"), Some(now.plus(KEPT_AFTER_MOVE)))
             }
-            VolumeAction::Restore { snapshot, to: Some(to) } => (to, format!("snapshot {snapshot} replaced it"), None),
+            VolumeAction::Restore { snapshot, to: Some(to), .. } => {
+                self.begin_new_history(app);
+                (to, format!("snapshot {snapshot} replaced it"), None)
+            }
             _ => {
                 return Err(Rejected::conflict(format!(
                     "the volumes of {app} changed while they were copied; try again"
@@ -292,4 +316,19 @@ impl State {
             copies.ended.drain(..copies.ended.len().saturating_sub(KEPT_TASKS));
         });
     }
+}
+
+/// The numbers of the snapshots to keep. The first base backups of histories are counted apart, so that a few restores in search of the
+/// right time push out no regular backup.
+fn retained(snapshots: &[VolumeSnapshot], keep: usize) -> BTreeSet<u32> {
+    let is_regular = |snapshot: &&VolumeSnapshot| snapshot.reason() == BaseReason::Regular;
+    let newest = snapshots.iter().rev();
+    let regular = newest.clone().filter(is_regular);
+    let oldest = regular.clone().nth(keep.saturating_sub(1)).map_or(0, |snapshot| snapshot.number);
+    let first_bases = newest.clone().filter(|snapshot| !is_regular(snapshot) && snapshot.number > oldest);
+    // Dumps that could not be restored never push out the last good one.
+    let is_verified = |snapshot: &&VolumeSnapshot| snapshot.unverified.is_none();
+    let verified = [newest.clone().find(is_verified), regular.clone().find(is_verified)];
+    let kept = regular.take(keep).chain(first_bases.take(keep)).chain(verified.into_iter().flatten());
+    kept.map(|snapshot| snapshot.number).collect()
 }

@@ -5,6 +5,7 @@ use pontoon_model::{
     VolumesRow,
 };
 
+use super::archive::forget_unused_histories;
 use crate::command::{ForgetLeftover, PlaceVolumes, PruneVolumes, RemoveVolume};
 use crate::{Outcome, Rejected, Reply, State};
 
@@ -68,6 +69,7 @@ impl State {
         }
         self.check_no_task(app)?;
         self.set_aside(app, |name| name == volume, "it was removed", None);
+        self.begin_new_history(app);
         Ok(Reply::Done)
     }
 
@@ -78,6 +80,7 @@ impl State {
         self.remove_replication(app);
         let is_service = self.service(app).is_some();
         self.set_aside(app, |_| is_service, "the service was destroyed", None);
+        self.begin_new_history(app);
     }
 
     /// Turns volumes into leftovers.
@@ -119,7 +122,10 @@ impl State {
         for snapshot in all.into_iter().filter(|snapshot| which(snapshot.number)) {
             self.add_leftover(app, snapshot.location, "an old snapshot", Some(self.header.time));
         }
-        self.change_copies(app, |copies| copies.snapshots.retain(|snapshot| !which(snapshot.number)));
+        self.change_copies(app, |copies| {
+            copies.snapshots.retain(|snapshot| !which(snapshot.number));
+            forget_unused_histories(copies);
+        });
     }
 
     pub(super) fn forget_leftover(&mut self, ForgetLeftover { app, location }: &ForgetLeftover) -> Outcome {

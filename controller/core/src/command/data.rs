@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_model::{
-    AppName, HostName, Incarnation, Link, Location, MemberId, MemberReport, Secret, ServoId, VolumeAction,
-    VolumeSnapshot, wire,
+    AppName, ArchivePosition, ChunkHeader, HostName, Incarnation, Link, Location, MemberId, MemberReport, Place,
+    Secret, ServoId, Timestamp, VolumeAction, VolumeSnapshot, wire,
 };
 use serde::{Deserialize, Serialize};
 
@@ -79,6 +79,50 @@ pub struct ForgetLeftover {
     pub app: AppName,
     #[legacy_json]
     pub location: Location,
+}
+
+/// Records the leader's work on the WAL archive of a service.
+#[wire(kind = 235, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdvanceWalArchive {
+    pub app: AppName,
+    pub step: ArchiveStep,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ArchiveStep {
+    /// Begins a history at the position that `server` has reported. `after` is the open one, which that server cannot continue.
+    Begin {
+        server: ServoId,
+        after: Option<u64>,
+        position: ArchivePosition,
+    },
+    /// Begins a series of chunks in the open history. Its id is the index of the entry.
+    BeginSeries {
+        history: u64,
+        place: Place,
+    },
+    /// Adds a stored chunk. Refused unless it continues the newest series of the open history.
+    Append {
+        series: u64,
+        chunk: ChunkHeader,
+    },
+    /// The open history has all that the server had written at this time.
+    Idle {
+        history: u64,
+        at: Timestamp,
+    },
+    Fail(String),
+    /// Ends the open history, because archiving is turned off.
+    End,
+    /// Starts the snapshot that the open history lacks.
+    TakeFirstBase,
+    /// The chunks of a series before this number were deleted. A number beyond its end removes the series.
+    Deleted {
+        series: u64,
+        before: u64,
+    },
 }
 
 /// Changes the links of an app together with their variables, and replaces its servos if they need new names or values.

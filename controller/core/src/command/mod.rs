@@ -175,6 +175,7 @@ commands! {
     AdvanceVolumeTask,
     PruneVolumes,
     ForgetLeftover,
+    AdvanceWalArchive,
     ChangeLinks,
     SetReplicated,
     ForcePrimary,

@@ -141,7 +141,10 @@ impl State {
     pub(crate) fn change_copies(&mut self, app: &AppName, change: impl FnOnce(&mut Copies)) {
         let mut copies = self.copies_of(app).cloned().unwrap_or_default();
         change(&mut copies);
-        let is_empty = copies.snapshots.is_empty() && copies.leftovers.is_empty() && copies.task.is_none();
+        let is_empty = copies.snapshots.is_empty()
+            && copies.leftovers.is_empty()
+            && copies.task.is_none()
+            && copies.archive.histories.is_empty();
         match is_empty && !self.volumes.contains_key(app) {
             true => self.copies.remove(app),
             false => self.copies.insert(app.clone(), CopiesRow { app: app.clone(), copies }.into()),

@@ -89,7 +89,7 @@ pub(crate) async fn act(
     let task = |action: VolumeAction| call::start_volume_task(&app, &action);
     let change = match action {
         Action::Snapshot => task(VolumeAction::Snapshot),
-        Action::Restore => task(VolumeAction::Restore { snapshot: item.parse().map_err(Failure::of)?, to: None }),
+        Action::Restore => task(VolumeAction::restore(item.parse().map_err(Failure::of)?, None)),
         Action::Move => task(VolumeAction::Move { to: Some(item.parse().map_err(Failure::of)?) }),
         Action::Failover => task(VolumeAction::Failover { lossless: false }),
         Action::Destroy => task(VolumeAction::Destroy),

@@ -531,6 +531,17 @@ async fn every_requested_change_is_in_the_audit_log_without_secrets() {
 
 /// Otherwise they would live thirty days longer than requested.
 #[tokio::test]
+async fn a_restore_from_another_app_needs_the_scopes_of_both() {
+    let api = Fixture::with_apps().await;
+    api.until_newest_level().await;
+    for (scopes, status) in [(["deploy:shop", "read"], 403), (["deploy:shop", "deploy:blog"], 404)] {
+        let (token, restore) =
+            (api.token(&scopes, None).await.1, json!({"action": "restore", "snapshot": 1, "from": "blog"}));
+        assert_eq!(api.ask("POST", "/v1/apps/shop/data/task", Some(&token), Some(restore), HERE).await.status, status);
+    }
+}
+
+#[tokio::test]
 async fn tokens_expire_on_time_after_a_clock_was_fast() {
     let api = Fixture::with_apps().await;
     let (early, made) = (json!({"scopes": ["read"], "ttl_seconds": 86_400}), clock::unix_millis());

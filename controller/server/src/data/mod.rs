@@ -35,5 +35,6 @@ pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, tunnels: Tunnels)
         usage: api.usage.clone(),
         terminals: api.terminals.clone(),
         tunnels,
+        own_series: Default::default(),
     });
 }

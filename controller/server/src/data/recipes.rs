@@ -89,7 +89,15 @@ impl Recipe {
     pub(crate) fn of(kind: Kind) -> Self {
         match kind.name {
             "postgres" => {
-                recipe!("postgres", "postgres.sh", "member.sh", "accounts.sql", "database.sql", "hand-over.sql")
+                recipe!(
+                    "postgres",
+                    "postgres.sh",
+                    "member.sh",
+                    "backup.sh",
+                    "accounts.sql",
+                    "database.sql",
+                    "hand-over.sql"
+                )
             }
             "mariadb" => recipe!("mariadb"),
             "valkey" => recipe!("valkey"),

@@ -188,6 +188,14 @@ async fn plan(api: &Api, state: &State, body: &CreateService) -> ApiResult<Plan>
     if kind.is_none_or(|kind| kind.name == ServiceSettings::POSTGRES) {
         env.insert(ServiceSettings::REPLICATION_PASSWORD.to_owned(), random_password());
     }
+    if let Some(original) = &body.like {
+        if body.kind.is_some() || body.memory.is_some() || !body.extensions.is_empty() {
+            return Err(ApiError::invalid("`like` gives the kind, extensions and memory; leave these out"));
+        }
+        settings_of(state, original)?;
+        volumes::new_host(state, &body.name, body.host.as_ref())?;
+        return plan_like(state, original, env, body.host.clone());
+    }
     let source = match kind {
         Some(kind) => {
             let mut additions = Additions { refresh: newest_refresh(state, kind), ..Additions::default() };
@@ -231,7 +239,12 @@ async fn store_recipe(api: &Api, kind: Kind, additions: &Additions) -> ApiResult
 
 /// A standby has the source, password and size of its primary.
 fn plan_standby(api: &Api, state: &State, body: &CreateService, primary: &AppName) -> ApiResult<Plan> {
-    if body.kind.is_some() || body.password.is_some() || body.memory.is_some() || !body.extensions.is_empty() {
+    if body.kind.is_some()
+        || body.like.is_some()
+        || body.password.is_some()
+        || body.memory.is_some()
+        || !body.extensions.is_empty()
+    {
         return Err(ApiError::invalid(
             "a standby has the kind, password, extensions and memory of its primary; leave these out",
         ));
@@ -246,16 +259,27 @@ fn plan_standby(api: &Api, state: &State, body: &CreateService, primary: &AppNam
     if state.primary_of(primary).is_some() || state_of(state, primary) != ServiceState::Ready {
         return Err(ApiError::conflict(format!("{primary} is not a running primary; see `pontoon service list`")));
     }
-    let release = state.live_release(primary);
-    let build = release.and_then(|release| state.build_of(primary, release.bundle.digest));
+    let host = volumes::standby_host(state, primary, body.host.as_ref())?;
+    plan_like(state, primary, credentials_of(api, state, primary)?, Some(host))
+}
+
+/// A service with the source and size of `original`.
+fn plan_like(
+    state: &State,
+    original: &AppName,
+    env: BTreeMap<String, String>,
+    host: Option<HostName>,
+) -> ApiResult<Plan> {
+    let release = state.live_release(original);
+    let build = release.and_then(|release| state.build_of(original, release.bundle.digest));
     let build =
-        build.ok_or_else(|| ApiError::conflict(format!("the source of {primary} is gone; deploy it again first")))?;
-    let (app, process) = (find_app(state, primary)?, release.and_then(|release| release.main_process()));
+        build.ok_or_else(|| ApiError::conflict(format!("the source of {original} is gone; deploy it again first")))?;
+    let (app, process) = (find_app(state, original)?, release.and_then(|release| release.main_process()));
     let size = process.map(|process| app.scale_of(process).size).unwrap_or_default();
     Ok(Plan {
         source: Some(build.source.digest),
-        env: credentials_of(api, state, primary)?,
-        host: Some(volumes::standby_host(state, primary, body.host.as_ref())?),
+        env,
+        host,
         scale: Some(SetScale {
             process: process.cloned(),
             count: Some(1),

@@ -1,5 +1,6 @@
 //! Volumes and their snapshots, services, and the cluster's own backups.
 
+pub mod archive;
 pub mod backups;
 pub mod replication;
 pub mod service;

@@ -46,6 +46,8 @@ pub enum Capability {
     PreviousPassword,
     /// An account has only one password, so the previous one is that of the account which [`ServiceSettings::USER`] does not name.
     AlternateUser,
+    /// Its `dump` command writes a base backup, and its WAL can be archived: it has `backup.sh`.
+    WalArchive,
 }
 
 impl ServiceSettings {

@@ -7,7 +7,9 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{AppName, Digest, HostName, ServoId, Timestamp, wire};
+use crate::{
+    AppName, BaseBackup, BaseReason, Digest, HostName, RecoveryTarget, ServoId, Timestamp, WalArchive, WalStart, wire,
+};
 
 /// `[snapshots]`
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +55,8 @@ impl Location {
     pub const SNAPSHOT: &str = "_snapshot";
     /// The same for a dump that is being restored.
     pub const DUMP: &str = "_dump";
+    /// The same for a chunk of the WAL archive.
+    pub const WAL: &str = "_wal";
     /// The only file in these folders.
     pub const FILE: &str = "content";
 
@@ -62,6 +66,7 @@ impl Location {
 }
 
 /// All volumes of an app at one instant.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VolumeSnapshot {
     /// Counts up for each app.
@@ -78,15 +83,27 @@ pub struct VolumeSnapshot {
     pub dump_of: Option<String>,
     /// Why the test restore of a dump failed.
     pub unverified: Option<String>,
+    /// Set if the dump is a base backup of PostgreSQL.
+    #[since(5)]
+    pub base: Option<BaseBackup>,
 }
 
 impl VolumeSnapshot {
+    pub fn wal(&self) -> Option<WalStart> {
+        self.base?.wal
+    }
+
+    pub fn reason(&self) -> BaseReason {
+        self.base.map_or(BaseReason::Regular, |base| base.reason)
+    }
+
     /// What it is, for people.
     pub fn describe(&self) -> String {
+        let format = if self.base.is_some() { "base backup" } else { "dump" };
         match (&self.dump_of, &self.unverified) {
             (None, _) => "files".to_owned(),
-            (Some(kind), None) => format!("{kind} dump, test restore passed"),
-            (Some(kind), Some(why)) => format!("{kind} dump, test restore failed: {why}"),
+            (Some(kind), None) => format!("{kind} {format}, test restore passed"),
+            (Some(kind), Some(why)) => format!("{kind} {format}, test restore failed: {why}"),
         }
     }
 }
@@ -117,6 +134,12 @@ pub enum VolumeAction {
     Restore {
         snapshot: u32,
         to: Option<HostName>,
+        /// Replays archived WAL after the snapshot, which must be a base backup.
+        #[since(5)]
+        until: Option<RecoveryTarget>,
+        /// The service that the snapshot belongs to, if it is another one. The token must also cover that.
+        #[since(5)]
+        from: Option<AppName>,
     },
     /// Stops a service, and makes its standby the primary.
     Failover {
@@ -127,6 +150,13 @@ pub enum VolumeAction {
     },
 }
 
+impl VolumeAction {
+    /// Restores one of the app's own snapshots as it is.
+    pub fn restore(snapshot: u32, to: Option<HostName>) -> Self {
+        Self::Restore { snapshot, to, until: None, from: None }
+    }
+}
+
 impl fmt::Display for VolumeAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -134,6 +164,7 @@ impl fmt::Display for VolumeAction {
             Self::Destroy => f.write_str("taking a final snapshot"),
             Self::Move { to: Some(host) } => write!(f, "moving to {host}"),
             Self::Move { to: None } => f.write_str("moving to another host"),
+            Self::Restore { snapshot, from: Some(from), .. } => write!(f, "restoring snapshot {snapshot} of {from}"),
             Self::Restore { snapshot, .. } => write!(f, "restoring snapshot {snapshot}"),
             Self::Failover { .. } => f.write_str("failing over to the standby"),
         }
@@ -177,6 +208,7 @@ pub struct CopiesRow {
 }
 
 /// Lists have the oldest item first.
+#[wire]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Copies {
@@ -185,9 +217,15 @@ pub struct Copies {
     pub leftovers: Vec<Leftover>,
     pub task: Option<VolumeTask>,
     pub ended: Vec<EndedTask>,
+    #[since(5)]
+    pub archive: WalArchive,
 }
 
 impl Copies {
+    pub fn snapshot(&self, number: u32) -> Option<&VolumeSnapshot> {
+        self.snapshots.iter().find(|snapshot| snapshot.number == number)
+    }
+
     /// The failures of tasks like `action` since the last one that succeeded, newest first.
     pub fn failures(&self, action: &VolumeAction) -> impl Iterator<Item = &EndedTask> + use<'_> {
         let kind = std::mem::discriminant(action);

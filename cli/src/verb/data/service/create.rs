@@ -129,7 +129,7 @@ fn read_password(path: &Path) -> anyhow::Result<String> {
 }
 
 /// Returns when the service is ready.
-async fn create(session: &Session, service: &CreateService, own: Option<Packed>) -> anyhow::Result<()> {
+pub(super) async fn create(session: &Session, service: &CreateService, own: Option<Packed>) -> anyhow::Result<()> {
     let (client, name) = (&session.client, &service.name);
     let created = client.send(call::create_service(service)).await?;
     let starting = async {

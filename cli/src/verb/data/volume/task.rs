@@ -7,9 +7,9 @@ use clap::Args;
 use pontoon_api::call;
 use pontoon_api::states::ServoState;
 use pontoon_api::volumes::AppData;
-use pontoon_kit::clock;
-use pontoon_model::{AppName, HostName, Place, VolumeAction};
+use pontoon_model::{AppName, BaseReason, HostName, Place, RecoveryTarget, RestorableRange, Timestamp, VolumeAction};
 
+use super::ranges::utc;
 use crate::confirm::YesArg;
 use crate::output::{self, or_none};
 use crate::progress::{Progress, size};
@@ -56,19 +56,55 @@ pub(crate) async fn snapshot(session: &Session, app: &AppName) -> anyhow::Result
     Ok(())
 }
 
+/// What is restored.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Source {
+    pub(crate) snapshot: u32,
+    pub(crate) until: Option<RecoveryTarget>,
+    /// It has every write from before this time.
+    pub(crate) time: Timestamp,
+}
+
+impl Source {
+    /// A snapshot as it is, by default the newest. The first base backup of a service that was created again is empty, and is not meant.
+    pub(crate) fn snapshot(data: &AppData, number: Option<u32>) -> anyhow::Result<Self> {
+        let app = &data.app;
+        let meant = data.snapshots.iter().filter(|snapshot| number.is_none_or(|number| number == snapshot.number));
+        let chosen = meant.max_by_key(|snapshot| (snapshot.reason() != BaseReason::NewService, snapshot.number));
+        let chosen =
+            chosen.with_context(|| format!("{app} has no such snapshot; see `pontoon volume show --app {app}`"))?;
+        let later = data.restorable.iter().find(|range| range.snapshot == chosen.number && range.until > range.from);
+        if let Some(RestorableRange { snapshot, until, .. }) = later {
+            output::note(&format!(
+                "note: the archived WAL continues this backup up to {}; `pontoon service restore {app} {snapshot} --latest` restores that state",
+                utc(*until)
+            ));
+        }
+        Ok(Self { snapshot: chosen.number, until: None, time: chosen.at })
+    }
+}
+
 pub(crate) async fn restore(session: &Session, app: &AppName, args: RestoreArgs) -> anyhow::Result<()> {
-    let all = session.client.send(call::show_data(app)).await?.snapshots;
-    let chosen = all.iter().rfind(|snapshot| args.snapshot.is_none_or(|number| number == snapshot.number));
-    let chosen =
-        chosen.with_context(|| format!("{app} has no such snapshot; see `pontoon volume show --app {app}`"))?;
-    let (snapshot, time) = (chosen.number, clock::rfc3339(chosen.at.0 / 1000));
-    let effect = format!("restores {app} to {time} ({}) and discards later writes", super::ago(Some(chosen.at)));
+    let source = Source::snapshot(&session.client.send(call::show_data(app)).await?, args.snapshot)?;
+    restore_from(session, app, source, args).await
+}
+
+pub(crate) async fn restore_from(
+    session: &Session,
+    app: &AppName,
+    source: Source,
+    args: RestoreArgs,
+) -> anyhow::Result<()> {
+    let (Source { snapshot, until, .. }, time) = (source, utc(source.time));
+    let effect = format!("restores {app} to {time} ({}) and discards later writes", super::ago(Some(source.time)));
     args.yes.confirm(app, &effect)?;
-    let data = run(session, app, VolumeAction::Restore { snapshot, to: args.to }).await?;
+    let data = run(session, app, VolumeAction::Restore { snapshot, to: args.to, until, from: None }).await?;
     let done = format!(
-        "restored snapshot {snapshot} of {app} on {}. Writes after {time} may be missing; the previous files were set aside \
+        "restored snapshot {snapshot} of {app}{} on {}. Writes after {time} {}; the previous files were set aside \
          (`pontoon volume show --app {app}`)",
-        host(&data)
+        if until.is_some() { " and its archived WAL" } else { "" },
+        host(&data),
+        if matches!(until, Some(RecoveryTarget::Time(_))) { "are undone" } else { "may be missing" },
     );
     output::print(session.format, &data, |_| done)?;
     let service = session.client.send(call::list_services()).await?.into_iter().find(|service| service.name == *app);

@@ -5,15 +5,16 @@ use std::io;
 use std::time::Duration;
 
 use pontoon_core::command::{AdvanceVolumeTask, TaskStep};
-use pontoon_core::{Reply, State, volumes};
+use pontoon_core::{Reply, State, archive, volumes};
 use pontoon_kit::clock;
 use pontoon_model::{
-    AppName, HostName, HostState, Location, Place, ServoStatus, Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
+    AppName, HostName, HostState, Location, Place, RecoveryTarget, ServoStatus, Timestamp, VolumeAction,
+    VolumeSnapshot, VolumesRow,
 };
 use pontoon_proto::Transfer;
 use tokio::time::timeout;
 
-use super::streams::{drain, send};
+use super::streams::{Data, drain, send, storage_folder};
 use super::{Copier, shortened};
 use crate::sessions::usage::volume_size;
 
@@ -36,7 +37,9 @@ impl Attempt<'_> {
         let last = match action {
             VolumeAction::Snapshot | VolumeAction::Destroy => self.snapshot(&state, row()?).await?,
             VolumeAction::Move { to: Some(to) } => self.move_to(row()?, to).await?,
-            VolumeAction::Restore { snapshot, to: Some(to) } => self.restore(&state, *snapshot, to).await?,
+            VolumeAction::Restore { snapshot, to: Some(to), until, from } => {
+                self.restore(from.as_ref().unwrap_or(self.app), *snapshot, *until, to).await?
+            }
             VolumeAction::Move { .. } | VolumeAction::Restore { .. } => {
                 return Err(io::Error::other("no host was chosen"));
             }
@@ -60,18 +63,27 @@ impl Attempt<'_> {
             Some((kind, servo, command)) => (Some(kind), Transfer::Dump { servo, command }),
             None => (None, Transfer::Pack { app: self.app.clone(), folders: row.folders(), stopped: false }),
         };
+        let base = match server.filter(|_| dump_of.is_some() && archive::has_base_backups(state, self.app)) {
+            Some(server) => Some((server, self.copier.wal_start(server).await)),
+            None => None,
+        };
         let at = self.copier.feed.now();
-        let location = self.snapshot_location(state, row, at, if dump_of.is_some() { "dump" } else { "tar" });
+        let format = base.as_ref().map(|_| "base").or(dump_of.as_ref().map(|_| "dump")).unwrap_or("tar");
+        let location = self.snapshot_location(state, row, at, format);
         self.step(TaskStep::Reserve(vec![location.clone()])).await?;
         let expected = self.size_of(row).await;
         let data = self.copier.tunnels.open(&row.host, transfer).await?.into_bytes();
         let (digest, size) = self.copier.store(&location, data, expected).await?;
         let volumes = row.volumes.keys().cloned().collect();
-        let mut snapshot = VolumeSnapshot { number: 0, at, location, size, digest, volumes, dump_of, unverified: None };
+        let mut snapshot =
+            VolumeSnapshot { number: 0, at, location, size, digest, volumes, dump_of, unverified: None, base: None };
+        if let Some((server, start)) = base {
+            snapshot.base = Some(self.copier.finish_base(server, start).await?);
+        }
         if snapshot.dump_of.is_some() {
             let testing = async {
                 let host = volumes::loader_host(&self.copier.feed.snapshot(), self.app).map_err(io::Error::other)?;
-                self.load(&snapshot, &host).await
+                self.load(self.copier.read(&snapshot).await?, &host).await
             };
             // It is kept all the same: the cause may be a lack of memory, and a dump can be repaired by hand.
             snapshot.unverified = testing.await.err().as_ref().map(shortened);
@@ -87,9 +99,8 @@ impl Attempt<'_> {
         let path = match place {
             Place::Host(_) => self.folder(Location::SNAPSHOT),
             Place::Storage(_) => {
-                let cluster = state.trust().founding().map(|founding| founding.cluster.as_str()).unwrap_or_default();
                 let time = clock::rfc3339(at.0 / 1000).replace([':', '-'], "");
-                format!("{cluster}-volumes/{}/{time}-{}.{format}.zst.age", self.app, self.number)
+                format!("{}/{time}-{}.{format}.zst.age", storage_folder(state, self.app), self.number)
             }
         };
         Location { place, path }
@@ -117,30 +128,39 @@ impl Attempt<'_> {
     }
 
     /// The app keeps running until the restored data is complete.
-    async fn restore(&self, state: &State, number: u32, to: &HostName) -> io::Result<TaskStep> {
-        let snapshot = state
-            .copies_of(self.app)
-            .and_then(|copies| copies.snapshots.iter().find(|snapshot| snapshot.number == number));
+    async fn restore(
+        &self,
+        source: &AppName,
+        number: u32,
+        until: Option<RecoveryTarget>,
+        to: &HostName,
+    ) -> io::Result<TaskStep> {
+        let state = self.copier.feed.snapshot();
+        let snapshot = state.copies_of(source).and_then(|copies| copies.snapshot(number));
         let snapshot = snapshot.ok_or_else(|| io::Error::other("the snapshot is gone"))?;
-        let names = if snapshot.dump_of.is_some() {
-            self.load(snapshot, to).await?
+        let names = if let Some(target) = until {
+            self.load(self.copier.recovery(source, snapshot, target).await?, to).await?
+        } else if snapshot.dump_of.is_some() {
+            self.load(self.copier.read(snapshot).await?, to).await?
         } else {
             let unpack = Transfer::Unpack { folders: self.reserve(to, &snapshot.volumes).await?, bytes: snapshot.size };
             send(self.copier.read(snapshot).await?, self.copier.tunnels.open(to, unpack).await?).await?;
             snapshot.volumes.clone()
         };
+        // So that another restore can undo this one.
+        self.copier.try_to_archive(self.app).await;
         self.halt().await?;
         Ok(TaskStep::Copied(names))
     }
 
     /// Loads a dump into new folders on `host`, and returns the names of their volumes.
-    async fn load(&self, dump: &VolumeSnapshot, host: &HostName) -> io::Result<BTreeSet<String>> {
+    async fn load(&self, dump: Data, host: &HostName) -> io::Result<BTreeSet<String>> {
         let release = self.copier.feed.look(|state| state.live_release(self.app).cloned());
         let names: BTreeSet<String> =
             release.iter().flat_map(|release| release.settings.volumes.keys().cloned()).collect();
         self.reserve(host, &(&names | &[Location::DUMP.to_owned()].into())).await?;
         let store = Transfer::Store { folder: self.folder(Location::DUMP), decompress: true };
-        send(self.copier.read(dump).await?, self.copier.tunnels.open(host, store).await?).await?;
+        send(dump, self.copier.tunnels.open(host, store).await?).await?;
         self.step(TaskStep::Load(host.clone())).await?;
         let ended = |state: &State| {
             let loader =

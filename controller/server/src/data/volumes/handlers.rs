@@ -59,11 +59,13 @@ pub(crate) fn last_snapshot(state: &State, app: &AppName) -> Option<Timestamp> {
 }
 
 fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData {
-    let Copies { snapshots, leftovers, task, ended, .. } = state.copies_of(app).cloned().unwrap_or_default();
+    let copies = state.copies_of(app).cloned().unwrap_or_default();
+    let restorable = copies.restorable().collect();
+    let Copies { snapshots, leftovers, task, ended, archive, .. } = copies;
     let task =
         task.map(|VolumeTask { id, action, started_at, halted, .. }| RunningTask { id, action, started_at, halted });
     let volumes = volumes.iter().filter(|volume| volume.app == *app).cloned().collect();
-    AppData { app: app.clone(), volumes, snapshots, leftovers, task, ended }
+    AppData { app: app.clone(), volumes, snapshots, leftovers, task, ended, restorable, archive_error: archive.error }
 }
 
 pub(crate) async fn list_data(
@@ -97,6 +99,11 @@ pub(crate) async fn start(
 ) -> ApiResult<Applied<Changed>> {
     if matches!(action, VolumeAction::Destroy | VolumeAction::Failover { .. }) {
         caller.check(Needs::Admin, "")?;
+    }
+    if let VolumeAction::Restore { from: Some(source), .. } = &action
+        && !caller.can_change(source)
+    {
+        return Err(caller.forbidden(&format!("deploy:{source}")));
     }
     api.change(key, command::StartVolumeTask { app, action }).await
 }

@@ -1,10 +1,13 @@
-//! Snapshots, moves, restores and failovers. The leader streams all data from one host to another, or to the backup target: hosts need
+//! Snapshots, WAL archives, moves, restores and failovers. The leader streams all data from one host to another, or to the backup target: hosts need
 //! not reach each other, and never get the credentials of the target.
 
+mod archive;
 mod attempt;
+mod chunks;
 mod failover;
 pub(crate) mod handlers;
 pub(crate) mod problems;
+mod recovery;
 mod streams;
 mod task;
 
@@ -20,6 +23,7 @@ use tokio::time::{sleep, timeout};
 use crate::sealing::SealingKeys;
 use crate::sessions::usage::UsageReports;
 use crate::sessions::{Terminals, Tunnels};
+use archive::OwnSeries;
 use attempt::Attempt;
 
 /// Attempts if connections break, and the pause between them: enough for an agent to restart, or to find another controller.
@@ -39,6 +43,7 @@ pub(crate) struct Copier {
     pub(crate) usage: UsageReports,
     pub(crate) terminals: Terminals,
     pub(crate) tunnels: Tunnels,
+    pub(crate) own_series: OwnSeries,
 }
 
 impl Copier {

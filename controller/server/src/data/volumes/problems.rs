@@ -19,8 +19,13 @@ pub(crate) fn all(state: &State, app: &App, reported: &[Volume]) -> Vec<Problem>
     // A replicated service depends on no single host, and has problems of its own.
     let single = [host_lost(state, app, row), blocks_drain(state, row), service_not_ready(state, &app.name)];
     let single = single.into_iter().filter(|_| state.replicated(&app.name).is_none());
-    let others =
-        [snapshot_failed(state, &app.name), no_remote_snapshot(state, row), test_restore_failed(state, &app.name)];
+    let others = [
+        snapshot_failed(state, &app.name),
+        no_remote_snapshot(state, row),
+        test_restore_failed(state, &app.name),
+        archive_failing(state, &app.name),
+        archive_gap(state, &app.name),
+    ];
     full.chain(single).chain(others).flatten().collect()
 }
 
@@ -37,8 +42,12 @@ fn host_lost(state: &State, row: &App, VolumesRow { app, host, .. }: &VolumesRow
     let release = state.live_release(app)?;
     let is_wanted = release.processes.keys().any(|process| row.scale_of(process).count.total() > 0);
     (is_wanted && !release.settings.volumes.is_empty() && state.host_is(host, HostState::Lost)).then_some(())?;
+    let archived = state.copies_of(app).and_then(|copies| copies.restorable().last()).filter(|range| range.is_open);
     let next = match (state.standby_of(app), state.copies_of(app).and_then(|copies| copies.snapshots.last())) {
         (Some(standby), _) => format!("`pontoon service promote {standby}` switches to its standby"),
+        (None, _) if archived.is_some() => {
+            format!("`pontoon service restore {app} --latest` restores its last archived state on another host")
+        }
         (None, Some(snapshot)) => format!(
             "`pontoon volume restore --app {app}` restores the snapshot of {} on another host",
             clock::rfc3339(snapshot.at.0 / 1000)
@@ -97,6 +106,23 @@ fn test_restore_failed(state: &State, app: &AppName) -> Option<Problem> {
     let message = format!("the test restore of its last dump failed: {why}");
     let problem = Problem::of_app(Warning, Kind::TestRestoreFailed, app, message);
     Some(problem.next_step(format!("`pontoon service backup {app}` makes a new dump")))
+}
+
+fn archive_failing(state: &State, app: &AppName) -> Option<Problem> {
+    let message = format!("its WAL cannot be archived: {}", state.copies_of(app)?.archive.error.as_ref()?);
+    let problem = Problem::of_app(Warning, Kind::WalArchiveFailing, app, message);
+    Some(problem.next_step("fix that before the server has to discard WAL; archiving then continues by itself"))
+}
+
+fn archive_gap(state: &State, app: &AppName) -> Option<Problem> {
+    state.copies_of(app)?.history_without_base().filter(|history| history.follows_gap)?;
+    let message = "it has discarded WAL that was not archived, so its recent writes are in no backup";
+    let problem = Problem::of_app(Critical, Kind::WalArchiveGap, app, message.to_owned());
+    Some(
+        problem.next_step(format!(
+            "a base backup follows once archiving works; `pontoon service show {app}` shows the gap"
+        )),
+    )
 }
 
 fn service_not_ready(state: &State, app: &AppName) -> Option<Problem> {

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use pontoon_backup::seal::SecretString;
-use pontoon_model::{Digest, Location, Place, SecretPlace, VolumeSnapshot};
+use pontoon_core::State;
+use pontoon_model::{AppName, Digest, Location, Place, SecretPlace, VolumeSnapshot};
 use pontoon_proto::tunnels::STALL_TIMEOUT;
 use pontoon_proto::{Transfer, Tunnel, TunnelPart};
 use sha2::{Digest as _, Sha256};
@@ -39,16 +40,20 @@ impl Copier {
         Ok(sum())
     }
 
-    /// Ends with an error unless it is exactly what was stored.
-    pub(super) async fn read(&self, snapshot: &VolumeSnapshot) -> io::Result<Data> {
-        let Location { place, path } = &snapshot.location;
-        let data = match place {
+    pub(super) async fn open(&self, Location { place, path }: &Location) -> io::Result<Data> {
+        Ok(match place {
             Place::Host(host) => self.tunnels.open(host, Transfer::Read { folder: path.clone() }).await?.into_bytes(),
             Place::Storage(url) => {
                 let (target, passphrase) = self.target(url)?;
                 target.decrypted(path, passphrase).await.map_err(io::Error::other)?.boxed()
             }
-        };
+        })
+    }
+
+    /// Ends with an error unless it is exactly what was stored.
+    pub(super) async fn read(&self, snapshot: &VolumeSnapshot) -> io::Result<Data> {
+        let Location { place, path } = &snapshot.location;
+        let data = self.open(&snapshot.location).await?;
         let ((data, sum), expected) = (summed(data), (snapshot.digest, snapshot.size));
         let check =
             async move { if sum() == expected { Ok(Bytes::new()) } else { Err(io::Error::other("it is damaged")) } };
@@ -80,6 +85,11 @@ impl Copier {
             self.sealing.open_one(&SecretPlace::Backups, &row.target.passphrase).map_err(io::Error::other)?;
         Ok((target, passphrase.into()))
     }
+}
+
+/// The folder of an app in the backup target.
+pub(super) fn storage_folder(state: &State, app: &AppName) -> String {
+    format!("{}-volumes/{app}", state.trust().founding().map(|founding| founding.cluster.as_str()).unwrap_or_default())
 }
 
 /// Sends `data` to a host, and waits until the host has it on its disk. After an error in `data`, the host keeps nothing.

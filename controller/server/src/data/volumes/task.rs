@@ -9,18 +9,19 @@ use pontoon_model::{AppName, HostState, Location, Place};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Copier;
+use super::{Copier, archive};
 use crate::leader::{LeaderTask, Term};
 
-const POLL: Duration = Duration::from_millis(500);
+pub(super) const POLL: Duration = Duration::from_millis(500);
 /// After a leftover could not be deleted.
-const DELETE_BACKOFF: Duration = Duration::from_secs(5 * 60);
+pub(super) const DELETE_BACKOFF: Duration = Duration::from_secs(5 * 60);
 
 impl LeaderTask for Copier {
     const NAME: &'static str = "volume copying";
 
     async fn lead(&mut self, _: &Term) {
-        tokio::join!(work(self), delete_leftovers(self));
+        self.own_series = Default::default();
+        tokio::join!(work(self), delete_leftovers(self), archive::archive_all(self), archive::delete_expired(self));
     }
 }
 
@@ -59,14 +60,7 @@ async fn delete_leftovers(copier: &Copier) {
         due.retain(|forget| failed.iter().all(|(location, _)| *location != forget.location));
         for forget in due {
             let location = forget.location.clone();
-            // A place that no longer belongs to the cluster keeps its files.
-            let is_ours = match &location.place {
-                Place::Host(name) => match state.host(name).filter(|host| !host.is_shut_out()) {
-                    Some(host) if host.state != HostState::Up => continue,
-                    host => host.is_some(),
-                },
-                Place::Storage(url) => state.backups().is_some_and(|row| row.target.url == *url),
-            };
+            let Some(is_ours) = is_ours(&state, &location.place) else { continue };
             let deleting = async {
                 if is_ours {
                     copier.delete(&location).await?;
@@ -78,5 +72,16 @@ async fn delete_leftovers(copier: &Copier) {
                 failed.push((location, Instant::now()));
             }
         }
+    }
+}
+
+/// A place that no longer belongs to the cluster keeps its files. `None` for a host that is down.
+pub(super) fn is_ours(state: &State, place: &Place) -> Option<bool> {
+    match place {
+        Place::Host(name) => match state.host(name).filter(|host| !host.is_shut_out()) {
+            Some(host) if host.state != HostState::Up => None,
+            host => Some(host.is_some()),
+        },
+        Place::Storage(url) => Some(state.backups().is_some_and(|row| row.target.url == *url)),
     }
 }

@@ -1,0 +1,194 @@
+//! `pontoon service restore` and `pontoon service fork`.
+
+use anyhow::{Context, bail};
+use clap::Args;
+use pontoon_api::call;
+use pontoon_api::services::{CreateService, Service};
+use pontoon_api::states::ServiceState;
+use pontoon_api::volumes::AppData;
+use pontoon_kit::clock;
+use pontoon_model::{AppName, BaseReason, HostName, RecoveryTarget, RestorableRange, Timestamp, VolumeAction};
+
+use super::moment::{self, Moment};
+use super::{NameArg, create, find};
+use crate::output;
+use crate::session::Session;
+use crate::verb::data::volume::ranges::{utc, utc_start};
+use crate::verb::data::volume::task::{self, Source};
+
+#[derive(Debug, Args)]
+pub struct RestoreServiceArgs {
+    #[command(flatten)]
+    pub service: NameArg,
+    #[command(flatten)]
+    pub restore: task::RestoreArgs,
+    /// PostgreSQL: restore the state at this time, e.g. "10 minutes ago", "2026-01-31 14:30" (local) or 2026-01-31T13:30:00Z
+    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
+    pub at: Option<Moment>,
+    /// PostgreSQL: restore the last archived state, not that of the backup
+    #[arg(long, conflicts_with = "at")]
+    pub latest: bool,
+    /// Restore into a new service with this name, and leave the original as it is
+    #[arg(long, value_name = "NEW")]
+    pub into: Option<AppName>,
+}
+
+#[derive(Debug, Args)]
+pub struct ForkArgs {
+    #[command(flatten)]
+    pub service: NameArg,
+    /// Name of the copy
+    pub new: AppName,
+    /// Host that stores the copy
+    #[arg(long)]
+    pub host: Option<HostName>,
+}
+
+pub(super) async fn restore(session: &Session, args: RestoreServiceArgs) -> anyhow::Result<()> {
+    let RestoreServiceArgs { service: NameArg { name }, restore, at, latest, into } = args;
+    let data = session.client.send(call::show_data(&name)).await?;
+    let service = session.client.send(call::list_services()).await?.into_iter().find(|service| service.name == name);
+    let source = match at {
+        Some(Moment { time, assumed_zone }) => {
+            if let Some(zone) = assumed_zone {
+                output::note(&format!("assuming the time zone of {zone}: the time is {}", utc(time)));
+            }
+            if time.0 > clock::unix_millis() {
+                bail!("{} is in the future; --latest restores the last archived state", utc(time));
+            }
+            at_time(&data, restore.snapshot, time, service.as_ref().is_some_and(is_running))?
+        }
+        None if latest => last_archived(&data, restore.snapshot)?,
+        None => Source::snapshot(&data, restore.snapshot)?,
+    };
+    match into {
+        Some(new) => copy(session, &data, service.is_some(), source, &new, restore.to).await,
+        None => task::restore_from(session, &name, source, restore).await,
+    }
+}
+
+pub(super) async fn fork(session: &Session, ForkArgs { service, new, host }: ForkArgs) -> anyhow::Result<()> {
+    let service = find(session, &service.name).await?;
+    let name = &service.name;
+    if !is_running(&service) {
+        bail!("{name} is not running; `pontoon service restore {name} --into {new}` makes a copy from its backups");
+    }
+    if session.client.send(call::show_app(&new)).await.is_ok() {
+        bail!("an app or a service already uses the name {new}; choose another");
+    }
+    let mut data = session.client.send(call::show_data(name)).await?;
+    let source = match best(&data, data.restorable.iter().filter(|range| range.is_open)) {
+        Some(range) => {
+            Source { snapshot: range.snapshot, until: Some(RecoveryTarget::Now), time: Timestamp(clock::unix_millis()) }
+        }
+        None => {
+            data = task::run(session, name, VolumeAction::Snapshot).await?;
+            Source::snapshot(&data, None)?
+        }
+    };
+    copy(session, &data, true, source, &new, host).await
+}
+
+fn is_running(service: &Service) -> bool {
+    matches!(service.state, ServiceState::Ready | ServiceState::Unhealthy)
+}
+
+/// Creates `new` from a backup in `data`. `exists` is false if its service was destroyed.
+async fn copy(
+    session: &Session,
+    data: &AppData,
+    exists: bool,
+    source: Source,
+    new: &AppName,
+    host: Option<HostName>,
+) -> anyhow::Result<()> {
+    let name = &data.app;
+    let mut service = CreateService { host, ..CreateService::named(new.clone()) };
+    if exists {
+        service.like = Some(name.clone());
+    } else {
+        let kind = data
+            .snapshots
+            .iter()
+            .find(|snapshot| snapshot.number == source.snapshot)
+            .and_then(|snapshot| snapshot.dump_of.clone());
+        service.kind =
+            Some(kind.with_context(|| format!("{name} is not a service; create it again, and restore it in place"))?);
+    }
+    create::create(session, &service, None).await?;
+    let action =
+        VolumeAction::Restore { snapshot: source.snapshot, to: None, until: source.until, from: Some(name.clone()) };
+    task::run(session, new, action).await.with_context(|| {
+        format!("{new} was created, but is no copy of {name}; `pontoon service destroy {new} --no-backup` removes it")
+    })?;
+    let done = format!(
+        "{new} is a copy of {name} as of {}, with its own password; attach it with `pontoon service attach {new} --app APP`",
+        utc(source.time)
+    );
+    Ok(output::print(session.format, &find(session, new).await?, |_| done)?)
+}
+
+/// The ranges of snapshot `number`, or all; at least one.
+fn ranges(data: &AppData, number: Option<u32>) -> anyhow::Result<Vec<&RestorableRange>> {
+    let app = &data.app;
+    let ranges: Vec<_> =
+        data.restorable.iter().filter(|range| number.is_none_or(|number| number == range.snapshot)).collect();
+    match number {
+        _ if !ranges.is_empty() => Ok(ranges),
+        Some(number) => {
+            bail!("{app} has no snapshot {number} with archived WAL; see `pontoon volume show --app {app}`")
+        }
+        None => bail!(
+            "{app} has no base backup with archived WAL; restore it without --at and --latest. Only PostgreSQL has these, and a \
+             service of an earlier version needs `pontoon service update {app}`"
+        ),
+    }
+}
+
+/// The newest one, preferably of a base backup that has passed its test.
+fn best<'a>(data: &AppData, ranges: impl Iterator<Item = &'a RestorableRange>) -> Option<&'a RestorableRange> {
+    let is_verified =
+        |number| data.snapshots.iter().any(|snapshot| snapshot.number == number && snapshot.unverified.is_none());
+    ranges.max_by_key(|range| (is_verified(range.snapshot), range.snapshot))
+}
+
+fn at_time(data: &AppData, number: Option<u32>, time: Timestamp, is_running: bool) -> anyhow::Result<Source> {
+    let (app, ranges) = (&data.app, ranges(data, number)?);
+    let covers = |range: &&RestorableRange| range.from <= time && (time <= range.until || range.is_open && is_running);
+    if let Some(range) = best(data, ranges.iter().copied().filter(covers)) {
+        return Ok(Source { snapshot: range.snapshot, until: Some(RecoveryTarget::Time(time)), time });
+    }
+    let before = ranges.iter().map(|range| range.until).filter(|until| *until < time).max().map(utc);
+    let after = ranges.iter().map(|range| range.from).filter(|from| *from > time).min().map(utc_start);
+    let why = match (before, after) {
+        (Some(before), Some(after)) => {
+            format!("that is in a gap of its archive; choose a time up to {before}, or from {after} on")
+        }
+        (Some(before), None) => format!("its archive ends at {before}; --latest restores that state"),
+        (None, after) => {
+            format!("that is before its oldest backup; the earliest time is {}", after.unwrap_or_default())
+        }
+    };
+    bail!("{app} cannot be restored to {}: {why}. Nothing was changed", utc(time))
+}
+
+fn last_archived(data: &AppData, number: Option<u32>) -> anyhow::Result<Source> {
+    let (app, ranges) = (&data.app, ranges(data, number)?);
+    let time = ranges.iter().map(|range| range.until).max().unwrap_or_default();
+    let range =
+        best(data, ranges.iter().copied().filter(|range| range.until == time)).context("there is no base backup")?;
+    let snapshot = range.snapshot;
+    let is_new =
+        data.snapshots.iter().any(|found| found.number == snapshot && found.reason() == BaseReason::NewService);
+    if let Some(earlier) = ranges.iter().rfind(|earlier| is_new && earlier.snapshot < snapshot) {
+        bail!(
+            "{app} was destroyed and created again. `pontoon service restore {app} {} --latest` restores the destroyed service, and \
+             `pontoon service restore {app} {snapshot} --latest` the new one",
+            earlier.snapshot
+        );
+    }
+    if let Some(newer) = data.snapshots.last().filter(|newest| number.is_none() && newest.at > time) {
+        return Source::snapshot(data, Some(newer.number));
+    }
+    Ok(Source { snapshot, until: Some(RecoveryTarget::Latest), time })
+}

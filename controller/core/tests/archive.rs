@@ -1,0 +1,311 @@
+//! The WAL archive of a service. The tests take the steps of the leader themselves.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use pontoon_core::command::*;
+use pontoon_core::{Outcome, RejectedKind, archive, level, volumes};
+use pontoon_model::*;
+
+use crate::common::{World, refused};
+
+fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
+    text.parse().unwrap()
+}
+
+/// The hosts `a`, `b` and `c`, and the service `db` on `a`, which keeps two backups and has begun its archive.
+fn world() -> World {
+    let mut world = World::new();
+    (2..=level::NEWEST).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
+    for host in ["a", "b", "c"] {
+        world.host(host, "east", MemoryBytes::mib(4096));
+        let incarnation = world.state.host(&name(host)).unwrap().incarnation;
+        let facts = HostFacts { architecture: Some(name("amd64")), privileged: true, ..HostFacts::default() };
+        world.apply(DescribeHost { host: name(host), incarnation, facts }).unwrap();
+    }
+    service(&mut world, "db", &[Capability::WalArchive]);
+    begin(&mut world).unwrap();
+    world
+}
+
+fn service(world: &mut World, app: &str, supports: &[Capability]) {
+    world.apply(CreateApp { name: name(app) }).unwrap();
+    world.apply(PlaceVolumes { app: name(app), host: name("a") }).unwrap();
+    let settings = ReleaseSettings {
+        volumes: [("data".into(), VolumeSettings { path: "/data".into(), ..Default::default() })].into(),
+        service: Some(ServiceSettings {
+            kind: "postgres".into(),
+            supports: supports.iter().copied().collect(),
+            ..Default::default()
+        }),
+        snapshots: Some(SnapshotSchedule { keep: 2, ..Default::default() }),
+        in_place: Some(true),
+        ..Default::default()
+    };
+    world.build_with(&name(app), HealthCheck::default(), settings).unwrap();
+    world.converge();
+}
+
+fn copies(world: &World) -> Copies {
+    world.state.copies_of(&name("db")).cloned().unwrap_or_default()
+}
+
+fn open(world: &World) -> WalHistory {
+    copies(world).archive.open().unwrap().clone()
+}
+
+fn advance(world: &mut World, step: ArchiveStep) -> Outcome {
+    world.apply(AdvanceWalArchive { app: name("db"), step })
+}
+
+fn beginning(world: &World) -> ArchiveStep {
+    let (server, after) =
+        (world.state.server_of(&name("db")).unwrap().id, copies(world).archive.open().map(|open| open.id));
+    ArchiveStep::Begin { server, after, position: ArchivePosition { system: 1, timeline: 1, lsn: 0 } }
+}
+
+fn begin(world: &mut World) -> Outcome {
+    advance(world, beginning(world))
+}
+
+fn begin_series(world: &mut World, host: &str) {
+    advance(world, ArchiveStep::BeginSeries { history: open(world).id, place: Place::Host(name(host)) }).unwrap();
+}
+
+fn next_chunk(world: &World) -> ArchiveStep {
+    let WalHistory { end: from, series, .. } = open(world);
+    let chunk = ChunkHeader { at: world.input().now, from, to: ArchivePosition { lsn: from.lsn + 1, ..from } };
+    ArchiveStep::Append { series: series.last().unwrap().id, chunk }
+}
+
+fn append(world: &mut World, count: usize) {
+    for _ in 0..count {
+        world.tick(Duration::from_secs(1));
+        advance(world, next_chunk(world)).unwrap();
+    }
+}
+
+fn start(world: &mut World, app: &str, action: VolumeAction) -> Outcome {
+    world.apply(StartVolumeTask { app: name(app), action })
+}
+
+fn step(world: &mut World, step: TaskStep) {
+    world.apply(AdvanceVolumeTask { app: name("db"), attempt: copies(world).task.unwrap().attempt, step }).unwrap();
+}
+
+fn finish_base(world: &mut World) {
+    let (at, open) = (world.input().now, open(world));
+    let base = BaseBackup {
+        finished_at: at,
+        wal: Some(WalStart { history: open.id, chunk: open.next_chunk }),
+        reason: BaseReason::Regular,
+    };
+    let location = Location::on(&name("c"), format!("db/_snapshot.{}", world.state.index()));
+    let (digest, volumes, dump_of) = (Digest::of(b""), ["data".into()].into(), Some("postgres".into()));
+    let snapshot = VolumeSnapshot {
+        number: 0,
+        at,
+        location,
+        size: 1,
+        digest,
+        volumes,
+        dump_of,
+        unverified: None,
+        base: Some(base),
+    };
+    step(world, TaskStep::Stored(snapshot.into()));
+}
+
+fn base(world: &mut World) {
+    start(world, "db", VolumeAction::Snapshot).unwrap();
+    finish_base(world);
+}
+
+fn first_base(world: &mut World) {
+    advance(world, ArchiveStep::TakeFirstBase).unwrap();
+    finish_base(world);
+}
+
+fn restore(world: &mut World, snapshot: u32) {
+    start(world, "db", VolumeAction::restore(snapshot, None)).unwrap();
+    step(world, TaskStep::Halt);
+    world.converge();
+    step(world, TaskStep::Copied(["data".into()].into()));
+    world.converge();
+}
+
+fn expired(world: &World) -> Vec<Range<u64>> {
+    archive::expired(&world.state, &name("db")).into_iter().map(|(_, chunks)| chunks).collect()
+}
+
+fn delete_expired(world: &mut World) {
+    let state = world.state.clone();
+    for (series, chunks) in archive::expired(&state, &name("db")) {
+        advance(world, ArchiveStep::Deleted { series: series.id, before: chunks.end }).unwrap();
+    }
+}
+
+fn later(world: &World, seconds: u64) -> Timestamp {
+    world.input().now.plus(Duration::from_secs(seconds))
+}
+
+#[test]
+fn a_history_grows_only_by_the_chunk_that_continues_it() {
+    let mut world = world();
+    begin_series(&mut world, "b");
+    let first = next_chunk(&world);
+    advance(&mut world, first.clone()).unwrap();
+    refused(advance(&mut world, first), RejectedKind::Conflict, "has changed");
+    let of_former_leader = next_chunk(&world);
+    begin_series(&mut world, "b");
+    refused(advance(&mut world, of_former_leader), RejectedKind::Conflict, "has changed");
+    let size = |world: &World| wire::encode(&CopiesRow { app: name("db"), copies: copies(world) }).unwrap().len();
+    let before = size(&world);
+    append(&mut world, 300);
+    assert_eq!(open(&world).next_chunk, 301);
+    assert!(size(&world) < before + 20, "the state does not grow with the chunks");
+}
+
+#[test]
+fn a_restore_ends_the_history_and_the_replaced_server_adds_nothing() {
+    let mut world = world();
+    base(&mut world);
+    begin_series(&mut world, "b");
+    append(&mut world, 2);
+    let (chunk, server) = (next_chunk(&world), world.state.server_of(&name("db")).unwrap().id);
+    restore(&mut world, 1);
+    refused(advance(&mut world, chunk), RejectedKind::Conflict, "has changed");
+    let stale =
+        ArchiveStep::Begin { server, after: None, position: ArchivePosition { system: 1, timeline: 1, lsn: 2 } };
+    refused(advance(&mut world, stale), RejectedKind::Conflict, "has changed");
+    begin(&mut world).unwrap();
+    assert!(!open(&world).follows_gap);
+    let range = copies(&world).restorable().next().unwrap();
+    assert!(!range.is_open && range.until > range.from && expired(&world).is_empty(), "{range:?}");
+}
+
+#[test]
+fn wal_is_deleted_once_no_base_backup_needs_it() {
+    let mut world = world();
+    begin_series(&mut world, "b");
+    for _ in 0..2 {
+        base(&mut world);
+        append(&mut world, 3);
+    }
+    assert_eq!(expired(&world), []);
+    base(&mut world);
+    assert_eq!(expired(&world), [Range { start: 0, end: 3 }]);
+    service(&mut world, "copy", &[Capability::WalArchive]);
+    let from = Some(name("db"));
+    start(&mut world, "copy", VolumeAction::Restore { snapshot: 2, to: None, until: Some(RecoveryTarget::Now), from })
+        .unwrap();
+    assert_eq!(expired(&world), [], "another service reads the archive");
+    world.apply(DestroyApp { name: name("copy") }).unwrap();
+    delete_expired(&mut world);
+    assert_eq!(expired(&world), []);
+
+    world.apply(DestroyApp { name: name("db") }).unwrap();
+    assert_eq!((copies(&world).restorable().count(), expired(&world)), (2, vec![]));
+    world.apply(PruneVolumes { app: name("db"), snapshots: true }).unwrap();
+    assert_eq!(expired(&world), [Range { start: 3, end: 7 }], "with what an interrupted upload may have left");
+    delete_expired(&mut world);
+    assert_eq!(copies(&world).archive, WalArchive::default());
+}
+
+#[test]
+fn the_first_base_backup_comes_soon_is_retried_and_gives_way() {
+    let mut world = world();
+    let is_due = |world: &World, seconds| archive::is_first_base_due(&world.state, &name("db"), later(world, seconds));
+    assert!(!is_due(&world, 0) && is_due(&world, 15));
+    assert_eq!(volumes::next_task(&world.state, later(&world, 7200)), None);
+    advance(&mut world, ArchiveStep::TakeFirstBase).unwrap();
+    step(&mut world, TaskStep::Fail("why".into()));
+    assert!(!is_due(&world, 19) && is_due(&world, 20));
+
+    advance(&mut world, ArchiveStep::TakeFirstBase).unwrap();
+    step(&mut world, TaskStep::Reserve(vec![Location::on(&name("c"), "db/_snapshot.1".into())]));
+    start(&mut world, "db", VolumeAction::Snapshot).unwrap();
+    assert_eq!(copies(&world).leftovers.len(), 1);
+    refused(start(&mut world, "db", VolumeAction::Snapshot), RejectedKind::Conflict, "busy");
+    finish_base(&mut world);
+    assert!(!is_due(&world, 3600) && copies(&world).snapshots[0].reason() == BaseReason::Regular);
+}
+
+#[test]
+fn after_a_gap_a_base_backup_follows_when_archiving_works_again() {
+    let mut world = world();
+    base(&mut world);
+    advance(&mut world, ArchiveStep::Fail("unreachable".into())).unwrap();
+    for _ in 0..3 {
+        begin(&mut world).unwrap();
+    }
+    assert!(open(&world).follows_gap && copies(&world).archive.histories.len() == 2);
+    assert!(!archive::is_first_base_due(&world.state, &name("db"), later(&world, 60)));
+    begin_series(&mut world, "b");
+    append(&mut world, 1);
+    assert!(archive::is_first_base_due(&world.state, &name("db"), later(&world, 60)));
+}
+
+#[test]
+fn first_base_backups_push_out_no_regular_one() {
+    let mut world = world();
+    let kept = |world: &World| -> Vec<_> {
+        copies(world).snapshots.iter().map(|snapshot| (snapshot.number, snapshot.reason())).collect()
+    };
+    base(&mut world);
+    base(&mut world);
+    world.apply(DestroyApp { name: name("db") }).unwrap();
+    world.tick(Duration::from_secs(1));
+    service(&mut world, "db", &[Capability::WalArchive]);
+    begin(&mut world).unwrap();
+    first_base(&mut world);
+    use BaseReason::*;
+    assert_eq!(kept(&world), [(1, Regular), (2, Regular), (3, NewService)]);
+    for _ in 0..3 {
+        restore(&mut world, 1);
+        begin(&mut world).unwrap();
+        first_base(&mut world);
+    }
+    assert_eq!(kept(&world), [(1, Regular), (2, Regular), (5, NewHistory), (6, NewHistory)]);
+    base(&mut world);
+    base(&mut world);
+    assert_eq!(kept(&world), [(7, Regular), (8, Regular)]);
+}
+
+#[test]
+fn a_time_outside_the_archive_and_a_service_that_cannot_load_it_are_refused() {
+    let mut world = world();
+    world.tick(Duration::from_secs(1));
+    base(&mut world);
+    let range = copies(&world).restorable().next().unwrap();
+    let to =
+        |time| VolumeAction::Restore { snapshot: 1, to: None, until: Some(RecoveryTarget::Time(time)), from: None };
+    world.tick(Duration::from_secs(1));
+    let (now, future) = (world.input().now, later(&world, 60));
+    refused(start(&mut world, "db", to(Timestamp(range.from.0 - 1))), RejectedKind::Conflict, "made after that time");
+    refused(start(&mut world, "db", to(future)), RejectedKind::Conflict, "in the future");
+    assert!(world.state.checked_action(&name("db"), &to(now)).is_ok(), "the running server has the rest");
+    begin(&mut world).unwrap();
+    refused(start(&mut world, "db", to(now)), RejectedKind::Conflict, "ends before that time");
+
+    service(&mut world, "old", &[]);
+    let copy = VolumeAction::Restore { snapshot: 1, to: None, until: None, from: Some(name("db")) };
+    refused(start(&mut world, "old", copy), RejectedKind::Conflict, "pontoon service update old");
+}
+
+#[test]
+fn chunks_stay_on_their_host_and_its_loss_brings_a_new_base_backup() {
+    let mut world = world();
+    let place = |world: &World| archive::chunk_place(&world.state, world.state.volumes_of(&name("db")).unwrap());
+    begin_series(&mut world, "c");
+    base(&mut world);
+    assert_eq!(place(&world), Place::Host(name("c")));
+    begin_series(&mut world, "b");
+    append(&mut world, 1);
+    let due = |world: &World| volumes::next_task(&world.state, later(world, 10)).map(|task| task.action);
+    assert_eq!(due(&world), None);
+    world.silent.push(name("b"));
+    world.tick(Duration::from_secs(9));
+    world.converge();
+    assert_eq!((place(&world), due(&world)), (Place::Host(name("c")), Some(VolumeAction::Snapshot)));
+}

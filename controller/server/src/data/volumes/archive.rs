@@ -1,0 +1,243 @@
+//! Copies the new WAL of PostgreSQL services to their archives, and deletes what no base backup needs (docs/decisions/0038).
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use pontoon_core::command::{AdvanceWalArchive, ArchiveStep};
+use pontoon_core::{State, archive};
+use pontoon_model::{AppName, ArchivePosition, ChunkHeader, ChunkSeries, Place, Servo, Timestamp, WalHistory};
+use pontoon_proto::Transfer;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::task::{DELETE_BACKOFF, POLL, is_ours};
+use super::{Copier, chunks, shortened};
+
+/// At most a minute of writes may be lost, also if one round fails.
+const INTERVAL: Duration = Duration::from_secs(20);
+const RETRY: Duration = Duration::from_secs(5);
+/// Failures are reported when they have lasted this long. Shorter ones are restarts and failovers.
+const REPORT_AFTER: Duration = Duration::from_secs(30);
+/// How often the state learns that an idle server is still completely archived.
+const IDLE_INTERVAL: Duration = Duration::from_secs(10 * 60);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+/// After an outage, a chunk has gigabytes.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// Chunks that are deleted for one entry in the log, and how many of them at a time.
+const DELETE_BATCH: u64 = 500;
+const DELETED_AT_ONCE: usize = 4;
+
+/// For each service, the series that this leader appends to. Its lock allows one round at a time.
+#[derive(Clone, Default)]
+pub(crate) struct OwnSeries(Arc<Mutex<BTreeMap<AppName, Arc<tokio::sync::Mutex<Option<u64>>>>>>);
+
+impl OwnSeries {
+    fn of(&self, app: &AppName) -> Arc<tokio::sync::Mutex<Option<u64>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(app.clone()).or_default().clone()
+    }
+}
+
+pub(super) async fn archive_all(copier: &Copier) {
+    let mut running: BTreeMap<AppName, AbortOnDropHandle<()>> = BTreeMap::new();
+    loop {
+        sleep(POLL).await;
+        let (state, now) = (copier.feed.snapshot(), copier.feed.now());
+        let has_work = |app: &AppName| archive::is_wanted(&state, app) || open_history(&state, app).is_some();
+        running.retain(|app, _| has_work(app));
+        for app in state.volumes().map(|row| &row.app).filter(|app| has_work(app)) {
+            let start = || AbortOnDropHandle::new(tokio::spawn(copier.clone().keep_archiving(app.clone())));
+            running.entry(app.clone()).or_insert_with(start);
+            if archive::is_first_base_due(&state, app, now)
+                && let Err(error) = copier.advance(app, ArchiveStep::TakeFirstBase).await
+            {
+                tracing::debug!(%app, %error, "could not start a base backup");
+            }
+        }
+    }
+}
+
+pub(super) async fn delete_expired(copier: &Copier) {
+    let mut failed: BTreeMap<u64, Instant> = BTreeMap::new();
+    loop {
+        sleep(RETRY).await;
+        failed.retain(|_, at| at.elapsed() < DELETE_BACKOFF);
+        let state = copier.feed.snapshot();
+        for app in state.copies().map(|row| &row.app) {
+            for (series, chunks) in archive::expired(&state, app) {
+                if !failed.contains_key(&series.id)
+                    && let Err(error) = copier.delete_chunks(&state, app, series, chunks).await
+                {
+                    tracing::warn!(%app, %error, place = %series.place, "cannot delete old WAL; retrying later");
+                    failed.insert(series.id, Instant::now());
+                }
+            }
+        }
+    }
+}
+
+pub(super) fn open_history<'a>(state: &'a State, app: &AppName) -> Option<&'a WalHistory> {
+    state.copies_of(app)?.archive.open()
+}
+
+impl Copier {
+    async fn keep_archiving(self, app: AppName) {
+        let (mut due, mut failing_since, mut known) = (Instant::now(), None, None);
+        loop {
+            sleep(POLL).await;
+            let state = self.feed.snapshot();
+            let Some(server) = state.running_server_of(&app) else {
+                failing_since = None;
+                continue;
+            };
+            // A new primary has no slot that holds its WAL yet.
+            if known.replace(server.id) == Some(server.id) && Instant::now() < due {
+                continue;
+            }
+            let started = Instant::now();
+            let round = match archive::is_wanted(&state, &app) {
+                true => self.archive(server, IDLE_INTERVAL).await,
+                false => self.stop_archiving(&state, server).await,
+            };
+            let Err(error) = round else {
+                (due, failing_since) = (started + INTERVAL, None);
+                continue;
+            };
+            due = Instant::now() + RETRY;
+            let is_reported = state.copies_of(&app).is_some_and(|copies| copies.archive.error.is_some());
+            if failing_since.get_or_insert(started).elapsed() >= REPORT_AFTER && !is_reported {
+                tracing::warn!(%app, %error, "cannot archive WAL");
+                // If this fails, the next round tries again.
+                let _ = self.advance(&app, ArchiveStep::Fail(shortened(&error))).await;
+            }
+        }
+    }
+
+    async fn stop_archiving(&self, state: &State, server: &Servo) -> io::Result<()> {
+        if archive::has_base_backups(state, &server.app) {
+            self.backup_script(server, "release").await?;
+        }
+        self.advance(&server.app, ArchiveStep::End).await.map(drop)
+    }
+
+    /// Archives all that `server` has committed. If there is nothing new, the state learns that only if it lags by `max_lag`.
+    pub(super) async fn archive(&self, server: &Servo, max_lag: Duration) -> io::Result<()> {
+        let (own, mut feed) = (self.own_series.of(&server.app), self.feed.clone());
+        let round = async { self.round(server, &mut *own.lock().await, max_lag).await };
+        // A tunnel to a lost host may take long to fail.
+        let replaced = async {
+            let mut state = feed.snapshot();
+            while state.running_server_of(&server.app).is_some_and(|running| running.id == server.id) {
+                state = feed.changed().await;
+            }
+        };
+        tokio::select! {
+            result = timeout(CHUNK_TIMEOUT, round) => result?,
+            () = replaced => Err(io::Error::other("the server has stopped")),
+        }
+    }
+
+    async fn round(&self, server: &Servo, own: &mut Option<u64>, max_lag: Duration) -> io::Result<()> {
+        let (app, state, at) = (&server.app, self.feed.snapshot(), self.feed.now());
+        let open = open_history(&state, app);
+        let from = open.map(|open| format!("{} {}", open.end.system, arguments(open.end))).unwrap_or_default();
+        let (to, continues) = parse_position(&self.backup_script(server, &format!("position {from}")).await?)?;
+        let is_failing = state.copies_of(app).is_some_and(|copies| copies.archive.error.is_some());
+        let step = match open.filter(|_| continues) {
+            None => ArchiveStep::Begin { server: server.id, after: open.map(|open| open.id), position: to },
+            Some(open) if open.end != to => return self.store_chunk(server, open, own, at, to).await,
+            Some(open) if is_failing || at.since(open.until) >= max_lag => ArchiveStep::Idle { history: open.id, at },
+            Some(_) => return Ok(()),
+        };
+        self.advance(app, step).await.map(drop)
+    }
+
+    async fn store_chunk(
+        &self,
+        server: &Servo,
+        history: &WalHistory,
+        own: &mut Option<u64>,
+        at: Timestamp,
+        to: ArchivePosition,
+    ) -> io::Result<()> {
+        let (app, state, number) = (&server.app, self.feed.snapshot(), history.next_chunk);
+        let row = state.volumes_of(app).ok_or_else(|| io::Error::other("the volumes are gone"))?;
+        let place = archive::chunk_place(&state, row);
+        let series = match history.series.last().filter(|last| Some(last.id) == *own && last.place == place) {
+            Some(last) => last.clone(),
+            None => {
+                let id =
+                    self.advance(app, ArchiveStep::BeginSeries { history: history.id, place: place.clone() }).await?;
+                ChunkSeries { id: *own.insert(id), place, start: number, end: number }
+            }
+        };
+        let (location, chunk) =
+            (chunks::location(&state, app, &series, number), ChunkHeader { at, from: history.end, to });
+        if matches!(location.place, Place::Host(_)) {
+            // A host never overwrites what a failed round has left.
+            self.delete(&location).await?;
+        }
+        let command = format!("bash backup.sh chunk {} {}", arguments(chunk.from), arguments(to));
+        let content = self.tunnels.open(&server.host, Transfer::Dump { servo: server.id, command }).await?.into_bytes();
+        self.store(&location, chunks::with_header(&chunk, content)?, 0).await?;
+        // A proposal that seems to fail may still be applied, so its chunk must never be written again.
+        *own = None;
+        self.advance(app, ArchiveStep::Append { series: series.id, chunk }).await?;
+        *own = Some(series.id);
+        Ok(())
+    }
+
+    async fn delete_chunks(
+        &self,
+        state: &State,
+        app: &AppName,
+        series: &ChunkSeries,
+        chunks: Range<u64>,
+    ) -> io::Result<()> {
+        let before = match is_ours(state, &series.place) {
+            None => return Ok(()),
+            Some(false) => chunks.end,
+            Some(true) => {
+                let batch = chunks.start..chunks.end.min(chunks.start + DELETE_BATCH);
+                let delete = |number| async move { self.delete(&chunks::location(state, app, series, number)).await };
+                stream::iter(batch.clone()).map(Ok).try_for_each_concurrent(DELETED_AT_ONCE, delete).await?;
+                batch.end
+            }
+        };
+        self.advance(app, ArchiveStep::Deleted { series: series.id, before }).await.map(drop)
+    }
+
+    /// Returns what the script has printed.
+    pub(super) async fn backup_script(&self, server: &Servo, arguments: &str) -> io::Result<String> {
+        let command = format!("bash backup.sh {arguments}");
+        let printed = self.terminals.run(server, &command, COMMAND_TIMEOUT).await.map_err(io::Error::other)?;
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+        match printed.code {
+            0 => Ok(text(&printed.output)),
+            code => Err(io::Error::other(format!("backup.sh exited with code {code}: {}", text(&printed.errors)))),
+        }
+    }
+
+    /// Returns the index of the entry.
+    async fn advance(&self, app: &AppName, step: ArchiveStep) -> io::Result<u64> {
+        Ok(self.commit(AdvanceWalArchive { app: app.clone(), step }).await?.1)
+    }
+}
+
+fn arguments(ArchivePosition { timeline, lsn, .. }: ArchivePosition) -> String {
+    format!("{timeline} {lsn}")
+}
+
+/// The end of the server's WAL, and whether it continues the archive.
+fn parse_position(printed: &str) -> io::Result<(ArchivePosition, bool)> {
+    let parse = || {
+        let [system, timeline, lsn, verdict] = printed.split(' ').collect::<Vec<_>>()[..] else { return None };
+        let position =
+            ArchivePosition { system: system.parse().ok()?, timeline: timeline.parse().ok()?, lsn: lsn.parse().ok()? };
+        Some((position, verdict == "continues"))
+    };
+    parse().ok_or_else(|| io::Error::other(format!("backup.sh printed {printed:?} instead of a WAL position")))
+}

@@ -1,0 +1,185 @@
+#!/bin/bash
+# Base backups and the WAL archive (docs/decisions/0038). A position in the WAL is a timeline and a number of bytes, both decimal.
+# shellcheck source=postgres.sh source-path=SCRIPTDIR
+. ./postgres.sh
+
+readonly segment_bytes=$((16 << 20)) slot=pontoon_archive wal=$PGDATA/pg_wal log=/tmp/recovery.log
+# The user's settings must not end these sessions.
+export PGOPTIONS='-c statement_timeout=0 -c transaction_timeout=0 -c idle_session_timeout=0 -c default_transaction_read_only=off'
+
+fail() {
+    echo "$1" >&2
+    exit 1
+}
+
+# Writes a tar archive with all WAL that it needs. pg_basebackup reads that WAL last, so a slot holds it until then.
+base() {
+    local rules rule='local replication postgres trust'
+    rules=$(sql -c 'SHOW hba_file')
+    if ! grep -qxF "$rule" "$rules"; then
+        printf '\n%s\n' "$rule" >>"$rules"
+        sql --output /dev/null -c 'SELECT pg_reload_conf()'
+    fi
+    sql <<'SQL'
+SELECT pg_create_physical_replication_slot('pontoon_base_' || pg_backend_pid(), true, true) \gset
+\! pg_basebackup --pgdata - --format tar --wal-method fetch --checkpoint fast --no-manifest
+\if :SHELL_ERROR
+    DO $$ BEGIN RAISE 'pg_basebackup failed'; END $$;
+\endif
+SQL
+}
+
+# Commits a transaction. With replicas, that returns only when every later primary will have all WAL up to here.
+confirm() {
+    timeout 20 psql --no-psqlrc --quiet --output /dev/null -c 'SET synchronous_commit = on' \
+        -c "SELECT pg_logical_emit_message(true, 'pontoon', '')" || fail "the server cannot commit"
+}
+
+# Prints a timeline and its ancestors, oldest first, each with the position at which it begins.
+ancestry() {
+    local file parent fork begin=0
+    printf -v file '%s/%08X.history' "$wal" "$1"
+    if (($1 > 1)); then
+        while read -r parent fork _; do
+            [[ $parent =~ ^[0-9]+$ ]] || continue
+            echo "$parent $begin"
+            begin=$(((16#${fork%/*} << 32) + 16#${fork#*/}))
+        done <"$file"
+    fi
+    echo "$1 $begin"
+}
+
+# FROM_TIMELINE FROM TO_TIMELINE TO: prints the parts of files that lead from one position to the other, as NAME OFFSET LENGTH. Fails if
+# the server lacks one, or if the second position does not follow from the first.
+parts() {
+    local from=$2 to=$4 timelines timeline begin is_ancestor=false owner name length
+    timelines=$(ancestry "$3")
+    while read -r timeline begin; do
+        if $is_ancestor; then
+            # The old primary may have written beyond the fork. The new timeline has its own copy of the segment with the fork.
+            from=$(((begin < from ? begin : from) / segment_bytes * segment_bytes))
+        fi
+        if ((timeline == $1)); then is_ancestor=true; fi
+    done <<<"$timelines"
+    $is_ancestor && ((from <= to)) || return 1
+    while ((from < to)); do
+        while read -r timeline begin; do
+            if ((begin / segment_bytes <= from / segment_bytes)); then owner=$timeline; fi
+        done <<<"$timelines"
+        printf -v name '%08X%08X%08X' "$owner" $((from >> 32)) $((from % (1 << 32) / segment_bytes))
+        [ -e "$wal/$name" ] || return 1
+        length=$((segment_bytes - from % segment_bytes))
+        echo "$name $((from % segment_bytes)) $((length < to - from ? length : to - from))"
+        from=$((from + length))
+    done
+}
+
+# [SYSTEM TIMELINE OFFSET]: prints the same for the end of the WAL, and whether the server can continue the archive from the given
+# position. The WAL before that position is released.
+position() {
+    local now system timeline end
+    # The end must be that of a record, so that a restore can tell whether it has replayed everything. An idle server writes nothing.
+    now=$(sql -F ' ' <<SQL
+SELECT count(pg_drop_replication_slot(slot_name)) FROM pg_replication_slots WHERE slot_name = '$slot' AND wal_status = 'lost' \gset
+SELECT count(pg_create_physical_replication_slot('$slot', true))
+    WHERE NOT pg_is_in_recovery() AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '$slot') \gset
+SELECT CASE WHEN flushed = pg_current_wal_insert_lsn() THEN flushed ELSE pg_logical_emit_message(false, 'pontoon', '', true) END AS lsn
+    FROM pg_current_wal_flush_lsn() flushed \gset
+SELECT system_identifier, ('x' || left(pg_walfile_name(:'lsn'), 8))::bit(32)::bigint, :'lsn'::pg_lsn - '0/0' FROM pg_control_system();
+SQL
+    )
+    read -r system timeline end <<<"$now"
+    if [ "${1:-}" != "$system" ] || ! parts "$2" "$3" "$timeline" "$end" >/dev/null; then
+        echo "$now begins"
+        return
+    fi
+    if (($2 == timeline)); then
+        sql --output /dev/null -c "SELECT pg_replication_slot_advance(slot_name, '0/0'::pg_lsn + $3) FROM pg_replication_slots
+            WHERE slot_name = '$slot' AND restart_lsn - '0/0' < $3"
+    fi
+    echo "$now continues"
+}
+
+# As for `parts`: writes a chunk of the archive. Each part follows a line `part NAME OFFSET LENGTH`; the last line is `end TIMELINE OFFSET`.
+chunk() {
+    local list file name offset length
+    list=$(parts "$@") || fail "the server no longer has this WAL"
+    for file in "$wal"/*.history; do
+        if (($1 != $3)) && [ -e "$file" ]; then list+=$'\n'"${file##*/} 0 $(stat --format %s "$file")"; fi
+    done
+    while read -r name offset length; do
+        echo "part $name $offset $length"
+        dd if="$wal/$name" bs=64K iflag=skip_bytes,count_bytes skip="$offset" count="$length" status=none
+        # PostgreSQL renames a segment before it reuses it.
+        [ -e "$wal/$name" ] || fail "the server removed $name while it was read"
+    done <<<"$list"
+    echo "end $3 $4"
+}
+
+# Reads chunks and then a base backup from standard input. Sets the caller's `timeline` and `end` to where the last chunk ends.
+unpack() {
+    local word first offset length
+    mkdir -p "$wal"
+    while read -r word first offset length && [ "$word" != base ]; do
+        case $word in
+            part)
+                dd of="$wal/$first" bs=64K iflag=count_bytes,fullblock oflag=seek_bytes conv=notrunc seek="$offset" count="$length" status=none
+                [[ $first == *.history ]] || truncate --size $segment_bytes "$wal/$first"
+                ;;
+            end) timeline=$first end=$offset ;;
+            *) fail "the WAL archive is damaged" ;;
+        esac
+    done
+    # Its segments are complete, and replace parts of the same name.
+    tar --extract --directory "$PGDATA"
+    chmod 700 "$PGDATA"
+    rm -f "$PGDATA/standby.signal"
+}
+
+# TIMELINE TIME: starts the server, and waits until it has replayed the WAL. The options win over the user's settings, and keep the copy
+# from acting as the original would, for example as a subscriber.
+replay() {
+    touch "$PGDATA/recovery.signal"
+    postgres -c listen_addresses= -c port=5432 -c unix_socket_directories=/tmp -c ssl=off -c fsync=off -c hot_standby=off \
+        -c archive_mode=off -c synchronous_standby_names= -c max_worker_processes=0 -c max_logical_replication_workers=0 \
+        -c logging_collector=off -c log_destination=stderr -c log_min_messages=warning -c lc_messages=C \
+        -c restore_command=false -c recovery_target_action=promote -c recovery_target_timeline="$1" \
+        -c recovery_target_time="$2" >$log 2>&1 &
+    until pg_isready --quiet; do
+        kill -0 $! 2>/dev/null || return 1
+        sleep 0.2
+    done
+}
+
+# [TIME]: recovers what `unpack` reads, up to a time or else to the end.
+recover() {
+    local timeline=current end=0 time=${1:-}
+    unpack
+    if ! replay "$timeline" "$time"; then
+        # PostgreSQL stops at the first commit after the target, and fails if there is none. Then the end is the target.
+        time=
+        if ! grep -q 'recovery ended before configured recovery target' $log || ! replay "$timeline" ''; then
+            fail "PostgreSQL cannot recover: $(grep -E -m 2 'FATAL|PANIC' <(grep -v 'the database system is' $log) || tail -n 2 $log)"
+        fi
+    fi
+    # PostgreSQL takes a record that it cannot read for the end of the WAL.
+    [ -n "$time" ] || [ "$(sql -c "SELECT pg_last_wal_replay_lsn() - '0/0' >= $end")" = t ] ||
+        fail "the WAL archive is damaged: replay stopped at $(sql -c 'SELECT pg_last_wal_replay_lsn()'), before its end"
+    pg_ctl stop --silent
+    sync --file-system /data
+}
+
+case $1 in
+    base | confirm | position | chunk) "$@" ;;
+    release) sql --output /dev/null -c "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = '$slot'" ;;
+    # Succeeds for a base backup, alone or after the line `recover [TIME]` and chunks; fails for the SQL dumps of earlier versions.
+    recognize) cmp --silent --bytes 7 "$PONTOON_DUMP" <(echo recover) || cmp --silent --bytes 5 "$PONTOON_DUMP" <(echo ustar) 257 ;;
+    restore)
+        configure
+        if cmp --silent --bytes 7 "$PONTOON_DUMP" <(echo recover); then
+            { read -r _ target && recover "$target"; } <"$PONTOON_DUMP"
+        else
+            recover < <(echo base && cat "$PONTOON_DUMP")
+        fi
+        ;;
+esac
