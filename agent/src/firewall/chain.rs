@@ -99,18 +99,22 @@ impl Chain {
     }
 
     async fn restore(&self, rules: &str) -> Result<(), String> {
-        let program = format!("{}-restore", self.program());
-        let mut command = command(&program);
-        command.args(["--noflush", "--wait", LOCK_WAIT]).stdin(Stdio::piped());
-        let output = with_timeout(async {
-            let mut child = command.spawn()?;
-            if let Some(mut stdin) = child.stdin.take() {
-                stdin.write_all(rules.as_bytes()).await?;
-            }
-            child.wait_with_output().await
-        });
-        check_output(&program, output.await).map(drop)
+        restore(&format!("{}-restore", self.program()), rules).await
     }
+}
+
+/// Applies `rules` and leaves all others alone.
+pub(super) async fn restore(program: &str, rules: &str) -> Result<(), String> {
+    let mut command = command(program);
+    command.args(["--noflush", "--wait", LOCK_WAIT]).stdin(Stdio::piped());
+    let output = with_timeout(async {
+        let mut child = command.spawn()?;
+        if let Some(mut stdin) = child.stdin.take() {
+            stdin.write_all(rules.as_bytes()).await?;
+        }
+        child.wait_with_output().await
+    });
+    check_output(program, output.await).map(drop)
 }
 
 pub(super) fn command(program: &str) -> Command {

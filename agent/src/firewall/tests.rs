@@ -193,3 +193,28 @@ async fn on_loopback_nothing_is_changed() {
     let firewall = Firewall::new(&config(folder.path(), "127.0.0.1"));
     assert!(firewall.chain.is_none() && firewall.metadata.is_none());
 }
+
+#[tokio::test]
+async fn iptables_takes_the_rules_for_links_and_gives_their_pairs_back() {
+    if ran_in_namespace("iptables_takes_the_rules_for_links_and_gives_their_pairs_back") {
+        return;
+    }
+    use redirect::{BridgePort, Forwarding, Redirect, Route};
+    let port = |last: u8| BridgePort { ip: [192, 0, 2, last].into(), interface: format!("veth{last}") };
+    let address = [198, 18, 0, 1].into();
+    let route = Route { client: port(2), address, servers: vec![port(3), port(4), port(5)], except: vec![5433] };
+    let forwarding = Forwarding { pairs: route.pairs().collect(), routes: vec![route], known: Some(vec![port(2).ip]) };
+    let listener = format!("{HOST}:4000").parse().unwrap();
+    let redirect = Redirect { bridge: "lo".into(), block: "198.18.0.0/26".into(), listener };
+    redirect.hook().await.unwrap();
+    redirect.apply(&forwarding).await.unwrap();
+    // It must recognize its own jumps, or it would replace them and lose the rules.
+    redirect.hook().await.unwrap();
+    assert_eq!(redirect.pairs().await, forwarding.pairs);
+    let nat = Command::new("iptables").args(["-t", "nat", "-S"]).output().unwrap().stdout;
+    let nat = String::from_utf8(nat).unwrap();
+    let shares: Vec<_> = nat.split("--probability ").skip(1).map(|rest| &rest[..4]).collect();
+    assert_eq!(shares, ["0.33", "0.50"], "each of three servers gets a third: {nat}");
+    redirect.apply(&Forwarding::default()).await.unwrap();
+    assert!(redirect.pairs().await.is_empty());
+}

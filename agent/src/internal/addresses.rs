@@ -20,7 +20,7 @@ impl AddressBlock {
         Self(RANGE.to_bits() + u32::from(u16::from_be_bytes([high, low])) % BLOCKS * BLOCK_SIZE)
     }
 
-    fn assign(self, names: &[String]) -> impl Iterator<Item = (&String, Ipv4Addr)> {
+    pub(super) fn assign(self, names: &[String]) -> impl Iterator<Item = (&String, Ipv4Addr)> {
         names.iter().zip((1..BLOCK_SIZE).map(move |offset| Ipv4Addr::from_bits(self.0 + offset)))
     }
 

@@ -1,29 +1,23 @@
-//! Copies bytes between a socket and a tunnel, and tracks whether a servo is busy with its connections.
+//! Copies bytes between a socket and a tunnel.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{Either, select};
-use pontoon_model::{Desired, ServoId, ServoSpec};
 use pontoon_proto::{Tunnel, TunnelPart};
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::ReadHalf;
 use tokio::time::Instant;
 
+use super::in_flight::Activity;
+
 const READ_BYTES: usize = 64 * 1024;
-/// A connection is idle if the servo was the last to send, this long ago. Pools keep such connections open for hours.
-const IDLE_AFTER: Duration = Duration::from_millis(500);
-const POLL: Duration = Duration::from_millis(50);
-/// The drain of a servo whose successor waits for it, as do all new connections.
-const SHORT_DRAIN: Duration = Duration::from_secs(2);
 
 thread_local! {
     /// Shared, so that an idle connection has no buffer and a short message allocates only its own size.
@@ -87,52 +81,6 @@ async fn read(reader: &mut ReadHalf<'_>) -> io::Result<Option<Bytes>> {
     .await
 }
 
-/// When the servo last sent something on a connection; `None` while it owes an answer.
-pub(super) struct Activity(Mutex<Option<Instant>>);
-
-impl Activity {
-    fn set(&self, answered: Option<Instant>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = answered;
-    }
-
-    fn is_busy(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_none_or(|at| at.elapsed() < IDLE_AFTER)
-    }
-}
-
-/// The internal connections to the servos of this host. Clones share them.
-#[derive(Clone, Default)]
-pub(crate) struct InFlight(Arc<Mutex<HashMap<ServoId, Vec<Weak<Activity>>>>>);
-
-impl InFlight {
-    /// How long its connections may delay the stop of a servo.
-    pub(crate) fn limit(spec: &ServoSpec) -> Duration {
-        match spec.desired {
-            Desired::Stop if !spec.volumes.is_empty() => SHORT_DRAIN,
-            Desired::Stop => spec.grace,
-            _ => Duration::ZERO,
-        }
-    }
-
-    /// The connection counts until the result is dropped.
-    pub(super) fn add(&self, servo: ServoId) -> Arc<Activity> {
-        let activity = Arc::new(Activity(Mutex::new(Some(Instant::now()))));
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let of_servo = all.entry(servo).or_default();
-        of_servo.retain(|activity| activity.strong_count() > 0);
-        of_servo.push(Arc::downgrade(&activity));
-        activity
-    }
-
-    /// For a servo that takes no new connections.
-    pub(crate) async fn until_idle(&self, servo: ServoId) {
-        let open = self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&servo).unwrap_or_default();
-        while open.iter().filter_map(Weak::upgrade).any(|activity| activity.is_busy()) {
-            tokio::time::sleep(POLL).await;
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use tokio::io::AsyncReadExt;
@@ -140,17 +88,6 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_stop_waits_for_answers_but_not_for_idle_connections() {
-        let in_flight = InFlight::default();
-        let (_idle, asked) = (in_flight.add(ServoId(1)), in_flight.add(ServoId(1)));
-        asked.set(None);
-        let mut waiting = std::pin::pin!(in_flight.until_idle(ServoId(1)));
-        assert!(timeout(Duration::from_secs(20), &mut waiting).await.is_err());
-        asked.set(Some(Instant::now()));
-        assert!(timeout(Duration::from_secs(1), waiting).await.is_ok());
-    }
 
     #[tokio::test]
     async fn an_answer_arrives_after_a_half_close() {

@@ -19,7 +19,7 @@ use super::reach::Way;
 const HOLD: Duration = Duration::from_secs(30);
 const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
 /// For the last bytes from a servo that is gone.
-const LINGER: Duration = Duration::from_secs(2);
+pub(super) const LINGER: Duration = Duration::from_secs(2);
 
 /// What a servo of `app` has connected to.
 #[derive(Clone, Copy)]

@@ -7,18 +7,17 @@ use std::time::Duration;
 use pontoon_model::AppName;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::dial::Destination;
+use super::forwarding::Rules;
 use super::{AddressBlock, Internal};
-use crate::firewall::redirect;
+use crate::firewall::redirect::Redirect;
 
 /// Open connections of one app on one host: more than databases accept, and few enough to leave file descriptors for other apps.
 const MOST_PER_APP: usize = 1000;
-/// How often to look whether the network was created again.
+/// Pause before another try to accept a connection or to identify its servo.
 const POLL: Duration = Duration::from_secs(1);
-/// How often to check the rules: reloading a firewall may delete them.
-const CHECK_RULES: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_secs(10);
 
 impl Internal {
@@ -37,22 +36,10 @@ impl Internal {
         let found = self.runtime.bridge().zip(self.runtime.gateway().await);
         let (bridge, gateway) = found.ok_or_else(|| io::Error::other("Docker reports no address for the bridge"))?;
         let listener = TcpListener::bind((gateway, 0)).await?;
-        let (address, block) = (listener.local_addr()?, AddressBlock::of(&self.host).to_string());
-        let keeping_rules = async {
-            let mut next_check = Instant::now();
-            while self.runtime.bridge().as_ref() == Some(&bridge) {
-                if Instant::now() >= next_check {
-                    // The rules from before may still work, so the listener stays.
-                    if let Err(why) = redirect::ensure(&bridge, &block, address).await {
-                        tracing::warn!(why, "cannot set the iptables rules for internal names; retrying");
-                    }
-                    next_check = Instant::now() + CHECK_RULES;
-                }
-                sleep(POLL).await;
-            }
-        };
+        let redirect =
+            Redirect { bridge, block: AddressBlock::of(&self.host).to_string(), listener: listener.local_addr()? };
         tokio::select! {
-            () = keeping_rules => Ok(()),
+            () = Rules::new(self, redirect).await.keep() => Ok(()),
             () = self.accept(&listener) => Ok(()),
         }
     }

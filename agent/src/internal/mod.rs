@@ -2,12 +2,15 @@
 //!
 //! Each name is in the servo's `/etc/hosts` with a virtual address, and iptables redirects all ports of these addresses to a listener on
 //! the Docker bridge. The source address of a connection identifies the servo, and its original destination the name. The agent opens a
-//! tunnel to the agent of a servo behind that name, which connects to the container.
+//! tunnel to the agent of a servo behind that name, which connects to the container. Within a host, the kernel usually does the work
+//! instead ([`forwarding`]).
 
 mod addresses;
 mod carry;
 mod dial;
+mod forwarding;
 mod gates;
+mod in_flight;
 mod listen;
 mod reach;
 mod serve;
@@ -27,8 +30,8 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use addresses::AddressBlock;
-pub(crate) use carry::InFlight;
 pub(crate) use gates::{Gate, Gates};
+pub(crate) use in_flight::InFlight;
 
 use crate::config::Config;
 use crate::controllers::Controllers;
@@ -101,7 +104,7 @@ impl Internal {
     }
 
     async fn endpoint(&self, is_wanted: impl Fn(&Endpoint) -> bool) -> io::Result<Endpoint> {
-        let find = || self.runtime.endpoints().iter().find(|endpoint| is_wanted(endpoint)).cloned();
+        let find = || self.runtime.endpoints().borrow().iter().find(|endpoint| is_wanted(endpoint)).cloned();
         if let Some(known) = find() {
             return Ok(known);
         }

@@ -113,7 +113,6 @@ impl Internal {
     }
 
     /// The other hosts with members of `app` whose agents cannot be reached directly now. Takes at most [`PROBE_TIMEOUT`].
-    #[cfg_attr(not(test), allow(dead_code, reason = "members will report it"))]
     pub(crate) async fn unreachable_hosts(&self, app: &AppName) -> BTreeSet<HostName> {
         let agents = self.agents(self.table.borrow().apps.get(app), |target| target.member.is_some());
         let probes = agents.into_iter().map(|(host, agent)| async move {

@@ -13,7 +13,7 @@ use pontoon_model::{Digest, MemoryBytes, RuntimeKind, ServoId, Timestamp};
 use pontoon_proto::LogLine;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 
 use super::{BuildJob, Endpoint, Found, FoundState, Launch, Runtime, RuntimeError, RuntimeEvent, Used};
@@ -36,7 +36,7 @@ struct Inner {
     calls: Vec<String>,
     storage: Option<PathBuf>,
     written: BTreeMap<ServoId, MemoryBytes>,
-    endpoints: Arc<[Endpoint]>,
+    endpoints: watch::Sender<Arc<[Endpoint]>>,
 }
 
 struct FakeServo {
@@ -75,7 +75,7 @@ impl FakeRuntime {
 
     /// Simulates that these servos run on a bridge network.
     pub fn set_endpoints(&self, endpoints: Vec<Endpoint>) {
-        self.inner().endpoints = endpoints.into();
+        self.inner().endpoints.send_replace(endpoints.into());
     }
 
     /// The same servos, on a host that has another address now.
@@ -178,8 +178,8 @@ impl Runtime for FakeRuntime {
         Box::pin(std::future::ready(Ok(found)))
     }
 
-    fn endpoints(&self) -> Arc<[Endpoint]> {
-        Arc::clone(&self.inner().endpoints)
+    fn endpoints(&self) -> watch::Receiver<Arc<[Endpoint]>> {
+        self.inner().endpoints.subscribe()
     }
 
     fn prepare(&self, launch: Launch) -> BoxFuture<'_, Result<(), RuntimeError>> {

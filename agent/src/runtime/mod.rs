@@ -17,7 +17,7 @@ use futures_util::stream::BoxStream;
 use pontoon_model::{AppName, BuildSpec, Digest, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp};
 use pontoon_proto::{ClientTerminal, LogLine};
 use tokio::io::AsyncWrite;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::blobs::Blobs;
@@ -239,9 +239,14 @@ pub trait Runtime: Send + Sync + 'static {
         Box::pin(std::future::ready(None))
     }
 
-    /// The running servos as of the last [`list`](Self::list); none if a servo was started since.
-    fn endpoints(&self) -> Arc<[Endpoint]> {
-        Arc::default()
+    /// The running servos as of the last [`list`](Self::list); none if a servo was started since. Each start counts as a change.
+    fn endpoints(&self) -> watch::Receiver<Arc<[Endpoint]>> {
+        watch::channel(Arc::default()).1
+    }
+
+    /// The file of a running servo's network namespace, and its address there. A restart gives it another file.
+    fn network_namespace(&self, _servo: ServoId) -> BoxFuture<'_, Option<(PathBuf, IpAddr)>> {
+        Box::pin(std::future::ready(None))
     }
 
     /// Freezes all processes of a servo, or lets them continue.

@@ -37,7 +37,7 @@ use futures_util::stream::{BoxStream, StreamExt};
 use pontoon_model::{Digest, HostName, MEMORY_CGROUP_OFF, MemoryBytes, RuntimeKind, ServoId, Timestamp};
 use pontoon_proto::LogLine;
 use tokio::net::UnixStream;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::{BuildJob, Endpoint, Entered, Entry, Found, Launch, Runtime, RuntimeError, RuntimeEvent, Used};
 
@@ -89,7 +89,7 @@ pub struct DockerRuntime {
     /// The id of the network, which changes if somebody removes it and it is created again.
     network: Mutex<String>,
     just_ended: events::JustEnded,
-    endpoints: Mutex<Arc<[Endpoint]>>,
+    endpoints: watch::Sender<Arc<[Endpoint]>>,
     /// Servos that are paused for a snapshot. All others are resumed, so none stays frozen after a crash of the agent.
     paused: Mutex<BTreeSet<ServoId>>,
     limits: SupportedLimits,
@@ -132,7 +132,7 @@ impl DockerRuntime {
             image_builder,
             network: Mutex::new(network),
             just_ended: events::JustEnded::default(),
-            endpoints: Mutex::default(),
+            endpoints: watch::Sender::default(),
             paused: Mutex::default(),
             limits,
         })
@@ -330,8 +330,12 @@ impl Runtime for DockerRuntime {
         Box::pin(async { network::gateway(&self.engine, &self.network()).await })
     }
 
-    fn endpoints(&self) -> Arc<[Endpoint]> {
-        self.endpoints.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    fn endpoints(&self) -> watch::Receiver<Arc<[Endpoint]>> {
+        self.endpoints.subscribe()
+    }
+
+    fn network_namespace(&self, servo: ServoId) -> BoxFuture<'_, Option<(PathBuf, std::net::IpAddr)>> {
+        Box::pin(self.namespace_of(servo))
     }
 
     fn set_paused(&self, servo: ServoId, paused: bool) -> BoxFuture<'_, Result<(), RuntimeError>> {

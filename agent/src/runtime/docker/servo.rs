@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{MutexGuard, PoisonError};
+use std::path::PathBuf;
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bollard::errors::Error as EngineError;
@@ -86,12 +87,15 @@ impl DockerRuntime {
             let published = port.and_then(|port| published(port, self.settings.listen_ip));
             found.push(Found { servo, origin, state, published, probe, limits_enforced: self.limits.memory });
         }
-        self.set_endpoints(endpoints);
+        if **self.endpoints.borrow() != *endpoints {
+            self.endpoints.send_replace(endpoints.into());
+        }
         Ok(found)
     }
 
-    fn set_endpoints(&self, endpoints: Vec<Endpoint>) {
-        *self.endpoints.lock().unwrap_or_else(PoisonError::into_inner) = endpoints.into();
+    pub(super) async fn namespace_of(&self, servo: ServoId) -> Option<(PathBuf, IpAddr)> {
+        let settings = self.inspect(servo).await.ok()??.network_settings?;
+        Some((settings.sandbox_key?.into(), address(settings.networks, INSIDE_PORT)?.ip()))
     }
 
     fn paused(&self) -> MutexGuard<'_, BTreeSet<ServoId>> {
@@ -227,7 +231,7 @@ impl DockerRuntime {
             }
         })?;
         // It may have the address of a servo that has just ended.
-        self.set_endpoints(Vec::new());
+        self.endpoints.send_replace(Arc::default());
         let is_checked = launch.port.is_some() || launch.spec.health_command.is_some();
         let container = if is_checked { self.inspect(servo).await? } else { None };
         // If the servo has exited immediately, it has no address any more, and must be reported as exited.
