@@ -4,6 +4,8 @@
 . ./postgres.sh
 
 readonly segment_bytes=$((16 << 20)) slot=pontoon_archive wal=$PGDATA/pg_wal log=/tmp/recovery.log
+# ALTER SYSTEM writes no WAL, so every chunk has this file.
+readonly settings=$PGDATA/postgresql.auto.conf
 # The user's settings must not end these sessions.
 export PGOPTIONS='-c statement_timeout=0 -c transaction_timeout=0 -c idle_session_timeout=0 -c default_transaction_read_only=off'
 
@@ -77,7 +79,13 @@ parts() {
 # [SYSTEM TIMELINE OFFSET]: prints the same for the end of the WAL, and whether the server can continue the archive from the given
 # position. The WAL before that position is released.
 position() {
-    local now system timeline end
+    local now system timeline end sum
+    # New settings need a chunk, also if nothing else was written.
+    sum=$(cksum <"$settings")
+    if [ "$sum" != "$(cat /tmp/archived-settings 2>/dev/null)" ]; then
+        sql --output /dev/null -c "SELECT pg_logical_emit_message(false, 'pontoon', '', true)"
+        echo "$sum" >/tmp/archived-settings
+    fi
     # The end must be that of a record, so that a restore can tell whether it has replayed everything. An idle server writes nothing.
     now=$(sql -F ' ' <<SQL
 SELECT count(pg_drop_replication_slot(slot_name)) FROM pg_replication_slots WHERE slot_name = '$slot' AND wal_status = 'lost' \gset
@@ -101,6 +109,7 @@ SQL
 }
 
 # As for `parts`: writes a chunk of the archive. Each part follows a line `part NAME OFFSET LENGTH`; the last line is `end TIMELINE OFFSET`.
+# The line before it is `settings CHANGED_AT BASE64`, in Unix milliseconds.
 chunk() {
     local list file name offset length
     list=$(parts "$@") || fail "the server no longer has this WAL"
@@ -113,12 +122,14 @@ chunk() {
         # PostgreSQL renames a segment before it reuses it.
         [ -e "$wal/$name" ] || fail "the server removed $name while it was read"
     done <<<"$list"
+    echo "settings $(date --reference "$settings" +%s%3N) $(base64 --wrap 0 "$settings")"
     echo "end $3 $4"
 }
 
-# Reads chunks and then a base backup from standard input. Sets the caller's `timeline` and `end` to where the last chunk ends.
+# [TIME]: reads chunks and then a base backup from standard input. Sets the caller's `timeline` and `end` to where the last chunk ends.
 unpack() {
-    local word first offset length
+    local word first offset length limit saved=
+    limit=$(date --date "${1:-9999-01-01}" +%s%3N)
     mkdir -p "$wal"
     while read -r word first offset length && [ "$word" != base ]; do
         case $word in
@@ -126,6 +137,7 @@ unpack() {
                 dd of="$wal/$first" bs=64K iflag=count_bytes,fullblock oflag=seek_bytes conv=notrunc seek="$offset" count="$length" status=none
                 [[ $first == *.history ]] || truncate --size $segment_bytes "$wal/$first"
                 ;;
+            settings) if ((first <= limit)); then saved=$offset; fi ;;
             end) timeline=$first end=$offset ;;
             *) fail "the WAL archive is damaged" ;;
         esac
@@ -133,6 +145,7 @@ unpack() {
     # Its segments are complete, and replace parts of the same name.
     tar --extract --directory "$PGDATA"
     chmod 700 "$PGDATA"
+    [ -z "$saved" ] || base64 --decode <<<"$saved" >"$settings"
     rm -f "$PGDATA/standby.signal"
 }
 
@@ -154,7 +167,7 @@ replay() {
 # [TIME]: recovers what `unpack` reads, up to a time or else to the end.
 recover() {
     local timeline=current end=0 time=${1:-}
-    unpack
+    unpack "$time"
     if ! replay "$timeline" "$time"; then
         # PostgreSQL stops at the first commit after the target, and fails if there is none. Then the end is the target.
         time=
