@@ -16,6 +16,7 @@ const PROMOTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long it keeps its clients without a voter. They cannot commit meanwhile, but they can read, and another primary may have been
 /// elected.
 const ALONE: Duration = Duration::from_secs(3);
+const ACCOUNTS_RETRY: Duration = Duration::from_secs(10);
 /// For how long it is watched closely while clients wait.
 const EAGER: Duration = Duration::from_secs(5);
 
@@ -60,7 +61,8 @@ pub(super) struct Leading {
     /// When the wait for a voter began, or one was last connected.
     since: Instant,
     is_open: bool,
-    has_accounts: bool,
+    /// When to bring roles and passwords up to date, unless that is done.
+    accounts_due: Option<Instant>,
     /// What was last applied.
     password: Option<String>,
     settings: String,
@@ -69,7 +71,15 @@ pub(super) struct Leading {
 impl Default for Leading {
     fn default() -> Self {
         let (since, settings) = (Instant::now(), String::new());
-        Self { confirmed: None, awaited: None, since, is_open: false, has_accounts: false, password: None, settings }
+        Self {
+            confirmed: None,
+            awaited: None,
+            since,
+            is_open: false,
+            accounts_due: Some(since),
+            password: None,
+            settings,
+        }
     }
 }
 
@@ -148,13 +158,13 @@ impl Step<'_> {
 
     /// What can wait until clients are served.
     async fn maintain(&mut self, leading: &mut Leading, status: &Primary) -> io::Result<()> {
-        if !leading.has_accounts && !self.orders.standalone {
+        if leading.accounts_due.take_if(|due| *due <= Instant::now()).is_some() && !self.orders.standalone {
             if let Some(why) = self.server.set_up_accounts().await? {
-                tracing::error!(servo = %self.outputs.servo, why, "cannot bring the roles and passwords of a service up to date");
+                tracing::error!(servo = %self.outputs.servo, why, "cannot bring the roles and passwords of a service up to date; retrying");
+                leading.accounts_due = Some(Instant::now() + ACCOUNTS_RETRY);
             }
             leading.password = None;
         }
-        leading.has_accounts = true;
         if leading.settings != status.settings {
             self.server.execute(STORE_SETTINGS).await?;
             leading.settings.clone_from(&status.settings);

@@ -21,6 +21,8 @@ const RECONNECT: Duration = Duration::from_millis(700);
 const STUCK: Duration = Duration::from_secs(15);
 /// In bytes of WAL: a standby has caught up below the first, and has fallen behind above the second.
 const LAG: (u64, u64) = (16 << 20, 128 << 20);
+/// For replaying the WAL that was written during a copy or a rewind.
+const START_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 /// For how long after a change it is watched closely.
 const EAGER: Duration = Duration::from_secs(3);
 
@@ -161,8 +163,14 @@ impl Step<'_> {
     pub(super) async fn detach(&mut self, mut detaching: Detaching) -> io::Result<(Role, Duration)> {
         if !detaching.is_ready {
             detaching.is_ready = self.has_started().await?;
-            if !detaching.is_ready && self.has_primary() && self.server.data().await? == Data::Incomplete {
-                return Ok((Role::Unknown, Duration::ZERO));
+            if !detaching.is_ready && self.server.data().await? == Data::Incomplete {
+                if self.has_primary() {
+                    return Ok((Role::Unknown, Duration::ZERO));
+                }
+                // Or the cluster would count on its report, and refuse a forced failover.
+                if detaching.began.elapsed() > STUCK {
+                    self.outputs.report(MemberState::Down { why: "it needs WAL from a primary to start".into() });
+                }
             }
             let pause = if detaching.began.elapsed() < EAGER { 5 * QUICK } else { STEADY };
             return Ok((Role::Detaching(detaching), pause));
@@ -248,6 +256,11 @@ impl Step<'_> {
         if !following.is_ready {
             following.is_ready = self.has_started().await?;
             following.progress.1 = Instant::now();
+            if following.is_ready {
+                self.server.execute(DROP_SLOTS).await?;
+            } else if following.began.elapsed() > START_TIMEOUT {
+                return Ok(broken(format!("it has not started within {} hours", START_TIMEOUT.as_secs() / 3600)));
+            }
             return Ok((Role::Following(following), pause));
         }
         let standby = self.standby().await?;
