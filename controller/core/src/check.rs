@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pontoon_model::{App, BalancerName, BuildState, Scope, ServoStatus, SideReleaseOrigin};
+use pontoon_model::{App, BalancerName, BuildState, Member, Scope, ServoStatus, SideReleaseOrigin, Standing};
 
 use crate::State;
 use crate::apply::tokens::is_lasting_admin;
@@ -32,6 +32,7 @@ pub fn violations(state: &State) -> Vec<String> {
     deployments(state, &mut found);
     builds(state, &mut found);
     tokens(state, &mut found);
+    replication(state, &mut found);
     found
 }
 
@@ -168,6 +169,20 @@ fn tokens(state: &State, found: &mut Vec<String>) {
         }
         if token.scopes.is_empty() || token.id.0 > state.header.last_id {
             found.push(format!("{}: it allows nothing, or is newer than the last id", token.id));
+        }
+    }
+}
+
+fn replication(state: &State, found: &mut Vec<String>) {
+    for row in state.replications() {
+        if state.app(&row.app).is_none() {
+            found.push(format!("members of {}: no such app", row.app));
+        }
+        let has_volumes =
+            |member: &Member| state.volumes_of(&row.app).is_some_and(|volumes| volumes.host == member.host);
+        let primary = row.members.get(&row.term.primary).filter(|member| member.standing == Standing::Voter);
+        if !row.members.is_empty() && !primary.is_some_and(has_volumes) {
+            found.push(format!("{}: its primary is no voter, or is not where its volumes are", row.app));
         }
     }
 }

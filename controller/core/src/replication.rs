@@ -163,11 +163,15 @@ impl<'a> Members<'a> {
         })
     }
 
-    /// The best host for another member: in a site that has none of `kept`.
-    pub(crate) fn host_for_another(self, kept: &BTreeSet<&SiteName>) -> Result<&'a Arc<Host>, String> {
+    /// The best host for another member: one in none of these sites. It may be that of a member that is given up.
+    pub(crate) fn host_for_another(
+        self,
+        kept: &BTreeSet<&SiteName>,
+        given_up: &BTreeSet<MemberId>,
+    ) -> Result<&'a Arc<Host>, String> {
         let app = &self.row.app;
         let first = self.row.members.get(&self.row.term.primary).and_then(|primary| self.host(primary));
-        let is_taken = |host: &Host| self.all().any(|(_, member)| member.host == host.name && !self.is_broken(member));
+        let is_taken = |host: &Host| self.all().any(|(id, member)| member.host == host.name && !given_up.contains(&id));
         let mut hosts = fitting(self.state, app, volumes::loader_size(self.state, app).memory, first)?;
         hosts.retain(|host| !is_taken(host));
         let best = hosts.into_iter().min_by_key(|host| kept.contains(&host.site));

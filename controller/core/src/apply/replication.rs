@@ -172,7 +172,9 @@ impl State {
             }
             Change::Remove { member } => {
                 let member = row.members.remove(member)?;
-                self.discard_member(app, &member, "its member was replaced", Some(now.plus(KEPT_AFTER_REMOVAL)));
+                // One that never was a voter has nothing of its own.
+                let kept = if member.standing == Standing::Joining { Duration::ZERO } else { KEPT_AFTER_REMOVAL };
+                self.discard_member(app, &member, "its member was replaced", Some(now.plus(kept)));
                 row.term.revision += 1;
             }
             Change::NoteAway { member, away } => row.members.get_mut(member)?.away_since = away.then_some(now),

@@ -68,6 +68,7 @@ impl State {
             )));
         }
         self.check_no_task(app)?;
+        self.dissolve_members(app, "it was removed");
         self.set_aside(app, |name| name == volume, "it was removed", None);
         self.begin_new_history(app);
         Ok(Reply::Done)

@@ -177,6 +177,26 @@ fn a_restart_does_not_wait_for_ever_for_a_standby_that_runs_but_does_not_replica
 }
 
 #[test]
+fn a_service_that_was_stopped_elects_a_primary_again_unless_its_volume_was_removed() {
+    let mut cluster = settled(&THREE_SITES);
+    let scale = |cluster: &mut Cluster, count| {
+        let (app, process) = (name("db"), ProcessName::web());
+        let command = SetScale { app, process, anywhere: Some(count), in_site: None, memory: None, cpu: None };
+        cluster.world.apply(command).unwrap();
+        cluster.run(2);
+    };
+    scale(&mut cluster, 0);
+    assert_eq!(cluster.world.state.servos().count(), 0);
+    scale(&mut cluster, 1);
+    run_until_settled(&mut cluster);
+
+    scale(&mut cluster, 0);
+    cluster.world.apply(RemoveVolume { app: name("db"), volume: "data".into() }).unwrap();
+    assert!(cluster.members().row.members.is_empty());
+    assert_eq!(cluster.world.state.copies_of(&name("db")).unwrap().leftovers.len(), 3);
+}
+
+#[test]
 fn a_drained_host_is_emptied_with_or_without_a_spare_one() {
     for hosts in [&THREE_SITES[..], &["a/east", "b/west", "c/north", "d/south"]] {
         let mut cluster = settled(hosts);

@@ -82,7 +82,7 @@ fn add(draft: &mut Draft<'_>, members: Members<'_>, given_up: &BTreeSet<MemberId
         return None;
     }
     let is_missing = kept.clone().count() < ReplicationRow::REPLICAS;
-    let host = match members.host_for_another(&sites) {
+    let host = match members.host_for_another(&sites, given_up) {
         Ok(host) => host,
         Err(why) => {
             if is_missing {

@@ -42,13 +42,14 @@ fn target(state: &State, app: &App) -> Option<DeploymentId> {
     under_way(state, app).map(|row| row.id).or(app.live.map(|live| live.deployment))
 }
 
-/// Whether the release that new servos get has the scripts for members.
+/// Whether the release that new servos get has the scripts for members, and only the volume that they replicate.
 pub(super) fn can_run_members(members: Members<'_>) -> bool {
     let state = members.state;
     let release = state
         .app(&members.row.app)
         .and_then(|app| state.release(&app.name, rollout::release_of(state, app, target(state, app)?)?));
     release
+        .filter(|release| release.settings.volumes.len() == 1)
         .and_then(|release| release.settings.service.as_ref())
         .is_some_and(|service| service.supports.contains(&Capability::Replicas))
 }
