@@ -66,8 +66,6 @@ pub(super) enum Shutdown {
 
 pub(super) enum Rewound {
     Done,
-    /// The primary is not ready for it.
-    NotYet,
     Failed(String),
 }
 
@@ -215,11 +213,8 @@ impl Server {
         self.call_within(&["copy", &primary(orders), &slot(orders.member)], COPY_TIMEOUT).await.map(drop)
     }
 
-    /// Undoes what it has beyond the primary's fork. Its WAL ends at `end`. The server is stopped afterwards, unless it is not time yet.
+    /// Undoes what it has beyond the primary's fork. Its WAL ends at `end`. The server is stopped afterwards.
     pub(super) async fn rewind(&mut self, orders: &MemberOrders, end: WalPosition) -> io::Result<Rewound> {
-        if !self.is_expected(orders).await? {
-            return Ok(Rewound::NotYet);
-        }
         // With the shutdown's, this makes the control file say where its WAL really ends.
         self.checkpoint().await?;
         self.stop(Shutdown::Fast).await?;

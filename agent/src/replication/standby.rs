@@ -215,10 +215,13 @@ impl Step<'_> {
                 detached.position.timeline
             )));
         }
+        // Until the rewind begins, it can take part in another election.
+        if !self.server.is_expected(self.orders).await? {
+            return Ok((Role::Detached(detached), STEADY));
+        }
         self.outputs.report(MemberState::Rewinding);
         match self.server.rewind(self.orders, detached.position).await? {
             Rewound::Done => self.start_following(true).await,
-            Rewound::NotYet => Ok((Role::Detached(detached), STEADY)),
             Rewound::Failed(why) => Ok(broken(why)),
         }
     }
