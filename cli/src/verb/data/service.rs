@@ -260,7 +260,9 @@ async fn destroy(session: &Session, name: &AppName, no_backup: bool, yes: &YesAr
 
 fn list(services: &[Service]) -> String {
     let row = |service: &Service| {
-        let apps: Vec<&str> = service.attached.iter().map(|attachment| attachment.app.as_str()).collect();
+        let mut apps: Vec<&str> = service.attached.iter().map(|attachment| attachment.app.as_str()).collect();
+        // The read URL is a second attachment.
+        apps.dedup();
         let role = service.standby_of.as_ref().map(|primary| format!(" (standby of {primary})")).unwrap_or_default();
         let role =
             service.replication.as_ref().map_or(role, |replication| format!(" ({} replicas)", replication.replicas));
