@@ -102,7 +102,7 @@ start() { # SYNCHRONOUS_STANDBY_NAMES
     done
     without_ours <$auto | cmp -s - $auto || replace_settings <$auto
     touch $PGDATA/standby.signal
-    rm -f $PGDATA/postmaster.pid /tmp/.s.PGSQL.* /tmp/member.pid
+    rm -f $PGDATA/postmaster.pid /{tmp,data}/.s.PGSQL.* /tmp/member.pid
     level=$(postgres -C wal_level)
     {
         limits
