@@ -1,55 +1,78 @@
 #!/bin/bash
 # MariaDB. Apps connect as `app`, who has all privileges.
-# shellcheck source=../common.sh source-path=SCRIPTDIR
-. ./common.sh
+# shellcheck source=mariadb.sh source-path=SCRIPTDIR
+. ./mariadb.sh
 
-export MYSQL_PWD=$SERVICE_PASSWORD
-readonly data=/data/mariadb client=(--no-defaults --host 127.0.0.1 --user app --skip-ssl --default-character-set utf8mb4 --max-allowed-packet 1G)
+readonly data=/data/mariadb
 
-sql() { mariadb "${client[@]}" --batch --raw --skip-column-names "$@"; }
+# MariaDB forgets SET GLOBAL when it stops. Left out are variables that start an action or hold a position, and those that would lock
+# clients out at the next start.
+save_settings() {
+    local changed
+    changed=$(sql <<'SQL'
+SET SESSION sql_mode = '', sql_select_limit = 10000;
+SELECT CONCAT('SET GLOBAL ', LOWER(variable_name), ' = ',
+    IF(variable_type RLIKE 'INT|DOUBLE', global_value, QUOTE(global_value)), ';')
+FROM information_schema.system_variables
+WHERE global_value_origin = 'SQL' AND variable_name NOT RLIKE '_NOW$|_ABORT$|^GTID_.*(POS|STATE)$|^REQUIRE_SECURE_TRANSPORT$'
+-- The last ones could change the meaning of the others.
+ORDER BY variable_name = 'SQL_MODE', variable_name
+SQL
+    )
+    [ "$changed" = "$(cat $settings 2>/dev/null)" ] || replace_file $settings <<<"$changed"
+}
 
-serve() {
-    if [ ! -d $data ]; then
-        rm -rf $data.new
-        mariadb-install-db --no-defaults --datadir=$data.new --skip-test-db --skip-name-resolve >/dev/null
-        mv $data.new $data
-        sync --file-system /data
-    fi
-    # As a hash, so that no character of the password needs quoting.
-    local hash
-    hash=$(printf %s "$SERVICE_PASSWORD" | openssl sha1 -binary | sha1sum | cut -c1-40)
-    cat >/tmp/account.sql <<EOF
-CREATE DATABASE IF NOT EXISTS app;
-GRANT ALL ON *.* TO app@'%' IDENTIFIED BY PASSWORD '*${hash^^}' WITH GRANT OPTION;
-EOF
-    exec mariadbd --no-defaults --datadir=$data --socket=/tmp/mariadb.sock --pid-file=/tmp/mariadb.pid --skip-name-resolve \
-        --host-cache-size=0 --init-file=/tmp/account.sql --innodb-buffer-pool-size=$(($(memory_mb) / 3))M "$@"
+# A copy of the files. Unlike SQL, it needs no memory for large rows, and has no statement that could fail when it is restored.
+dump() {
+    save_settings
+    touch $options $settings
+    (cd /data && mbstream --create "${options##*/}" "${settings##*/}")
+    mariadb-backup --no-defaults --backup --stream=mbstream --host=$host --user=app --skip-ssl --datadir=$data --target-dir=/tmp \
+        2>/tmp/backup.log || { tail -n 3 /tmp/backup.log >&2; exit 1; }
+}
+
+restore_files() {
+    mkdir $data
+    mbstream --extract --directory=$data <"$PONTOON_DUMP"
+    mv "$data/${options##*/}" "$data/${settings##*/}" /data
+    mariadb-backup --no-defaults --prepare --target-dir=$data --use-memory=$(($(memory_mb) / 3))M 2>/tmp/backup.log ||
+        { tail -n 3 /tmp/backup.log >&2; exit 1; }
+    serve $data &
+    await sql -e 'SELECT 1'
+    kill $!
+    wait $!
+}
+
+# Earlier versions dumped SQL.
+restore_sql() {
+    local said status=0
+    serve $data --max-allowed-packet=1G &
+    await sql -e 'SELECT 1'
+    said=$(sql <"$PONTOON_DUMP" 2>&1) || status=$?
+    kill $!
+    wait $!
+    # After the server's own lines: only the last ones are reported.
+    tail -n 3 <<<"$said" >&2
+    return $status
 }
 
 case $1 in
     serve)
         lock_volume
-        serve
+        save_at_stop serve $data
         ;;
-    check) sql -e 'SELECT 1' ;;
-    connect) MYSQL_HISTFILE=/tmp/history exec mariadb "${client[@]}" "${@:2}" app ;;
-    dump)
-        names=$(sql -e "SHOW DATABASES WHERE \`Database\` NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')")
-        mapfile -t databases <<<"$names"
-        mariadb-dump "${client[@]}" --single-transaction --routines --events --hex-blob --databases -- "${databases[@]}"
-        # Views, triggers and routines fail without the users who defined them. These come last, as a grant needs its table. Every new
-        # server has the accounts that are left out, and `app` gets its current password at the next start.
-        mariadb-dump "${client[@]}" --system=users --insert-ignore | grep -vE "[\`'](root|mariadb\.sys)[\`']@[\`']localhost[\`']"
+    check)
+        sql -e 'SELECT 1'
+        # For the case of a crash. A full disk is no reason to fail.
+        bash service.sh save || true
         ;;
-    restore)
-        serve --max-allowed-packet=1G &
-        await sql -e 'SELECT 1'
+    save) save_settings ;;
+    connect)
         status=0
-        said=$(sql <"$PONTOON_DUMP" 2>&1) || status=$?
-        kill $!
-        wait $!
-        # After the server's own lines: only the last ones are reported.
-        tail -n 3 <<<"$said" >&2
+        MYSQL_HISTFILE=/tmp/history mariadb "${client[@]}" --host $host "${@:2}" app || status=$?
+        bash service.sh save 2>/dev/null || true
         exit $status
         ;;
+    dump) dump ;;
+    restore) if cmp --silent --bytes 8 "$PONTOON_DUMP" <(echo XBSTCK01); then restore_files; else restore_sql; fi ;;
 esac

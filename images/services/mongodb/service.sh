@@ -33,7 +33,9 @@ case $1 in
             stop
             echo "$mark" >/data/account
         fi
-        exec mongod --dbpath $data --bind_ip_all --auth --quiet
+        # For the user's settings. Snapshots have it, as they have all files.
+        [ -e /data/mongod.conf ] || echo '{}' >/data/mongod.conf
+        exec mongod --config /data/mongod.conf --dbpath $data --bind_ip_all --auth --quiet
         ;;
     check) ping "${account[@]}" ;;
     connect) exec mongosh --quiet "${account[@]}" app "${@:2}" ;;

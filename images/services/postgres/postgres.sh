@@ -11,6 +11,12 @@ export PGPASSWORD=$SERVICE_REPLICATION_PASSWORD PGCTLTIMEOUT=900
 
 sql() { psql --no-psqlrc --quiet --no-align --tuples-only --set ON_ERROR_STOP=1 "$@"; }
 
+# Runs short statements in a database, whatever settings the app has given that.
+in_database() { # NAME ARGUMENT...
+    PGOPTIONS='-c role=none -c search_path=pg_catalog -c default_transaction_read_only=off -c statement_timeout=1min -c lock_timeout=2s' \
+        sql --dbname "$@"
+}
+
 # Self-signed, so it encrypts but proves nothing. Links have already authenticated both ends.
 make_certificate() {
     [ ! -s /tmp/server.crt ] || return 0

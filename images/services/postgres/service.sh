@@ -20,15 +20,9 @@ initialize() {
 
 start_privately() { pg_ctl start --silent --options "-c listen_addresses='' $*"; }
 
-# Runs SQL in the app's database, whatever settings the app has given that.
-in_app_database() {
-    PGOPTIONS='-c role=none -c search_path=pg_catalog -c default_transaction_read_only=off -c statement_timeout=1min -c lock_timeout=2s' \
-        sql --dbname app "$@"
-}
-
 accounts() {
     sql --file accounts.sql
-    in_app_database --file database.sql >/dev/null || echo "could not update the extensions and privileges of the database app" >&2
+    in_database app --file database.sql >/dev/null || echo "could not update the extensions and privileges of the database app" >&2
 }
 
 # Before clients can connect, and only after a change: restored data may come from a service with other passwords.
@@ -55,7 +49,7 @@ connect() {
         exec psql --set ON_ERROR_STOP=1 "$@"
     fi
     PGOPTIONS='-c role=none' psql --dbname app --set ON_ERROR_STOP=1 "$@" || status=$?
-    [ "$facts" = 't|t' ] || in_app_database -c 'SET synchronous_commit = local' --file hand-over.sql </dev/null ||
+    [ "$facts" = 't|t' ] || in_database app -c 'SET synchronous_commit = local' --file hand-over.sql </dev/null ||
         echo "the app can use what you have created, but does not own all of it yet; the next session tries again" >&2
     exit $status
 }

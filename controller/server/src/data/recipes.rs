@@ -88,18 +88,18 @@ macro_rules! recipe {
 impl Recipe {
     pub(crate) fn of(kind: Kind) -> Self {
         match kind.name {
-            "postgres" => {
-                recipe!(
-                    "postgres",
-                    "postgres.sh",
-                    "member.sh",
-                    "backup.sh",
-                    "accounts.sql",
-                    "database.sql",
-                    "hand-over.sql"
-                )
-            }
-            "mariadb" => recipe!("mariadb"),
+            "postgres" => recipe!(
+                "postgres",
+                "postgres.sh",
+                "member.sh",
+                "backup.sh",
+                "accounts.sql",
+                "database.sql",
+                "hand-over.sql",
+                "transfer.sh",
+                "adapt-dump.pl"
+            ),
+            "mariadb" => recipe!("mariadb", "mariadb.sh", "transfer.sh"),
             "valkey" => recipe!("valkey"),
             _ => recipe!("mongodb", "Dockerfile"),
         }

@@ -1,0 +1,104 @@
+#!/bin/bash
+# Exports and imports the app's database. It runs in a one-off, whose memory is not the server's.
+# shellcheck source=mariadb.sh source-path=SCRIPTDIR
+. ./mariadb.sh
+
+host=${MARIADB_HOST:-server.internal}
+readonly whole=(--single-transaction --routines --events --no-tablespaces)
+# The data that an import replaces, until it has succeeded.
+readonly old=/data/before-import.sql
+
+export_dump() { mariadb-dump "${client[@]}" --host "$host" "${whole[@]}" app; }
+
+# Keeps the dump in /tmp/import.sql, without its database's name and its definers, whom this server does not know. Rows stay as they are,
+# as each statement with rows is one line, or has lines that begin with a parenthesis.
+adapt() {
+    # shellcheck disable=SC2016 # SQL's backticks
+    LC_ALL=C sed -E -e '/^(INSERT |REPLACE |\()/b' -e '/^USE /w /tmp/databases' \
+        -e 's/^(USE |CREATE DATABASE |ALTER DATABASE |(\/\*![0-9]+ )?DROP DATABASE |SET @@SESSION.SQL_LOG_BIN).*;\r?$//' \
+        -e '/^SET @@GLOBAL.GTID_PURGED/{:more;/;\r?$/!{N;bmore};s/[^\n]//g}' \
+        -e '/^(\/\*!|CREATE )/s/DEFINER=`[^`]*`(@`[^`]*`)?//' >/tmp/import.sql
+}
+
+check_dump() {
+    [ "$(sort --unique /tmp/databases | wc --lines)" -le 1 ] || fail "the dump has several databases, and a service has one; dump each by itself"
+    if head --bytes 200 /tmp/import.sql | grep --text --quiet -E '^-- (MySQL|MariaDB) dump'; then
+        tail --bytes 200 /tmp/import.sql | grep --text --quiet '^-- Dump completed' ||
+            fail 'the dump is truncated: it lacks its last line, "Dump completed"; get it again'
+    elif ! [[ $(tail --bytes 4096 /tmp/import.sql | tr -d '\0' | grep --text -vE '^\s*(--.*|#.*)?$' | tail -n 1) =~ \;[[:space:]]*(--.*)?$ ]]; then
+        fail "the dump is truncated, or is not SQL: its last statement has no semicolon"
+    fi
+}
+
+read_file() { with_dump adapt; }
+
+read_database() {
+    read_url
+    [[ $url_scheme =~ ^(mysql2?|mariadb)$ && $url_rest =~ ^(\[[^]]+\]|[^:/]+)(:([0-9]+))?/([^?]+) ]] ||
+        fail "the URL must look like mysql://USER:PASSWORD@HOST/DATABASE"
+    local source=${BASH_REMATCH[1]#[}
+    MYSQL_PWD=$url_password mariadb-dump --no-defaults --default-character-set utf8mb4 --max-allowed-packet 1G "${whole[@]}" \
+        --skip-ssl-verify-server-cert --host="${source%]}" --port="${BASH_REMATCH[3]:-3306}" \
+        --user="$(percent_decode "$url_user")" -- "$(percent_decode "${BASH_REMATCH[4]}")" | adapt
+}
+
+load() { # FILE
+    local status=0
+    sql --sandbox --binary-mode --skip-reconnect --skip-print-query-on-error app <"$1" >/dev/null 2>/tmp/errors || status=$?
+    cut -c1-500 /tmp/errors >&2
+    if [ $status = 137 ] || grep --quiet -E '^ERROR (1153|2006|2013|2026)' /tmp/errors; then
+        echo "A row may be too large. Add memory with: pontoon scale --memory 1G --app SERVICE; or raise max_allowed_packet" >&2
+    fi
+    return $status
+}
+
+# MariaDB cannot roll back a CREATE TABLE, so errors must show up in a temporary server first.
+rehearse() (
+    host=127.0.0.1
+    serve /tmp/rehearsal --innodb-buffer-pool-size=32M --innodb-flush-log-at-trx-commit=0 --skip-log-bin --bind-address=$host \
+        >/tmp/rehearsal.log 2>&1 &
+    trap 'kill -KILL $! 2>/dev/null; wait $! 2>/dev/null || true; rm -rf /tmp/rehearsal' EXIT
+    await sql -e 'SELECT 1'
+    load /tmp/import.sql
+)
+
+check_empty() { # replace|if-empty
+    local objects
+    objects=$(sql -e "SELECT (SELECT count(*) FROM information_schema.tables WHERE table_schema = 'app')
+        + (SELECT count(*) FROM information_schema.routines WHERE routine_schema = 'app')
+        + (SELECT count(*) FROM information_schema.events WHERE event_schema = 'app')")
+    [ "$1" = replace ] || [ "$objects" = 0 ] ||
+        fail "the database is not empty, so nothing was imported; add --replace to replace all of its data"
+}
+
+refill() { sql -e "DROP DATABASE IF EXISTS app; $create" && load "$1"; } # FILE
+
+import() { # replace|if-empty READER
+    local create
+    exec 8</data/mariadb
+    flock --nonblock 8 || fail "another import is running; wait until it has finished"
+    [ ! -e $old ] || fail "an earlier import broke off, and $old has the data from before it; save or remove that file with pontoon exec"
+    check_empty "$1"
+    trap 'rm -f $old.new; echo "The database is unchanged." >&2' EXIT
+    "$2"
+    check_dump
+    rehearse
+    check_empty "$1"
+    create=$(sql -e 'SHOW CREATE DATABASE app' | cut -f2)
+    export_dump >$old.new
+    sync $old.new
+    mv $old.new $old
+    trap - EXIT
+    if ! refill /tmp/import.sql; then
+        refill $old || fail "the database is incomplete; its old data is in $old"
+        rm $old
+        fail "The database has its old data again."
+    fi
+    rm $old
+}
+
+case $1 in
+    export) if [ "$2" = gzip ]; then export_dump | gzip; else export_dump; fi ;;
+    import) import "$2" read_file ;;
+    copy) import "$2" read_database ;;
+esac

@@ -1,0 +1,181 @@
+#!/bin/bash
+# Exports and imports the app's database. It runs in a one-off, which shares the server's volume but not its memory.
+# shellcheck source=postgres.sh source-path=SCRIPTDIR
+. ./postgres.sh
+
+export PGHOST=/data
+# The memory that other sessions keep, in MiB.
+readonly reserve=24
+# An import fills this database, and renames it when everything has succeeded.
+readonly staging=pontoon_import
+readonly without_limits='-c role=none -c default_transaction_read_only=off -c statement_timeout=0 -c transaction_timeout=0
+    -c idle_in_transaction_session_timeout=0 -c idle_session_timeout=0'
+
+# The server needs about five times the size of a row to dump or load it. If the kernel killed that session's process, all others would
+# end too. This statement makes it fail with "out of memory" instead.
+limit_session() { # QUERY_OF_ITS_PID
+    cat <<EOF
+DO \$\$ DECLARE target int; BEGIN
+    FOR attempt IN 1..30000 LOOP
+        target := ($1);
+        EXIT WHEN target IS NOT NULL;
+        PERFORM pg_sleep(0.002), pg_stat_clear_snapshot();
+    END LOOP;
+    EXECUTE format('COPY (SELECT WHERE false) TO PROGRAM %L', format('cd $PWD && bash transfer.sh limit %s %s', target,
+        (SELECT setting FROM pg_settings WHERE name = 'shared_memory_size')));
+END \$\$
+EOF
+}
+
+# Runs in the server's servo.
+limit() { # PID SHARED_MIB
+    local free
+    free=$(($(memory_mb 0) - $2 - reserve))
+    [ $free -le 0 ] || prlimit --pid "$1" --data=$((free << 20))
+}
+
+# Shows error output, and adds what to do about the usual errors.
+advise() {
+    local line advice=
+    while IFS= read -r line; do
+        echo "${line/#psql:<stdin>:/line }"
+        case $line in
+            *'out of memory'*) advice="A row is too large for the service's memory; add some with: pontoon scale --memory 1G --app SERVICE" ;;
+            *'extension "'*'" is not available'*) advice="Install the extension with: pontoon service update SERVICE --extension NAME" ;;
+            *'role "'*'" does not exist'*) advice="Create that role first, with: pontoon service connect SERVICE" ;;
+            *'pg_restore: error: could not read from input'*) advice="The dump is truncated; get it again" ;;
+            *'DISCARD ALL cannot run'*) advice="The dump ends without a COMMIT, so it is probably truncated; get it again" ;;
+        esac
+    done
+    [ -z "$advice" ] || echo "$advice"
+}
+
+export_dump() { # FORMAT
+    local name=pontoon-export-$SRANDOM options
+    case $1 in
+        plain) options=(--no-owner) ;;
+        gzip) options=(--no-owner --compress gzip) ;;
+        custom) options=(--format custom) ;;
+    esac
+    # It waits for pg_dump, which reads the catalog for a while before it reads rows.
+    sql -c '\echo' -c "$(limit_session "SELECT pid FROM pg_stat_activity WHERE application_name = '$name'")" > >(cat >/tmp/waits) 2>/dev/null &
+    await test -s /tmp/waits
+    PGAPPNAME=$name PGOPTIONS=$without_limits pg_dump "${options[@]}" app
+}
+
+has_objects() { # DATABASE
+    local found
+    found=$(in_database "$1" <<'SQL'
+SELECT EXISTS (SELECT FROM pg_largeobject_metadata) OR EXISTS (
+    SELECT FROM (
+        SELECT tableoid, oid FROM pg_class WHERE relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND relpersistence <> 't'
+        UNION ALL SELECT tableoid, oid FROM pg_proc
+        UNION ALL SELECT tableoid, oid FROM pg_type WHERE typtype IN ('d', 'e', 'r')
+    ) AS object (catalog, id)
+    WHERE id >= 16384 AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = catalog AND objid = id AND deptype IN ('e', 'i'))
+)
+SQL
+    ) || exit
+    [ "$found" = t ]
+}
+
+drop_staging() { sql -c 'SET client_min_messages = warning' -c "DROP DATABASE IF EXISTS $staging (FORCE)"; }
+
+# With the locale and the extensions of the app's database.
+create_staging() {
+    drop_staging
+    sql --set staging=$staging <<'SQL'
+SELECT format('CREATE DATABASE %I OWNER app TEMPLATE template0 LC_COLLATE %L LC_CTYPE %L ENCODING %s LOCALE_PROVIDER %s', :'staging',
+    datcollate, datctype, encoding, CASE datlocprovider WHEN 'i' THEN format('icu ICU_LOCALE %L', datlocale)
+        WHEN 'b' THEN format('builtin BUILTIN_LOCALE %L', datlocale) ELSE 'libc' END)
+FROM pg_database WHERE datname = 'app' \gexec
+SQL
+    in_database $staging --file database.sql >/dev/null
+    in_database app -c "SELECT format('CREATE EXTENSION IF NOT EXISTS %I CASCADE;', extname) FROM pg_extension ORDER BY oid" |
+        sql --dbname $staging -c 'SET client_min_messages = warning' --file -
+}
+
+load_sql() {
+    local roles
+    roles=$(sql -c "SELECT quote_ident(rolname) FROM pg_roles WHERE rolname <> 'postgres'")
+    # After \restrict, psql runs no commands such as \connect. DISCARD fails if the dump has left a transaction open.
+    ROLES=$roles perl adapt-dump.pl |
+        PGOPTIONS="$without_limits -c client_min_messages=warning -c synchronous_commit=local" sql --dbname $staging --output /dev/null \
+            -c "$(limit_session 'pg_backend_pid()')" -c "\\restrict $SRANDOM$SRANDOM$SRANDOM" --file - -c 'DISCARD ALL'
+}
+
+load_dump() { # FIRST_BYTES
+    case $1 in
+        # "PGDMP", and "toc.dat" of a tar archive.
+        5047444d50*) pg_restore --no-owner --file - | load_sql ;;
+        746f632e646174*) pg_restore --no-owner --format tar --file - | load_sql ;;
+        *) load_sql ;;
+    esac
+}
+
+load_file() { with_dump load_dump; }
+
+load_url() {
+    read_url
+    [[ $url_scheme = postgres || $url_scheme = postgresql ]] || fail "the URL must begin with postgresql://"
+    env -u PGHOST -u PGUSER -u PGDATABASE PGPASSWORD="$url_password" PGCONNECT_TIMEOUT=20 \
+        pg_dump --no-password --no-owner --dbname "postgresql://${url_user:+$url_user@}$url_rest" | load_sql
+}
+
+# One transaction renames both databases. The new one gets the settings and privileges of the old one.
+switch_databases() { # NAME_FOR_THE_OLD_ONE
+    local old status=0
+    old=$(sql -c "SELECT oid FROM pg_database WHERE datname = 'app'")
+    # The rename holds new sessions back, and waits five seconds for the others to end.
+    while sql -c "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datid = $old" >/dev/null; do sleep 0.1; done &
+    sql --single-transaction --set staging=$staging --set old="$old" --set aside="$1" --set path="$search_path" --file - <<'SQL' || status=$?
+ALTER DATABASE app RENAME TO :"aside";
+ALTER DATABASE :"staging" RENAME TO app;
+SELECT oid AS new FROM pg_database WHERE datname = 'app' \gset
+DELETE FROM pg_db_role_setting WHERE setdatabase = :new;
+INSERT INTO pg_db_role_setting SELECT :new, setrole, setconfig FROM pg_db_role_setting WHERE setdatabase = :old;
+SELECT 'ALTER DATABASE app SET search_path = ' || :'path' WHERE :'path' <> '' AND NOT EXISTS (
+    SELECT FROM pg_db_role_setting, unnest(setconfig) AS setting WHERE setdatabase = :new AND setting ^@ 'search_path=') \gexec
+SELECT format('ALTER DATABASE app CONNECTION LIMIT %s', datconnlimit),
+    CASE WHEN datacl IS NOT NULL THEN 'REVOKE ALL ON DATABASE app FROM PUBLIC' END FROM pg_database WHERE oid = :old \gexec
+SELECT format('GRANT %s ON DATABASE app TO %s', privilege_type, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
+FROM pg_database, aclexplode(datacl) WHERE oid = :old \gexec
+SQL
+    kill $!
+    return $status
+}
+
+import() { # replace|if-empty LOADER
+    local aside search_path
+    aside=app_until_$(date --utc +%Y%m%d_%H%M%S)
+    exec 8<"$PGDATA"
+    flock --nonblock 8 || fail "another import is running; wait until it has finished"
+    check_empty() {
+        [ "$1" = replace ] || ! has_objects app ||
+            fail "the database is not empty, so nothing was imported; add --replace to replace all of its data"
+    }
+    check_empty "$1"
+    trap 'drop_staging; echo "The database is unchanged." >&2' EXIT
+    create_staging
+    "$2"
+    PGOPTIONS="$without_limits -c client_min_messages=warning" sql --dbname $staging -c 'DROP SCHEMA IF EXISTS _heroku CASCADE' \
+        --file hand-over.sql -c 'ANALYZE'
+    # Heroku keeps extensions in that schema, and apps expect to find them.
+    search_path=$(sql --dbname $staging -c "SELECT '\"\$user\", public, heroku_ext' FROM pg_namespace WHERE nspname = 'heroku_ext'")
+    check_empty "$1"
+    # From here on, only the server knows what has happened if the connection breaks.
+    trap drop_staging EXIT
+    switch_databases "$aside"
+    if [ "$1" != replace ] && has_objects "$aside"; then
+        echo "what an app has created during the import is kept in the database $aside" >&2
+    else
+        sql -c "DROP DATABASE $aside (FORCE)" || echo "the old data is still in the database $aside; drop it" >&2
+    fi
+}
+
+case $1 in
+    export) { export_dump "$2" 2>&1 >&3 | advise >&2; } 3>&1 ;;
+    import) import "$2" load_file 2>&1 | advise >&2 ;;
+    copy) import "$2" load_url 2>&1 | advise >&2 ;;
+    limit) limit "$2" "$3" ;;
+esac
