@@ -9,11 +9,12 @@ use pontoon_testbed::s3::python_tools;
 use pontoon_testbed::{Cluster, Options, api, app, skip};
 
 /// These answer with streams that do not end, reach other machines, or take away what the test itself needs.
-const LEFT_OUT: [&str; 24] = [
+const LEFT_OUT: [&str; 25] = [
     "CreateService",
     "FollowEvents",
     "TailRequests",
     "OpenTerminal",
+    "ConnectToService",
     "BeginPush",
     "Push",
     "Pull",

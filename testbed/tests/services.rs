@@ -1,5 +1,7 @@
 //! Databases in real containers, under constant writes.
 
+mod everyday;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};

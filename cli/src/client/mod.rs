@@ -6,6 +6,7 @@ mod event_stream;
 mod known_urls;
 mod log_stream;
 pub(crate) mod released;
+mod service;
 mod terminal;
 pub(crate) mod tls;
 mod tunnel;
@@ -32,6 +33,7 @@ pub use error::ClientError;
 pub use event_stream::{Event, EventStream};
 use known_urls::KnownUrls;
 pub use log_stream::{LineStream, LogStream};
+pub use service::ServiceSocket;
 pub use terminal::{FromTerminal, TerminalSocket};
 use tls::{LacksAddress, TrustUpdate};
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::stream::SplitStream;
 use futures_util::{SinkExt, StreamExt};
+use pontoon_api::client::Request;
 use pontoon_api::{ErrorCode, OpenTerminal, WITHOUT_TERMINALS, call};
 use pontoon_model::{AppName, ServoId};
 use pontoon_terminal::Packet;
@@ -23,6 +24,8 @@ const QUEUE: usize = 4;
 /// Controllers send a ping every 20 s. After this time without one, the connection is lost.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
 
+pub(super) type WebSocket = WebSocketStream<Upgraded>;
+
 /// A connection that carries packets. Dropping it closes the connection at once.
 #[derive(Debug)]
 pub struct TerminalSocket {
@@ -36,7 +39,7 @@ pub struct TerminalSocket {
 #[derive(Debug)]
 pub struct FromTerminal {
     url: String,
-    messages: SplitStream<WebSocketStream<Upgraded>>,
+    messages: SplitStream<WebSocket>,
 }
 
 #[derive(Debug)]
@@ -57,11 +60,36 @@ impl Client {
         opening: &OpenTerminal,
         retry_window: Option<Duration>,
     ) -> Result<TerminalSocket, ClientError> {
+        let request = call::open_terminal(app, servo).into_request();
+        let opened = self.open_websocket(request, retry_window.unwrap_or(self.retry_window)).await;
+        let (socket, url) =
+            opened.map_err(|error| if released::lacks_endpoint(&error) { Self::no_terminals() } else { error })?;
+        let (mut sink, messages) = socket.split();
+        let (packets, mut queue) = mpsc::channel::<Packet>(QUEUE);
+        let first = Message::text(serde_json::to_string(opening).expect("bodies of the API have string keys only"));
+        let sending = tokio::spawn(async move {
+            let mut next = Some(first);
+            while let Some(message) = next {
+                if sink.send(message).await.is_err() {
+                    return;
+                }
+                next = queue.recv().await.map(|packet| Message::binary(packet.to_bytes()));
+            }
+            let _ = sink.close().await;
+        });
+        Ok(TerminalSocket { packets, received: FromTerminal { url, messages }, _sending: Sending(sending) })
+    }
+
+    /// Also returns the URL of the controller that has answered.
+    pub(super) async fn open_websocket(
+        &self,
+        request: Request,
+        retry_window: Duration,
+    ) -> Result<(WebSocket, String), ClientError> {
         let key = generate_key();
         let accepted = derive_accept_key(key.as_bytes());
-        let call = Outgoing { websocket: Some(key), ..Outgoing::new(call::open_terminal(app, servo).into_request()) };
-        let first = serde_json::to_string(opening).expect("bodies of the API have string keys only");
-        let opened = self.answered_within(retry_window.unwrap_or(self.retry_window), async |url| {
+        let call = Outgoing { websocket: Some(key), ..Outgoing::new(request) };
+        let opened = self.answered_within(retry_window, async |url| {
             let response = self.send_to(url, &call, false).await?;
             let answer = response.headers().get("Sec-WebSocket-Accept");
             if answer.is_none_or(|answer| answer.as_bytes() != accepted.as_bytes()) {
@@ -73,24 +101,9 @@ impl Client {
                 });
             }
             let stream = response.upgrade().await.map_err(|error| broken(&error))?;
-            let socket = WebSocketStream::from_raw_socket(stream, Role::Client, None).await;
-            let (mut sink, messages) = socket.split();
-            let (packets, mut queue) = mpsc::channel::<Packet>(QUEUE);
-            let first = Message::text(first.clone());
-            let sending = tokio::spawn(async move {
-                let mut next = Some(first);
-                while let Some(message) = next {
-                    if sink.send(message).await.is_err() {
-                        return;
-                    }
-                    next = queue.recv().await.map(|packet| Message::binary(packet.to_bytes()));
-                }
-                let _ = sink.close().await;
-            });
-            let received = FromTerminal { url: url.to_owned(), messages };
-            Ok(TerminalSocket { packets, received, _sending: Sending(sending) })
+            Ok((WebSocketStream::from_raw_socket(stream, Role::Client, None).await, url.to_owned()))
         });
-        opened.await.map_err(|error| if released::lacks_endpoint(&error) { Self::no_terminals() } else { error })
+        opened.await
     }
 
     /// The error for clusters of older versions.

@@ -9,11 +9,6 @@ readonly settings=$PGDATA/postgresql.auto.conf
 # The user's settings must not end these sessions.
 export PGOPTIONS='-c statement_timeout=0 -c transaction_timeout=0 -c idle_session_timeout=0 -c default_transaction_read_only=off'
 
-fail() {
-    echo "$1" >&2
-    exit 1
-}
-
 # Writes a tar archive with all WAL that it needs. pg_basebackup reads that WAL last, so a slot holds it until then.
 base() {
     local rules rule='local replication postgres trust'

@@ -1,12 +1,14 @@
 //! `pontoon exec`: runs a command in a servo that is running.
 
-use anyhow::{Context, bail};
+use std::io::{self, Read, Seek};
+
+use anyhow::{Context, bail, ensure};
 use clap::Args;
 use pontoon_api::states::{MemberRole, ServoState};
 use pontoon_api::{Servo, call};
 use pontoon_model::{AppName, ProcessName, ServoId};
 
-use super::terminal::{self, Entry};
+use super::terminal::{self, Entry, Streams};
 use crate::args::{AppArg, Format};
 use crate::error::Usage;
 use crate::session::{Session, app_of};
@@ -37,7 +39,28 @@ pub async fn run(session: &Session, args: ExecArgs) -> anyhow::Result<u8> {
         ends_servo: false,
         quiet_stdout: session.format == Format::Json,
     };
-    terminal::run(&session.client, &entry).await
+    terminal::run(&session.client, &entry, Streams::default()).await
+}
+
+/// Runs a command without input in a servo of the app, and returns what it has printed.
+pub(crate) async fn output_of(session: &Session, app: &AppName, command: &str) -> anyhow::Result<String> {
+    let servo = default_servo(session, app).await?;
+    let entry = Entry {
+        app: app.clone(),
+        servo,
+        command: command.to_owned(),
+        on_terminal: false,
+        ends_servo: false,
+        quiet_stdout: false,
+    };
+    let mut file = tempfile::tempfile()?;
+    let streams = Streams { input: Some(Box::new(io::empty())), output: Some(Box::new(file.try_clone()?)) };
+    let code = terminal::run(&session.client, &entry, streams).await?;
+    ensure!(code == 0, "`{command}` exited with code {code} in {servo}");
+    let mut printed = String::new();
+    file.rewind()?;
+    file.read_to_string(&mut printed)?;
+    Ok(printed)
 }
 
 /// The servo, if one is named, and the command line.

@@ -7,8 +7,8 @@ pub(crate) mod exec;
 mod label;
 mod ps;
 mod restart;
-mod run;
-mod terminal;
+pub(crate) mod run;
+pub(crate) mod terminal;
 
 use clap::Subcommand;
 

@@ -9,7 +9,7 @@ use pontoon_api::states::ServoState;
 use pontoon_api::{LogLine, RunOneOff, Servo, WITHOUT_TERMINALS, call};
 use pontoon_model::{AppName, ServoId};
 
-use super::terminal::{self, Entry};
+use super::terminal::{self, Entry, Streams};
 use crate::args::{AppArg, Format};
 use crate::client::{Client, ClientError, released};
 use crate::error::{Interrupted, Usage};
@@ -57,7 +57,7 @@ pub async fn run(session: &Session, args: RunArgs) -> anyhow::Result<u8> {
     }
     let on_terminal = terminal::is_terminal() && session.format == Format::Table;
     if !args.no_input && (on_terminal || terminal::has_input()) {
-        match in_session(session, &app, &run, on_terminal).await {
+        match in_session(session, &app, &run, on_terminal, Streams::default()).await {
             Err(error) if lacks_terminals(&error) && on_terminal => {
                 output::note(&format!("{error}; running it without input"));
             }
@@ -87,8 +87,25 @@ pub async fn run(session: &Session, args: RunArgs) -> anyhow::Result<u8> {
     Ok(u8::try_from(exit.code).unwrap_or(1))
 }
 
-/// Runs the command with our terminal, or with our standard input.
-async fn in_session(session: &Session, app: &AppName, run: &RunOneOff, on_terminal: bool) -> anyhow::Result<u8> {
+/// Runs a command in a one-off, with other streams than those of this process. Returns its exit code.
+pub(crate) async fn with_streams(
+    session: &Session,
+    app: &AppName,
+    command: String,
+    streams: Streams,
+) -> anyhow::Result<u8> {
+    in_session(session, app, &RunOneOff { command, terminal: true, release: None }, false, streams).await
+}
+
+/// Runs the command with our terminal, or with pipes.
+async fn in_session(
+    session: &Session,
+    app: &AppName,
+    run: &RunOneOff,
+    on_terminal: bool,
+    streams: Streams,
+) -> anyhow::Result<u8> {
+    let prints_json = session.format == Format::Json && streams.output.is_none();
     let client = &session.client;
     let run = RunOneOff { terminal: true, ..run.clone() };
     let started = client
@@ -102,12 +119,12 @@ async fn in_session(session: &Session, app: &AppName, run: &RunOneOff, on_termin
         command: run.command,
         on_terminal,
         ends_servo: true,
-        quiet_stdout: session.format == Format::Json,
+        quiet_stdout: prints_json,
     };
     let session_ended = async {
         let started =
             wait::unless_interrupted(until_started(client, app, started), "the command was not started").await?;
-        match (terminal::run(client, &entry).await, started.exit) {
+        match (terminal::run(client, &entry, streams).await, started.exit) {
             (Err(error), Some(exit)) if !lacks_terminals(&error) => {
                 Err(anyhow!("{servo} on {} could not run the command: {}", started.host, exit.reason))
             }
@@ -122,7 +139,7 @@ async fn in_session(session: &Session, app: &AppName, run: &RunOneOff, on_termin
             return Err(error);
         }
     };
-    if session.format == Format::Json {
+    if prints_json {
         let ended = until_ended(client, app, client.send(call::show_servo(app, servo)).await?, session.format).await?;
         output::print(Format::Json, &ended, |_| String::new())?;
     }

@@ -2,15 +2,19 @@
 
 mod create;
 mod moment;
+mod password;
+mod proxy;
 mod replicas;
 mod restore;
+mod transfer;
+mod update;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use pontoon_api::call;
 use pontoon_api::services::{ChangeLinks, Service};
 use pontoon_api::states::ServiceState;
-use pontoon_model::{AppName, ServiceSettings, VolumeAction};
+use pontoon_model::{AppName, Capability, ServiceSettings, VolumeAction};
 
 use super::link;
 use super::volume::{self, task};
@@ -60,7 +64,7 @@ pub enum Verb {
         #[arg(long)]
         read: bool,
     },
-    /// Open the shell of a service, such as psql; it also reads piped input
+    /// Open the shell of a service as its superuser, such as psql; it also reads piped input
     Connect {
         #[command(flatten)]
         service: NameArg,
@@ -68,6 +72,16 @@ pub enum Verb {
         #[arg(last = true)]
         arguments: Vec<String>,
     },
+    /// Forward a local port to a service, for the tools on this machine
+    Proxy(proxy::ProxyArgs),
+    /// Write a dump of a PostgreSQL or MariaDB database
+    Export(transfer::ExportArgs),
+    /// Load a dump, or copy a running database; a failed import changes nothing
+    Import(transfer::ImportArgs),
+    /// Change the password of a service and of its attached apps, which keep working meanwhile
+    RotatePassword(password::RotateArgs),
+    /// Install the newest minor version and Pontoon's current scripts, or add an extension, and restart the service
+    Update(update::UpdateArgs),
     /// Back up a service, and verify the backup with a test restore
     Backup(NameArg),
     /// Restore a service from a backup or to a point in time, on another host if the current one is lost
@@ -144,12 +158,21 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<u8> {
         Verb::Url { service, read } => url(session, &service.name, read).await?,
         Verb::Replicas(args) => replicas::set(session, args).await?,
         Verb::Connect { service: NameArg { name }, arguments } => {
-            let command = find(session, &name).await?.connect;
+            let service = find(session, &name).await?;
+            if arguments.is_empty() && transfer::has_binary_dump(&service) {
+                return transfer::import(session, transfer::ImportArgs::from_stdin(name)).await.map(|()| 0);
+            }
+            let command = service.connect;
             let command =
                 command.with_context(|| format!("{name} has no connect command; use `pontoon exec --app {name}`"))?;
             let line = arguments.iter().fold(command, |line, argument| format!("{line} {}", quoted(argument)));
             return exec::run(session, ExecArgs { app: AppArg { app: Some(name) }, words: vec![line] }).await;
         }
+        Verb::Proxy(args) => proxy::run(session, args).await?,
+        Verb::Export(args) => transfer::export(session, args).await?,
+        Verb::Import(args) => transfer::import(session, args).await?,
+        Verb::RotatePassword(args) => password::run(session, args).await?,
+        Verb::Update(args) => update::run(session, args).await?,
         Verb::Backup(service) => task::snapshot(session, &find(session, &service.name).await?.name).await?,
         Verb::Restore(args) => restore::restore(session, args).await?,
         Verb::Fork(args) => restore::fork(session, args).await?,
@@ -174,6 +197,23 @@ async fn url(session: &Session, name: &AppName, read: bool) -> anyhow::Result<()
         format!("{name} has no standbys to read from; add them with `pontoon service replicas {name} 3`")
     })?;
     Ok(output::print(session.format, &found, |_| url)?)
+}
+
+/// `purpose` continues "db cannot".
+fn require(service: &Service, capability: Capability, purpose: &str) -> anyhow::Result<()> {
+    let Service { name, kind, supports, .. } = service;
+    let gains_it = match kind.as_str() {
+        ServiceSettings::POSTGRES | "mariadb" => true,
+        "valkey" => capability == Capability::PreviousPassword,
+        _ => false,
+    };
+    match supports.contains(&capability) {
+        true => Ok(()),
+        false if gains_it => {
+            bail!("{name} cannot {purpose} with its old scripts; run `pontoon service update {name}` first")
+        }
+        false => bail!("a {kind} service cannot {purpose}; docs/data/databases.md says what to do instead"),
+    }
 }
 
 async fn attach(

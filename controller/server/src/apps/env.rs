@@ -6,7 +6,7 @@ use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::{ChangeEnv, Changed};
 use pontoon_core::{Command, State, check_env_value, command};
-use pontoon_model::{AppName, Secret, SecretPlace};
+use pontoon_model::{AppName, Secret, SecretPlace, ServiceSettings};
 
 use crate::rest::Api;
 use crate::rest::change::Applied;
@@ -35,6 +35,7 @@ pub(crate) async fn change(
     }
     body.set.iter().try_for_each(|(name, value)| check_env_value(name, value))?;
     let change = |state: &State| {
+        check_password_change(state, &app, &body)?;
         let (app, set, unset) = (app.clone(), sealed(&api, state, &app, &body.set)?, body.unset.clone());
         Ok::<Command, ApiError>(match body.stage {
             true => command::StageEnv { app, set, unset }.into(),
@@ -42,6 +43,18 @@ pub(crate) async fn change(
         })
     };
     Ok(Applied::<Changed>::from(api.propose_sealed(key, change).await?))
+}
+
+/// A primary and its standby share their accounts, so they must have the same password. A rotation changes both.
+fn check_password_change(state: &State, app: &AppName, change: &ChangeEnv) -> ApiResult<()> {
+    let sets = |variable| change.set.contains_key(variable);
+    let primary = state.primary_of(app).or(state.standby_of(app).map(|_| app));
+    match primary.filter(|_| sets(ServiceSettings::PASSWORD) && !sets(ServiceSettings::PREVIOUS_PASSWORD)) {
+        None => Ok(()),
+        Some(primary) => Err(ApiError::conflict(format!(
+            "{primary} and its standby must have the same password; change it with `pontoon service rotate-password {primary}`"
+        ))),
+    }
 }
 
 /// Encrypts values. One that the app or one of its releases already has keeps its sealed form, so that it compares

@@ -20,6 +20,7 @@ use crate::client::{Client, ClientError, FromTerminal, TerminalSocket};
 use crate::error::Interrupted;
 
 pub(super) use local::{has_input, is_terminal};
+pub(crate) use streams::Streams;
 
 /// How long a lost connection is taken up again. The host keeps the session for a minute, and notices the loss later.
 const RECONNECT_FOR: Duration = Duration::from_secs(60);
@@ -47,7 +48,7 @@ pub(super) struct Entry {
 type Connecting<'a> = Pin<Box<dyn Future<Output = Result<TerminalSocket, ClientError>> + 'a>>;
 
 /// Runs the command, and returns its exit code.
-pub(super) async fn run(client: &Client, entry: &Entry) -> anyhow::Result<u8> {
+pub(super) async fn run(client: &Client, entry: &Entry, streams: Streams) -> anyhow::Result<u8> {
     let settings = entry.on_terminal.then(local::settings).transpose()?;
     let session = format!("{:032x}", rand::random::<u128>());
     let opening = OpenTerminal {
@@ -73,7 +74,7 @@ pub(super) async fn run(client: &Client, entry: &Entry) -> anyhow::Result<u8> {
         has_begun: false,
         stops: 0,
     };
-    let ended = running.run(socket, &mut events).await;
+    let ended = running.run(socket, streams, &mut events).await;
     drop(raw);
     ended
 }
@@ -104,10 +105,10 @@ enum End {
 }
 
 impl Session<'_> {
-    async fn run(mut self, socket: TerminalSocket, events: &mut Events) -> anyhow::Result<u8> {
+    async fn run(mut self, socket: TerminalSocket, streams: Streams, events: &mut Events) -> anyhow::Result<u8> {
         let mut socket = Some(socket);
-        let mut output = Output::start(self.entry.quiet_stdout);
-        let ended = self.until_ended(&mut socket, &mut output, events).await;
+        let mut output = Output::start(streams.output, self.entry.quiet_stdout);
+        let ended = self.until_ended(&mut socket, read_input(streams.input), &mut output, events).await;
         if !matches!(ended, Ok(End::Exit(_))) {
             self.link.push(&Frame::HangUp.to_bytes());
         }
@@ -125,10 +126,10 @@ impl Session<'_> {
     async fn until_ended(
         &mut self,
         socket: &mut Option<TerminalSocket>,
+        mut input: mpsc::Receiver<Vec<u8>>,
         output: &mut Output,
         events: &mut Events,
     ) -> anyhow::Result<End> {
-        let mut input = read_input();
         let (mut has_input, mut connecting) = (true, None::<Connecting<'_>>);
         let client = self.client;
         loop {

@@ -7,14 +7,21 @@ use std::thread;
 use pontoon_terminal::{Frame, MAX_DATA};
 use tokio::sync::{mpsc, oneshot};
 
-/// Reads standard input until its end, no faster than the parts are taken. The thread ends with the process, as nothing
+/// What replaces the standard input and output of this process.
+#[derive(Default)]
+pub(crate) struct Streams {
+    pub(crate) input: Option<Box<dyn Read + Send>>,
+    pub(crate) output: Option<Box<dyn Write + Send>>,
+}
+
+/// Reads the input until its end, no faster than the parts are taken. The thread ends with the process, as nothing
 /// can interrupt its read.
-pub(super) fn read_input() -> mpsc::Receiver<Vec<u8>> {
+pub(super) fn read_input(input: Option<Box<dyn Read + Send>>) -> mpsc::Receiver<Vec<u8>> {
     let (sender, receiver) = mpsc::channel(1);
     thread::spawn(move || {
-        let mut buffer = vec![0; MAX_DATA];
+        let (mut input, mut buffer) = (input.unwrap_or_else(|| Box::new(io::stdin())), vec![0; MAX_DATA]);
         // An error counts as the end: a terminal reports one when it is closed.
-        while let Ok(count @ 1..) = io::stdin().lock().read(&mut buffer) {
+        while let Ok(count @ 1..) = input.read(&mut buffer) {
             if sender.blocking_send(buffer[..count].to_vec()).is_err() {
                 return;
             }
@@ -31,14 +38,15 @@ pub(super) struct Output {
 
 impl Output {
     /// With `quiet_stdout`, everything goes to stderr.
-    pub(super) fn start(quiet_stdout: bool) -> Self {
+    pub(super) fn start(output: Option<Box<dyn Write + Send>>, quiet_stdout: bool) -> Self {
+        let mut output = output.unwrap_or_else(|| Box::new(io::stdout()));
         let (frames, mut queue) = mpsc::channel(1);
         let (sender, ended) = oneshot::channel();
         thread::spawn(move || {
             let mut write = || {
                 while let Some(frame) = queue.blocking_recv() {
                     match frame {
-                        Frame::Output(data) if !quiet_stdout => write_all(io::stdout().lock(), &data)?,
+                        Frame::Output(data) if !quiet_stdout => write_all(&mut output, &data)?,
                         Frame::Output(data) | Frame::Errors(data) => write_all(io::stderr().lock(), &data)?,
                         _ => {}
                     }

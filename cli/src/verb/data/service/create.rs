@@ -42,6 +42,9 @@ pub struct CreateArgs {
     /// Read its password from this file, or - for standard input [default: a random password]
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
+    /// Also install this PostgreSQL extension: postgis, or NAME for Debian's postgresql-17-NAME; can be repeated
+    #[arg(long = "extension", value_name = "NAME")]
+    pub extensions: Vec<String>,
 }
 
 #[derive(Debug, Args)]
@@ -56,7 +59,17 @@ pub struct StandbyArgs {
 }
 
 pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<()> {
-    let CreateArgs { kind, service: NameArg { name }, attach: app, how, memory, host, replicas, password_file } = args;
+    let CreateArgs {
+        kind,
+        service: NameArg { name },
+        attach: app,
+        how,
+        memory,
+        host,
+        replicas,
+        password_file,
+        extensions,
+    } = args;
     if app.is_none() && (how.variable.is_some() || how.replace) {
         return Err(Usage("--as and --replace need --attach APP".into()).into());
     }
@@ -79,7 +92,7 @@ pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<(
     let password = password_file.as_deref().map(read_password).transpose()?;
     create(
         session,
-        &CreateService { kind, password, memory, host, replicas, ..CreateService::named(name.clone()) },
+        &CreateService { kind, password, memory, host, replicas, extensions, ..CreateService::named(name.clone()) },
         packed,
     )
     .await?;

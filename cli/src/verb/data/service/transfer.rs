@@ -1,0 +1,234 @@
+//! `pontoon service export` and `import`. The recipe's `transfer.sh` does the work in a one-off, whose memory is not the server's.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, IsTerminal, Read};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, anyhow, bail};
+use clap::{Args, ValueEnum};
+use pontoon_api::services::Service;
+use pontoon_api::states::ServiceState;
+use pontoon_model::{AppName, Capability, Link, ServiceSettings};
+
+use super::{NameArg, find, require};
+use crate::confirm::YesArg;
+use crate::error::Usage;
+use crate::session::Session;
+use crate::verb::apps::run::with_streams;
+use crate::verb::apps::terminal::Streams;
+use crate::{output, progress, small_file};
+
+/// In bytes.
+const MAX_URL: u64 = 4096;
+/// The exit code after SIGKILL, which the kernel sends when a servo runs out of memory.
+const KILLED: u8 = 137;
+
+#[derive(Debug, Args)]
+pub struct ExportArgs {
+    #[command(flatten)]
+    pub service: NameArg,
+    /// New file for the dump [default: standard output]
+    pub file: Option<PathBuf>,
+    /// Format of the dump [default: by the file's ending, .sql or .gz; otherwise custom for PostgreSQL, and plain for MariaDB]
+    #[arg(long, value_enum)]
+    pub format: Option<DumpFormat>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum DumpFormat {
+    /// SQL
+    Plain,
+    /// Compressed SQL
+    Gzip,
+    /// That of `pg_dump -Fc`
+    Custom,
+}
+
+#[derive(Debug, Args)]
+pub struct ImportArgs {
+    #[command(flatten)]
+    pub service: NameArg,
+    /// Dump: SQL, gzipped, or of `pg_dump -Fc` [default: standard input]
+    pub file: Option<PathBuf>,
+    /// Copy a running database instead: its URL, - to read the URL from standard input, or the name of another service
+    #[arg(long, value_name = "URL", conflicts_with = "file")]
+    pub from: Option<String>,
+    /// Replace the database if it is not empty
+    #[arg(long)]
+    pub replace: bool,
+    #[command(flatten)]
+    pub yes: YesArg,
+}
+
+impl ImportArgs {
+    pub(super) fn from_stdin(name: AppName) -> Self {
+        Self { service: NameArg { name }, file: None, from: None, replace: false, yes: YesArg { yes: false } }
+    }
+}
+
+/// What an import reads.
+enum Source {
+    /// Standard input if there is no reader.
+    Dump(Option<Box<dyn Read + Send>>),
+    Url(String),
+    Service(AppName),
+}
+
+pub(super) async fn export(session: &Session, ExportArgs { service, file, format }: ExportArgs) -> anyhow::Result<()> {
+    let service = find_running(session, &service.name, "export dumps").await?;
+    let file = file.filter(|path| path != Path::new("-"));
+    let is_postgres = service.kind == ServiceSettings::POSTGRES;
+    let format = format.unwrap_or(match file.as_deref().and_then(Path::extension).and_then(|ending| ending.to_str()) {
+        Some("gz") => DumpFormat::Gzip,
+        ending if ending == Some("sql") || !is_postgres => DumpFormat::Plain,
+        _ => DumpFormat::Custom,
+    });
+    if format == DumpFormat::Custom && !is_postgres {
+        return Err(Usage("only PostgreSQL has the custom format; choose plain or gzip".into()).into());
+    }
+    let Some(path) = file else {
+        if format != DumpFormat::Plain && io::stdout().is_terminal() {
+            return Err(Usage("the dump is binary; name a file, or redirect the output".into()).into());
+        }
+        return write_dump(session, &service.name, format, Box::new(io::stdout())).await;
+    };
+    if path.exists() {
+        bail!("{} exists; remove it, or choose another name", path.display());
+    }
+    // It gets its name when it is complete.
+    let cannot_write = || format!("cannot write {}", path.display());
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let partial = tempfile::NamedTempFile::new_in(folder).with_context(cannot_write)?;
+    write_dump(session, &service.name, format, Box::new(partial.as_file().try_clone()?)).await?;
+    partial.as_file().sync_all().with_context(cannot_write)?;
+    let bytes = partial.persist_noclobber(&path).with_context(cannot_write)?.metadata()?.len();
+    let done = format!("exported {} to {} ({})", service.name, path.display(), progress::size(bytes));
+    Ok(output::print(session.format, &serde_json::json!({ "file": path, "bytes": bytes }), |_| done)?)
+}
+
+async fn write_dump(
+    session: &Session,
+    name: &AppName,
+    format: DumpFormat,
+    to: Box<dyn io::Write + Send>,
+) -> anyhow::Result<()> {
+    let arguments = match format {
+        DumpFormat::Plain => "export plain",
+        DumpFormat::Gzip => "export gzip",
+        DumpFormat::Custom => "export custom",
+    };
+    let streams = Streams { input: Some(Box::new(io::empty())), output: Some(to) };
+    transfer(session, name, arguments, streams).await.with_context(|| format!("the export of {name} failed"))
+}
+
+pub(super) async fn import(session: &Session, args: ImportArgs) -> anyhow::Result<()> {
+    let ImportArgs { service: NameArg { name }, file, from, replace, yes } = args;
+    let source = source(file, from)?;
+    let service = find_running(session, &name, "import dumps").await?;
+    if let Some(primary) = &service.standby_of {
+        bail!("{name} is a standby, which is read-only; import into {primary}");
+    }
+    if let Source::Service(other) = &source {
+        let other = find_running(session, other, "export dumps").await?;
+        if other.name == name || other.kind != service.kind {
+            bail!("--from needs another {} service than {name}; see `pontoon service list`", service.kind);
+        }
+    }
+    if replace {
+        yes.confirm(&name, &format!("replaces all data in the database of {name}"))?;
+    }
+    let load = async |verb: &str, input| {
+        let arguments = format!("{verb} {}", if replace { "replace" } else { "if-empty" });
+        let loaded =
+            transfer(session, &name, &arguments, Streams { input, output: Some(Box::new(io::stderr())) }).await;
+        loaded.with_context(|| format!("the import into {name} failed"))
+    };
+    match source {
+        Source::Dump(input) => load("import", input).await?,
+        // Not as an argument, which the cluster would store and show.
+        Source::Url(url) => load("copy", Some(Box::new(io::Cursor::new(url + "\n")))).await?,
+        Source::Service(other) => {
+            let (reader, writer) = io::pipe()?;
+            // A dump that breaks off fails the import.
+            let dumping = write_dump(session, &other, DumpFormat::Gzip, Box::new(writer));
+            let (dumped, loaded) = tokio::join!(dumping, load("import", Some(Box::new(reader))));
+            loaded.and(dumped)?;
+        }
+    }
+    Ok(output::print(session.format, &service, |_| format!("imported the data into {name}"))?)
+}
+
+fn source(file: Option<PathBuf>, from: Option<String>) -> anyhow::Result<Source> {
+    match (from.as_deref(), file.filter(|path| path != Path::new("-"))) {
+        (Some("-"), _) => {
+            let text = small_file::read_or_stdin(Path::new("-"), MAX_URL).context("cannot read the URL")?;
+            Ok(running_source(text.trim_start_matches('\u{feff}').trim())?)
+        }
+        (Some(from), _) => Ok(running_source(from)?),
+        (None, Some(path)) => {
+            let opened =
+                File::open(&path).map(BufReader::new).and_then(|mut file| file.fill_buf().map(drop).map(|()| file));
+            Ok(Source::Dump(Some(Box::new(opened.with_context(|| format!("cannot read {}", path.display()))?))))
+        }
+        (None, None) if io::stdin().is_terminal() => {
+            Err(Usage("name the file with the dump, pipe it in, or add --from URL".into()).into())
+        }
+        (None, None) => Ok(Source::Dump(None)),
+    }
+}
+
+/// The URL of a service stands for that service: one service cannot reach another.
+fn running_source(from: &str) -> Result<Source, Usage> {
+    // Without the text, which may have a password.
+    let invalid = || {
+        Usage("--from needs the name of a service, or a URL such as postgresql://USER:PASSWORD@HOST/DATABASE".into())
+    };
+    if !from.contains("://") {
+        return from.parse().map(Source::Service).map_err(|_| invalid());
+    }
+    let url = reqwest::Url::parse(from).ok().filter(|_| !from.contains(char::is_control)).ok_or_else(invalid)?;
+    match url.host_str().ok_or_else(invalid)?.strip_suffix(Link::SUFFIX).and_then(|name| name.parse().ok()) {
+        Some(name) => Ok(Source::Service(name)),
+        None => Ok(Source::Url(from.to_owned())),
+    }
+}
+
+/// Whether standard input is a dump that the service's shell could not read. Consumes nothing.
+pub(super) fn has_binary_dump(service: &Service) -> bool {
+    let is_sql = [ServiceSettings::POSTGRES, "mariadb"].contains(&service.kind.as_str());
+    let is_binary = |start: &[u8]| start.starts_with(b"PGDMP") || start.starts_with(b"\x1f\x8b");
+    is_sql && !io::stdin().is_terminal() && io::stdin().lock().fill_buf().is_ok_and(is_binary)
+}
+
+async fn find_running(session: &Session, name: &AppName, purpose: &str) -> anyhow::Result<Service> {
+    let service = find(session, name).await?;
+    require(&service, Capability::Transfer, purpose)?;
+    if !matches!(service.state, ServiceState::Ready | ServiceState::Unhealthy) {
+        bail!("{name} is {}; try again when it is ready", service.state);
+    }
+    Ok(service)
+}
+
+async fn transfer(session: &Session, name: &AppName, arguments: &str, streams: Streams) -> anyhow::Result<()> {
+    match with_streams(session, name, format!("bash transfer.sh {arguments}"), streams).await? {
+        0 => Ok(()),
+        KILLED => bail!("it ran out of memory; add some with `pontoon scale --memory SIZE --app {name}`"),
+        code => Err(anyhow!("its script exited with code {code}; the lines above say why")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_url_of_a_service_stands_for_that_service() {
+        for from in ["old-db", "postgresql://app:secret@old-db.internal:5432/app"] {
+            assert!(matches!(running_source(from), Ok(Source::Service(name)) if name.as_str() == "old-db"), "{from}");
+        }
+        assert!(matches!(running_source("postgres://u:secret@db.example.com/d"), Ok(Source::Url(_))));
+        for from in ["u:secret@host/d", "postgres://u:secret@host:port/d", "postgres://u:secret@host/d\nmore"] {
+            assert!(running_source(from).is_err_and(|Usage(why)| !why.contains("secret")), "{from}");
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! `pontoon service update`.
+
+use anyhow::{Context, bail};
+use clap::Args;
+use pontoon_api::call;
+use pontoon_api::services::{Kind, Service, UpdateService};
+use pontoon_model::AppName;
+use serde::Serialize;
+
+use super::{NameArg, find};
+use crate::client::released;
+use crate::session::Session;
+use crate::verb::apps::exec;
+use crate::verb::builds::deploy;
+use crate::{output, wait};
+
+#[derive(Debug, Args)]
+pub struct UpdateArgs {
+    #[command(flatten)]
+    pub service: NameArg,
+    /// Also install this PostgreSQL extension: postgis, or NAME for Debian's postgresql-17-NAME; can be repeated
+    #[arg(long, value_name = "NAME")]
+    pub extension: Vec<String>,
+    /// Update only Pontoon's scripts, and use the packages that the hosts have installed already
+    #[arg(long)]
+    pub scripts_only: bool,
+    /// Replace a source of your own with the built-in one
+    #[arg(long)]
+    pub replace: bool,
+}
+
+#[derive(Serialize)]
+struct Updated {
+    name: AppName,
+    /// Unknown if it was not running.
+    before: Option<String>,
+    after: Option<String>,
+}
+
+pub(super) async fn run(session: &Session, args: UpdateArgs) -> anyhow::Result<()> {
+    let service = find(session, &args.service.name).await?;
+    if let Some(primary) = &service.standby_of {
+        bail!("{} is a standby; `pontoon service update {primary}` updates both", service.name);
+    }
+    let how = UpdateService { refresh: !args.scripts_only, extensions: args.extension, replace: args.replace };
+    // The primary first: it creates the role that the standby logs in with.
+    let mut updated = vec![update(session, &service, &how).await?];
+    if let Some(standby) = &service.standby {
+        let followed = update(session, &find(session, standby).await?, &how).await;
+        let name = &service.name;
+        updated.push(followed.with_context(|| format!("{name} was updated, but not {standby}; run this again"))?);
+    }
+    let describe = |Updated { name, before, after }: &Updated| match (before, after) {
+        (_, None) => format!("{name} is updated, and is not running"),
+        (Some(before), Some(after)) if before != after => format!("{name} is updated from {before} to {after}"),
+        (_, Some(after)) if how.refresh => format!("{name} is updated and runs {after}, the newest available version"),
+        (_, Some(after)) => format!("{name} is updated and runs {after}"),
+    };
+    Ok(output::print(session.format, &updated, |all| all.iter().map(describe).collect::<Vec<_>>().join("\n"))?)
+}
+
+async fn update(session: &Session, service: &Service, how: &UpdateService) -> anyhow::Result<Updated> {
+    let (client, name) = (&session.client, &service.name);
+    let before = version(session, service).await;
+    let build = match client.send(call::update_service(name, how)).await {
+        Err(error) if released::lacks_endpoint(&error) => bail!("the controllers run an older Pontoon; upgrade them"),
+        build => build?,
+    };
+    let on_interrupt = format!("the cluster continues to update {name}; see `pontoon ps --app {name}`");
+    wait::unless_interrupted(deploy::until_live(client, name, build), &on_interrupt).await?;
+    Ok(Updated { name: name.clone(), before, after: version(session, service).await })
+}
+
+/// Asks the image, so that it also works with the scripts of earlier versions.
+async fn version(session: &Session, service: &Service) -> Option<String> {
+    let command = match Kind::named(&service.kind).ok()?.name {
+        "postgres" => "dpkg-query -W -f '${Version}' postgresql-17",
+        "mariadb" => "dpkg-query -W -f '${Version}' mariadb-server",
+        "valkey" => "dpkg-query -W -f '${Version}' valkey-server",
+        _ => "mongod --version | sed -n 's/^db version v//p'",
+    };
+    let printed = exec::output_of(session, &service.name, command).await.ok()?;
+    // Without Debian's epoch, as in 1:11.8.3-0+deb13u1.
+    Some(format!("{} {}", service.kind, printed.trim().rsplit(':').next()?))
+}
