@@ -34,8 +34,9 @@ case $1 in
             echo "$mark" >/data/account
         fi
         # For the user's settings. Snapshots have it, as they have all files.
-        [ -e /data/mongod.conf ] || echo '{}' >/data/mongod.conf
-        exec mongod --config /data/mongod.conf --dbpath $data --bind_ip_all --auth --quiet
+        options=()
+        [ ! -e /data/mongod.conf ] || options=(--config /data/mongod.conf)
+        exec mongod "${options[@]}" --dbpath $data --bind_ip_all --auth --quiet
         ;;
     check) ping "${account[@]}" ;;
     connect) exec mongosh --quiet "${account[@]}" app "${@:2}" ;;
