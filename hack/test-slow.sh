@@ -15,14 +15,16 @@ cd "$(dirname "$0")/.."
 other_languages=$(images/test.sh --list-others)
 short_jobs=(rustdoc second_engine rented_machine client_alone package images)
 for language in $other_languages; do short_jobs+=("images $language"); done
-readonly -a short_jobs long_jobs=(upgrades ansible_role)
+readonly -a short_jobs long_jobs=(upgrades ansible_role three_sites)
 readonly -a all_jobs=("${short_jobs[@]}" "${long_jobs[@]}")
 
 # Simulated clusters per share.
 readonly seeds=10
 # They need a second binary, so they are a job.
 readonly upgrade_tests='test(/^upgrade::/)'
-readonly long_tests="(not default()) - $upgrade_tests"
+# Each takes about as long as a slice may, so they are a job, too.
+readonly lab_tests='(kind(test) & package(pontoon-testbed) & test(/^(lab|replication)::/))'
+readonly long_tests="(not default()) - $upgrade_tests - $lab_tests"
 slice=
 failed=()
 
@@ -62,6 +64,10 @@ upgrades() {
 
 ansible_role() {
     if [ -n "$slice" ]; then hack/test-ansible.sh; else hack/test-ansible.sh --all; fi
+}
+
+three_sites() {
+    if [ -n "$slice" ]; then slow_tests 'test(replication::no_commit_is_lost)'; else slow_tests "$lab_tests"; fi
 }
 
 # ---- slices ------------------------------------------------------------------------------------------------------

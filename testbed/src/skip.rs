@@ -64,8 +64,17 @@ pub fn python_or_skip(test: &str) -> bool {
 
 /// Like [`docker_or_skip`], for tests whose agents must run as root.
 pub fn root_or_skip(test: &str) -> bool {
-    let root = if nix::unistd::geteuid().is_root() { Ok(()) } else { Err(anyhow::anyhow!("it needs root")) };
-    in_docker_group_or_skip(test, root.and_then(|()| docker::usable()))
+    in_docker_group_or_skip(test, root().and_then(|()| docker::usable()))
+}
+
+/// Like [`docker_or_skip`], for tests in the [`crate::lab`], which builds its own images.
+pub fn lab_or_skip(test: &str) -> bool {
+    in_docker_group_or_skip(test, root().and_then(|()| docker::docker(&["version"]).map(drop)))
+}
+
+fn root() -> Result<()> {
+    anyhow::ensure!(nix::unistd::geteuid().is_root(), "it needs root");
+    Ok(())
 }
 
 /// Like [`docker_or_skip`], for tests with an ACME authority.

@@ -1,0 +1,262 @@
+//! A Pontoon cluster on the lab's machines, set up with the commands of the manual.
+
+use std::fmt;
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::sync::Mutex;
+
+use anyhow::{Context, Result, ensure};
+use nix::sys::signal::Signal;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::machines::in_parallel;
+use super::{Hardware, Machines, Site, images};
+use crate::cluster::{Output, PATIENCE, output_of};
+use crate::{binary, until};
+
+const REST_PORT: u16 = 7700;
+const GRPC_PORT: u16 = 7710;
+const AGENT_DATA: &str = "/var/lib/pontoon/agent";
+/// The longest that a `pontoon` command may take.
+const COMMAND_SECONDS: &str = "400";
+/// How many lines of each log a failed test prints.
+const LOG_LINES: usize = 60;
+
+/// What differs between labs.
+#[derive(Debug, Clone, Default)]
+pub struct Options {
+    /// Folders of the recipes and Procfile apps that will run. Machines have their run images, and cannot build others.
+    pub sources: Vec<PathBuf>,
+    /// Whether there is a fourth host, [`Site::D`], which has no controller.
+    pub spare_host: bool,
+    /// Gives each agent's data folder a disk of this size, which [`Machines::disk`] can fill.
+    pub disk_mib: Option<u64>,
+}
+
+/// A program of Pontoon on a machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    Controller,
+    Agent,
+    /// Runs only after [`Lab::join`].
+    Balancer,
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Controller => "controller",
+            Self::Agent => "agent",
+            Self::Balancer => "balancer",
+        })
+    }
+}
+
+/// A controller and an agent in each of three sites.
+pub struct Lab {
+    pub machines: Machines,
+    token: String,
+    /// The client avoids this site's controller.
+    avoided: Mutex<Option<Site>>,
+    /// Has the binary and the client's files.
+    folder: TempDir,
+}
+
+impl Lab {
+    /// Starts the machines, and waits until all controllers vote and all hosts are up.
+    pub fn start(options: &Options) -> Result<Self> {
+        let folder = tempfile::tempdir()?;
+        // A build may replace the original while machines reboot.
+        let (original, program) = (binary::pontoon()?, folder.path().join("pontoon"));
+        fs::hard_link(&original, &program).or_else(|_| fs::copy(&original, &program).map(drop))?;
+        let image = images::machine()?;
+        let volumes = vec![
+            format!("{}:/usr/bin/pontoon:ro", program.display()),
+            format!("{}:/seed:ro", images::seed(&image, &options.sources)?),
+            "/var/lib/docker".into(),
+            "/var/lib/pontoon".into(),
+        ];
+        let sites = Site::THREE.into_iter().chain(options.spare_host.then_some(Site::D)).collect();
+        let small_disk = options.disk_mib.map(|mib| (AGENT_DATA, mib));
+        let machines = Machines::start(&Hardware { image, sites, volumes, small_disk })?;
+        let mut lab = Self { machines, token: String::new(), avoided: Mutex::default(), folder };
+        lab.create_cluster().inspect_err(|_| lab.print_logs())?;
+        Ok(lab)
+    }
+
+    fn create_cluster(&mut self) -> Result<()> {
+        let machines = &self.machines;
+        in_parallel(machines.sites(), |site| machines.start_program(site, "docker", "sh /lab/dockerd.sh"))?;
+        let init = machines.on(Site::A, "pontoon controller init --site site-a --base-domain lab.test -o json")?;
+        self.token = serde_json::from_str::<Value>(&init)?["token"].as_str().context("no admin token")?.to_owned();
+        let authority = machines.on(Site::A, "cat /var/lib/pontoon/controller/tls/ca.pem")?;
+        fs::write(self.folder.path().join("ca.pem"), authority)?;
+        self.start_role(Site::A, Role::Controller)?;
+        self.until_status("the first controller", |status| !status["leader"].is_null())?;
+        for site in Site::A.others() {
+            self.join(site, Role::Controller)?;
+        }
+        until("two voters besides the leader", PATIENCE, || {
+            let controllers = self.json(&["controllers"])?;
+            let voters = controllers.as_array().into_iter().flatten().filter(|one| one["role"] == "voter");
+            ensure!(voters.count() == 2, "{controllers}");
+            Ok(())
+        })?;
+        in_parallel(machines.sites(), |site| self.join(site, Role::Agent))?;
+        self.until_hosts_up()
+    }
+
+    /// Adds a role to a machine, and starts it.
+    pub fn join(&self, site: Site, role: Role) -> Result<()> {
+        let token = self.json(&["token", "create", "--role", &role.to_string()])?;
+        let token = token["token"].as_str().context("no join token")?;
+        let network = self.machines.network();
+        let (first, name) = (network.address(Site::A), site.name());
+        let mut script = format!("pontoon {role} join {first}:{GRPC_PORT} --token {token} --site {name}");
+        if role == Role::Agent {
+            let (test, config) = (network.test_address(site), format!("{AGENT_DATA}/config.toml"));
+            script += &format!(" --runtime docker --memory 4G; sed -i '1i allow_from = [\"{test}\"]' {config}");
+        }
+        self.machines.on(site, &script)?;
+        self.start_role(site, role)
+    }
+
+    pub fn start_role(&self, site: Site, role: Role) -> Result<()> {
+        let command = format!("pontoon {role} --config /var/lib/pontoon/{role}/config.toml");
+        self.machines.start_program(site, &role.to_string(), &command)
+    }
+
+    /// Kills a role, which stays down until [`Lab::start_role`].
+    pub fn stop_role(&self, site: Site, role: Role) -> Result<()> {
+        self.machines.stop_program(site, &role.to_string())
+    }
+
+    /// After `SIGKILL`, the role starts again within a second.
+    pub fn signal(&self, site: Site, role: Role, signal: Signal) -> Result<()> {
+        self.machines.signal(site, &role.to_string(), signal)
+    }
+
+    /// Cuts a machine off from all controllers, its own included, until [`Lab::heal`]. Agents still reach each other.
+    pub fn cut_from_controllers(&self, site: Site) -> Result<()> {
+        self.avoid(site);
+        self.machines.block_port(site, GRPC_PORT)
+    }
+
+    /// Cuts a site off from the others until [`Lab::heal`]. The client stays with the majority.
+    pub fn cut_off(&self, site: Site) -> Result<()> {
+        self.avoid(site);
+        self.machines.network().cut_off(site)
+    }
+
+    /// Keeps the client from a site's controller until [`Lab::heal`].
+    pub fn avoid(&self, site: Site) {
+        *self.avoided.lock().unwrap() = Some(site);
+    }
+
+    /// Ends all cuts.
+    pub fn heal(&self) -> Result<()> {
+        self.machines.network().heal()?;
+        let avoided = self.avoided.lock().unwrap().take();
+        let running = avoided.filter(|site| self.machines.running().contains(site));
+        running.map_or(Ok(()), |site| self.machines.unblock_ports(site))
+    }
+
+    /// Kills an app's containers on a machine.
+    pub fn kill_servos(&self, site: Site, app: &str) -> Result<()> {
+        let script = format!("docker ps --quiet --filter label=pontoon.app={app} | xargs docker kill");
+        self.machines.on(site, &script).map(drop)
+    }
+
+    /// Kills an app's containers on a machine, and deletes all volumes there before the agent can react.
+    pub fn wipe_volumes(&self, site: Site, app: &str) -> Result<()> {
+        self.signal(site, Role::Agent, Signal::SIGSTOP)?;
+        self.kill_servos(site, app)?;
+        self.delete_volumes(site)?;
+        self.signal(site, Role::Agent, Signal::SIGCONT)
+    }
+
+    pub fn delete_volumes(&self, site: Site) -> Result<()> {
+        self.machines.on(site, &format!("rm -r {AGENT_DATA}/data/volumes/*")).map(drop)
+    }
+
+    /// Runs `pontoon ARGS` as the cluster's admin.
+    pub fn run(&self, args: &[&str]) -> Result<Output> {
+        let avoided = *self.avoided.lock().unwrap();
+        let sites = self.machines.running().into_iter().filter(|site| *site != Site::D && Some(*site) != avoided);
+        let url = |site| format!("https://{}:{REST_PORT}", self.machines.network().address(site));
+        let folder = self.folder.path();
+        output_of(
+            Command::new("timeout")
+                .arg(COMMAND_SECONDS)
+                .arg(folder.join("pontoon"))
+                .args(args)
+                .env("PONTOON_URL", sites.map(url).collect::<Vec<_>>().join(","))
+                .env("PONTOON_TOKEN", &self.token)
+                .env("PONTOON_CA", folder.join("ca.pem"))
+                .env("XDG_CONFIG_HOME", folder)
+                .current_dir(folder)
+                .stdin(Stdio::null()),
+        )
+    }
+
+    /// Runs `pontoon ARGS`, which must succeed, and returns its output.
+    pub fn ok(&self, args: &[&str]) -> Result<String> {
+        self.run(args)?.ok().with_context(|| format!("pontoon {}", args.join(" ")))
+    }
+
+    /// Runs `pontoon ARGS -o json` and reads its output.
+    pub fn json(&self, args: &[&str]) -> Result<Value> {
+        let text = self.ok(&[args, &["-o", "json"]].concat())?;
+        serde_json::from_str(&text).with_context(|| format!("not JSON: {text}"))
+    }
+
+    fn until_status(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Result<()> {
+        until(what, PATIENCE * 2, || {
+            let status = self.json(&["status"])?;
+            ensure!(holds(&status), "{status}");
+            Ok(())
+        })
+    }
+
+    pub fn until_hosts_up(&self) -> Result<()> {
+        let hosts = self.machines.sites().len();
+        self.until_status("a leader and all hosts", |status| !status["leader"].is_null() && status["hosts_up"] == hosts)
+    }
+
+    /// Makes a site's controller the Raft leader.
+    pub fn move_leader(&self, site: Site) -> Result<()> {
+        let name = site.to_string();
+        until(&format!("{site} to lead"), PATIENCE, || {
+            if self.json(&["status"])?["leader"] != name {
+                self.ok(&["controller", "transfer-leader", &name])?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Prints the end of the roles' logs, for a failed test. `PONTOON_LAB_LOGS` names a folder that gets all of them.
+    pub fn print_logs(&self) {
+        for &site in self.machines.sites() {
+            for role in [Role::Controller, Role::Agent] {
+                let Ok(log) = fs::read_to_string(self.machines.logs(site).join(format!("{role}.log"))) else {
+                    continue;
+                };
+                print_log(&format!("{role}-{site}"), &log);
+            }
+        }
+    }
+}
+
+/// See [`Lab::print_logs`].
+pub(super) fn print_log(name: &str, log: &str) {
+    let lines: Vec<&str> = log.lines().collect();
+    eprintln!("--- {name}\n{}", lines[lines.len().saturating_sub(LOG_LINES)..].join("\n"));
+    if let Some(folder) = std::env::var_os("PONTOON_LAB_LOGS").map(PathBuf::from)
+        && let Err(error) =
+            fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join(format!("{name}.log")), log))
+    {
+        eprintln!("cannot write to {}: {error}", folder.display());
+    }
+}

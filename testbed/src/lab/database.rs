@@ -1,0 +1,180 @@
+//! A PostgreSQL service in the lab, with the ledger's clients writing to it.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+
+use super::cluster::print_log;
+use super::ledger::{self, Job, Ledger, Url};
+use super::{Lab, Options, Site, images};
+use crate::cluster::PATIENCE;
+use crate::until;
+
+/// How long members may take to rejoin, with a new copy of the data if necessary.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// What `service show` says about the members.
+#[derive(Debug, Clone, Deserialize)]
+pub struct Replication {
+    pub epoch: u64,
+    pub serving: bool,
+    pub failover_possible: bool,
+    pub settled: bool,
+    pub members: Vec<Member>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub struct Member {
+    pub host: Site,
+    pub role: MemberRole,
+    pub state: String,
+    pub reason: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum MemberRole {
+    Primary,
+    Standby,
+    Joining,
+    Leaving,
+}
+
+impl Replication {
+    pub fn primary(&self) -> Result<Site> {
+        let primary = self.members.iter().find(|member| member.role == MemberRole::Primary);
+        Ok(primary.with_context(|| format!("no member is primary: {self:?}"))?.host)
+    }
+
+    fn is_healthy(&self) -> bool {
+        let streams = |member: &&Member| member.role == MemberRole::Standby && member.state == "streaming";
+        let has_all = self.members.len() == 3 && self.members.iter().filter(streams).count() == 2;
+        self.serving && self.settled && self.failover_possible && has_all
+    }
+}
+
+/// The service and its clients.
+pub struct Database {
+    pub ledger: Ledger,
+    pub lab: Lab,
+}
+
+impl Database {
+    /// The name of the service.
+    pub const NAME: &str = "db";
+
+    /// Starts a lab with a service of 1 or 3 `replicas`, and runs `test` on it once all clients are served. Prints the logs if that
+    /// fails.
+    pub fn run<T>(options: Options, replicas: u8, test: impl FnOnce(&Self) -> Result<T>) -> Result<T> {
+        let begun = Instant::now();
+        let sources = vec![images::in_repository("images/services/postgres"), ledger::app()];
+        let database = Self { ledger: Ledger::default(), lab: Lab::start(&Options { sources, ..options })? };
+        eprintln!("the cluster is up after {:.0?}", begun.elapsed());
+        let created = database.create(replicas);
+        let created = created.inspect(|()| eprintln!("all clients are served after {:.0?}", begun.elapsed()));
+        created.and_then(|()| test(&database)).inspect_err(|_| database.print_logs())
+    }
+
+    fn create(&self, replicas: u8) -> Result<()> {
+        self.lab.ok(&["app", "create", "ledger"])?;
+        let create = ["service", "create", "postgres", Self::NAME, "--attach", "ledger"];
+        let mut jobs = vec![Job::Write, Job::ConnectAndWrite, Job::ReadPrimary];
+        if replicas == 1 {
+            self.lab.ok(&create)?;
+        } else {
+            self.lab.ok(&[&create[..], &["--replicas", &replicas.to_string()]].concat())?;
+            self.lab.ok(&[
+                "service",
+                "attach",
+                Self::NAME,
+                "--app",
+                "ledger",
+                "--read",
+                "--as",
+                Url::Standby.variable(),
+            ])?;
+            jobs.push(Job::ReadStandby);
+        }
+        self.lab.ok(&["deploy", &ledger::app().to_string_lossy()])?;
+        self.find_apps()?;
+        self.ledger.create_table()?;
+        self.ledger.start_clients(&jobs);
+        self.until_served(&Site::THREE)
+    }
+
+    /// Tells the clients where the app's servos are now.
+    pub fn find_apps(&self) -> Result<()> {
+        let servos = self.lab.json(&["ps", "--app", "ledger"])?;
+        for servo in servos.as_array().into_iter().flatten().filter(|servo| servo["state"] == "ready") {
+            let address = servo["address"].as_str().context("a ready servo has no address")?.parse()?;
+            self.ledger.set_app(Site::deserialize(&servo["host"])?, address);
+        }
+        Ok(())
+    }
+
+    pub fn replication(&self) -> Result<Replication> {
+        let shown = self.lab.json(&["service", "show", Self::NAME])?;
+        Replication::deserialize(&shown["service"]["replication"]).with_context(|| format!("no members in {shown}"))
+    }
+
+    /// Waits until all clients in `sites` get answers again, through the servos that they use now. Needs no controller.
+    pub fn until_served(&self, sites: &[Site]) -> Result<()> {
+        let since = Instant::now();
+        until(&format!("the clients in {sites:?} to be served"), PATIENCE, || self.ledger.all_served(sites, since))
+    }
+
+    /// Like [`Database::until_served`] for all sites, whose servos may have been replaced.
+    pub fn until_served_everywhere(&self) -> Result<()> {
+        let since = Instant::now();
+        until("all clients to be served", PATIENCE, || {
+            self.ledger.all_served(&Site::THREE, since).or_else(|waiting| self.find_apps().and(Err(waiting)))
+        })
+    }
+
+    /// Waits for a primary with two streaming standbys, and until all clients are served.
+    pub fn until_healthy(&self) -> Result<Replication> {
+        let healthy = || {
+            until("a primary with two standbys", RECOVERY_TIMEOUT, || {
+                let replication = self.replication()?;
+                ensure!(replication.is_healthy(), "{replication:?}");
+                Ok(replication)
+            })
+        };
+        self.lab.until_hosts_up()?;
+        healthy()?;
+        self.until_served_everywhere()?;
+        healthy()
+    }
+
+    /// Fails unless the primary has every row that was acknowledged or read, and each site's standby gets all that the primary has.
+    pub fn check(&self) -> Result<()> {
+        let loss = self.ledger.loss()?;
+        ensure!(loss.is_empty(), "rows are lost: {loss:?}");
+        self.check_standbys()
+    }
+
+    fn check_standbys(&self) -> Result<()> {
+        let stored = until("the ledger's rows", PATIENCE, || self.ledger.stored(Site::A, Url::Primary))?;
+        Site::THREE.into_iter().try_for_each(|site| {
+            until(&format!("all rows at the read URL in {site}"), PATIENCE, || {
+                let missing = &stored - &self.ledger.stored(site, Url::Standby)?;
+                ensure!(missing.is_empty(), "it lacks {missing:?}");
+                Ok(())
+            })
+        })
+    }
+
+    fn print_logs(&self) {
+        self.lab.print_logs();
+        let commands: [(&str, &[&str]); 3] = [
+            ("servos", &["logs", "--app", Self::NAME, "--tail", "1000"]),
+            ("status", &["status"]),
+            ("service", &["service", "show", Self::NAME]),
+        ];
+        for (name, args) in commands {
+            let output = self.lab.run(args).map(|output| output.stdout + &output.stderr);
+            print_log(name, &output.unwrap_or_else(|error| format!("{error:#}")));
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! The images of the lab's machines, and those that their Docker starts with. Both are made once and kept.
+
+use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use nix::fcntl::{Flock, FlockArg};
+use pontoon_model::Runtime;
+use serde::Deserialize;
+
+use super::machines::CAPABILITIES;
+use crate::cluster::output_of;
+use crate::docker::docker;
+
+const SEED_LABEL: &str = "pontoon.test=lab-images";
+
+/// A file or folder of the repository.
+pub fn in_repository(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
+}
+
+/// The folder that is `/lab` on every machine.
+pub(super) fn scripts() -> PathBuf {
+    in_repository("testbed/src/lab/machine")
+}
+
+/// The image of a machine with Docker.
+pub fn machine() -> Result<String> {
+    build_runtime(&Runtime::new("procfile-13", &[]))?;
+    build("lab", &fs::read_to_string(scripts().join("Dockerfile"))?)
+}
+
+/// Builds an image without a context, unless it exists. Returns its name, which contains a hash of `dockerfile`.
+pub fn build(name: &str, dockerfile: &str) -> Result<String> {
+    let _lock = lock()?;
+    let image = format!("pontoon-test/{name}:{}", hash(dockerfile));
+    if id_of(&image).is_err() {
+        let folder = tempfile::tempdir()?;
+        fs::write(folder.path().join("Dockerfile"), dockerfile)?;
+        docker(&["build", "--force-rm", "--tag", &image, &folder.path().to_string_lossy()])?;
+    }
+    Ok(image)
+}
+
+/// A volume with a data folder of Docker that has the run images for `sources`, which must have nothing to build.
+pub(super) fn seed(machine: &str, sources: &[PathBuf]) -> Result<String> {
+    let mut images = Vec::new();
+    for source in sources {
+        let runtime = runtime_of(source)?;
+        build_runtime(&runtime)?;
+        images.push(runtime.run_image());
+    }
+    let _lock = lock()?;
+    let ids = images.iter().map(|image| id_of(image)).collect::<Result<Vec<_>>>()?;
+    let volume = format!("pontoon-lab-images-{}", hash((machine, ids)));
+    let mount = format!("{volume}:/seed");
+    let exists = docker(&["volume", "inspect", &volume]).is_ok();
+    if exists && docker(&["run", "--rm", "--network=none", "-v", &mount, machine, "ls", "/seed/complete"]).is_ok() {
+        return Ok(volume);
+    }
+    for outdated in docker(&["volume", "ls", "--quiet", "--filter", &format!("label={SEED_LABEL}")])?.lines() {
+        // Docker refuses if another lab uses it.
+        let _ = docker(&["volume", "rm", outdated]);
+    }
+    docker(&["volume", "create", "--label", SEED_LABEL, &volume])?;
+    let mut save = Command::new("docker").arg("save").args(&images).stdout(Stdio::piped()).spawn()?;
+    let loaded = output_of(
+        Command::new("docker")
+            .args(["run", "--rm", "--interactive", "--network=none", "-v", &mount, "-v"])
+            .arg(format!("{}:/lab:ro", scripts().display()))
+            .args(CAPABILITIES)
+            .args([machine, "sh", "/lab/seed.sh"])
+            .stdin(save.stdout.take().context("docker save has no output")?),
+    );
+    let saved = save.wait()?;
+    loaded?.ok().context("cannot load the machines' images")?;
+    ensure!(saved.success(), "cannot save {images:?}");
+    Ok(volume)
+}
+
+fn runtime_of(source: &Path) -> Result<Runtime> {
+    #[derive(Deserialize)]
+    struct Manifest {
+        build: Build,
+    }
+    #[derive(Deserialize)]
+    struct Build {
+        runtime: String,
+        #[serde(default)]
+        packages: Vec<String>,
+    }
+    let path = source.join("pontoon.toml");
+    let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let Manifest { mut build } =
+        toml::from_str(&text).with_context(|| format!("{} must name its runtime", path.display()))?;
+    build.packages.sort();
+    Ok(Runtime::new(&build.runtime, &build.packages))
+}
+
+fn build_runtime(runtime: &Runtime) -> Result<()> {
+    let _lock = lock()?;
+    if id_of(&runtime.run_image()).is_err() {
+        let mut build = Command::new(in_repository("images/build.sh"));
+        output_of(build.args(["--run-only", "--runtime", &runtime.to_string()]))?.ok()?;
+    }
+    Ok(())
+}
+
+fn id_of(image: &str) -> Result<String> {
+    docker(&["image", "inspect", "--format", "{{.Id}}", image])
+}
+
+fn hash(value: impl Hash) -> String {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    format!("{:016x}", hasher.finish())
+}
+
+/// Keeps two labs from making the same thing at once.
+fn lock() -> Result<Flock<File>> {
+    let file = File::create(std::env::temp_dir().join("pontoon-lab-images.lock"))?;
+    Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, error)| error).context("cannot lock the lab's images")
+}

@@ -1,0 +1,6 @@
+# A machine of the lab, and its router. Python is for delay.py.
+FROM pontoon/base:trixie
+RUN apt-get update \
+ && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends -o Dpkg::Options::=--force-unsafe-io \
+    docker.io docker-cli iproute2 iptables nftables procps python3-minimal \
+ && apt-get clean && rm -rf /var/lib/apt/lists/*

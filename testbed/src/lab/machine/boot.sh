@@ -1,0 +1,14 @@
+#!/bin/sh
+# A machine's first process: sets its route, then runs the programs in /etc/lab.
+set -eu
+mount -o remount,rw /proc/sys
+ip route replace default via "$ROUTER"
+iptables -N LAB
+iptables -I INPUT -j LAB
+iptables -I OUTPUT -j LAB
+mkdir -p /etc/lab
+for program in /etc/lab/*; do
+    sh /lab/supervise.sh "${program##*/}" &
+done
+touch /run/booted
+exec sleep infinity

@@ -1,0 +1,18 @@
+#!/bin/sh
+# A machine's Docker. It starts with the images of the data folder /seed, whose layers all machines share instead of unpacking them.
+set -eu
+cd /var/lib/docker
+if [ ! -d image ]; then
+    mkdir -p overlay2
+    cp -a /seed/overlay2/l overlay2/
+    for files in /seed/overlay2/*/diff; do
+        layer=${files%/diff}
+        own=${layer#/seed/}
+        mkdir "$own"
+        find "$layer" -maxdepth 1 -type f -exec cp -t "$own" {} +
+        ln -s "$files" "$own/diff"
+    done
+    cp -a /seed/image .
+fi
+# Below the machine's control group, so that its containers share its processor time and are removed with it.
+exec dockerd --storage-driver overlay2 --cgroup-parent "$(sed -n 's/^[0-9]*:memory://p' /proc/self/cgroup)/inner"

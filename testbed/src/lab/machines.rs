@@ -1,0 +1,247 @@
+//! The lab's machines: their power, their programs and their disks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use nix::sys::signal::Signal;
+use tempfile::TempDir;
+
+use super::network::Network;
+use super::{Site, images};
+use crate::disk::Disk;
+use crate::docker::docker;
+use crate::until;
+
+/// What Docker inside a container needs. `--privileged` fails where the engine itself lacks a capability.
+pub(super) const CAPABILITIES: [&str; 7] = [
+    "--cap-add=ALL",
+    "--cap-drop=SYS_RESOURCE",
+    "--cap-drop=SYS_TIME",
+    "--cap-drop=SYS_MODULE",
+    "--security-opt=seccomp=unconfined",
+    "--security-opt=apparmor=unconfined",
+    "--volume=/sys/fs/cgroup:/sys/fs/cgroup",
+];
+/// On a lab's containers and networks. The value is `PID-NUMBER`: the process that owns the lab, and which of its labs it is.
+const LABEL: &str = "pontoon.test.lab";
+const BOOT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The longest that a script may run on a machine.
+const SCRIPT_SECONDS: &str = "180";
+
+/// What the machines are made of.
+#[derive(Debug, Clone)]
+pub struct Hardware {
+    /// [`images::machine`], or an image built from it.
+    pub image: String,
+    pub sites: Vec<Site>,
+    /// As for `docker run --volume`.
+    pub volumes: Vec<String>,
+    /// A folder that gets a disk of its own on each machine, and the size of that in MiB.
+    pub small_disk: Option<(&'static str, u64)>,
+}
+
+/// Running machines and their router. All are removed on drop; those of a killed test by the next lab that starts.
+pub struct Machines {
+    // Dropped first, since disks cannot be unmounted while machines use them.
+    owner: Owner,
+    network: Network,
+    sites: Vec<Site>,
+    off: Mutex<BTreeSet<Site>>,
+    disks: BTreeMap<Site, Disk>,
+    folder: TempDir,
+}
+
+/// Removes everything with its label when dropped.
+struct Owner(String);
+
+impl Machines {
+    pub fn start(hardware: &Hardware) -> Result<Self> {
+        static LABS: AtomicU32 = AtomicU32::new(0);
+        remove_abandoned()?;
+        let owner = Owner(format!("{}-{}", std::process::id(), LABS.fetch_add(1, Ordering::Relaxed)));
+        let network = Network::create(&owner.prefix(), &owner.label(), &hardware.image, &hardware.sites)?;
+        let (sites, folder) = (hardware.sites.clone(), tempfile::tempdir()?);
+        let mut machines = Self { owner, network, sites, off: Mutex::default(), disks: BTreeMap::new(), folder };
+        for &site in &hardware.sites {
+            fs::create_dir(machines.logs(site))?;
+            if let Some((_, mib)) = hardware.small_disk {
+                let mounted = machines.disk_folder(site);
+                fs::create_dir(&mounted)?;
+                machines.disks.insert(site, Disk::mount(&mounted.with_extension("ext4"), mib, &mounted)?);
+            }
+        }
+        in_parallel(&hardware.sites, |site| machines.create(site, hardware))?;
+        Ok(machines)
+    }
+
+    fn create(&self, site: Site, hardware: &Hardware) -> Result<()> {
+        let mut options = vec![
+            format!("--name={}", self.container(site)),
+            format!("--hostname={site}"),
+            format!("--label={}", self.owner.label()),
+            format!("--network={}", self.container(site)),
+            format!("--ip={}", self.network.address(site)),
+            format!("--env=ROUTER={}", self.network.router_address(site)),
+            format!("--volume={}:/lab:ro", images::scripts().display()),
+            format!("--volume={}:/var/log/lab", self.logs(site).display()),
+        ];
+        options.extend(hardware.volumes.iter().map(|volume| format!("--volume={volume}")));
+        let disk = |(path, _)| format!("--volume={}:{path}", self.disk_folder(site).display());
+        options.extend(hardware.small_disk.map(disk));
+        // With a control group at the top, a machine gets as much processor time as any other process.
+        let mut args = vec!["run", "--detach", "--init", "--cgroup-parent=/", "--tmpfs=/run", "--tmpfs=/tmp:exec"];
+        args.extend(CAPABILITIES.into_iter().chain(options.iter().map(String::as_str)));
+        docker(&[&args[..], &[&hardware.image, "sh", "/lab/boot.sh"]].concat())?;
+        self.until_booted(site)
+    }
+
+    fn until_booted(&self, site: Site) -> Result<()> {
+        until(&format!("machine {site} to boot"), BOOT_TIMEOUT, || self.on(site, "ls /run/booted").map(drop))
+    }
+
+    fn container(&self, site: Site) -> String {
+        format!("{}-{site}", self.owner.prefix())
+    }
+
+    fn disk_folder(&self, site: Site) -> PathBuf {
+        self.folder.path().join(format!("disk-{site}"))
+    }
+
+    pub fn network(&self) -> &Network {
+        &self.network
+    }
+
+    pub fn sites(&self) -> &[Site] {
+        &self.sites
+    }
+
+    /// The sites whose machines have power.
+    pub fn running(&self) -> Vec<Site> {
+        let off = self.off.lock().unwrap();
+        self.sites.iter().copied().filter(|site| !off.contains(site)).collect()
+    }
+
+    /// The folder with `NAME.log` of each of a machine's programs.
+    pub fn logs(&self, site: Site) -> PathBuf {
+        self.folder.path().join(format!("logs-{site}"))
+    }
+
+    /// The machine's [`Hardware::small_disk`].
+    pub fn disk(&self, site: Site) -> Result<&Disk> {
+        self.disks.get(&site).context("this lab has no small disks")
+    }
+
+    /// Runs a shell script on a machine, and returns its output.
+    pub fn on(&self, site: Site, script: &str) -> Result<String> {
+        self.with_arguments(site, script, &[])
+    }
+
+    fn with_arguments(&self, site: Site, script: &str, arguments: &[&str]) -> Result<String> {
+        let shell = ["exec", &self.container(site), "timeout", SCRIPT_SECONDS, "sh", "-ec", script, "sh"];
+        docker(&[&shell, arguments].concat())
+    }
+
+    pub fn write(&self, site: Site, path: &str, text: &str) -> Result<()> {
+        self.with_arguments(site, r#"printf %s "$2" >"$1""#, &[path, text]).map(drop)
+    }
+
+    /// Runs `command` from now on: also after it has exited, and after a boot.
+    pub fn start_program(&self, site: Site, name: &str, command: &str) -> Result<()> {
+        let script = r#"printf %s "$2" >"/etc/lab/$1"; setsid --fork sh /lab/supervise.sh "$1" >/dev/null 2>&1"#;
+        self.with_arguments(site, script, &[name, command]).map(drop)
+    }
+
+    /// Kills a program, and does not start it again.
+    pub fn stop_program(&self, site: Site, name: &str) -> Result<()> {
+        self.on(site, &format!("rm /etc/lab/{name}"))?;
+        self.signal(site, name, Signal::SIGKILL)
+    }
+
+    pub fn signal(&self, site: Site, name: &str, signal: Signal) -> Result<()> {
+        self.on(site, &format!("kill -{} $(cat /run/{name}.lab.pid)", signal as i32)).map(drop)
+    }
+
+    /// Kills all processes of these machines at once. No other site sees a connection close. Unlike in a real power cut, what was
+    /// written but not synced is kept.
+    pub fn power_off(&self, sites: &[Site]) -> Result<()> {
+        self.network.set_powered(sites, false)?;
+        self.off.lock().unwrap().extend(sites);
+        in_parallel(sites, |site| docker(&["kill", &self.container(site)]).map(drop))
+    }
+
+    pub fn power_on(&self, sites: &[Site]) -> Result<()> {
+        in_parallel(sites, |site| docker(&["start", &self.container(site)]).and_then(|_| self.until_booted(site)))?;
+        self.off.lock().unwrap().retain(|site| !sites.contains(site));
+        self.network.set_powered(sites, true)
+    }
+
+    /// Drops what a machine sends to or receives at a TCP port, also over loopback, until [`Machines::unblock_ports`].
+    pub fn block_port(&self, site: Site, port: u16) -> Result<()> {
+        self.on(site, &format!("iptables -A LAB -p tcp --dport {port} -j DROP")).map(drop)
+    }
+
+    pub fn unblock_ports(&self, site: Site) -> Result<()> {
+        self.on(site, "iptables -F LAB").map(drop)
+    }
+
+    /// The median of several round trips between two machines.
+    pub fn round_trip(&self, from: Site, to: Site) -> Result<Duration> {
+        let seconds = self.on(from, &format!("python3 /lab/round_trip.py {}", self.network.address(to)))?;
+        Ok(Duration::from_secs_f64(seconds.trim().parse()?))
+    }
+}
+
+impl Owner {
+    fn prefix(&self) -> String {
+        format!("pontoon-lab-{}", self.0)
+    }
+
+    fn label(&self) -> String {
+        format!("{LABEL}={}", self.0)
+    }
+
+    fn remove(&self) -> Result<()> {
+        let filter = format!("--filter=label={}", self.label());
+        let containers = docker(&["ps", "--all", "--quiet", &filter])?;
+        if !containers.is_empty() {
+            docker(&[vec!["rm", "--force", "--volumes"], containers.lines().collect()].concat())?;
+        }
+        let networks = docker(&["network", "ls", "--quiet", &filter])?;
+        networks.lines().try_for_each(|network| docker(&["network", "rm", network]).map(drop))
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        if let Err(error) = self.remove() {
+            eprintln!("parts of {} are left: {error:#}", self.prefix());
+        }
+    }
+}
+
+/// Removes the labs whose process is gone.
+fn remove_abandoned() -> Result<()> {
+    let format = format!("--format={{{{.Label \"{LABEL}\"}}}}");
+    let labs = docker(&["network", "ls", &format!("--filter=label={LABEL}"), &format])?;
+    for lab in labs.lines().collect::<BTreeSet<_>>() {
+        if lab.split_once('-').is_some_and(|(pid, _)| !Path::new("/proc").join(pid).exists()) {
+            drop(Owner(lab.to_owned()));
+        }
+    }
+    Ok(())
+}
+
+/// Does something for all `sites` at once.
+pub(super) fn in_parallel(sites: &[Site], action: impl Fn(Site) -> Result<()> + Sync) -> Result<()> {
+    thread::scope(|scope| {
+        let action = &action;
+        let threads: Vec<_> = sites.iter().map(|&site| scope.spawn(move || action(site))).collect();
+        threads.into_iter().try_for_each(|thread| thread.join().expect("no panic"))
+    })
+}

@@ -1,0 +1,23 @@
+//! Three sites with one machine each. A machine is a container with its own Docker, and a router joins the sites.
+//!
+//! [`Machines`] has the power switches, the network and the programs of each machine. [`Lab`] is a Pontoon cluster on them.
+//! [`ledger`] writes to PostgreSQL from every site and checks that nothing is lost; [`Database`] runs it against a service, and
+//! [`Fault`] lists what that must survive.
+//!
+//! The test reaches each machine directly, so no cut hides anything from it. Machines reach nothing outside the lab.
+
+mod cluster;
+mod database;
+mod fault;
+pub mod images;
+pub mod ledger;
+mod machines;
+mod network;
+mod site;
+
+pub use cluster::{Lab, Options, Role};
+pub use database::{Database, Member, MemberRole, Replication};
+pub use fault::{Fault, Leader, Outcome, Target};
+pub use machines::{Hardware, Machines};
+pub use network::Network;
+pub use site::Site;

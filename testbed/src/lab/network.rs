@@ -1,0 +1,130 @@
+//! One network for each site, and the router between them, which can drop and delay packets.
+
+use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+
+use super::{Site, images};
+use crate::docker::docker;
+use crate::until;
+
+/// A lab takes the first 10.N.0.0/16 of these that is free.
+const SECOND_BYTES: RangeInclusive<u8> = 180..=199;
+
+/// The router's side of the lab.
+#[derive(Debug)]
+pub struct Network {
+    router: String,
+    second_byte: u8,
+}
+
+impl Network {
+    /// Creates the networks `PREFIX-SITE` and the router.
+    pub(super) fn create(prefix: &str, label: &str, image: &str, sites: &[Site]) -> Result<Self> {
+        let label = format!("--label={label}");
+        let name = |site: Site| format!("{prefix}-{site}");
+        let create = |network: &Self, site: Site| {
+            let no_way_out = "--opt=com.docker.network.bridge.enable_ip_masquerade=false";
+            docker(&["network", "create", &label, no_way_out, "--subnet", &network.subnet(site), &name(site)])
+        };
+        let mut network = Self { router: format!("{prefix}-router"), second_byte: *SECOND_BYTES.start() };
+        // Docker refuses a subnet that is in use, so the first site's reserves the range.
+        while let Err(error) = create(&network, Site::A) {
+            if network.second_byte == *SECOND_BYTES.end() {
+                bail!("cannot create a network for the lab: {error:#}");
+            }
+            network.second_byte += 1;
+        }
+        let options = [
+            label.clone(),
+            format!("--name={}", network.router),
+            format!("--network={}", name(Site::A)),
+            format!("--ip={}", network.router_address(Site::A)),
+            format!("--volume={}:/lab:ro", images::scripts().display()),
+        ];
+        let mut args = vec!["run", "--detach", "--init", "--cgroup-parent=/", "--cap-add=NET_ADMIN"];
+        args.extend(["--device=/dev/net/tun", "--sysctl=net.ipv4.ip_forward=1"]);
+        // Delayed packets come back through another interface than their sender's.
+        args.extend(["--sysctl=net.ipv4.conf.all.rp_filter=0", "--sysctl=net.ipv4.conf.default.rp_filter=0"]);
+        args.extend(options.iter().map(String::as_str));
+        docker(&[&args[..], &[image, "sleep", "infinity"]].concat())?;
+        for &site in sites.iter().filter(|site| **site != Site::A) {
+            create(&network, site)?;
+            let address = network.router_address(site).to_string();
+            docker(&["network", "connect", "--ip", &address, &name(site), &network.router])?;
+        }
+        network.on_router(&format!("sh /lab/router.sh 10.{}.0.0/16", network.second_byte))?;
+        Ok(network)
+    }
+
+    /// The address of a site's machine.
+    pub fn address(&self, site: Site) -> Ipv4Addr {
+        self.in_site(site, 10)
+    }
+
+    /// The address of the test itself, as that site's machine sees it.
+    pub fn test_address(&self, site: Site) -> Ipv4Addr {
+        self.in_site(site, 1)
+    }
+
+    pub(super) fn router_address(&self, site: Site) -> Ipv4Addr {
+        self.in_site(site, 254)
+    }
+
+    fn in_site(&self, site: Site, last_byte: u8) -> Ipv4Addr {
+        Ipv4Addr::new(10, self.second_byte, site.number(), last_byte)
+    }
+
+    fn subnet(&self, site: Site) -> String {
+        format!("{}/24", self.in_site(site, 0))
+    }
+
+    fn on_router(&self, script: &str) -> Result<String> {
+        docker(&["exec", &self.router, "sh", "-ec", script])
+    }
+
+    /// The commands that add or delete the rules in `chain` that isolate a site.
+    fn isolation(&self, action: &str, chain: &str, site: Site) -> String {
+        let subnet = self.subnet(site);
+        format!("iptables {action} {chain} -s {subnet} -j DROP; iptables {action} {chain} -d {subnet} -j DROP;")
+    }
+
+    pub(super) fn set_powered(&self, sites: &[Site], powered: bool) -> Result<()> {
+        let action = if powered { "-D" } else { "-A" };
+        let script: String = sites.iter().map(|site| self.isolation(action, "POWER", *site)).collect();
+        self.on_router(&script).map(drop)
+    }
+
+    /// Drops all packets between a site and the others.
+    pub fn cut_off(&self, site: Site) -> Result<()> {
+        self.on_router(&self.isolation("-A", "CUT", site)).map(drop)
+    }
+
+    /// Drops the packets from one site to another. Those in the other direction arrive.
+    pub fn drop_packets(&self, from: Site, to: Site) -> Result<()> {
+        self.on_router(&format!("iptables -A CUT -s {} -d {} -j DROP", self.subnet(from), self.subnet(to))).map(drop)
+    }
+
+    /// Drops the connections that `from` opens or has opened to `to`, as a firewall would. Those that `to` opens work.
+    pub fn drop_connections(&self, from: Site, to: Site) -> Result<()> {
+        let (from, to) = (self.subnet(from), self.subnet(to));
+        self.on_router(&format!("iptables -A CUT -m conntrack --ctorigsrc {from} --ctorigdst {to} -j DROP")).map(drop)
+    }
+
+    /// Ends all cuts.
+    pub fn heal(&self) -> Result<()> {
+        self.on_router("iptables -F CUT").map(drop)
+    }
+
+    /// Adds `round_trip` to every round trip between two sites, half of it in each direction, for the rest of the lab's life.
+    pub fn delay(&self, round_trip: Duration) -> Result<()> {
+        let seconds = (round_trip / 2).as_secs_f64().to_string();
+        docker(&["exec", "--detach", &self.router, "python3", "/lab/delay.py", &seconds])?;
+        until("the router to delay packets", Duration::from_secs(30), || {
+            ensure!(self.on_router("ip route show table 100")?.contains("delay"), "it has no route for that");
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,224 @@
+//! Replicated PostgreSQL on the three-site lab, under the set workload.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use pontoon_testbed::cluster::PATIENCE;
+use pontoon_testbed::lab::Leader::{Elsewhere, InThatSite};
+use pontoon_testbed::lab::Target::{Primary, Standby};
+use pontoon_testbed::lab::ledger::Job;
+use pontoon_testbed::lab::{Database, Fault, Options, Outcome, Role, Site};
+use pontoon_testbed::skip;
+
+/// Well below a failover, and loose enough for a busy machine. `benches` measures the real pauses.
+const SHORT_PAUSE: Duration = Duration::from_secs(7);
+
+fn in_lab(options: Options, replicas: u8, test: impl FnOnce(&Database) -> Result<()>) -> Result<()> {
+    if skip::lab_or_skip("replicated PostgreSQL") { Database::run(options, replicas, test) } else { Ok(()) }
+}
+
+fn replicated(test: impl FnOnce(&Database) -> Result<()>) -> Result<()> {
+    in_lab(Options::default(), 3, test)
+}
+
+/// Runs the faults one after the other, and checks the rows after each.
+fn survive(database: &Database, faults: &[Fault]) -> Result<Vec<Outcome>> {
+    let run = |(choice, fault): (usize, &Fault)| {
+        let outcome = fault.run(database, choice)?;
+        database.check().map_err(|error| error.context(format!("after {fault:?}")))?;
+        Ok(outcome)
+    };
+    faults.iter().enumerate().map(run).collect()
+}
+
+fn fail_over(database: &Database, faults: &[Fault]) -> Result<()> {
+    let outcomes = survive(database, faults)?;
+    ensure!(outcomes.iter().all(|outcome| outcome.has_new_primary), "{faults:?}: {outcomes:?}");
+    Ok(())
+}
+
+fn switch_over(database: &Database, fault: Fault) -> Result<()> {
+    let outcome = survive(database, &[fault])?[0];
+    ensure!(outcome.has_new_primary && outcome.pause < SHORT_PAUSE, "{fault:?}: {outcome:?}");
+    Ok(())
+}
+
+fn keep_serving(database: &Database, faults: &[Fault]) -> Result<()> {
+    let outcomes = survive(database, faults)?;
+    let went_on =
+        |outcome: &Outcome| !outcome.has_new_primary && outcome.pause.max(outcome.pause_in_recovery) < SHORT_PAUSE;
+    ensure!(outcomes.iter().all(went_on), "{faults:?}: {outcomes:?}");
+    Ok(())
+}
+
+/// The one in CI's slice.
+#[test]
+fn no_commit_is_lost_in_a_site_loss_a_cut_and_a_switchover() -> Result<()> {
+    replicated(|database| {
+        fail_over(database, &[Fault::PowerOff(Primary, InThatSite), Fault::CutOff(Primary, Elsewhere)])?;
+        switch_over(database, Fault::Restart)
+    })
+}
+
+#[test]
+fn sites_fail_with_and_without_the_raft_leader() -> Result<()> {
+    replicated(|database| {
+        fail_over(database, &[Fault::PowerOff(Primary, Elsewhere), Fault::CutOff(Primary, InThatSite)])?;
+        keep_serving(database, &[Fault::PowerOff(Standby, InThatSite), Fault::CutOff(Standby, Elsewhere)])
+    })
+}
+
+#[test]
+fn one_way_cuts_lose_nothing() -> Result<()> {
+    replicated(|database| {
+        fail_over(database, &[Fault::DropPacketsFromPrimary, Fault::DropPacketsToPrimary])?;
+        survive(database, &[Fault::DropPacketsToStandby, Fault::DropConnectionsToPrimary]).map(drop)
+    })
+}
+
+#[test]
+fn agents_and_servers_are_paused_and_killed() -> Result<()> {
+    replicated(|database| {
+        fail_over(database, &[Fault::PauseAgent(Primary)])?;
+        keep_serving(database, &[Fault::PauseAgent(Standby), Fault::KillServer(Standby)])?;
+        survive(database, &[Fault::KillAgent(Primary), Fault::KillServer(Primary)]).map(drop)
+    })
+}
+
+#[test]
+fn the_database_serves_without_controllers() -> Result<()> {
+    replicated(|database| {
+        keep_serving(database, &[Fault::StopControllers])?;
+        survive(database, &[Fault::CutFromControllers, Fault::PauseLeaderAndPowerOff]).map(drop)
+    })
+}
+
+#[test]
+fn a_lagging_standby_is_not_promoted() -> Result<()> {
+    replicated(|database| fail_over(database, &[Fault::LaggingStandby; 2]))
+}
+
+#[test]
+fn a_second_site_fails_during_promotion_and_rewind() -> Result<()> {
+    let faults =
+        [Fault::PowerOffDuringPromotion, Fault::PowerOffDuringRewind(Standby), Fault::PowerOffDuringRewind(Primary)];
+    replicated(|database| survive(database, &faults).map(drop))
+}
+
+#[test]
+fn full_disks_lose_nothing() -> Result<()> {
+    if !skip::disks_or_skip("replicated PostgreSQL on full disks") {
+        return Ok(());
+    }
+    in_lab(Options { disk_mib: Some(768), ..Options::default() }, 3, |database| {
+        keep_serving(database, &[Fault::FullDisk(Standby)])?;
+        fail_over(database, &[Fault::FullDisk(Primary)])
+    })
+}
+
+#[test]
+fn a_wiped_member_does_not_count_until_it_has_caught_up() -> Result<()> {
+    replicated(|database| {
+        keep_serving(database, &[Fault::Wipe(Standby)])?;
+        fail_over(database, &[Fault::Wipe(Primary)])?;
+        survive(database, &[Fault::WipeWhileOtherLags]).map(drop)
+    })
+}
+
+#[test]
+fn the_service_waits_for_a_second_member_and_returns_after_a_blackout() -> Result<()> {
+    replicated(|database| survive(database, &[Fault::OneMemberLeft, Fault::PowerOffEverything]).map(drop))
+}
+
+#[test]
+fn a_memory_change_and_a_drain_are_switchovers() -> Result<()> {
+    in_lab(Options { spare_host: true, ..Options::default() }, 3, |database| {
+        let lab = &database.lab;
+        let before = database.until_healthy()?.primary()?;
+        let begun = Instant::now();
+        lab.ok(&["scale", "--memory", "300M", "--app", Database::NAME])?;
+        let drained = database.until_healthy()?.primary()?;
+        ensure!(drained != before, "the primary is still in {before}");
+
+        // The ledger's servo there is bound to its site, so it could not move.
+        let sites = drained.others().into_iter().map(|site| format!("--site={}=1", site.name())).collect::<Vec<_>>();
+        lab.ok(&["scale", "0", &sites[0], &sites[1], "--app", "ledger"])?;
+        lab.ok(&["host", "drain", &drained.to_string()])?;
+        let members = database.replication()?.members;
+        ensure!(members.iter().all(|member| member.host != drained), "{members:?}");
+        database.until_served(&drained.others())?;
+        let pause = database.ledger.history().longest_pause(begun..Instant::now());
+        eprintln!("writes paused for {pause:.1?}");
+        ensure!(pause < SHORT_PAUSE, "writes paused for {pause:.1?}");
+
+        lab.ok(&["host", "undrain", &drained.to_string()])?;
+        lab.ok(&["scale", "0", &sites[0], &sites[1], &format!("--site={}=1", drained.name()), "--app", "ledger"])?;
+        database.until_healthy()?;
+        database.check()
+    })
+}
+
+#[test]
+fn a_single_server_is_converted_under_load_and_back() -> Result<()> {
+    in_lab(Options::default(), 1, |database| {
+        let begun = Instant::now();
+        database.lab.ok(&["service", "replicas", Database::NAME, "3"])?;
+        database.until_healthy()?;
+        let pause = database.ledger.history().longest_pause(begun..Instant::now());
+        eprintln!("the conversion paused writes for {pause:.1?}");
+        ensure!(pause < SHORT_PAUSE, "writes paused for {pause:.1?}");
+        Fault::PowerOff(Primary, Elsewhere).run(database, 0)?;
+
+        database.lab.ok(&["service", "replicas", Database::NAME, "1"])?;
+        database.until_served(&Site::THREE)?;
+        let loss = database.ledger.loss()?;
+        ensure!(loss.is_empty(), "{loss:?}");
+        Ok(())
+    })
+}
+
+/// A control: the check must notice this loss.
+#[test]
+fn asynchronous_commits_are_lost_with_the_primary() -> Result<()> {
+    replicated(|database| {
+        database.ledger.start_clients(&[Job::WriteAsynchronously]);
+        Fault::CutOff(Primary, Elsewhere).run(database, 0)?;
+        let loss = database.ledger.loss()?;
+        eprintln!("{} acknowledged and {} read rows are lost", loss.acknowledged.len(), loss.read.len());
+        ensure!(!loss.acknowledged.is_empty() && !loss.read.is_empty() && database.check().is_err(), "{loss:?}");
+        Ok(())
+    })
+}
+
+/// A control: the check must notice this loss.
+#[test]
+fn forcing_a_lagging_standby_loses_commits() -> Result<()> {
+    replicated(|database| {
+        let lab = &database.lab;
+        let primary = database.until_healthy()?.primary()?;
+        let (lagging, current) = (primary.others()[0], primary.others()[1]);
+        lab.move_leader(current)?;
+        let lag_begins = Instant::now();
+        database.let_lag(lagging)?;
+        database.take_down_member(primary)?;
+        database.take_down_member(current)?;
+        lab.heal()?;
+        database.ensure_no_commits()?;
+        ensure!(lab.run(&["service", "promote", Database::NAME, "--yes"])?.code != 0, "promoted without --force");
+
+        let forced = lab.run(&["service", "promote", Database::NAME, "--force", "--yes"])?;
+        eprintln!("{}{}", forced.stdout, forced.stderr);
+        forced.ok()?;
+        database.ledger.until_commit(PATIENCE)?;
+        [primary, current].into_iter().try_for_each(|site| lab.start_role(site, Role::Agent))?;
+        database.until_healthy()?;
+
+        let (loss, history) = (database.ledger.loss()?, database.ledger.history());
+        eprintln!("{} acknowledged and {} read rows are lost", loss.acknowledged.len(), loss.read.len());
+        ensure!(!loss.acknowledged.is_empty() && database.check().is_err(), "{loss:?}");
+        // The standby may have been a moment behind before it was cut off.
+        let mut older = history.commits.iter().filter(|commit| commit.at + SHORT_PAUSE < lag_begins);
+        ensure!(older.all(|commit| !loss.acknowledged.contains(&commit.number)), "older commits are lost: {loss:?}");
+        Ok(())
+    })
+}
