@@ -20,6 +20,7 @@ mod newcomer;
 mod placing;
 mod planner;
 mod ports;
+mod postgres;
 mod scale;
 mod settled;
 mod soak;
@@ -64,6 +65,17 @@ const BENCHES: [Bench; 22] = [
     ("million-join", million::join),
 ];
 
+/// Each runs alone. `autoscale` needs a file with real requests, `soak` takes an hour, and the others need root and take up to hours.
+const ONLY_BY_NAME: [Bench; 7] = [
+    ("autoscale", autoscale::run),
+    ("soak", soak::run),
+    ("postgres-faults", postgres::faults),
+    ("postgres-failover", postgres::failover),
+    ("postgres-patroni", postgres::patroni),
+    ("postgres-commit", postgres::commit),
+    ("postgres-restore", postgres::restore),
+];
+
 fn main() -> Result<()> {
     let wanted: Vec<String> = std::env::args().skip(1).collect();
     match wanted.split_first().map(|(first, rest)| (first.as_str(), rest)) {
@@ -71,13 +83,8 @@ fn main() -> Result<()> {
         Some(("--paced", args)) => return traffic::p99::run_load(args),
         _ => {}
     }
-    // Takes an hour, so it is only run by name.
-    // Needs a file with real requests.
-    if wanted == ["autoscale"] {
-        return autoscale::run();
-    }
-    if wanted == ["soak"] {
-        return soak::run();
+    if let Some((_, run)) = ONLY_BY_NAME.iter().find(|(name, _)| wanted == [*name]) {
+        return run();
     }
     if let Some(unknown) = wanted.iter().find(|name| BENCHES.iter().all(|(known, _)| known != name)) {
         bail!("no bench is called {unknown}; there are {}", BENCHES.map(|(name, _)| name).join(", "));
