@@ -100,7 +100,7 @@ start() { # SYNCHRONOUS_STANDBY_NAMES
         [ ! -s "$file" ] || break
         rm "$file"
     done
-    without_ours <$auto | cmp -s - $auto || replace_settings <$auto
+    [ "$(without_ours <$auto)" = "$(<$auto)" ] || replace_settings <$auto
     touch $PGDATA/standby.signal
     rm -f $PGDATA/postmaster.pid /{tmp,data}/.s.PGSQL.* /tmp/member.pid
     level=$(postgres -C wal_level)

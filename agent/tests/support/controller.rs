@@ -324,6 +324,7 @@ impl Service {
                 heard.builds.insert(report.build, report.outcome);
             }
             AgentMessage::OpenPorts { .. } | AgentMessage::Usage { .. } => {}
+            AgentMessage::Members(_) => panic!("this controller has assigned no member"),
         }
     }
 }

@@ -237,10 +237,10 @@ fn level_5(text: &mut String) {
     };
     let build = BuildSpec { runtime, dockerfile: Some("Dockerfile".into()), cache_id: Some(4), ..build_spec() };
     message(text, "AgentDirective::Assignment", &AgentDirective::Assignment(assignment(servo, build, 5)));
-    members(text);
+    replicated_services(text);
 }
 
-fn members(text: &mut String) {
+fn replicated_services(text: &mut String) {
     let (member, primary, position) = (MemberId(2), MemberId(1), WalPosition { timeline: 2, lsn: 9 });
     let term = Term { epoch: 7, stage: Stage::Protected, primary, timeline: 3, fork: Some(position), revision: 4 };
     let (standbys, password) = ([member].into(), "secret".into());

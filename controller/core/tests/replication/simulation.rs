@@ -12,6 +12,7 @@ use super::machines::{Cluster, Sabotage, name};
 const STEPS: u32 = 1500;
 
 /// `PONTOON_SIM_SEEDS` says how many; `PONTOON_SIM_SEED` replays one.
+#[expect(clippy::disallowed_methods, reason = "it only chooses the seeds")]
 fn seeds() -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     number("PONTOON_SIM_SEED").map_or(0..number("PONTOON_SIM_SEEDS").unwrap_or(40), |seed| seed..seed + 1)

@@ -26,7 +26,7 @@ fn parse_at(text: &str, now: &ZonedDateTime) -> Result<Moment, String> {
         (now.checked_add(span).map_err(|_| invalid())?.timestamp(), None)
     } else if let Ok(instant) = text.replace(" UTC", "Z").replace(" +", "+").replace(" -", "-").parse() {
         (instant, None)
-    } else if text.contains(['+', '-', '[']) && !text.get(..10).is_some_and(|date| date.parse::<civil::Date>().is_ok())
+    } else if text.contains(['+', '-', '[']) && text.get(..10).is_none_or(|date| date.parse::<civil::Date>().is_err())
         || text.contains('[')
     {
         // These parsers would ignore the zone in `14:30+02`.

@@ -31,12 +31,14 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const DELETE_BATCH: u64 = 500;
 const DELETED_AT_ONCE: usize = 4;
 
+type SeriesLock = Arc<tokio::sync::Mutex<Option<u64>>>;
+
 /// For each service, the series that this leader appends to. Its lock allows one round at a time.
 #[derive(Clone, Default)]
-pub(crate) struct OwnSeries(Arc<Mutex<BTreeMap<AppName, Arc<tokio::sync::Mutex<Option<u64>>>>>>);
+pub(crate) struct OwnSeries(Arc<Mutex<BTreeMap<AppName, SeriesLock>>>);
 
 impl OwnSeries {
-    fn of(&self, app: &AppName) -> Arc<tokio::sync::Mutex<Option<u64>>> {
+    fn of(&self, app: &AppName) -> SeriesLock {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(app.clone()).or_default().clone()
     }
 }
