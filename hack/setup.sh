@@ -18,6 +18,7 @@ readonly -a packages=(
 # What only tests need.
 readonly -a packages_of_tests=(
     "faketime faketime" # a controller whose clock is wrong
+    "iproute2 ss"       # links that the kernel forwards
     "git git"           # the client of `git push`, and the controllers' side
     "chromium chromium" # what a real browser makes of the balancer
     "pebble pebble"     # an ACME authority, and a DNS for it
