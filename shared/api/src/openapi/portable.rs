@@ -8,6 +8,7 @@ pub(super) fn rewrite(schema: &mut Value) {
         *schema = json!({});
     }
     let Some(keywords) = schema.as_object_mut() else { return };
+    group_constants(keywords);
     merge_constants(keywords);
     open_map(keywords);
     for (keyword, value) in keywords {
@@ -25,6 +26,16 @@ pub(super) fn rewrite(schema: &mut Value) {
             ("additionalProperties", values @ Value::Object(_)) => rewrite(values),
             _ => {}
         }
+    }
+}
+
+/// If only some variants of an enum have values, the others become one choice, which [`merge_constants`] can rewrite.
+fn group_constants(keywords: &mut Map<String, Value>) {
+    let Some(Value::Array(choices)) = keywords.get_mut("oneOf") else { return };
+    let is_constant = |choice: &Value| choice["const"].is_string();
+    if choices.iter().any(is_constant) && choices.iter().any(|choice| choice["type"] == "object") {
+        let constants: Vec<Value> = choices.extract_if(.., |choice| is_constant(choice)).collect();
+        choices.push(json!({ "oneOf": constants }));
     }
 }
 
