@@ -116,8 +116,21 @@ impl Cluster {
             folder,
             _servo_ports: servo_ports,
         };
-        cluster.until_whole().inspect_err(|_| cluster.print_logs())?;
+        cluster.until_whole().and_then(|()| cluster.until_newest_level()).inspect_err(|_| cluster.print_logs())?;
         Ok(cluster)
+    }
+
+    /// A new cluster refuses volumes and services for a moment, until it has risen and its hosts have registered again.
+    fn until_newest_level(&self) -> Result<()> {
+        until("the newest feature level", PATIENCE, || {
+            let (status, hosts) = (self.json(&["status"])?, self.json(&["hosts"])?);
+            ensure!(status["feature_level"].as_u64() >= Some(pontoon_model::NEWEST_LEVEL.into()), "{status}");
+            ensure!(
+                hosts.as_array().is_some_and(|all| all.iter().all(|host| host["architecture"].is_string())),
+                "{hosts}"
+            );
+            Ok(())
+        })
     }
 
     /// Waits for a leader, both hosts and both balancers.
