@@ -75,7 +75,7 @@ enum Other {
 
 /// Accepts any arguments after a command that the client-only binary lacks.
 #[cfg(not(feature = "server"))]
-#[derive(Debug, Args)]
+#[derive(Debug, clap::Args)]
 pub struct ServerOnly {
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     pub ignored: Vec<std::ffi::OsString>,
