@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pontoon_model::{
     AppName, DeploymentId, Desired, HostName, HostState, Location, Member, MemberId, ReplicationRow, ServiceSettings,
-    Servo, ServoId, Stage, Standing, Term, Timestamp, VolumesRow,
+    Servo, ServoId, Stage, Standing, Term, Timestamp, VolumeAction, VolumesRow,
 };
 
 use crate::command::{ForcePrimary, ReportMembers, SetReplicated};
@@ -73,6 +73,9 @@ impl State {
             row.ok_or_else(|| Rejected::conflict(format!("{app} has no replicas; see `pontoon service list`")))?;
         if (Members { state: self, row: &row }).survivor()? != *member {
             return Err(Rejected::conflict(format!("the members of {app} have changed meanwhile; try again")));
+        }
+        if self.volume_task(app).is_some_and(|task| task.action == VolumeAction::Snapshot) {
+            self.end_volume_task(app, Some("another member was promoted by force".into()));
         }
         self.check_no_task(app)?;
         self.use_volume_of(app, &row.members[member]);

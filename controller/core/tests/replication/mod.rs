@@ -102,6 +102,7 @@ fn the_last_member_waits_until_it_is_forced() {
     let mut cluster = settled(&THREE_SITES);
     let (last, kept) = cluster.members().standbys().next().map(|(id, member)| (id, member.clone())).unwrap();
     let force = ForcePrimary { app: name("db"), member: last };
+    cluster.world.apply(StartVolumeTask { app: name("db"), action: VolumeAction::Snapshot }).unwrap();
     refused(cluster.world.apply(force.clone()), RejectedKind::Conflict, "nothing to force");
     cluster.lose(&primary(&cluster));
     cluster.lose(&standbys(&cluster)[1]);
@@ -117,6 +118,7 @@ fn the_last_member_waits_until_it_is_forced() {
     cluster.world.apply(force).unwrap();
     cluster.world.converge();
     let (state, db) = (&cluster.world.state, name("db"));
+    assert_eq!(state.copies_of(&db).unwrap().failures(&VolumeAction::Snapshot).count(), 1, "the backup gives way");
     let spec = crate::common::assignment(state, &kept.host).servos.remove(0);
     assert!(!spec.env.contains_key(ReplicationRow::MEMBER_VARIABLE) && spec.member.unwrap().standalone);
     assert_eq!(spec.volumes["/data"], VolumeMount { folder: format!("db/data.{}", kept.generation), must_exist: true });
