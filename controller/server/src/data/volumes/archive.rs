@@ -214,13 +214,8 @@ impl Copier {
 
     /// Returns what the script has printed.
     pub(super) async fn backup_script(&self, server: &Servo, arguments: &str) -> io::Result<String> {
-        let command = format!("bash backup.sh {arguments}");
-        let printed = self.terminals.run(server, &command, COMMAND_TIMEOUT).await.map_err(io::Error::other)?;
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-        match printed.code {
-            0 => Ok(text(&printed.output)),
-            code => Err(io::Error::other(format!("backup.sh exited with code {code}: {}", text(&printed.errors)))),
-        }
+        let printed = self.run_in(server, &format!("bash backup.sh {arguments}"), COMMAND_TIMEOUT).await?;
+        printed.map_err(|why| io::Error::other(format!("backup.sh {why}")))
     }
 
     /// Returns the index of the entry.

@@ -47,7 +47,7 @@ impl Attempt<'_> {
         if lossless || (primary.is_some() && service.has_wal()) {
             self.await_shutdown_checkpoint(standby).await?;
         }
-        let promoted = self.run_in(standby, promote).await?;
+        let promoted = self.copier.run_in(standby, promote, COMMAND_TIMEOUT).await?;
         promoted.map(|_| TaskStep::Promoted).map_err(|why| io::Error::other(format!("the promote command {why}")))
     }
 
@@ -89,7 +89,7 @@ impl Attempt<'_> {
     async fn check_health(&self, state: &State, standby: &Servo) -> io::Result<()> {
         let check = state.live_release(&standby.app).and_then(|release| release.settings.health_command.as_ref());
         let Some(check) = check else { return Ok(()) };
-        let checked = self.run_in(standby, check).await?;
+        let checked = self.copier.run_in(standby, check, COMMAND_TIMEOUT).await?;
         checked.map(drop).map_err(|why| self.would_lose(standby, &format!("its health check {why}")))
     }
 
@@ -106,19 +106,8 @@ impl Attempt<'_> {
         let psql = self.copier.feed.look(|state| state.service(&servo.app)?.connect.clone());
         let psql = psql.ok_or_else(|| io::Error::other(format!("{} has no connect command", servo.app)))?;
         let command = statements.iter().fold(format!("{psql} -XqAt"), |line, sql| format!("{line} -c \"{sql}\""));
-        let printed = self.run_in(servo, &command).await?;
+        let printed = self.copier.run_in(servo, &command, COMMAND_TIMEOUT).await?;
         printed.map_err(|why| io::Error::other(format!("cannot compare WAL positions: psql in {} {why}", servo.app)))
-    }
-
-    /// Returns what the command has printed. The inner error says how it has failed.
-    async fn run_in(&self, servo: &Servo, command: &str) -> io::Result<Result<String, String>> {
-        let lost = |why| io::Error::new(io::ErrorKind::ConnectionAborted, why);
-        let printed = self.copier.terminals.run(servo, command, COMMAND_TIMEOUT).await.map_err(lost)?;
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-        Ok(match printed.code {
-            0 => Ok(text(&printed.output)),
-            code => Err(format!("exited with code {code}: {}", text(&printed.errors))),
-        })
     }
 }
 

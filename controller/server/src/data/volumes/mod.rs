@@ -17,7 +17,7 @@ use std::time::Duration;
 use pontoon_consensus::{Peers, Proposer, StateFeed};
 use pontoon_core::command::TaskStep;
 use pontoon_core::{Command, Reply};
-use pontoon_model::{AppName, ControllerId, VolumeTask};
+use pontoon_model::{AppName, ControllerId, Servo, VolumeTask};
 use tokio::time::{sleep, timeout};
 
 use crate::sealing::SealingKeys;
@@ -61,6 +61,17 @@ impl Copier {
             }
             sleep(RETRY).await;
         }
+    }
+
+    /// Returns what the command has printed. The inner error says how it has failed.
+    async fn run_in(&self, servo: &Servo, command: &str, limit: Duration) -> io::Result<Result<String, String>> {
+        let lost = |why| io::Error::new(io::ErrorKind::ConnectionAborted, why);
+        let printed = self.terminals.run(servo, command, limit).await.map_err(lost)?;
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+        Ok(match printed.code {
+            0 => Ok(text(&printed.output)),
+            code => Err(format!("exited with code {code}: {}", text(&printed.errors))),
+        })
     }
 
     /// Proposes a command, and waits until this controller has applied it. Returns the reply and the index.
