@@ -66,9 +66,10 @@ const BENCHES: [Bench; 22] = [
 ];
 
 /// Each runs alone. `autoscale` needs a file with real requests, `soak` takes an hour, and the others need root and take up to hours.
-const ONLY_BY_NAME: [Bench; 7] = [
+const ONLY_BY_NAME: [Bench; 8] = [
     ("autoscale", autoscale::run),
     ("soak", soak::run),
+    ("links", postgres::links::run),
     ("postgres-faults", postgres::faults),
     ("postgres-failover", postgres::failover),
     ("postgres-patroni", postgres::patroni),

@@ -1,5 +1,6 @@
 //! Replicated PostgreSQL on the three-site lab: lost commits, pauses and the cost of a commit.
 
+pub mod links;
 mod patroni;
 
 use std::thread::sleep;
