@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Internal;
+use crate::neighbours::frames;
 
 /// How long a direct attempt runs alone before the controllers are asked, too. It takes three round trips.
 const HEAD_START: Duration = Duration::from_millis(500);
@@ -36,7 +37,7 @@ impl Internal {
         let (host, has_failed) = (&target.host, CancellationToken::new());
         let direct = async {
             loop {
-                match self.direct(target.agent, request.clone()).await {
+                match self.direct(target, request.clone()).await {
                     Ok(tunnel) => return tunnel,
                     Err(error) => tracing::debug!(%host, %error, "cannot reach another agent directly"),
                 }
@@ -64,9 +65,14 @@ impl Internal {
         Ok((tunnel.ok_or_else(why)?, way))
     }
 
-    async fn direct(&self, agent: Option<SocketAddr>, request: TunnelPart) -> io::Result<Tunnel> {
-        let agent = agent.ok_or_else(|| io::Error::other("it does not listen for other agents"))?;
-        let channel = rpc::channel(agent, Role::Agent, &self.controllers.credentials).map_err(io::Error::other)?;
+    async fn direct(&self, target: &InternalTarget, request: TunnelPart) -> io::Result<Tunnel> {
+        let agent = target.agent.ok_or_else(|| io::Error::other("it does not listen for other agents"))?;
+        let credentials = &self.controllers.credentials;
+        let dialling = tls::dial_with(frames::PROTOCOL, agent, Role::Agent, target.host.as_str(), credentials);
+        if let Some(stream) = timeout(rpc::CONNECT_TIMEOUT, dialling).await?? {
+            return frames::call(stream, request).await;
+        }
+        let channel = rpc::channel(agent, Role::Agent, credentials).map_err(io::Error::other)?;
         let mut client = NeighboursClient::new(channel);
         Tunnel::call(request, |parts| client.tunnel(parts)).await.map_err(io::Error::other)
     }

@@ -6,6 +6,7 @@ use futures_util::stream::BoxStream;
 use pontoon_kit::{Authority, Credentials, Role, rpc, tls};
 use pontoon_model::{InternalRoutes, InternalTarget, MemberUse, ServoId};
 use pontoon_proto::services::agents_server::{Agents, AgentsServer};
+use pontoon_proto::services::neighbours_server::NeighboursServer;
 use pontoon_proto::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -16,7 +17,7 @@ use super::dial::Destination;
 use super::gates::Gate;
 use super::*;
 use crate::blobs::Blobs;
-use crate::neighbours;
+use crate::neighbours::{self, frames};
 use crate::runtime::fake::FakeRuntime;
 use crate::tunnels::Tunnels;
 use crate::volumes::Volumes;
@@ -143,11 +144,24 @@ impl Scene {
         }
     }
 
-    fn start_agent(&mut self) {
+    fn server(&self) -> (neighbours::Server, Credentials) {
         let b = &self.b.internal;
         let blobs = Arc::new(Blobs::new(self.folder.path().join("blobs"), Arc::clone(&b.controllers)).unwrap());
         let server = neighbours::Server::new(b.host.clone(), blobs, Arc::clone(&b.controllers), Some(self.b.clone()));
-        tokio::spawn(server.run(self.agent.take(), b.controllers.credentials.clone(), CancellationToken::new()));
+        (server, b.controllers.credentials.clone())
+    }
+
+    fn start_agent(&mut self) {
+        let (server, credentials) = self.server();
+        tokio::spawn(server.run(self.agent.take(), credentials, CancellationToken::new()));
+    }
+
+    /// It only speaks gRPC.
+    fn start_released_agent(&mut self) {
+        let (server, credentials) = self.server();
+        let incoming = tls::incoming(self.agent.take().unwrap(), credentials);
+        let server = rpc::server(pontoon_enrol::needs).add_service(NeighboursServer::new(server));
+        tokio::spawn(server.serve_with_incoming(incoming));
     }
 
     fn start_controller(&mut self) {
@@ -198,6 +212,29 @@ async fn after_a_failure_the_direct_way_works_at_once_while_the_controllers_hang
     scene.start_agent();
     let mut client = scene.client().await;
     assert!(client.is_answered(AT_ONCE).await && !client.is_closed(AT_ONCE).await);
+}
+
+#[tokio::test]
+async fn a_released_agent_is_reached_directly() {
+    let mut scene = Scene::new(None).await;
+    scene.start_released_agent();
+    assert!(scene.client().await.is_answered(SOON).await);
+}
+
+#[tokio::test]
+async fn only_an_agent_gets_a_tunnel_and_only_in_its_own_name() {
+    let mut scene = Scene::new(None).await;
+    scene.start_agent();
+    let InternalTarget { host, agent, port, .. } = scene.target.clone();
+    for (role, name, is_accepted) in [(Role::Agent, "a", true), (Role::Agent, "c", false), (Role::Balancer, "a", false)]
+    {
+        let credentials = Credentials::new(scene.authority.issue(role, name).unwrap()).unwrap();
+        let dialling = tls::dial_with(frames::PROTOCOL, agent.unwrap(), Role::Agent, "b", &credentials);
+        let purpose = Purpose::Connect { from: "a".parse().unwrap(), servo: SERVO, port: port.unwrap(), member: None };
+        let request = TunnelPart::Request(TunnelRequest { host: host.clone(), purpose });
+        let opening = async { frames::call(dialling.await?.unwrap(), request).await?.accepted().await };
+        assert_eq!(opening.await.is_ok(), is_accepted, "{role} {name}");
+    }
 }
 
 #[tokio::test]

@@ -1,16 +1,18 @@
 //! Serves the blobs of this host to its neighbours, and tunnels to all other agents.
 
-use std::net::SocketAddr;
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
-use pontoon_kit::{Credentials, Role, rpc, tls};
+use pontoon_kit::{Credentials, Peer, Role, rpc, tls};
 use pontoon_model::{BlobRef, Digest, HostName, MemoryBytes};
 use pontoon_proto::blobs::PART_BYTES;
 use pontoon_proto::services::neighbours_server::{Neighbours, NeighboursServer};
-use pontoon_proto::{BlobPart, BlobRequest, MAX_MESSAGE_BYTES, Tunnel, TunnelAnswer, TunnelPart, legacy};
+use pontoon_proto::{
+    BlobPart, BlobRequest, MAX_MESSAGE_BYTES, Tunnel, TunnelAnswer, TunnelPart, TunnelRequest, legacy,
+};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -18,8 +20,8 @@ use tokio_util::io::ReaderStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::frames;
 use crate::blobs::Blobs;
-use crate::config::Config;
 use crate::controllers::Controllers;
 use crate::tunnels::Tunnels;
 
@@ -34,15 +36,6 @@ const WAIT_FOR: Duration = Duration::from_secs(10 * 60);
 const SIGN_OF_LIFE: Duration = Duration::from_secs(5);
 /// A host that reads nothing for this long is gone.
 const STALLED: Duration = Duration::from_secs(15);
-
-/// Listens for neighbours. Without the port, they fetch from the controllers.
-pub(crate) async fn listen(config: &Config) -> Option<TcpListener> {
-    let address = SocketAddr::new(config.listen_ip, config.neighbour_port);
-    let listening = TcpListener::bind(address).await;
-    let why =
-        "other hosts of this site cannot fetch images from this one; free the port, or set another `neighbour_port`";
-    listening.inspect_err(|error| tracing::warn!(%address, %error, "{why}")).ok()
-}
 
 #[derive(Clone)]
 pub(crate) struct Server {
@@ -71,15 +64,40 @@ impl Server {
         shutdown: CancellationToken,
     ) {
         if let Some(listener) = listener {
-            let service = NeighboursServer::new(self).max_encoding_message_size(MAX_MESSAGE_BYTES);
-            let serving = rpc::server(pontoon_enrol::needs)
-                .add_service(service)
-                .serve_with_incoming(tls::incoming(listener, credentials));
+            let service = NeighboursServer::new(self.clone()).max_encoding_message_size(MAX_MESSAGE_BYTES);
+            let calls = tls::incoming_with(Some(frames::PROTOCOL), listener, credentials).filter_map(move |accepted| {
+                ready(match accepted {
+                    Ok(stream) if stream.get_ref().get_ref().1.alpn_protocol() == Some(frames::PROTOCOL) => {
+                        tokio::spawn(self.clone().serve_frames(stream.caller().peer().cloned(), stream));
+                        None
+                    }
+                    call => Some(call),
+                })
+            });
+            let serving = rpc::server(pontoon_enrol::needs).add_service(service).serve_with_incoming(calls);
             if let Some(Err(error)) = shutdown.run_until_cancelled(serving).await {
                 tracing::warn!(%error, "this host no longer serves images to other hosts; restart the agent");
             }
         }
         shutdown.cancelled().await;
+    }
+
+    async fn serve_frames(self, caller: Option<Peer>, stream: impl frames::Stream) {
+        let Some(caller) = caller.filter(|caller| caller.role == Role::Agent) else { return };
+        match frames::serve(stream).await {
+            Ok((request, tunnel)) => match self.admit(&caller, &request) {
+                Ok(tunnels) => tunnels.serve(request.purpose, tunnel).await,
+                Err(status) => tunnel.close(Err(std::io::Error::other(status.message()))).await,
+            },
+            Err(error) => tracing::debug!(%caller, %error, "another agent sent no request for a tunnel"),
+        }
+    }
+
+    fn admit(&self, agent: &Peer, request: &TunnelRequest) -> Result<Tunnels, Status> {
+        request.check_agent(&agent.id)?;
+        // Hosts in different sites may have the same private address.
+        let tunnels = self.tunnels.clone().filter(|_| request.host == self.own_name);
+        tunnels.ok_or_else(|| Status::not_found("the request is for another host"))
     }
 
     /// Sends the blob to `host`, if it may have it.
@@ -119,16 +137,11 @@ impl Neighbours for Server {
     type TunnelStream = TunnelAnswer;
 
     async fn tunnel(&self, request: Request<Streaming<TunnelPart>>) -> Result<Response<TunnelAnswer>, Status> {
-        let caller = rpc::caller(&request, Role::Agent)?.id;
+        let caller = rpc::caller(&request, Role::Agent)?;
         let (TunnelPart::Request(request), tunnel, answer) = Tunnel::serve(request.into_inner()).await? else {
             return Err(Status::invalid_argument("the first part of a tunnel is its request"));
         };
-        request.check_agent(&caller)?;
-        // Hosts in different sites may have the same private address.
-        let tunnels = self.tunnels.clone().filter(|_| request.host == self.own_name);
-        tokio::spawn(
-            tunnels.ok_or_else(|| Status::not_found("the request is for another host"))?.serve(request.purpose, tunnel),
-        );
+        tokio::spawn(self.admit(&caller, &request)?.serve(request.purpose, tunnel));
         Ok(answer)
     }
 

@@ -135,6 +135,12 @@ impl Tunnel {
         (Self::new(to_other, answer(of_one)), Self::new(to_one, answer(of_other)))
     }
 
+    /// An end on another transport than gRPC, which yields the `parts` of the other end, and must send those of the returned queue.
+    pub fn over(parts: impl FnOnce(mpsc::Receiver<TunnelPart>) -> TunnelAnswer) -> Self {
+        let (sender, queue) = mpsc::channel(QUEUE);
+        Self::new(sender, parts(queue))
+    }
+
     /// The client's end: calls a gRPC `method`, and sends `first`.
     pub async fn call<F>(
         first: TunnelPart,

@@ -90,6 +90,10 @@ impl<S> Secured<S> {
         &self.caller
     }
 
+    pub fn get_ref(&self) -> &S {
+        &self.stream
+    }
+
     /// Converts the type of the stream.
     pub(crate) fn map<T>(self, convert: impl FnOnce(S) -> T) -> Secured<T> {
         Secured { stream: convert(self.stream), caller: self.caller, registration: self.registration }

@@ -22,7 +22,28 @@ pub async fn dial(
     id: &str,
     credentials: &Credentials,
 ) -> io::Result<Secured<TlsStream<TcpStream>>> {
-    let stream = connect(address, role, Some(credentials), credentials.client()).await?;
+    expect(connect(address, role, Some(credentials), credentials.client()).await?, role, id)
+}
+
+/// Like [`dial`], for a `protocol` that the peer may offer beside gRPC (see [`super::incoming_with`]). `None` if it does not.
+pub async fn dial_with(
+    protocol: &[u8],
+    address: SocketAddr,
+    role: Role,
+    id: &str,
+    credentials: &Credentials,
+) -> io::Result<Option<Secured<TlsStream<TcpStream>>>> {
+    let mut config = ClientConfig::clone(&credentials.client());
+    config.alpn_protocols.insert(0, protocol.to_vec());
+    let stream = expect(connect(address, role, Some(credentials), Arc::new(config)).await?, role, id)?;
+    Ok((stream.get_ref().get_ref().1.alpn_protocol() == Some(protocol)).then_some(stream))
+}
+
+fn expect(
+    stream: Secured<client::TlsStream<TcpStream>>,
+    role: Role,
+    id: &str,
+) -> io::Result<Secured<TlsStream<TcpStream>>> {
     match stream.caller().peer() {
         Some(peer) if peer.role == role && peer.id == id => Ok(stream.map(TlsStream::from)),
         other => Err(refused(format!("expected {role} {id}, but {} answered", name_of(other)))),

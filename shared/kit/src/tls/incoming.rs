@@ -36,18 +36,25 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The connections of `listener` after their handshake, verified with the current `credentials`. Clients without a certificate
 /// are accepted as anonymous. Drop the stream to stop listening.
-pub fn incoming(
+pub fn incoming(listener: TcpListener, credentials: Credentials) -> ReceiverStream<Accepted> {
+    incoming_with(None, listener, credentials)
+}
+
+/// Like [`incoming`], and also offers `protocol` through ALPN. The caller must take those connections out of the stream.
+pub fn incoming_with(
+    protocol: Option<&'static [u8]>,
     listener: TcpListener,
     credentials: Credentials,
-) -> ReceiverStream<io::Result<Secured<TlsStream<TcpStream>>>> {
+) -> ReceiverStream<Accepted> {
     let (sender, receiver) = mpsc::channel(WAITING);
-    tokio::spawn(accept(listener, credentials, sender));
+    tokio::spawn(accept(protocol, listener, credentials, sender));
     ReceiverStream::new(receiver)
 }
 
-type Sender = mpsc::Sender<io::Result<Secured<TlsStream<TcpStream>>>>;
+type Accepted = io::Result<Secured<TlsStream<TcpStream>>>;
+type Sender = mpsc::Sender<Accepted>;
 
-async fn accept(listener: TcpListener, credentials: Credentials, sender: Sender) {
+async fn accept(protocol: Option<&'static [u8]>, listener: TcpListener, credentials: Credentials, sender: Sender) {
     let (permits, sources) = (Arc::new(Semaphore::new(HANDSHAKES)), Arc::new(HandshakesBySource::default()));
     loop {
         let Ok(permit) = permits.clone().acquire_owned().await else { return };
@@ -59,7 +66,7 @@ async fn accept(listener: TcpListener, credentials: Credentials, sender: Sender)
             Ok((stream, from)) => match sources.acquire(from.ip()) {
                 Some(source_permit) => {
                     let permits = (permit, source_permit);
-                    tokio::spawn(handshake(stream, credentials.clone(), sender.clone(), permits));
+                    tokio::spawn(handshake(protocol, stream, credentials.clone(), sender.clone(), permits));
                 }
                 None => tracing::debug!(%from, "refused a connection: too many handshakes from its address"),
             },
@@ -72,6 +79,7 @@ async fn accept(listener: TcpListener, credentials: Credentials, sender: Sender)
 }
 
 async fn handshake(
+    protocol: Option<&'static [u8]>,
     stream: TcpStream,
     credentials: Credentials,
     sender: Sender,
@@ -80,7 +88,11 @@ async fn handshake(
     // Responses are written at once, so Nagle's algorithm would only delay them.
     let _ = stream.set_nodelay(true);
     let from = stream.peer_addr().ok();
-    let secured = match timeout(HANDSHAKE, TlsAcceptor::from(credentials.server()).accept(stream)).await {
+    let mut config = credentials.server();
+    if let Some(protocol) = protocol {
+        Arc::make_mut(&mut config).alpn_protocols.insert(0, protocol.to_vec());
+    }
+    let secured = match timeout(HANDSHAKE, TlsAcceptor::from(config).accept(stream)).await {
         Ok(Ok(stream)) => match Caller::of(stream.get_ref().1.peer_certificates()) {
             Ok(caller) => Secured::new(stream, caller.at(from.map(|from| from.ip())), Some(&credentials)),
             Err(error) => return tracing::debug!(?from, %error, "refused a connection"),

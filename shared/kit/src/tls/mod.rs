@@ -16,9 +16,9 @@ use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring};
 pub use connection::{Caller, Secured};
 pub use credentials::{Credentials, Trust};
 pub(crate) use direct::connect;
-pub use direct::{Met, accept, dial, meet};
+pub use direct::{Met, accept, dial, dial_with, meet};
 pub use failure::TlsFailure;
-pub use incoming::incoming;
+pub use incoming::{incoming, incoming_with};
 pub use pinned::{PinnedChannelError, pinned_channel};
 pub use succession::followed;
 

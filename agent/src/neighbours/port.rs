@@ -1,0 +1,56 @@
+//! The port at which other agents reach this one.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+
+use pontoon_kit::file;
+use tokio::net::TcpListener;
+
+use crate::config::Config;
+
+/// Without the port, other hosts go through the controllers.
+pub(crate) async fn listen(config: &Config) -> Option<TcpListener> {
+    let listening = match config.neighbour_port {
+        0 => bind_as_before(config.listen_ip, &config.data_dir.join("neighbour-port")).await,
+        port => TcpListener::bind((config.listen_ip, port)).await,
+    };
+    let address = SocketAddr::new(config.listen_ip, config.neighbour_port);
+    let why = "other hosts cannot reach this one directly; free the port, or set another `neighbour_port`";
+    listening.inspect_err(|error| tracing::warn!(%address, %error, "{why}")).ok()
+}
+
+/// Takes the port of the last run if it is free: while the controllers are down, nobody can tell the other hosts about a new one.
+async fn bind_as_before(ip: IpAddr, memory: &Path) -> std::io::Result<TcpListener> {
+    if let Some(port) = std::fs::read_to_string(memory).ok().and_then(|text| text.trim().parse::<u16>().ok())
+        && let Ok(listener) = TcpListener::bind((ip, port)).await
+    {
+        return Ok(listener);
+    }
+    let listener = TcpListener::bind((ip, 0)).await?;
+    if let Err(error) = file::replace(memory, format!("{}\n", listener.local_addr()?.port()).as_bytes(), 0o644) {
+        tracing::warn!(%error, "cannot save the port for other hosts; it will change at the next start");
+    }
+    Ok(listener)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_free_port_is_kept_across_restarts_and_a_taken_one_is_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let memory = folder.path().join("port");
+        // Other tests use 127.0.0.1, and could take the port in between.
+        let bind = async || bind_as_before(Ipv4Addr::new(127, 0, 47, 1).into(), &memory).await.unwrap();
+        let first = bind().await.local_addr().unwrap();
+        let taken = bind().await;
+        assert_eq!(taken.local_addr().unwrap(), first);
+        let second = bind().await.local_addr().unwrap();
+        assert_ne!(second, first);
+        drop(taken);
+        assert_eq!(bind().await.local_addr().unwrap(), second);
+    }
+}
