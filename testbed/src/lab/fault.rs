@@ -42,7 +42,8 @@ pub enum Fault {
     DropPacketsFromPrimary,
     /// The primary's site sends packets, but receives none.
     DropPacketsToPrimary,
-    /// No other site can connect to the primary's, which can connect to them.
+    /// No other site can connect to the primary's, which can connect to them. The Raft leader is elsewhere: one that can only dial out
+    /// stays the leader and hears no other host, so the service stops until the fault ends.
     DropConnectionsToPrimary,
     /// One standby gets no packets from the primary's site. Both reach the third site.
     DropPacketsToStandby,
@@ -137,6 +138,7 @@ impl Fault {
             Self::PowerOff(_, Leader::Elsewhere)
             | Self::CutOff(_, Leader::Elsewhere)
             | Self::DropPacketsToStandby
+            | Self::DropConnectionsToPrimary
             | Self::PauseLeaderAndPowerOff
             | Self::LaggingStandby
             | Self::WipeWhileOtherLags => Some(scene.other_standby),
