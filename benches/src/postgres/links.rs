@@ -23,7 +23,10 @@ pub fn run() -> Result<()> {
         let address = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
         let mut servers = Site::THREE.into_iter().map(|site| (site, inspect(site, Database::NAME, address)));
         let (near, ip) = servers.find_map(|(site, ip)| Some((site, ip.ok()?))).context("no server runs")?;
-        let (far, image) = (near.others()[0], inspect(near, Database::NAME, "{{.Config.Image}}")?);
+        let far = near.others()[0];
+        let with_pgbench = "docker images --quiet | while read -r image; do \
+            if docker run --rm --entrypoint test $image -d /usr/lib/postgresql; then echo $image; break; fi; done";
+        let image = machines.on(far, with_pgbench)?.trim().to_owned();
         let publish = format!(
             "iptables -t nat -I PREROUTING -p tcp --dport {PUBLISHED_PORT} -j DNAT --to-destination {ip}:5432; \
              iptables -I DOCKER-USER -m conntrack --ctstate DNAT --ctorigdstport {PUBLISHED_PORT} -j ACCEPT; \
@@ -40,7 +43,9 @@ pub fn run() -> Result<()> {
             let program = format!("/usr/lib/postgresql/*/bin/pgbench {options} \"$0\"");
             machines.on(
                 site,
-                &format!("docker run --rm --network {network} --entrypoint sh {image} -c '{program}' '{url}'"),
+                &format!(
+                    "docker run --rm --pull never --network {network} --entrypoint sh {image} -c '{program}' '{url}'"
+                ),
             )
         };
         let app = |site| inspect(site, "ledger", "container:{{.Id}}");
