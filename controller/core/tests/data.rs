@@ -150,6 +150,14 @@ fn a_renamed_process_is_not_placed_beside_the_old_one_that_still_runs() {
 }
 
 #[test]
+fn the_source_of_a_service_is_kept_for_its_copies() {
+    let mut world = world();
+    attach_shop(&mut world);
+    let source = world.state.builds().find(|build| build.app == name("db")).unwrap().source;
+    assert_eq!(world.state.service_sources().collect::<Vec<_>>(), [source]);
+}
+
+#[test]
 fn an_ordinary_app_cannot_be_deployed_onto_a_service() {
     refused(world().build_with_volume(&name("db")), RejectedKind::Conflict, "db is a postgres service");
 }

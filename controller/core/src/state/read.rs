@@ -372,6 +372,14 @@ impl State {
         self.releases.values().flat_map(|release| release.blobs()).chain(builds)
     }
 
+    /// The sources of services, from which copies and standbys are built. Earlier versions have deleted them, so unlike
+    /// [`State::blobs`] they may be missing.
+    pub fn service_sources(&self) -> impl Iterator<Item = BlobRef> {
+        let is_live =
+            |build: &&Arc<Build>| self.live_release(&build.app).is_some_and(|live| Some(live.bundle) == build.bundle());
+        self.builds.values().filter(|build| build.settings.service.is_some()).filter(is_live).map(|build| build.source)
+    }
+
     /// The last build of an app that ran and has ended.
     pub(crate) fn last_build(&self, app: &AppName) -> Option<&Arc<Build>> {
         let mut ended = self.unsettled.ended_builds(app).rev().filter_map(|id| self.build(id));

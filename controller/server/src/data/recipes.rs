@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
+use std::path::Path;
 
 use flate2::Compression;
 use flate2::read::GzDecoder;
@@ -54,13 +55,24 @@ impl Additions {
     }
 }
 
-/// Whether a tar.gz is a recipe of this version or of an earlier one.
+/// Whether a source, which is a tar.gz, is a recipe of this version or of an earlier one.
 pub(crate) fn is_built_in(source: impl Read) -> io::Result<bool> {
+    has_recipe(GzDecoder::new(source), "")
+}
+
+/// The same for the bundle that was built from it.
+pub(crate) fn is_bundle_built_in(bundle: impl Read) -> io::Result<bool> {
+    has_recipe(zstd::Decoder::new(bundle)?, "app")
+}
+
+fn has_recipe(tar: impl Read, folder: &str) -> io::Result<bool> {
     let mut files = BTreeMap::new();
-    for entry in tar::Archive::new(GzDecoder::new(source)).entries()? {
+    for entry in tar::Archive::new(tar).entries()? {
         let entry = entry?;
         let path = entry.path()?.into_owned();
-        if let Some(name) = [MARK, "pontoon.toml", "service.sh"].into_iter().find(|name| path.as_os_str() == *name) {
+        if let Some(name) =
+            [MARK, "pontoon.toml", "service.sh"].into_iter().find(|name| path == Path::new(folder).join(name))
+        {
             entry.take(MAX_FILE).read_to_end(files.entry(name).or_insert_with(Vec::new))?;
         }
     }

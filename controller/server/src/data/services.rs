@@ -8,13 +8,13 @@ use pontoon_api::source::MAX_PACKED;
 use pontoon_api::states::ServiceState;
 use pontoon_api::{Build, SetScale, StartBuild};
 use pontoon_core::replication::{Members, check_room};
-use pontoon_core::{State, command, level, volumes};
+use pontoon_core::{State, command, level, replica, volumes};
 use pontoon_kit::clock;
-use pontoon_model::{AppName, Digest, HostName, Link, MemoryBytes, ReplicationRow, Runtime, ServiceSettings};
+use pontoon_model::{AppName, Digest, Failover, HostName, Link, MemoryBytes, ReplicationRow, Runtime, ServiceSettings};
 use pontoon_proto::ReportedUsage;
 
-use super::recipes::{Additions, Recipe, is_built_in};
-use super::replication;
+use super::recipes::{Additions, Recipe, is_built_in, is_bundle_built_in};
+use super::replication::{self, Replicas};
 use super::volumes::handlers::last_snapshot;
 use crate::apps::env;
 use crate::apps::handlers::set_scale;
@@ -156,6 +156,14 @@ pub(crate) async fn create(
         Some(primary) => plan_standby(&api, &state, &body, primary)?,
         None => plan(&api, &state, &body).await?,
     };
+    if let Some((original, source)) = body.standby_of.as_ref().or(body.like.as_ref()).zip(plan.source) {
+        api.fetcher.ensure(&source).await.map_err(|_| {
+            ApiError::conflict(format!(
+                "the source of {original} is no longer stored; `pontoon service update {original} --scripts-only` stores it again, as \
+                 does a deploy of your own service"
+            ))
+        })?;
+    }
     api.propose(Key::none(), command::CreateApp { name: name.clone() }).await?;
     let created = set_up(&api, &body, plan).await;
     if created.is_err() {
@@ -369,9 +377,12 @@ async fn check_update(api: &Api, state: &State, name: &AppName, how: &UpdateServ
     let release =
         release.ok_or_else(|| ApiError::conflict(format!("{name} has not started yet; wait until it is ready")))?;
     if let Some(build) = state.build_of(name, release.bundle.digest).filter(|_| !how.replace) {
-        api.fetcher.ensure(&build.source.digest).await?;
-        let path = api.store.path(&build.source.digest);
-        let read = tokio::task::spawn_blocking(move || is_built_in(std::fs::File::open(path)?)).await;
+        // Earlier versions have deleted the source.
+        let has_source = api.fetcher.ensure(&build.source.digest).await.is_ok();
+        let digest = if has_source { build.source.digest } else { release.bundle.digest };
+        api.fetcher.ensure(&digest).await?;
+        let (path, check) = (api.store.path(&digest), if has_source { is_built_in } else { is_bundle_built_in });
+        let read = tokio::task::spawn_blocking(move || check(std::fs::File::open(path)?)).await;
         if !read.map_err(|error| ApiError::internal(&error))?.map_err(|error| ApiError::internal(&error))? {
             return Err(own(&format!(
                 ", or go back to the built-in one with `pontoon service update {name} --replace`"
