@@ -68,7 +68,7 @@ fn is_snapshot_misplaced(state: &State, row: &VolumesRow, snapshot: &VolumeSnaps
 pub(crate) fn has_settled(state: &State, app: &AppName, now: Timestamp) -> bool {
     let last = state.copies_of(app).and_then(|copies| copies.ended.last());
     last.is_none_or(|task| now.since(task.at) >= PLACED_WITHIN)
-        && state.volume_users(app).all(|servo| servo.status.is_up())
+        && state.volume_users(app).all(|servo| servo.one_off.is_some() || servo.status.is_up())
 }
 
 /// Whether the cluster could restore a snapshot in `place` after the host of the volumes is lost.
