@@ -139,8 +139,8 @@ fn ranges(data: &AppData, number: Option<u32>) -> anyhow::Result<Vec<&Restorable
             bail!("{app} has no snapshot {number} with archived WAL; see `pontoon volume show --app {app}`")
         }
         None => bail!(
-            "{app} has no base backup with archived WAL; restore it without --at and --latest. Only PostgreSQL has these, and a \
-             service of an earlier version needs `pontoon service update {app}`"
+            "{app} has no base backup with archived WAL; restore it without --at and --latest. Only PostgreSQL has these; a \
+             PostgreSQL service of an earlier version needs `pontoon service update {app}`"
         ),
     }
 }
@@ -185,6 +185,16 @@ fn last_archived(data: &AppData, number: Option<u32>) -> anyhow::Result<Source> 
             "{app} was destroyed and created again. `pontoon service restore {app} {} --latest` restores the destroyed service, and \
              `pontoon service restore {app} {snapshot} --latest` the new one",
             earlier.snapshot
+        );
+    }
+    let is_restore = |action: &VolumeAction| matches!(action, VolumeAction::Restore { .. });
+    let newest = data.snapshots.last().map_or(time, |newest| newest.at.max(time));
+    if number.is_none()
+        && data.ended.iter().any(|task| is_restore(&task.action) && task.error.is_none() && task.at > newest)
+    {
+        bail!(
+            "{app} has no backup since it was restored; one follows within a minute while it runs. \
+             `pontoon service restore {app} {snapshot} --latest` brings back the state from before that restore"
         );
     }
     if let Some(newer) = data.snapshots.last().filter(|newest| number.is_none() && newest.at > time) {

@@ -152,6 +152,10 @@ pub(super) async fn import(session: &Session, args: ImportArgs) -> anyhow::Resul
             // A dump that breaks off fails the import.
             let dumping = write_dump(session, &other, DumpFormat::Gzip, Box::new(writer));
             let (dumped, loaded) = tokio::join!(dumping, load("import", Some(Box::new(reader))));
+            // Either failure causes the other.
+            if let (Err(dumped), Err(loaded)) = (&dumped, &loaded) {
+                bail!("{loaded:#}; {dumped:#}");
+            }
             loaded.and(dumped)?;
         }
     }
