@@ -177,6 +177,9 @@ pub fn commit() -> Result<()> {
 pub fn restore() -> Result<()> {
     Database::run(Options::default(), 3, |database| {
         let (lab, mut lost, mut known) = (&database.lab, Vec::new(), Default::default());
+        // It stands for a share, as the leader stays the same.
+        Site::THREE.into_iter().try_for_each(|site| lab.machines.on(site, "mkdir /backups").map(drop))?;
+        lab.ok(&["backups", "set", "/backups"])?;
         for run in 0..RUNS as u64 {
             database.until_healthy()?;
             lab.ok(&["service", "backup", Database::NAME])?;
