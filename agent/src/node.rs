@@ -187,8 +187,9 @@ async fn run_on(
         let (reports, lag) = (members.clone(), lag.clone());
         let host = replication::Host { runtime: Arc::clone(&runtime), internal: Arc::clone(&internal), reports, lag };
         parts.spawn(host.run(board_feed.clone(), parts_end.clone()));
-        let (host, runtime, shutdown) = (config.name.clone(), Arc::clone(&runtime), parts_end.clone());
-        Tunnels { internal, volumes: Volumes { host, root: folders.volumes(), runtime, shutdown } }
+        let volumes = Volumes::new(config.name.clone(), folders.volumes(), Arc::clone(&runtime), parts_end.clone());
+        parts.spawn(volumes.clone().renew_with_replicas(Arc::clone(&internal)));
+        Tunnels { internal, volumes }
     });
     let serving =
         neighbours::Server::new(config.name.clone(), Arc::clone(&blobs), Arc::clone(&controllers), tunnels.clone());

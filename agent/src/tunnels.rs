@@ -29,6 +29,8 @@ impl Tunnels {
                 self.internal.serve(from, servo, port, member, tunnel).await
             }
             Purpose::Transfer(transfer) => self.volumes.serve(transfer, tunnel).await,
+            Purpose::GrantLeases { app } => self.volumes.renew_with_leader(&app, tunnel).await,
+            Purpose::AskLease { from, folders } => self.volumes.grant_lease(from, folders, tunnel).await,
         }
     }
 }

@@ -35,6 +35,7 @@ mod session;
 mod shell;
 mod silent;
 mod small_file;
+mod tarball;
 mod verb;
 mod wait;
 

@@ -1,12 +1,13 @@
 //! The command line.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use pontoon_terminal::Size;
 
 /// The usage lines for errors.
-pub const USAGE: &str = "usage: pontoon-init [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
+pub const USAGE: &str = "usage: pontoon-init [--lease FILE] [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
        pontoon-init --session [--terminal COLUMNSxROWS] [--ends-servo] [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
        pontoon-init --await-session [COMMAND...]";
 
@@ -24,6 +25,8 @@ pub struct Arguments {
     pub command_arguments: Vec<OsString>,
     /// The time between SIGTERM and SIGKILL for processes that outlive the command.
     pub grace: Duration,
+    /// The command only runs until the time in this file.
+    pub lease: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,11 +50,12 @@ impl Arguments {
     /// Parses the arguments, without the program name. The error is a message for the user.
     pub fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Self, String> {
         let mut rest = arguments.peekable();
-        let (mut mode, mut grace) = (Mode::Servo, GRACE_DEFAULT);
+        let (mut mode, mut grace, mut lease) = (Mode::Servo, GRACE_DEFAULT, None);
         while let Some(option) = rest.next_if(|word| word.as_encoded_bytes().starts_with(b"-")) {
             match (option.to_str(), &mut mode) {
                 (Some("--"), _) => break,
                 (Some("--grace"), _) => grace = parse_grace(rest.next())?,
+                (Some("--lease"), Mode::Servo) => lease = Some(rest.next().ok_or("--lease needs a file")?.into()),
                 (Some("--session"), Mode::Servo) => mode = Mode::Session { terminal: None, ends_servo: false },
                 (Some("--terminal"), Mode::Session { terminal, .. }) => *terminal = Some(parse_size(rest.next())?),
                 (Some("--ends-servo"), Mode::Session { ends_servo, .. }) => *ends_servo = true,
@@ -65,7 +69,7 @@ impl Arguments {
             (None, Mode::AwaitSession) => OsString::new(),
             (None, _) => return Err("no command given".to_owned()),
         };
-        Ok(Self { mode, command, command_arguments: rest.collect(), grace })
+        Ok(Self { mode, command, command_arguments: rest.collect(), grace, lease })
     }
 }
 

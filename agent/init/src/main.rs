@@ -2,7 +2,7 @@
 //! exits with its exit code.
 //!
 //! ```text
-//! pontoon-init [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
+//! pontoon-init [--lease FILE] [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
 //! pontoon-init --session [--terminal COLUMNSxROWS] [--ends-servo] [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
 //! pontoon-init --await-session [COMMAND...]
 //! ```
@@ -11,12 +11,13 @@
 //! command runs in such a session.
 //!
 //! Exit code: that of the command, or 128 + the signal that killed it; 127 if the command does not exist, 126 if it
-//! cannot be executed, 125 if `pontoon-init` itself failed or was called with invalid arguments.
+//! cannot be executed, 125 if `pontoon-init` itself failed or was called with invalid arguments, 75 without a [`lease`].
 //!
 //! It also works outside of containers, as a subreaper: orphaned processes of the command become its children.
 
 mod app;
 mod arguments;
+mod lease;
 mod leftovers;
 mod session;
 mod supervise;

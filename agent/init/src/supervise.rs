@@ -2,21 +2,30 @@
 
 use std::fmt;
 use std::io;
+use std::path::Path;
+use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
-use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH};
+use signal_hook::consts::{SIGALRM, SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH};
 use signal_hook::iterator::Signals;
 
 use crate::EXIT_OWN_FAILURE;
 use crate::app::{App, StartError};
 use crate::arguments::Arguments;
+use crate::lease::Lease;
 use crate::leftovers;
 
 /// The signals that are forwarded to the app. SIGWINCH stops Apache, and images of it name it as their stop signal.
 const FORWARDED: [i32; 7] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2, SIGWINCH];
+
+/// EX_TEMPFAIL.
+const EXIT_NO_LEASE: u8 = 75;
+/// How long a servo waits for its first lease. Then the agent restarts it.
+const LEASE_TIMEOUT: Duration = Duration::from_secs(60);
+const LEASE_POLL: Duration = Duration::from_millis(50);
 
 /// Runs the command until it exits, stops the processes it has left behind, and returns the exit code for this program.
 pub fn run(arguments: &Arguments) -> Result<u8, SuperviseError> {
@@ -27,22 +36,42 @@ pub fn run(arguments: &Arguments) -> Result<u8, SuperviseError> {
     if let Err(error) = prctl::set_child_subreaper(true) {
         eprintln!("pontoon-init: orphaned processes will not be reaped here: {error}");
     }
+    let mut lease = arguments.lease.as_deref().map(|file| await_lease(file, &mut signals)).transpose()?;
     let app = App::start(&arguments.command, &arguments.command_arguments)
         .map_err(|source| SuperviseError::Start { source })?;
-    let code = until_ended(&app, &mut signals);
-    leftovers::end(arguments.grace);
+    let code = until_ended(&app, &mut signals, lease.as_mut())?;
+    leftovers::end(lease.map_or(arguments.grace, |lease| lease.left().min(arguments.grace)));
     Ok(code)
 }
 
+fn await_lease(file: &Path, signals: &mut Signals) -> Result<Lease, SuperviseError> {
+    let failed = |source| SuperviseError::Signals { source };
+    signals.add_signal(SIGALRM).map_err(failed)?;
+    let (mut lease, began) = (Lease::new(file).map_err(|error| failed(error.into()))?, Instant::now());
+    while !lease.holds() {
+        if began.elapsed() > LEASE_TIMEOUT || signals.pending().any(|number| matches!(number, SIGTERM | SIGINT)) {
+            return Err(SuperviseError::NoLease);
+        }
+        std::thread::sleep(LEASE_POLL);
+    }
+    Ok(lease)
+}
+
 /// Forwards signals and reaps children until the main process of the app has exited.
-fn until_ended(app: &App, signals: &mut Signals) -> u8 {
+fn until_ended(app: &App, signals: &mut Signals, mut lease: Option<&mut Lease>) -> Result<u8, SuperviseError> {
     loop {
         for number in signals.wait() {
             if number == SIGCHLD {
                 // Reap all children, as several exits may lead to a single SIGCHLD.
                 let ended = reap().into_iter().find_map(|status| app.exit_code(status));
                 if let Some(code) = ended {
-                    return code;
+                    return Ok(code);
+                }
+            } else if number == SIGALRM {
+                if lease.as_mut().is_some_and(|lease| !lease.holds()) {
+                    app.signal(Signal::SIGKILL);
+                    leftovers::none_left_within(Duration::ZERO, Some(Signal::SIGKILL));
+                    return Err(SuperviseError::NoLease);
                 }
             } else if let Ok(signal) = Signal::try_from(number) {
                 app.signal(signal);
@@ -74,6 +103,8 @@ pub enum SuperviseError {
     Signals { source: io::Error },
     /// The command could not be started.
     Start { source: StartError },
+    /// The lease for the app's volumes has run out, or never came.
+    NoLease,
 }
 
 impl SuperviseError {
@@ -82,6 +113,7 @@ impl SuperviseError {
         match self {
             Self::Signals { .. } => EXIT_OWN_FAILURE,
             Self::Start { source } => source.exit_code(),
+            Self::NoLease => EXIT_NO_LEASE,
         }
     }
 }
@@ -91,6 +123,9 @@ impl fmt::Display for SuperviseError {
         match self {
             Self::Signals { source } => write!(f, "cannot listen for signals: {source}"),
             Self::Start { source } => write!(f, "{source}"),
+            Self::NoLease => f.write_str(
+                "the app must not run: neither the controllers nor its replica have renewed the lease for its volumes",
+            ),
         }
     }
 }

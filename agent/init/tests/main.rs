@@ -1,3 +1,4 @@
+mod lease;
 mod session;
 mod supervision;
 mod support;

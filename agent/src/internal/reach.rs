@@ -37,7 +37,7 @@ impl Internal {
         let (host, has_failed) = (&target.host, CancellationToken::new());
         let direct = async {
             loop {
-                match self.direct(target, request.clone()).await {
+                match self.direct(host, target.agent, request.clone()).await {
                     Ok(tunnel) => return tunnel,
                     Err(error) => tracing::debug!(%host, %error, "cannot reach another agent directly"),
                 }
@@ -65,10 +65,15 @@ impl Internal {
         Ok((tunnel.ok_or_else(why)?, way))
     }
 
-    async fn direct(&self, target: &InternalTarget, request: TunnelPart) -> io::Result<Tunnel> {
-        let agent = target.agent.ok_or_else(|| io::Error::other("it does not listen for other agents"))?;
+    pub(crate) async fn direct(
+        &self,
+        host: &HostName,
+        agent: Option<SocketAddr>,
+        request: TunnelPart,
+    ) -> io::Result<Tunnel> {
+        let agent = agent.ok_or_else(|| io::Error::other("it does not listen for other agents"))?;
         let credentials = &self.controllers.credentials;
-        let dialling = tls::dial_with(frames::PROTOCOL, agent, Role::Agent, target.host.as_str(), credentials);
+        let dialling = tls::dial_with(frames::PROTOCOL, agent, Role::Agent, host.as_str(), credentials);
         if let Some(stream) = timeout(rpc::CONNECT_TIMEOUT, dialling).await?? {
             return frames::call(stream, request).await;
         }

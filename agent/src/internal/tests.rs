@@ -130,7 +130,7 @@ impl Scene {
         let (host, port) = (b.host.clone(), Some(echo_at.port()));
         let target =
             InternalTarget { servo: SERVO, host: host.clone(), agent: Some(agent_at), rank: Some(0), port, member };
-        let volumes = Volumes { host, root: folder.path().into(), runtime, shutdown: CancellationToken::new() };
+        let volumes = Volumes::new(host, folder.path().into(), runtime, CancellationToken::new());
         let (agent, controller) = (Some(agent), Some(controller));
         let scene = Self { a, b: Tunnels { internal: b, volumes }, target, authority, agent, controller, folder };
         scene.set_member(member);

@@ -2,6 +2,7 @@
 
 pub mod docker;
 pub mod fake;
+pub(crate) mod lease;
 pub mod process;
 mod shell;
 
@@ -254,6 +255,11 @@ pub trait Runtime: Send + Sync + 'static {
         Box::pin(std::future::ready(Err(RuntimeError::Unusable(format!(
             "servo {servo} cannot be paused without Docker"
         )))))
+    }
+
+    /// The folder with the [`lease`]s of apps.
+    fn leases(&self) -> std::io::Result<PathBuf> {
+        Err(std::io::Error::other("leases need Docker"))
     }
 
     /// What the running servos use; without those that cannot be measured.

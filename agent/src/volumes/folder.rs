@@ -1,13 +1,27 @@
 //! Folders that appear whole or not at all.
 
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read, Write};
+use std::fs::{self, DirBuilder, File, TryLockError};
+use std::io::{self, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use pontoon_kit::file;
 
+use super::Roots;
 use crate::disk;
+
+/// Runs `fill` on new folders, which get their names when it has succeeded and they are on the disk.
+pub(super) fn create_all(roots: &Roots, fill: impl FnOnce(Roots) -> io::Result<()>) -> io::Result<()> {
+    let new = roots.values().map(|folder| NewFolder::create(folder)).collect::<io::Result<Vec<_>>>()?;
+    fill(roots.keys().cloned().zip(new.iter().map(|folder| folder.path().to_owned())).collect())?;
+    new.into_iter().try_for_each(|folder| sync(folder.path()).and_then(|()| folder.commit()))
+}
+
+/// Flushes all files in a folder to the disk, which may take long.
+pub(super) fn sync(folder: &Path) -> io::Result<()> {
+    Ok(rustix::fs::syncfs(File::open(folder)?)?)
+}
 
 /// A folder that is being filled under a temporary name. It is deleted unless it is committed.
 pub(crate) struct NewFolder {
@@ -32,11 +46,6 @@ impl NewFolder {
         &self.temporary
     }
 
-    /// Flushes its files to the disk, which may take long.
-    pub(super) fn sync(&self) -> io::Result<()> {
-        Ok(rustix::fs::syncfs(File::open(&self.temporary)?)?)
-    }
-
     pub(crate) fn commit(self) -> io::Result<()> {
         fs::rename(&self.temporary, &self.target)?;
         self.target.ancestors().skip(1).take(2).try_for_each(file::sync_folder)
@@ -55,10 +64,42 @@ fn temporary(folder: &Path) -> PathBuf {
     folder.with_added_extension("new")
 }
 
-/// Deletes a folder, and what a crash has left of its creation.
+/// The ending of a folder in which the agent keeps what it knows about volumes.
+pub(super) const STATE: &str = "state";
+/// For a transfer that has lost its caller to notice that, and finish what it has begun.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(20 * 60);
+const LOCK_RETRY: Duration = Duration::from_millis(100);
+
+/// That folder for these volumes. It is beside the first one, and is deleted with it.
+pub(super) fn state_of(roots: &Roots) -> io::Result<PathBuf> {
+    let first = roots.values().next().ok_or_else(|| io::Error::other("there are no volumes"))?;
+    Ok(first.with_added_extension(STATE))
+}
+
+/// Creates a folder, and waits until no other transfer uses it. The lock ends with the file.
+pub(super) fn lock(folder: &Path) -> io::Result<File> {
+    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    let (file, began) = (File::open(folder)?, Instant::now());
+    loop {
+        match file.try_lock() {
+            Err(TryLockError::WouldBlock) if began.elapsed() < LOCK_TIMEOUT => std::thread::sleep(LOCK_RETRY),
+            Err(TryLockError::WouldBlock) => return Err(io::Error::other("an earlier copy has not ended; try again")),
+            locked => return Ok(locked.map(|()| file)?),
+        }
+    }
+}
+
+/// Empties a folder, or creates it.
+pub(super) fn renew(folder: &Path) -> io::Result<()> {
+    remove(folder)?;
+    DirBuilder::new().recursive(true).mode(0o700).create(folder)
+}
+
+/// Deletes a folder, its state, and what a crash has left of its creation.
 pub(super) fn delete(folder: &Path) -> io::Result<()> {
     remove(&temporary(folder))?;
-    remove(folder)
+    remove(folder)?;
+    remove(&folder.with_added_extension(STATE))
 }
 
 /// Removes whatever is at `path`, without following links.
@@ -71,42 +112,38 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Passes bytes on until the disk of `folder` is nearly full.
-pub(super) struct SpaceGuard<T> {
-    inner: T,
+/// Counts what is written to a disk, and fails before that is nearly full.
+pub(super) struct Space {
     folder: PathBuf,
     unchecked: usize,
 }
 
-impl<T> SpaceGuard<T> {
+impl Space {
     const CHECK_EVERY: usize = 1024 * 1024;
 
-    pub(super) fn new(inner: T, folder: &Path) -> Self {
-        Self { inner, folder: folder.to_owned(), unchecked: 0 }
+    pub(super) fn of(folder: &Path) -> Self {
+        Self { folder: folder.to_owned(), unchecked: 0 }
     }
 
-    fn count(&mut self, bytes: usize) -> io::Result<usize> {
+    pub(super) fn take(&mut self, bytes: usize) -> io::Result<()> {
         self.unchecked += bytes;
         if self.unchecked >= Self::CHECK_EVERY {
-            self.unchecked = 0;
-            disk::check_room(&self.folder, 0)?;
+            disk::check_room(&self.folder, std::mem::take(&mut self.unchecked) as u64)?;
         }
-        Ok(bytes)
+        Ok(())
+    }
+
+    /// Counts all that is read `from` there.
+    pub(super) fn guard(self, from: impl Read) -> impl Read {
+        Guarded(from, self)
     }
 }
 
-impl<T: Read> Read for SpaceGuard<T> {
+struct Guarded<R>(R, Space);
+
+impl<R: Read> Read for Guarded<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.inner.read(buffer).and_then(|count| self.count(count))
-    }
-}
-
-impl<T: Write> Write for SpaceGuard<T> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.inner.write(bytes).and_then(|count| self.count(count))
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.inner.flush()
+        let count = self.0.read(buffer)?;
+        self.1.take(count).map(|()| count)
     }
 }

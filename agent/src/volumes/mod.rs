@@ -1,20 +1,27 @@
 //! Copies, measures and deletes the folders of volumes. The controllers decide what is copied or deleted.
 //!
-//! An archive is one or two tar.zst streams, one after the other. The first has all files, each volume in a folder of its name. The
-//! second has what changed while the first was written, and ends with the file `.removed`: the paths that are gone, separated by NUL.
+//! [`capture`] reads volumes as they are at one instant, for a snapshot ([`restic`]), for an update of a replica or a move ([`update`]), or
+//! for an [`archive`]. Whatever arrives is written through a [`tree`].
 
+mod archive;
+mod capture;
 mod folder;
-mod pack;
+mod lease;
 mod pause;
+mod pipe;
+mod records;
+mod restic;
 mod sizes;
 #[cfg(test)]
 mod tests;
 mod transfer;
-mod unpack;
+mod tree;
+mod update;
 mod walk;
 
 pub(crate) use folder::NewFolder;
 pub(crate) use sizes::{Sizes, measure};
 pub(crate) use transfer::Volumes;
 
-const REMOVED: &str = ".removed";
+/// The folder of each volume on this host.
+type Roots = std::collections::BTreeMap<String, std::path::PathBuf>;

@@ -26,13 +26,17 @@ pub(super) fn while_paused(
     let mut result = pausing.and_then(|()| work());
     for servo in &paused {
         // Fails if the servo was stopped meanwhile, and may then have written.
-        result = result.and(set_paused(*servo, false));
+        result = result.and(set_paused(*servo, false).map_err(interrupted));
     }
     result?;
     match running()?.is_subset(&paused) {
         true => Ok(()),
-        false => Err(io::Error::other(format!("a servo of {app} started during the snapshot; try again"))),
+        false => Err(interrupted(format!("a servo of {app} started during the snapshot; try again"))),
     }
+}
+
+fn interrupted(why: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::Interrupted, why.to_string())
 }
 
 #[cfg(test)]

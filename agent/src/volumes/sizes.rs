@@ -11,6 +11,7 @@ use pontoon_proto::USAGE_EVERY;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::folder::STATE;
 use super::walk::walk;
 
 /// Measuring takes at most a hundredth of the time, however many files there are.
@@ -45,5 +46,6 @@ fn of_all(root: &Path) -> Sizes {
     };
     // There are thousands of these, and the sizes are reported.
     let is_chunk = |folder: &PathBuf| folder.file_prefix().is_some_and(|prefix| prefix == Location::WAL);
-    children(root.to_owned()).flat_map(children).filter(|folder| !is_chunk(folder)).filter_map(size).collect()
+    let is_wanted = |folder: &PathBuf| !is_chunk(folder) && folder.extension().is_none_or(|ending| ending != STATE);
+    children(root.to_owned()).flat_map(children).filter(is_wanted).filter_map(size).collect()
 }

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use pontoon_api::media::{Events, Lines, Tar};
-use pontoon_api::{Call, Changed, Source};
+use pontoon_api::media::{Events, Lines};
+use pontoon_api::{Call, Changed};
 use reqwest::Response;
 use serde::de::DeserializeOwned;
 
@@ -25,14 +25,14 @@ impl Client {
         self.fetch(&outgoing).await?.parse(&outgoing)
     }
 
-    /// Sends a call with packed source of `size` bytes as its body.
-    pub async fn upload(
+    /// Sends a call with an archive of `size` bytes as its body.
+    pub async fn upload<T: DeserializeOwned>(
         &self,
-        call: Call<Source>,
+        call: Call<T>,
         archive: &Path,
         size: u64,
         on_sent: OnSent,
-    ) -> Result<Source, ClientError> {
+    ) -> Result<T, ClientError> {
         let upload = Some(Upload { path: archive.to_owned(), size, on_sent });
         let outgoing = Outgoing { upload, ..Outgoing::new(call.into_request()) };
         self.fetch(&outgoing).await?.parse(&outgoing)
@@ -47,7 +47,7 @@ impl Client {
     }
 
     /// If the connection breaks, the last item of the stream is an error.
-    pub async fn bytes(&self, call: Call<Tar>) -> Result<ByteStream, ClientError> {
+    pub async fn bytes<T>(&self, call: Call<T>) -> Result<ByteStream, ClientError> {
         let response = self.open(&Outgoing::new(call.into_request())).await?;
         Ok(Box::pin(response.bytes_stream().map_err(|error| broken(&error))))
     }

@@ -45,6 +45,8 @@ pub(crate) const GRPC_PORT: u16 = 7710;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longer than the 10 s that a controller waits for a leader, so that its own error arrives.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+/// Instead, if a host must first unpack and flush an archive, or read the index of a repository.
+const HOST_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// No retries after this: long enough for several elections, short enough for a person who waits.
 const RETRY_WINDOW: Duration = Duration::from_secs(10);
 /// First and longest backoff between rounds over all controllers.
@@ -115,7 +117,11 @@ impl Outgoing {
             None if self.request.endpoint() == Endpoint::DownloadSource => DOWNLOAD_TIMEOUT,
             None => Duration::ZERO,
         };
-        ANSWER_TIMEOUT + transfer
+        let waits_for_host = matches!(
+            self.request.endpoint(),
+            Endpoint::ImportVolume | Endpoint::ListSnapshotFiles | Endpoint::ExportSnapshot
+        );
+        transfer + if waits_for_host { HOST_TIMEOUT } else { ANSWER_TIMEOUT }
     }
 }
 

@@ -38,7 +38,7 @@ use summary::Places;
 
 /// Default log filter; `PONTOON_LOG` overrides it. Without warnings of lost connections between the roles: in one
 /// process they happen only during start and stop.
-const LOG_FILTER: &str = "warn,openraft=off,sled=error,pontoon_agent::session=error,pontoon_balancer::session=error,\
+const LOG_FILTER: &str = "warn,openraft=off,sled=error,rustic_core=error,pontoon_agent::session=error,pontoon_balancer::session=error,\
                    pontoon_consensus=error,pontoon_consensus::joining=warn";
 
 #[derive(Debug, Args)]

@@ -28,7 +28,7 @@ pub(crate) use link::{
 /// How long a runtime may finish its tasks after its role has ended.
 const RUNTIME_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Default log filter, without the details of Raft; `PONTOON_LOG` overrides it.
-const LOG_FILTER: &str = "info,openraft=error,sled=warn";
+const LOG_FILTER: &str = "info,openraft=error,sled=warn,rustic_core=error";
 
 /// Arguments to run a role. `--config` is optional for clap, so that its absence gets a helpful message.
 #[derive(Debug, Args)]

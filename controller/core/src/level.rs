@@ -51,5 +51,8 @@ pub const SCOPED_KEYS: u32 = 5;
 /// From this level on the one-offs of a service grow with its memory.
 pub(crate) const SERVICE_ONE_OFFS: u32 = 5;
 
+/// From this level on snapshots are incremental, moves copy while the app runs, and volumes can have a replica and be imported.
+pub const VOLUME_UPDATES: u32 = 5;
+
 /// From this level on a release says what the scripts of its service can do.
 pub const SERVICE_CAPABILITIES: u32 = 5;

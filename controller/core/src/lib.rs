@@ -22,6 +22,7 @@ pub mod level;
 pub mod observed;
 pub mod placement;
 pub mod plan;
+pub mod replica;
 pub mod replication;
 pub mod state;
 pub mod view;

@@ -56,6 +56,10 @@ impl<'a> RunsOn<'a> {
         }
     }
 
+    fn needs_lease(&self) -> bool {
+        matches!(self, Self::Release(release) | Self::Rebuilt(release) if crate::replica::is_automatic(release))
+    }
+
     /// Whether the servo needs volumes, which are on one host.
     pub(crate) fn has_volumes(&self) -> bool {
         matches!(self, Self::Release(release) | Self::Rebuilt(release) if !release.settings.volumes.is_empty())
@@ -305,7 +309,9 @@ pub fn refusal(state: &State, host: &Host, want: &Want<'_>) -> Option<Refusal> {
     if want.runs_on.wants_label_that_lacks(host) {
         return Some(Refusal::Unlabelled);
     }
-    if want.runs_on.has_volumes() && !has_place_for_volumes(state, host, want.app) {
+    // An agent of an earlier version would run it without a lease.
+    let is_unfenced = want.runs_on.needs_lease() && host.facts.instance.is_none();
+    if want.runs_on.has_volumes() && (is_unfenced || !has_place_for_volumes(state, host, want.app)) {
         return Some(Refusal::Volumeless);
     }
     if !host.facts.privileged && uses_links(state, want) {

@@ -6,16 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_model::{
-    AppName, DeploymentId, Host, HostName, HostState, MemoryBytes, Place, ProcessName, Release, Size, SnapshotSchedule,
-    Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
+    AppName, DeploymentId, Host, HostName, HostState, MemoryBytes, Place, ProcessName, Release, Repository, Size,
+    SnapshotSchedule, Takeover, Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
 };
 
 use crate::command::StartVolumeTask;
 use crate::placement::{self, Refusal, RunsOn, Want};
-use crate::{Rejected, State, archive};
+use crate::{Rejected, State, archive, level, replica};
 
 /// The first snapshot comes early, so that new data is not without a copy for a whole day.
-const FIRST_SNAPSHOT: Duration = Duration::from_secs(3600);
+const FIRST_SNAPSHOT: Duration = Duration::from_secs(5 * 60);
+/// After an automatic failover has failed.
+const FAILOVER_RETRY: Duration = Duration::from_secs(30);
 /// The planner places the servos of an app within this time after a move.
 const PLACED_WITHIN: Duration = Duration::from_secs(3);
 
@@ -25,13 +27,28 @@ pub fn schedule(state: &State, app: &AppName) -> SnapshotSchedule {
 
 /// The task that the cluster should start by itself. It runs one snapshot and one move at a time: more would share the bandwidth, and
 /// each app would be stopped for longer. The app that has waited longest is next, so one with slow snapshots cannot starve the others.
+/// Failovers wait for nothing.
 pub fn next_task(state: &State, now: Timestamp) -> Option<StartVolumeTask> {
+    if let Some(row) = state.volumes().find(|row| fails_over(state, row, now)) {
+        return Some(StartVolumeTask { app: row.app.clone(), action: AUTOMATIC });
+    }
     let running: Vec<_> =
         state.copies().filter_map(|row| Some(discriminant(&row.copies.task.as_ref()?.action))).collect();
     let all =
         state.volumes().filter_map(|row| Some(StartVolumeTask { app: row.app.clone(), action: due(state, row, now)? }));
     let possible = all.filter(|task| !running.contains(&discriminant(&task.action)));
     possible.min_by_key(|task| Some(state.copies_of(&task.app)?.ended.last()?.id))
+}
+
+const AUTOMATIC: VolumeAction = VolumeAction::UseReplica { how: Takeover::Automatic, synced_at: None };
+
+fn fails_over(state: &State, row: &VolumesRow, now: Timestamp) -> bool {
+    let Some(copies) = state.copies_of(&row.app).filter(|_| state.host_is(&row.host, HostState::Lost)) else {
+        return false;
+    };
+    copies.task.as_ref().is_none_or(|task| task.action == VolumeAction::Snapshot)
+        && copies.failures(&AUTOMATIC).next().is_none_or(|last| now.since(last.at) >= FAILOVER_RETRY)
+        && replica::usable(state, &row.app, Takeover::Automatic, now).is_ok()
 }
 
 /// A move off a drained host, or a scheduled snapshot.
@@ -91,7 +108,8 @@ pub fn snapshot_place(state: &State, row: &VolumesRow) -> Place {
         return Place::Storage(backups.target.url.clone());
     }
     let site = state.host(&row.host).map(|host| &host.site);
-    // Spread, so that no host has all snapshots of an app.
+    let lacks_chunks = |host: &Host| open_repository(state, &row.app, &Place::Host(host.name.clone())).is_none();
+    // Full copies are spread, so that no host has all of an app's.
     let held = |host: &Host| {
         let all = state.copies_of(&row.app).into_iter().flat_map(|copies| &copies.snapshots);
         all.filter(|snapshot| snapshot.location.place == Place::Host(host.name.clone())).count()
@@ -99,8 +117,19 @@ pub fn snapshot_place(state: &State, row: &VolumesRow) -> Place {
     let best = state
         .hosts()
         .filter(|host| takes_snapshots(state, host))
-        .min_by_key(|host| (host.name == row.host, Some(&host.site) == site, held(host)));
+        .min_by_key(|host| (host.name == row.host, Some(&host.site) == site, lacks_chunks(host), held(host)));
     Place::Host(best.map_or(&row.host, |host| &host.name).clone())
+}
+
+/// The repository in `place` that takes the app's next snapshot.
+pub fn open_repository<'a>(state: &'a State, app: &AppName, place: &Place) -> Option<&'a Repository> {
+    let is_open = |one: &&Repository| one.location.place == *place && !one.damaged && one.epoch == state.epoch();
+    state.copies_of(app)?.repositories.iter().rfind(is_open)
+}
+
+/// Whether the host can work with repositories and updates. Agents of earlier versions report no instance.
+pub fn has_updates(state: &State, host: &HostName) -> bool {
+    state.feature_level() >= level::VOLUME_UPDATES && state.host(host).is_some_and(|host| host.facts.instance.is_some())
 }
 
 pub(crate) fn takes_snapshots(state: &State, host: &Host) -> bool {
@@ -134,7 +163,7 @@ pub(crate) fn loader_size(state: &State, app: &AppName) -> Size {
     state.app(app).zip(process).map(|(app, process)| app.scale_of(process).size).unwrap_or_default()
 }
 
-fn total_memory(state: &State, app: &AppName) -> MemoryBytes {
+pub(crate) fn total_memory(state: &State, app: &AppName) -> MemoryBytes {
     let Some((app, release)) = state.app(app).zip(state.live_release(app)) else { return MemoryBytes(0) };
     let scales = release.processes.keys().map(|process| app.scale_of(process));
     MemoryBytes(scales.map(|scale| scale.size.memory.0 * u64::from(scale.count.total())).sum())

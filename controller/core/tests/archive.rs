@@ -112,6 +112,7 @@ fn finish_base(world: &mut World) {
         dump_of,
         unverified: None,
         base: Some(base),
+        added: None,
     };
     step(world, TaskStep::Stored(snapshot.into()));
 }

@@ -72,8 +72,19 @@ fn snapshot(world: &mut World, unverified: Option<&str>) -> Outcome {
     step(
         world,
         TaskStep::Stored(
-            VolumeSnapshot { number: 0, at, location, size: 1, digest, volumes, dump_of, unverified, base: None }
-                .into(),
+            VolumeSnapshot {
+                number: 0,
+                at,
+                location,
+                size: 1,
+                digest,
+                volumes,
+                dump_of,
+                unverified,
+                base: None,
+                added: None,
+            }
+            .into(),
         ),
     )
 }
@@ -128,6 +139,14 @@ fn a_drain_moves_volumes_within_the_site_once_their_servos_have_stopped() {
 }
 
 #[test]
+fn the_source_of_a_service_is_kept_for_its_copies() {
+    let mut world = world();
+    attach_shop(&mut world);
+    let source = world.state.builds().find(|build| build.app == name("db")).unwrap().source;
+    assert_eq!(world.state.service_sources().collect::<Vec<_>>(), [source]);
+}
+
+#[test]
 fn a_renamed_process_is_not_placed_beside_the_old_one_that_still_runs() {
     let mut world = world();
     world.build_renamed(&name("db"), "server").unwrap();
@@ -147,14 +166,6 @@ fn a_renamed_process_is_not_placed_beside_the_old_one_that_still_runs() {
     world.report(new, ServoStatus::exited(Exit { code: 1, reason: "ended".into(), last_lines: vec![] }));
     world.converge();
     assert_eq!(running(&world), ["server"], "the live release comes back");
-}
-
-#[test]
-fn the_source_of_a_service_is_kept_for_its_copies() {
-    let mut world = world();
-    attach_shop(&mut world);
-    let source = world.state.builds().find(|build| build.app == name("db")).unwrap().source;
-    assert_eq!(world.state.service_sources().collect::<Vec<_>>(), [source]);
 }
 
 #[test]
@@ -194,7 +205,7 @@ fn a_former_leader_cannot_finish_a_task() {
 #[test]
 fn snapshots_follow_their_schedule_go_to_another_site_and_keep_a_good_one() {
     let mut world = world();
-    assert_eq!((due(&world, 50), due(&world, 60)), (None, Some(VolumeAction::Snapshot)));
+    assert_eq!((due(&world, 4), due(&world, 5)), (None, Some(VolumeAction::Snapshot)));
     assert_eq!(
         volumes::snapshot_place(&world.state, world.state.volumes_of(&name("db")).unwrap()),
         Place::Host(name("c"))

@@ -372,6 +372,8 @@ fn commands() -> Vec<Command> {
         .into(),
         SetReplicated { app: name("db"), replicated: true }.into(),
         ForcePrimary { app: name("db"), member: MemberId(2) }.into(),
+        AdvanceReplica { app: name("web"), step: ReplicaStep::Synced { generation: 4, at: Timestamp(5) } }.into(),
+        BeginImport { app: name("web"), volume: "data".into() }.into(),
         ReportMembers { host: name("a"), incarnation: Incarnation(4), reports: member_reports() }.into(),
         NoteClone { host: name("a"), address: Some([10, 0, 0, 1].into()) }.into(),
         #[cfg(feature = "next-level")]
@@ -502,6 +504,7 @@ fn snapshot() -> VolumeSnapshot {
         dump_of: Some("postgres".into()),
         unverified: Some("why".into()),
         base: None,
+        added: None,
     }
 }
 
@@ -511,7 +514,13 @@ fn copies(at: Timestamp) -> Copies {
     Copies {
         snapshots_made: 2,
         snapshots: vec![snapshot()],
-        leftovers: vec![Leftover { location: location.clone(), since: at, why: "why".into(), delete_at: Some(at) }],
+        leftovers: vec![Leftover {
+            location: location.clone(),
+            since: at,
+            why: "why".into(),
+            delete_at: Some(at),
+            has_writes_after: None,
+        }],
         task: Some(VolumeTask {
             id: 7,
             started_at: at,
@@ -522,7 +531,38 @@ fn copies(at: Timestamp) -> Copies {
             loader: Some(ServoId(3)),
         }),
         ended: vec![EndedTask { id: 6, action: VolumeAction::Snapshot, at, error: Some("why".into()) }],
-        archive: WalArchive::default(),
+        ..Copies::default()
+    }
+}
+
+fn replicated_copies(at: Timestamp) -> Copies {
+    let (location, of) = (snapshot().location, [("data".into(), "web/data.7".into())].into());
+    let leftover = Leftover {
+        location: location.clone(),
+        since: at,
+        why: "why".into(),
+        delete_at: None,
+        has_writes_after: Some(at),
+    };
+    let actions = [
+        VolumeAction::UseReplica { how: Takeover::Automatic, synced_at: Some(at) },
+        VolumeAction::Import { volume: "data".into(), generation: 3 },
+    ];
+    Copies {
+        snapshots: vec![VolumeSnapshot { added: Some(4), ..snapshot() }],
+        leftovers: vec![leftover],
+        ended: actions.map(|action| EndedTask { id: 6, action, at, error: None }).into(),
+        repositories: vec![Repository { location, password: "p".into(), epoch: 1, damaged: true }],
+        replica: Some(Replica {
+            host: name("b"),
+            generation: 8,
+            of,
+            synced_at: Some(at),
+            took_secs: 2,
+            error: Some("why".into()),
+            fenced: true,
+        }),
+        ..Copies::default()
     }
 }
 
@@ -656,6 +696,8 @@ fn commands_with_later_fields() -> Vec<Command> {
         initial_scale: [(web(), Scale { count: Count::anywhere(2), size: Size::default() })].into(),
         autoscale: [(web(), autoscale_rules())].into(),
         build_without_variables: true,
+        replica: Some(Failover::Auto),
+        snapshots: Some(SnapshotSchedule { keep_days: Some(9), ..Default::default() }),
         ..settings()
     };
     let (language, settings) = (Language::Node, Box::new(settings));
@@ -927,6 +969,7 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "VolumesRow", &VolumesRow { app: name("web"), host: name("a"), volumes });
     row(&mut text, "CopiesRow", &CopiesRow { app: name("web"), copies: copies(at) });
     row(&mut text, "CopiesRow", &CopiesRow { app: name("db"), copies: archived_copies(at) });
+    row(&mut text, "CopiesRow", &CopiesRow { app: name("notes"), copies: replicated_copies(at) });
     row(&mut text, "ChunkHeader", &chunk());
     row(&mut text, "LinksRow", &LinksRow { app: name("web"), links: [("db".into(), link())].into() });
     let undo = Undo {

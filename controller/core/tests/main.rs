@@ -11,6 +11,7 @@ mod golden;
 mod pools;
 mod ports;
 mod properties;
+mod replica;
 mod replication;
 mod scenarios;
 mod sealing;

@@ -225,7 +225,7 @@ generate::endpoints! {
         /// An app's volumes, snapshots, unused files, and its current and last tasks; also after the app was destroyed.
         ShowData: GET "/v1/apps/{app}/data", ReadApp,
             show_data(app: &AppName) => volumes::AppData;
-        /// Starts a snapshot, move, restore, destroy or failover. The `index` of the response is the id of the task. `destroy`
+        /// Starts a snapshot, move, restore, destroy, failover or `use_replica`. The `index` of the response is the id of the task. `destroy`
         /// and `failover` need `admin`.
         StartVolumeTask: POST "/v1/apps/{app}/data/task", OwnApp,
             start_volume_task(app: &AppName), body VolumeAction => Changed;
@@ -235,6 +235,18 @@ generate::endpoints! {
         /// Deletes the files that were set aside.
         PruneVolumes: POST "/v1/apps/{app}/data/prune", Admin,
             prune_volumes(app: &AppName), body volumes::Prune => Changed;
+        /// Replaces a volume with a tar, tar.gz or tar.zst. The `index` of the response is the id of the task that switches to it.
+        ImportVolume: POST "/v1/apps/{app}/volumes/{volume}/import", OwnApp,
+            import_volume(app: &AppName, volume: &str), query ImportQuery, upload Archive => Changed;
+        /// The entries of a folder in an incremental snapshot, at most 50,000.
+        ListSnapshotFiles: GET "/v1/apps/{app}/data/files", OwnApp,
+            list_snapshot_files(app: &AppName), query SnapshotQuery => Vec<pontoon_model::SnapshotFile>;
+        /// A file or folder of an incremental snapshot, as a tar.zst.
+        ExportSnapshot: GET "/v1/apps/{app}/data/archive", OwnApp,
+            export_snapshot(app: &AppName), query SnapshotQuery => Binary;
+        /// Where the incremental snapshots of an app are, and the passwords with which restic opens them.
+        ShowRepositories: GET "/v1/apps/{app}/data/repositories", OwnApp,
+            show_repositories(app: &AppName) => Vec<volumes::Repository>;
         /// An app's links, by internal name.
         ListLinks: GET "/v1/apps/{app}/links", ReadApp,
             list_links(app: &AppName) => BTreeMap<String, Link>;
@@ -258,7 +270,7 @@ generate::endpoints! {
         /// direction.
         ConnectToService: GET "/v1/apps/{app}/service-connection", OwnApp,
             connect_to_service(app: &AppName) => WebSocket;
-        /// Gives a PostgreSQL service three members, or makes it a single server again. `replication` in the list of services shows
+        /// Gives a PostgreSQL service three members, another service a replica of its volumes, or makes it a single server again. `replication` in the list of services shows
         /// the progress.
         SetReplicas: PUT "/v1/apps/{app}/replicas", OwnApp,
             set_replicas(app: &AppName), body replication::SetReplicas => replication::ReplicasSet;
@@ -462,10 +474,19 @@ impl Endpoint {
     /// Whether the header `Idempotency-Key` has an effect. Sources and commits are identified by their content, and a
     /// repeated promotion or transfer reports its progress.
     pub fn takes_idempotency_key(self) -> bool {
-        use Endpoint::{CreateService, DownloadSource, PromoteController, Pull, Push, TransferLeader, UploadSource};
+        use Endpoint::{
+            CreateService, DownloadSource, ImportVolume, PromoteController, Pull, Push, TransferLeader, UploadSource,
+        };
         let ignores_it = matches!(
             self,
-            UploadSource | DownloadSource | Push | Pull | CreateService | PromoteController | TransferLeader
+            UploadSource
+                | ImportVolume
+                | DownloadSource
+                | Push
+                | Pull
+                | CreateService
+                | PromoteController
+                | TransferLeader
         );
         self.method() != "GET" && !ignores_it
     }

@@ -2,6 +2,7 @@
 
 mod scale;
 mod secrets;
+mod volumes;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use pontoon_model::labels::check_name;
 use pontoon_model::{
     AppName, AutoscaleRules, HealthCheck, Job, MemoryBytes, PlacementRules, ProcessName, ReleaseSettings,
-    ServiceSettings, SnapshotSchedule, VolumeSettings,
+    ServiceSettings, SnapshotSchedule,
 };
 use serde::Deserialize;
 use serde::de::{self, Deserializer, Visitor};
@@ -64,7 +65,7 @@ pub struct Manifest {
     /// Variables that servos get as files in memory, by path.
     pub files: BTreeMap<String, String>,
     /// Folders that outlive its servos, by name.
-    pub volumes: BTreeMap<String, VolumeSettings>,
+    pub volumes: volumes::VolumesSection,
     pub snapshots: SnapshotsSection,
     /// Makes the app a service that others can attach.
     pub service: Option<ServiceSettings>,
@@ -201,6 +202,7 @@ pub struct SnapshotsSection {
     #[serde(deserialize_with = "seconds")]
     pub every: Option<Duration>,
     pub keep: Option<u32>,
+    pub keep_days: Option<u32>,
 }
 
 /// `[cron.NAME]`
@@ -250,6 +252,7 @@ impl Manifest {
         let snapshots = SnapshotSchedule {
             every_secs: self.snapshots.every.map_or(usual.every_secs, seconds),
             keep: self.snapshots.keep.unwrap_or(usual.keep),
+            keep_days: self.snapshots.keep_days,
         };
         ReleaseSettings {
             tcp_check: self.health.kind == CheckKind::Tcp,
@@ -258,7 +261,8 @@ impl Manifest {
             release_timeout_secs: self.deploy.release_timeout.map(seconds),
             postdeploy: self.deploy.postdeploy.clone(),
             in_place: self.strategy().map(|strategy| strategy == Strategy::InPlace),
-            volumes: self.volumes.clone(),
+            volumes: self.volumes.all.clone(),
+            replica: self.volumes.replica(),
             snapshots: (snapshots != usual).then_some(snapshots),
             service: self.service.clone(),
             health_command: self.health.command.clone(),
@@ -274,7 +278,7 @@ impl Manifest {
 
     /// Two servos must not write to the files of a volume at the same time, so an app with volumes is replaced in place.
     fn strategy(&self) -> Option<Strategy> {
-        self.deploy.strategy.or_else(|| (!self.volumes.is_empty()).then_some(Strategy::InPlace))
+        self.deploy.strategy.or_else(|| (!self.volumes.all.is_empty()).then_some(Strategy::InPlace))
     }
 
     fn check_volumes(&self) -> Result<(), String> {
@@ -284,17 +288,11 @@ impl Manifest {
         if self.snapshots.keep.is_some_and(|keep| !(1..=100).contains(&keep)) {
             return Err("[snapshots] keep must be from 1 to 100".into());
         }
-        if self.volumes.len() > VolumeSettings::MOST {
-            return Err(format!("[volumes] has more than {}", VolumeSettings::MOST));
+        if self.snapshots.keep_days.is_some_and(|days| days > 3650) {
+            return Err("[snapshots] keep_days must be from 0 to 3650".into());
         }
-        for (name, volume) in &self.volumes {
-            volume.check(name).map_err(|why| format!("[volumes] {why}"))?;
-            let same = |(other, known): &(&String, &VolumeSettings)| *other < name && known.path == volume.path;
-            if let Some((other, _)) = self.volumes.iter().find(same) {
-                return Err(format!("[volumes] {other} and {name} have the same path"));
-            }
-        }
-        if !self.volumes.is_empty() && self.deploy.strategy == Some(Strategy::Rolling) {
+        self.volumes.check().map_err(|why| format!("[volumes] {why}"))?;
+        if !self.volumes.all.is_empty() && self.deploy.strategy == Some(Strategy::Rolling) {
             return Err("[deploy] strategy = \"rolling\" starts new servos beside the old ones, which cannot share \
                         [volumes]; remove one of them"
                 .into());

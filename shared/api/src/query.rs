@@ -18,6 +18,7 @@ macro_rules! parameters {
 }
 
 parameters! {
+    ImportQuery SnapshotQuery
     AppQuery AuditQuery BackupQuery BalanceQuery ConsistencyQuery DomainQuery EventQuery GitServiceQuery HistoryQuery ListQuery
     LogFilter LogQuery OutputQuery ProgramQuery PullQuery RemoveControllerQuery RoutesQuery TailQuery UploadQuery
 }
@@ -156,6 +157,22 @@ pub struct BackupQuery {
     /// Include sources and built apps.
     #[serde(default)]
     pub bundles: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct SnapshotQuery {
+    /// Its number.
+    pub snapshot: u32,
+    /// Begins with the name of a volume; by default, all volumes.
+    #[serde(default)]
+    pub path: String,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ImportQuery {
+    /// Allow symbolic links that lead out of the volume.
+    #[serde(default)]
+    pub outside_links: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]

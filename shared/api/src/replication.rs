@@ -49,13 +49,16 @@ pub struct Member {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetReplicas {
-    /// 3, or 1 for a single server.
+    /// 3 for PostgreSQL, 2 for other kinds, or 1 for a single server.
     pub replicas: u32,
+    /// With 2 replicas; `manual` by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover: Option<pontoon_model::Failover>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicasSet {
-    /// Updates a service whose scripts are too old for replicas.
+    /// Updates a service whose scripts are too old for replicas, or whose volumes get or lose their replica.
     pub build: Option<BuildId>,
 }
 

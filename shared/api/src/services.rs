@@ -83,9 +83,11 @@ pub struct CreateService {
     /// As in `UpdateService`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extensions: Vec<String>,
-    /// 1 (the default) or, for PostgreSQL, 3.
+    /// As in `SetReplicas`; 1 by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover: Option<pontoon_model::Failover>,
 }
 
 impl CreateService {
@@ -99,6 +101,7 @@ impl CreateService {
             memory: None,
             host: None,
             replicas: None,
+            failover: None,
             extensions: Vec::new(),
         }
     }

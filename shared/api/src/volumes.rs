@@ -1,7 +1,8 @@
 //! Volumes: folders of apps that outlive their servos.
 
 use pontoon_model::{
-    AppName, EndedTask, HostName, Leftover, MemoryBytes, RestorableRange, Timestamp, VolumeAction, VolumeSnapshot,
+    AppName, EndedTask, Failover, HostName, Leftover, Location, MemoryBytes, RestorableRange, Timestamp, VolumeAction,
+    VolumeSnapshot,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -48,6 +49,32 @@ pub struct AppData {
     /// Why its WAL cannot be archived.
     #[serde(default)]
     pub archive_error: Option<String>,
+    /// Set with `replicas = 2`.
+    #[serde(default)]
+    pub replica: Option<Replica>,
+}
+
+/// The copy of an app's volumes in another site.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Replica {
+    pub failover: Failover,
+    /// None while there is no host for it.
+    pub host: Option<HostName>,
+    /// It has every write from before this time. None until its first copy is whole.
+    pub synced_at: Option<Timestamp>,
+    /// From the start of one update to that of the next.
+    pub interval_secs: u64,
+    /// Why it is not being updated.
+    pub error: Option<String>,
+    /// Whether the host of the volumes is up, so that a failover loses nothing.
+    pub source_up: bool,
+}
+
+/// A restic repository with snapshots of an app.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Repository {
+    pub location: Location,
+    pub password: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

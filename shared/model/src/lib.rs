@@ -45,12 +45,14 @@ pub use data::archive::{
     WalHistory, WalStart,
 };
 pub use data::backups::{BackupProgress, BackupTarget, BackupsRow, StoredBackup};
+pub use data::replica::{Failover, Replica, Takeover};
 pub use data::replication::{
     Member, MemberOrders, MemberReport, MemberState, ReplicationRow, Stage, Standing, Term, WalPosition,
 };
 pub use data::service::{Capability, ServiceSettings};
 pub use data::snapshot::{
-    Copies, CopiesRow, EndedTask, Leftover, Location, Place, SnapshotSchedule, VolumeAction, VolumeSnapshot, VolumeTask,
+    Copies, CopiesRow, EndedTask, FileType, Leftover, Location, Place, Repository, SnapshotFile, SnapshotSchedule,
+    VolumeAction, VolumeSnapshot, VolumeTask,
 };
 pub use data::volume::{Volume, VolumeSettings, VolumesRow};
 pub use machines::assignment::{Assignment, BuildSpec, ServoSpec, VolumeMount};

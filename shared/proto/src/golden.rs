@@ -245,7 +245,7 @@ fn replicated_services(text: &mut String) {
     let term = Term { epoch: 7, stage: Stage::Protected, primary, timeline: 3, fork: Some(position), revision: 4 };
     let (standbys, password) = ([member].into(), "secret".into());
     let orders = MemberOrders { member, term, votes: true, standalone: true, standbys, password };
-    let assignment = assignment(ServoSpec { member: Some(orders), ..servo() }, build_spec(), 5);
+    let assignment = assignment(ServoSpec { member: Some(orders), leased: true, ..servo() }, build_spec(), 5);
     message(text, "AgentDirective::Assignment", &AgentDirective::Assignment(assignment));
     let state = MemberState::Detached { position, newest_timeline: 3 };
     let report = MemberReport { epoch: 7, state, unreachable: [name("b")].into() };
@@ -446,6 +446,90 @@ fn members(text: &mut String) {
     message(text, "EdgeProgress", &EdgeProgress { balancers: vec![(name("lb"), RouteVersion(4))] });
 }
 
+fn copies_of_volumes(text: &mut String) {
+    use std::os::unix::ffi::OsStrExt;
+
+    use crate::volumes::*;
+
+    let folders = || Folders::from([("data".into(), "shop/data.7".into())]);
+    let (app, id, folder) = (|| name("shop"), Digest([1; 32]), || "shop/_repository.7".to_owned());
+    let grantor = Some(Grantor { host: name("b"), agent: Some(known().grpc), folders: folders() });
+    let update = Update {
+        app: app(),
+        folders: folders(),
+        generation: 8,
+        base: Some(1),
+        id: 2,
+        reading: Reading::Instant,
+        grantor,
+    };
+    let backup = Backup {
+        app: app(),
+        folders: folders(),
+        parent: Some((id, Timestamp(4))),
+        keep: [id].into(),
+        at: Timestamp(5),
+    };
+    let jobs = [
+        RepositoryJob::Backup(backup),
+        RepositoryJob::Restore { snapshot: id, folders: folders() },
+        RepositoryJob::Export { snapshot: id, path: "data".into() },
+        RepositoryJob::List { snapshot: id, path: "data".into() },
+    ];
+    let transfers = jobs.map(|job| Transfer::UseRepository { password: "p".into(), job }).into_iter().chain([
+        Transfer::StoreRepository { folder: folder() },
+        Transfer::SendUpdate(update.into()),
+        Transfer::ReceiveUpdate { folders: folders(), id: 2, from: name("a"), bytes: 9 },
+        Transfer::Seal { folders: folders() },
+        Transfer::Import { folder: folder(), to_servo_user: true, outside_links: true },
+    ]);
+    let leases = [Purpose::GrantLeases { app: app() }, Purpose::AskLease { from: name("b"), folders: folders() }];
+    for purpose in transfers.map(Purpose::Transfer).chain(leases) {
+        message(text, "TunnelPart::Request", &TunnelPart::Request(TunnelRequest { host: name("a"), purpose }));
+    }
+
+    let (path, odd) = (|| Raw::from("data/a"), || Raw::from(std::ffi::OsStr::from_bytes(b"\xff")));
+    let attributes =
+        || Attributes { mode: 0o644, uid: 1, gid: 2, modified: (3, 4), extended: vec![("user.a".into(), odd())] };
+    for change in [
+        Change::Remove { path: odd() },
+        Change::Folder { path: path(), attributes: attributes() },
+        Change::Symlink { path: path(), target: odd(), attributes: attributes() },
+        Change::HardLink { path: path(), first: odd() },
+        Change::Open { path: path(), patch: true },
+        Change::Write { offset: 1, length: 2 },
+        Change::Close { size: 3, attributes: attributes() },
+    ] {
+        message(text, "Change", &change);
+    }
+    for state in [CopyState::Empty, CopyState::Has { update: 2 }, CopyState::Unusable { why: "why".into() }] {
+        message(text, "CopyState", &state);
+    }
+    let file = RepositoryFile { kind: FileKind::Pack, id };
+    let requests = [
+        StoreRequest::List(FileKind::Index),
+        StoreRequest::Read(file, Some((1, 2))),
+        StoreRequest::Write(file),
+        StoreRequest::Remove(file),
+        StoreRequest::Verify(file),
+    ];
+    let (stored, damaged) =
+        (RepositoryMessage::Stored { id, size: 1, added: 2 }, RepositoryMessage::Damaged { why: "why".into() });
+    let others = [
+        RepositoryMessage::Output,
+        stored,
+        damaged,
+        RepositoryMessage::Done,
+        RepositoryMessage::Missing,
+        RepositoryMessage::Corrupt,
+    ];
+    requests
+        .map(RepositoryMessage::Request)
+        .iter()
+        .chain(&others)
+        .for_each(|one| message(text, "RepositoryMessage", one));
+}
+
 #[test]
 fn golden_bytes_of_every_message() {
     let mut text = String::new();
@@ -458,5 +542,6 @@ fn golden_bytes_of_every_message() {
     message(&mut text, "AdminTokenRequest", &AdminTokenRequest { hash: Digest([0xCD; 32]) });
     message(&mut text, "AdminTokenReply", &AdminTokenReply { id: TokenId(7) });
     level_5(&mut text);
+    copies_of_volumes(&mut text);
     expect_file!["../tests/golden/messages.txt"].assert_eq(&text);
 }

@@ -21,6 +21,7 @@ pub mod session;
 pub mod terminals;
 pub mod tunnels;
 pub mod usage;
+pub mod volumes;
 
 #[cfg(test)]
 mod golden;

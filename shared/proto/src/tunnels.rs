@@ -3,7 +3,6 @@
 //! The caller sends a request, and the agent accepts it or fails. Then each side sends data and ends with `End`; a stream that stops
 //! without it is broken. Each tunnel has a connection of its own, so a slow one blocks nothing else.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
@@ -15,6 +14,8 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
+
+use crate::volumes::{Folders, RepositoryJob, Update};
 
 /// Parts that wait in each direction.
 const QUEUE: usize = 4;
@@ -51,10 +52,10 @@ pub struct TunnelRequest {
 }
 
 impl TunnelRequest {
-    /// Agents may only ask for connections, in their own name. Everything else is for controllers.
+    /// Agents may only ask for connections and leases, in their own name. Everything else is for controllers.
     pub fn check_agent(&self, caller: &str) -> Result<(), Status> {
         match &self.purpose {
-            Purpose::Connect { from, .. } if from.as_str() == caller => Ok(()),
+            Purpose::Connect { from, .. } | Purpose::AskLease { from, .. } if from.as_str() == caller => Ok(()),
             _ => Err(Status::permission_denied("an agent may only open connections, and only for its own host")),
         }
     }
@@ -73,17 +74,26 @@ pub enum Purpose {
         member: Option<MemberUse>,
     },
     Transfer(Transfer),
+    /// From the leader to the host of an app's volumes, which then asks for its lease with empty data. Each answer grants one.
+    GrantLeases {
+        app: AppName,
+    },
+    /// From the host of an app's volumes to that of their replica, which grants the lease by accepting.
+    AskLease {
+        from: HostName,
+        folders: Folders,
+    },
 }
 
-/// Folders are relative to the agent's `volumes/`, and maps have the folder for each volume. All data is compressed with zstd. The agent
-/// never writes into a folder that exists.
+/// Folders are relative to the agent's `volumes/`, and maps have the folder for each volume. Streams are compressed with zstd. The agent
+/// never writes into a volume that an app has used.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Transfer {
     /// Sends an archive of volumes. With `stopped`, first waits until no servo of the app runs.
     Pack {
         app: AppName,
-        folders: BTreeMap<String, String>,
+        folders: Folders,
         stopped: bool,
     },
     /// Sends the output of a command.
@@ -97,7 +107,7 @@ pub enum Transfer {
     },
     /// Receives an archive. Refused unless there is room for `bytes`.
     Unpack {
-        folders: BTreeMap<String, String>,
+        folders: Folders,
         bytes: u64,
     },
     /// Receives one file.
@@ -107,6 +117,36 @@ pub enum Transfer {
     },
     Delete {
         folder: String,
+    },
+    /// Works on a repository that the caller stores. This and the following ones need an agent of feature level 5.
+    UseRepository {
+        password: String,
+        job: RepositoryJob,
+    },
+    /// Answers the requests for the files of a repository.
+    StoreRepository {
+        folder: String,
+    },
+    /// Sends a stream of [`crate::volumes::Change`]s.
+    SendUpdate(Box<Update>),
+    /// Answers with its [`crate::volumes::CopyState`], and receives changes. A new copy is refused unless there is room for `bytes`.
+    ReceiveUpdate {
+        folders: Folders,
+        id: u64,
+        from: HostName,
+        bytes: u64,
+    },
+    /// Makes a copy ready for use: it has a whole update, and neither takes another nor grants a lease. Sends empty data as soon as
+    /// the latter holds.
+    Seal {
+        folders: Folders,
+    },
+    /// Receives a user's tar archive, which may be compressed.
+    Import {
+        folder: String,
+        /// Gives all files to the user of servos, unlike with an app's own image.
+        to_servo_user: bool,
+        outside_links: bool,
     },
 }
 

@@ -64,7 +64,7 @@ fn write(path: &Path, content: &str, own_image: bool) -> io::Result<()> {
 
 /// The folder in memory for the files of this agent's servos: below `/run`, that of the user if the agent is not root, or
 /// `/dev/shm`, as `/run` is on a disk in some containers.
-fn folder(settings: &DockerSettings) -> io::Result<PathBuf> {
+pub(super) fn folder(settings: &DockerSettings) -> io::Result<PathBuf> {
     let own = format!("{}-{}", settings.cluster, settings.host);
     let of_user = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
     let parents = [Some(PathBuf::from("/run")), of_user, Some(PathBuf::from("/dev/shm"))];

@@ -16,6 +16,7 @@ mod mock;
 mod names;
 mod network;
 mod own_image;
+mod pause;
 mod pulled;
 pub(crate) mod saved_image;
 mod servo;
@@ -23,7 +24,7 @@ mod session;
 mod usage;
 mod volumes;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -54,7 +55,7 @@ const INSIDE_PORT: u16 = 8080;
 /// The user that runs servos and builds: neither root nor an existing user of the host. Images of apps have their own.
 const USER: &str = "10001:10001";
 /// The number of that user and of its group.
-const UID: u32 = 10_001;
+pub(crate) const UID: u32 = 10_001;
 
 /// Settings of the Docker runtime.
 #[derive(Debug, Clone)]
@@ -90,8 +91,7 @@ pub struct DockerRuntime {
     network: Mutex<String>,
     just_ended: events::JustEnded,
     endpoints: watch::Sender<Arc<[Endpoint]>>,
-    /// Servos that are paused for a snapshot. All others are resumed, so none stays frozen after a crash of the agent.
-    paused: Mutex<BTreeSet<ServoId>>,
+    pauses: watch::Sender<pause::Pauses>,
     limits: SupportedLimits,
 }
 
@@ -133,7 +133,7 @@ impl DockerRuntime {
             network: Mutex::new(network),
             just_ended: events::JustEnded::default(),
             endpoints: watch::Sender::default(),
-            paused: Mutex::default(),
+            pauses: watch::Sender::default(),
             limits,
         })
     }
@@ -339,7 +339,11 @@ impl Runtime for DockerRuntime {
     }
 
     fn set_paused(&self, servo: ServoId, paused: bool) -> BoxFuture<'_, Result<(), RuntimeError>> {
-        Box::pin(self.pause_servo(servo, paused))
+        if paused { Box::pin(self.pause_servo(servo)) } else { Box::pin(self.resume_servo(servo)) }
+    }
+
+    fn leases(&self) -> std::io::Result<PathBuf> {
+        self.leases_folder()
     }
 
     fn usage(&self) -> BoxFuture<'_, Vec<Used>> {

@@ -1,9 +1,9 @@
 //! The containers of servos.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::errors::Error as EngineError;
@@ -18,6 +18,7 @@ use bollard::query_parameters::{
 use pontoon_model::{CpuMillis, MemoryBytes, ServoId, ServoSpec, Size};
 use pontoon_terminal::{AWAIT, awaited_command};
 
+use super::volumes::lease_option;
 use super::{DockerRuntime, INSIDE_PORT, SupportedLimits, USER, describe, files, labels, network, status, unreachable};
 use crate::internal::AddressBlock;
 use crate::runtime::{Endpoint, Found, FoundState, Launch, RuntimeError, shell};
@@ -56,8 +57,8 @@ impl DockerRuntime {
             if let Some(name) = container.names.iter().flatten().next() {
                 self.names.found(servo, name);
             }
-            if container.state == Some(ContainerSummaryStateEnum::PAUSED) && !self.paused().contains(&servo) {
-                self.resume(servo).await;
+            if container.state == Some(ContainerSummaryStateEnum::PAUSED) && !self.is_paused_on_purpose(servo) {
+                self.resume_found(servo).await;
             }
             let port = container.ports.iter().flatten().find(|port| port.public_port.is_some());
             let inside = port.map_or(INSIDE_PORT, |port| port.private_port);
@@ -96,29 +97,6 @@ impl DockerRuntime {
     pub(super) async fn namespace_of(&self, servo: ServoId) -> Option<(PathBuf, IpAddr)> {
         let settings = self.inspect(servo).await.ok()??.network_settings?;
         Some((settings.sandbox_key?.into(), address(settings.networks, INSIDE_PORT)?.ip()))
-    }
-
-    fn paused(&self) -> MutexGuard<'_, BTreeSet<ServoId>> {
-        self.paused.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) async fn pause_servo(&self, servo: ServoId, paused: bool) -> Result<(), RuntimeError> {
-        let name = self.servo_name(servo);
-        if paused {
-            self.paused().insert(servo);
-            return self.engine.pause_container(&name).await.map_err(unreachable);
-        }
-        let resumed = self.engine.unpause_container(&name).await;
-        self.paused().remove(&servo);
-        resumed.map_err(unreachable)
-    }
-
-    /// Continues a servo that somebody has paused with other tools.
-    async fn resume(&self, servo: ServoId) {
-        match self.engine.unpause_container(&self.servo_name(servo)).await {
-            Ok(()) => tracing::warn!(%servo, "the container of a servo was paused outside Pontoon; unpausing it"),
-            Err(error) => tracing::warn!(%servo, error = describe(&error), "cannot unpause a servo"),
-        }
     }
 
     /// The state of a servo that is probably not running; `None` if its container does not exist any more.
@@ -203,7 +181,8 @@ impl DockerRuntime {
             None => program,
         };
         let options = CreateContainerOptionsBuilder::default().name(&self.names.choose(spec)).build();
-        let mounts = [self.provide_files(spec)?, self.provide_volumes(spec, &image, program.own_image).await?].concat();
+        let volumes = self.provide_volumes(spec, &image, program.own_image).await?;
+        let mounts = [self.provide_files(spec)?, self.provide_lease(spec)?, volumes].concat();
         let mut body = self.body(launch, image, program);
         body.host_config.get_or_insert_default().mounts = Some(mounts);
         Ok(self.engine.create_container(Some(options), body).await.map(|_| ()))
@@ -221,6 +200,7 @@ impl DockerRuntime {
         let servo = launch.spec.id;
         // After a restart of the machine they are gone.
         self.provide_files(&launch.spec)?;
+        self.provide_lease(&launch.spec)?;
         let name = self.servo_name(servo);
         network::start(&self.engine, &self.settings, &name).await.map_err(|error| {
             let why = describe(&error);
@@ -269,7 +249,7 @@ impl DockerRuntime {
             env: Some(environment(spec, &program)),
             working_dir: (!program.own_image).then(|| "/app".into()),
             entrypoint: Some(vec![INIT_INSIDE.into()]),
-            cmd: Some([vec!["--".into()], program.words].concat()),
+            cmd: Some([lease_option(spec), vec!["--".into()], program.words].concat()),
             labels: Some(labels),
             exposed_ports: launch.port.map(|_| vec![inside]),
             stop_signal: spec.stop_signal.clone(),

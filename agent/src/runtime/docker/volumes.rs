@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{PermissionsExt, chown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bollard::models::{
     ContainerCreateBody, HostConfig, Mount, MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig,
@@ -12,9 +12,16 @@ use bollard::models::{
 use bollard::query_parameters::CreateContainerOptionsBuilder;
 use pontoon_model::{ServoSpec, VolumeMount};
 
-use super::{DockerRuntime, UID, describe, labels};
-use crate::runtime::RuntimeError;
+use super::{DockerRuntime, UID, describe, files, labels};
+use crate::runtime::{RuntimeError, lease};
 use crate::volumes::NewFolder;
+
+const LEASE_INSIDE: &str = "/.pontoon/lease";
+
+/// For `pontoon-init`.
+pub(super) fn lease_option(spec: &ServoSpec) -> Vec<String> {
+    if spec.leased { vec!["--lease".into(), format!("{LEASE_INSIDE}/{}", lease::FILE)] } else { Vec::new() }
+}
 
 impl DockerRuntime {
     /// Makes the folders that do not exist yet, and returns the mounts.
@@ -44,6 +51,21 @@ impl DockerRuntime {
             mounts.push(Mount { typ: Some(MountType::BIND), source, target: Some(inside), ..Mount::default() });
         }
         Ok(mounts)
+    }
+
+    pub(super) fn leases_folder(&self) -> io::Result<PathBuf> {
+        Ok(files::folder(&self.settings)?.join("leases"))
+    }
+
+    pub(super) fn provide_lease(&self, spec: &ServoSpec) -> Result<Vec<Mount>, RuntimeError> {
+        if !spec.leased {
+            return Ok(Vec::new());
+        }
+        let folder = self.leases_folder().and_then(|leases| lease::provide(&leases, &spec.app)).map_err(|error| {
+            RuntimeError::Start { servo: spec.id, why: format!("its lease cannot be kept in memory: {error}") }
+        })?;
+        let (source, target) = (Some(folder.display().to_string()), Some(LEASE_INSIDE.to_owned()));
+        Ok(vec![Mount { typ: Some(MountType::BIND), source, target, read_only: Some(true), ..Mount::default() }])
     }
 
     async fn make_volume(&self, folder: &Path, own_image: Option<&str>, inside: &str) -> io::Result<()> {

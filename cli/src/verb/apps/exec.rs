@@ -76,7 +76,7 @@ fn split(words: &[String]) -> Result<(Option<ServoId>, String), Usage> {
 }
 
 /// Of a replicated service, the primary.
-async fn default_servo(session: &Session, app: &AppName) -> anyhow::Result<ServoId> {
+pub(super) async fn default_servo(session: &Session, app: &AppName) -> anyhow::Result<ServoId> {
     let servos = session.client.send(call::list_servos(app)).await?;
     if servos.len() < 2 || servos.iter().any(|servo| servo.process == ProcessName::web()) {
         return choose(app, &servos);

@@ -1,6 +1,7 @@
 //! Apps: their variables, labels and servos, and commands that run in them.
 
 pub(crate) mod app;
+mod cp;
 mod cron;
 pub(crate) mod env;
 pub(crate) mod exec;
@@ -31,6 +32,8 @@ pub enum Command {
     Run(run::RunArgs),
     /// Run a command in a running servo, for example a shell
     Exec(exec::ExecArgs),
+    /// Copy files to or from a running servo
+    Cp(cp::CpArgs),
     /// List or run an app's cron jobs
     #[command(subcommand)]
     Cron(cron::Verb),
@@ -47,6 +50,7 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
             Command::Ps(args) => ps::run(session, &args).await,
             Command::Restart(args) => restart::run(session, args).await,
             Command::Run(args) => return run::run(session, args).await,
+            Command::Cp(args) => cp::run(session, args).await,
             Command::Exec(args) => return exec::run(session, args).await,
             Command::Cron(verb) => cron::run(session, verb).await,
             Command::Label(args) => label::run(session, args).await,

@@ -1,18 +1,19 @@
 //! `pontoon volume`: folders of apps that outlive their servos.
 
+mod files;
 pub(super) mod ranges;
+pub(super) mod replica;
 pub(super) mod task;
 
 use anyhow::{Context, bail};
 use clap::Subcommand;
 use pontoon_api::call;
-use pontoon_api::volumes::{AppData, Prune, Volume};
+use pontoon_api::volumes::{AppData, Prune, Repository, Volume};
 use pontoon_model::{AppName, HostName, Leftover, Timestamp, VolumeAction, VolumeSnapshot};
 
 use crate::args::AppArg;
 use crate::confirm::YesArg;
 use crate::output::{self, age, counted, table};
-use crate::progress::size;
 use crate::session::{Session, app_of};
 
 #[derive(Debug, Subcommand)]
@@ -27,10 +28,23 @@ pub enum Verb {
     Restore {
         #[command(flatten)]
         restore: task::RestoreArgs,
+        /// Use a snapshot of this app instead, which may have been destroyed
+        #[arg(long, value_name = "APP")]
+        from: Option<AppName>,
         #[command(flatten)]
         app: AppArg,
     },
-    /// Stop an app, copy its volumes to another host, and start it there
+    /// List the files in a snapshot
+    Files(files::FilesArgs),
+    /// Save a volume, or a part of it, as an archive or a folder
+    Export(files::ExportArgs),
+    /// Replace a volume with a folder, an archive or a Docker volume
+    Import(files::ImportArgs),
+    /// Print where the snapshots of an app are, and the passwords with which restic opens them
+    Repositories(AppArg),
+    /// Continue on the replica of the volumes; without loss if their host is up
+    Failover(replica::FailoverArgs),
+    /// Copy the volumes of an app to another host, and restart it there
     Move {
         /// Destination host [default: one with enough capacity, in the same site if possible]
         #[arg(long, value_name = "HOST")]
@@ -76,7 +90,21 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Show(app) => output::print(format, &client.send(call::show_data(&app_of(&app)?)).await?, show)?,
         Verb::Snapshot(app) => task::snapshot(session, &app_of(&app)?).await?,
-        Verb::Restore { restore, app } => task::restore(session, &app_of(&app)?, restore).await?,
+        Verb::Restore { restore, from: None, app } => task::restore(session, &app_of(&app)?, restore).await?,
+        Verb::Restore { restore, from: Some(from), app } => {
+            restore_other(session, &app_of(&app)?, from, restore).await?
+        }
+        Verb::Files(args) => files::list(session, args).await?,
+        Verb::Export(args) => files::export(session, args).await?,
+        Verb::Import(args) => files::import(session, args).await?,
+        Verb::Failover(args) => replica::fail_over(session, args).await?,
+        Verb::Repositories(app) => {
+            let row = |Repository { location, password }: &Repository| {
+                [location.place.to_string(), location.path.clone(), password.clone()]
+            };
+            let all = client.send(call::show_repositories(&app_of(&app)?)).await?;
+            output::print(format, &all, |all| table(["WHERE", "FOLDER", "PASSWORD"], all.iter().map(row)))?;
+        }
         Verb::Move { to, app } => {
             let app = app_of(&app)?;
             let data = task::run(session, &app, VolumeAction::Move { to }).await?;
@@ -90,6 +118,15 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Prune { snapshots, app, yes } => prune(session, &app_of(&app)?, snapshots, &yes).await?,
     }
     Ok(())
+}
+
+async fn restore_other(session: &Session, app: &AppName, from: AppName, args: task::RestoreArgs) -> anyhow::Result<()> {
+    let source = task::Source::snapshot(&session.client.send(call::show_data(&from)).await?, args.snapshot)?;
+    let what = format!("snapshot {} of {from} ({})", source.snapshot, ago(Some(source.time)));
+    args.yes.confirm(app, &format!("replaces the volumes of {app} with {what}"))?;
+    let action = VolumeAction::Restore { snapshot: source.snapshot, to: args.to, until: None, from: Some(from) };
+    let data = task::run(session, app, action).await?;
+    Ok(output::print(session.format, &data, |data| format!("restored {what} into {app} on {}", task::host(data)))?)
 }
 
 async fn remove(session: &Session, app: &AppName, name: &str, yes: &YesArg) -> anyhow::Result<()> {
@@ -139,14 +176,21 @@ fn list(volumes: &[Volume]) -> String {
 pub(super) fn show(data: &AppData) -> String {
     let snapshot = |snapshot: &VolumeSnapshot| {
         let VolumeSnapshot { number, at, location, .. } = snapshot;
-        [number.to_string(), ago(Some(*at)), size(snapshot.size), location.place.to_string(), snapshot.describe()]
+        [
+            number.to_string(),
+            ago(Some(*at)),
+            task::stored_size(snapshot),
+            location.place.to_string(),
+            snapshot.describe(),
+        ]
     };
-    let leftover = |Leftover { location, since, why, delete_at }: &Leftover| {
+    let leftover = |Leftover { location, since, why, delete_at, .. }: &Leftover| {
         let deleted = if delete_at.is_some() { "automatically" } else { "by `pontoon volume prune`" };
         [location.path.clone(), location.place.to_string(), ago(Some(*since)), why.clone(), deleted.to_owned()]
     };
     let mut parts =
         vec![if data.volumes.is_empty() { format!("{} has no volumes", data.app) } else { list(&data.volumes) }];
+    parts.extend(replica::summary(data));
     if !data.snapshots.is_empty() {
         parts.push(table(["SNAPSHOT", "TAKEN", "SIZE", "WHERE", "CONTENT"], data.snapshots.iter().map(snapshot)));
     }

@@ -37,6 +37,9 @@ impl State {
         }
         let volumes = &command.settings.volumes;
         volumes.iter().try_for_each(|(name, volume)| volume.check(name)).map_err(Rejected::invalid)?;
+        if command.settings.replica.is_some() && crate::replica::wanted(self, &app.name).is_none() {
+            crate::replica::check_sites(self, &app.name)?;
+        }
         check_rules(&command.settings.autoscale)?;
         self.check_initial_scale(&app, &command.settings.initial_scale)?;
         let id = BuildId(self.next_id());

@@ -20,9 +20,11 @@ mod one_offs;
 pub(crate) mod ops;
 mod pools;
 pub mod ports;
+mod replica;
 mod replication;
 mod sealing;
 mod side_release;
+mod snapshots;
 pub(crate) mod tokens;
 pub(crate) mod trust;
 mod undo;
@@ -113,6 +115,8 @@ impl State {
             Command::StartVolumeTask(command) => self.start_volume_task(command),
             Command::AdvanceVolumeTask(command) => self.advance_volume_task(command),
             Command::AdvanceWalArchive(command) => self.advance_wal_archive(command),
+            Command::AdvanceReplica(command) => self.advance_replica(command),
+            Command::BeginImport(command) => self.begin_import(command),
             Command::PruneVolumes(command) => self.prune_volumes(command),
             Command::ForgetLeftover(command) => self.forget_leftover(command),
             Command::ChangeLinks(command) => self.change_links(command),

@@ -136,6 +136,10 @@ impl State {
                 let pool = self.pools.get_mut(name).filter(|row| row.settings.secret == *from);
                 pool.into_iter().for_each(|row| Arc::make_mut(row).settings.secret = to.clone());
             }
+            SecretPlace::Repository { app } => self.change_copies(app, |copies| {
+                let passwords = copies.repositories.iter_mut().map(|repository| &mut repository.password);
+                passwords.filter(|password| *password == from).for_each(|password| *password = to.clone());
+            }),
             SecretPlace::AcmeAccount { url } => {
                 let Some(row) = self.acme.row.clone() else { return };
                 let with_value =

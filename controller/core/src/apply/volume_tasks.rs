@@ -5,26 +5,32 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pontoon_model::{
-    AppName, BaseReason, Copies, Count, Desired, EndedTask, HostName, HostState, Location, ProcessName, RecoveryTarget,
-    Scale, ServiceSettings, Servo, Volume, VolumeAction, VolumeSnapshot, VolumeTask, VolumesRow,
+    AppName, Copies, Count, Desired, EndedTask, HostName, HostState, Location, ProcessName, RecoveryTarget, Scale,
+    ServiceSettings, Servo, Takeover, Volume, VolumeAction, VolumeTask, VolumesRow,
 };
 
 use super::deploys::nothing_live;
-use crate::command::{AdvanceVolumeTask, DestroyApp, StartVolumeTask, TaskStep};
+use crate::command::{AdvanceVolumeTask, BeginImport, StartVolumeTask, TaskStep};
 use crate::level::LOSSLESS_FAILOVER;
 use crate::placement::{self, RunsOn, Want};
-use crate::{Outcome, Rejected, Reply, State, archive, volumes};
+use crate::{Outcome, Rejected, Reply, State, archive, replica, volumes};
 
 /// How long the old host keeps volumes that have moved: long enough to notice that something is wrong.
 const KEPT_AFTER_MOVE: Duration = Duration::from_secs(24 * 3600);
+/// An upload that takes longer is given up.
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(48 * 3600);
 /// Ended tasks that are remembered for each app.
 const KEPT_TASKS: usize = 10;
 
 impl State {
     pub(super) fn start_volume_task(&mut self, StartVolumeTask { app, action }: &StartVolumeTask) -> Outcome {
-        self.check_no_task(app)?;
+        let is_urgent = matches!(action, VolumeAction::UseReplica { how, .. } if *how != Takeover::Planned);
+        let gives_way = is_urgent && self.volume_task(app).is_some_and(|task| task.action == VolumeAction::Snapshot);
+        if !gives_way {
+            self.check_no_task(app)?;
+        }
         let (id, started_at, action) = (self.header.index, self.header.time, self.checked_action(app, action)?);
-        // Of a first base backup, which is taken later instead.
+        // Of a first base backup or a snapshot, which is taken later instead.
         self.discard_attempt(app);
         let task = VolumeTask { id, started_at, action, attempt: id, halted: false, scratch: Vec::new(), loader: None };
         self.change_copies(app, |copies| (copies.task, copies.archive.first_base_task) = (Some(task), None));
@@ -90,8 +96,52 @@ impl State {
                 })?;
                 return Ok(VolumeAction::Failover { lossless: self.is_lossless(app, *lossless)? });
             }
+            VolumeAction::UseReplica { how, .. } => {
+                let synced_at = replica::usable(self, app, *how, self.header.time)?.synced_at;
+                return Ok(VolumeAction::UseReplica {
+                    how: *how,
+                    synced_at: synced_at.filter(|_| *how != Takeover::Planned),
+                });
+            }
+            VolumeAction::Import { volume, generation } => drop(self.uploaded(app, volume, *generation)?),
         }
         Ok(action.clone())
+    }
+
+    pub(super) fn begin_import(&mut self, BeginImport { app, volume }: &BeginImport) -> Outcome {
+        self.check_no_task(app)?;
+        let host = self.readable_volumes(app)?.host.clone();
+        let refusal = if !self.live_release(app).is_some_and(|release| release.settings.volumes.contains_key(volume)) {
+            format!("{app} has no volume {volume}; add it to [volumes] in its pontoon.toml, and deploy that first")
+        } else if self.replication_of(app).is_some() || self.primary_of(app).is_some() {
+            format!("{app} replicates its data; use `pontoon service import`")
+        } else if !volumes::has_updates(self, &host) {
+            format!("{host} runs an older Pontoon, which cannot import volumes; upgrade it first")
+        } else {
+            let location = Location::on(&host, VolumesRow::folder_of(app, volume, self.header.index));
+            self.add_leftover(
+                app,
+                location,
+                "an import that has not finished",
+                Some(self.header.time.plus(IMPORT_TIMEOUT)),
+            );
+            return Ok(Reply::Done);
+        };
+        Err(Rejected::conflict(refusal))
+    }
+
+    /// Where an upload is, if that is beside the volumes and nobody is deleting it.
+    fn uploaded(&self, app: &AppName, volume: &str, generation: u64) -> Result<Location, Rejected> {
+        let location = Location::on(&self.readable_volumes(app)?.host, VolumesRow::folder_of(app, volume, generation));
+        let mut leftovers = self.copies_of(app).into_iter().flat_map(|copies| &copies.leftovers);
+        // The leader deletes by its own clock.
+        let soon = self.header.time.plus(IMPORT_TIMEOUT / 48);
+        match leftovers.any(|leftover| leftover.location == location && leftover.delete_at > Some(soon)) {
+            true => Ok(location),
+            false => Err(Rejected::conflict(format!(
+                "the volumes of {app} were moved or pruned during the upload; try again"
+            ))),
+        }
     }
 
     /// Whether a failover must keep every write. It is decided once, because a later attempt finds the primary stopped.
@@ -139,6 +189,12 @@ impl State {
         })?;
         if source != app {
             self.app_or_reject(app)?;
+            let uses = |name| self.live_release(app).is_none_or(|release| release.settings.volumes.contains_key(name));
+            if let Some(name) = snapshot.volumes.iter().find(|name| snapshot.dump_of.is_none() && !uses(*name)) {
+                return Err(Rejected::conflict(format!(
+                    "the snapshot has the volume {name}, which {app} does not use; add it to [volumes] in its pontoon.toml"
+                )));
+            }
         }
         until.map_or(Ok(()), |target| self.check_target(source, snapshot, target))?;
         if let Some(primary) = self.primary_of(app) {
@@ -180,11 +236,13 @@ impl State {
             TaskStep::Copied(names) => self.switch_volumes(app, &task, names)?,
             TaskStep::Promoted => self.fail_over(app, &task)?,
             TaskStep::Fail(why) => self.end_volume_task(app, Some(why.clone())),
+            TaskStep::Create(repository) => self.create_repository(app, repository)?,
+            TaskStep::Damaged(location, why) => self.note_damaged(app, location, why),
         }
         Ok(Reply::Done)
     }
 
-    fn change_task(&mut self, app: &AppName, change: impl FnOnce(&mut VolumeTask)) {
+    pub(super) fn change_task(&mut self, app: &AppName, change: impl FnOnce(&mut VolumeTask)) {
         self.change_copies(app, |copies| {
             if let Some(task) = &mut copies.task {
                 change(task);
@@ -194,10 +252,13 @@ impl State {
 
     fn halt(&mut self, app: &AppName) {
         self.change_task(app, |task| task.halted = true);
+        let fails_over =
+            self.volume_task(app).is_some_and(|task| matches!(task.action, VolumeAction::UseReplica { .. }));
         for servo in self.volume_users(app).cloned().collect::<Vec<_>>() {
-            match servo.one_off {
-                Some(_) => self.put_servo(Servo { desired: Desired::Stop, ..Servo::clone(&servo) }),
-                None => drop(self.drain_servo(servo.id, servo.version)),
+            // A drain would wait a minute for the balancer of the lost site.
+            match servo.one_off.is_some() || fails_over && self.host_is(&servo.host, HostState::Lost) {
+                true => self.put_servo(Servo { desired: Desired::Stop, ..Servo::clone(&servo) }),
+                false => drop(self.drain_servo(servo.id, servo.version)),
             }
         }
     }
@@ -228,34 +289,39 @@ impl State {
         Ok(Reply::Servo(servo))
     }
 
-    fn keep_snapshot(&mut self, app: &AppName, task: &VolumeTask, snapshot: &VolumeSnapshot) {
-        self.change_task(app, |task| task.scratch.retain(|location| *location != snapshot.location));
-        let keep = volumes::schedule(self, app).keep as usize;
-        let (base, mut kept) = (snapshot.base.map(|base| self.described_base(app, base)), BTreeSet::new());
-        self.change_copies(app, |copies| {
-            copies.snapshots_made += 1;
-            copies.snapshots.push(VolumeSnapshot { number: copies.snapshots_made, base, ..snapshot.clone() });
-            kept = retained(&copies.snapshots, keep);
-        });
-        self.delete_snapshots(app, |number| !kept.contains(&number));
-        if task.action != VolumeAction::Destroy {
-            return self.end_volume_task(app, None);
-        }
-        // Somebody may have attached it meanwhile. Then the task has the error, and the app stays.
-        self.end_volume_task(app, self.check_detached(app).err().map(|rejected| rejected.message));
-        let _ = self.destroy_app(&DestroyApp { name: app.clone() });
-    }
-
     fn switch_volumes(&mut self, app: &AppName, task: &VolumeTask, names: &BTreeSet<String>) -> Result<(), Rejected> {
         self.check_halted(app, task)?;
         let (old, now) = (self.volumes_of(app).cloned(), self.header.time);
-        let (to, why, delete_at) = match &task.action {
-            VolumeAction::Move { to: Some(to) } if old.as_ref().is_some_and(|row| row.volumes.keys().eq(names)) => {
+        let (mut generation, replica) = (task.attempt, replica::current(self, app).cloned());
+        let (to, why, delete_at) = match (&task.action, &replica, &old) {
+            (VolumeAction::Move { to: Some(to) }, _, Some(old)) if old.volumes.keys().eq(names) => {
                 (to, format!("it moved to {to}"), Some(now.plus(KEPT_AFTER_MOVE)))
             }
-            VolumeAction::Restore { snapshot, to: Some(to), .. } => {
+            (VolumeAction::Restore { snapshot, to: Some(to), .. }, ..) => {
                 self.begin_new_history(app);
                 (to, format!("snapshot {snapshot} replaced it"), None)
+            }
+            (VolumeAction::UseReplica { synced_at, .. }, Some(replica), _) if replica.of.keys().eq(names) => {
+                generation = replica.generation;
+                self.change_copies(app, |copies| copies.replica = None);
+                match synced_at {
+                    None => (&replica.host, format!("it moved to {}", replica.host), Some(now.plus(KEPT_AFTER_MOVE))),
+                    Some(_) => {
+                        self.begin_new_history(app);
+                        (
+                            &replica.host,
+                            format!("it is newer than the replica on {}, which took over", replica.host),
+                            None,
+                        )
+                    }
+                }
+            }
+            (VolumeAction::Import { volume, generation: uploaded }, _, Some(old)) if names.iter().eq([volume]) => {
+                let location = self.uploaded(app, volume, *uploaded)?;
+                generation = *uploaded;
+                self.change_copies(app, |copies| copies.leftovers.retain(|leftover| leftover.location != location));
+                self.begin_new_history(app);
+                (&old.host, "an import replaced it".to_owned(), None)
             }
             _ => {
                 return Err(Rejected::conflict(format!(
@@ -265,11 +331,17 @@ impl State {
         };
         self.dissolve_members(app, &why);
         let moves = old.as_ref().is_some_and(|row| row.host != *to);
+        let known = self.copies_of(app).map_or(0, |copies| copies.leftovers.len());
         self.set_aside(app, |name| moves || names.contains(name), &why, delete_at);
+        if let VolumeAction::UseReplica { synced_at, .. } = task.action {
+            self.change_copies(app, |copies| {
+                copies.leftovers[known..].iter_mut().for_each(|old| old.has_writes_after = synced_at)
+            });
+        }
         let mut volumes = self.volumes_of(app).map(|row| row.volumes.clone()).unwrap_or_default();
         for name in names {
             let created_at = old.as_ref().and_then(|row| row.volumes.get(name)).map_or(now, |volume| volume.created_at);
-            volumes.insert(name.clone(), Volume { created_at, generation: task.attempt, has_files: true });
+            volumes.insert(name.clone(), Volume { created_at, generation, has_files: true });
         }
         let row = VolumesRow { app: app.clone(), host: to.clone(), volumes };
         let used: Vec<Location> = row.folders().into_values().map(|folder| Location::on(to, folder)).collect();
@@ -316,19 +388,4 @@ impl State {
             copies.ended.drain(..copies.ended.len().saturating_sub(KEPT_TASKS));
         });
     }
-}
-
-/// The numbers of the snapshots to keep. The first base backups of histories are counted apart, so that a few restores in search of the
-/// right time push out no regular backup.
-fn retained(snapshots: &[VolumeSnapshot], keep: usize) -> BTreeSet<u32> {
-    let is_regular = |snapshot: &&VolumeSnapshot| snapshot.reason() == BaseReason::Regular;
-    let newest = snapshots.iter().rev();
-    let regular = newest.clone().filter(is_regular);
-    let oldest = regular.clone().nth(keep.saturating_sub(1)).map_or(0, |snapshot| snapshot.number);
-    let first_bases = newest.clone().filter(|snapshot| !is_regular(snapshot) && snapshot.number > oldest);
-    // Dumps that could not be restored never push out the last good one.
-    let is_verified = |snapshot: &&VolumeSnapshot| snapshot.unverified.is_none();
-    let verified = [newest.clone().find(is_verified), regular.clone().find(is_verified)];
-    let kept = regular.take(keep).chain(first_bases.take(keep)).chain(verified.into_iter().flatten());
-    kept.map(|snapshot| snapshot.number).collect()
 }

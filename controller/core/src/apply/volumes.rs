@@ -5,7 +5,6 @@ use pontoon_model::{
     VolumesRow,
 };
 
-use super::archive::forget_unused_histories;
 use crate::command::{ForgetLeftover, PlaceVolumes, PruneVolumes, RemoveVolume};
 use crate::{Outcome, Rejected, Reply, State};
 
@@ -15,6 +14,9 @@ impl State {
         let Some(release) = self.release(app, release).filter(|row| !row.settings.volumes.is_empty()).cloned() else {
             return;
         };
+        if !crate::replica::is_automatic(&release) {
+            self.unfence(app);
+        }
         let new = || VolumesRow { app: app.clone(), host: host.clone(), volumes: Default::default() };
         let mut row = self.volumes.get(app).map_or_else(new, |row| VolumesRow::clone(row));
         let (known, generation, created_at) = (row.volumes.len(), self.header.index, self.header.time);
@@ -101,7 +103,8 @@ impl State {
     }
 
     pub(super) fn add_leftover(&mut self, app: &AppName, location: Location, why: &str, delete_at: Option<Timestamp>) {
-        let leftover = Leftover { location, since: self.header.time, why: why.to_owned(), delete_at };
+        let leftover =
+            Leftover { location, since: self.header.time, why: why.to_owned(), delete_at, has_writes_after: None };
         self.change_copies(app, |copies| copies.leftovers.push(leftover));
     }
 
@@ -115,18 +118,6 @@ impl State {
             copies.leftovers.iter_mut().for_each(|leftover| leftover.delete_at = Some(now))
         });
         Ok(Reply::Done)
-    }
-
-    /// Deletes the snapshots with these numbers.
-    pub(super) fn delete_snapshots(&mut self, app: &AppName, which: impl Fn(u32) -> bool) {
-        let all = self.copies_of(app).map(|copies| copies.snapshots.clone()).unwrap_or_default();
-        for snapshot in all.into_iter().filter(|snapshot| which(snapshot.number)) {
-            self.add_leftover(app, snapshot.location, "an old snapshot", Some(self.header.time));
-        }
-        self.change_copies(app, |copies| {
-            copies.snapshots.retain(|snapshot| !which(snapshot.number));
-            forget_unused_histories(copies);
-        });
     }
 
     pub(super) fn forget_leftover(&mut self, ForgetLeftover { app, location }: &ForgetLeftover) -> Outcome {

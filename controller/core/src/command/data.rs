@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_model::{
     AppName, ArchivePosition, ChunkHeader, HostName, Incarnation, Link, Location, MemberId, MemberReport, Place,
-    Secret, ServoId, Timestamp, VolumeAction, VolumeSnapshot, wire,
+    Repository, Secret, ServoId, Timestamp, VolumeAction, VolumeSnapshot, wire,
 };
 use serde::{Deserialize, Serialize};
 
@@ -62,6 +62,53 @@ pub enum TaskStep {
     Promoted,
     /// Ends the task, and leaves the volumes as they were.
     Fail(String),
+    /// Adds the repository that the next snapshots go to.
+    Create(Box<Repository>),
+    /// Says why this repository gets no more snapshots.
+    Damaged(Location, String),
+}
+
+/// Records the leader's work on the replica of an app's volumes.
+#[wire(kind = 236, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdvanceReplica {
+    pub app: AppName,
+    pub step: ReplicaStep,
+}
+
+/// A step with a generation is refused unless that is the replica's.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReplicaStep {
+    /// Its generation is the index of the entry.
+    Add(HostName),
+    /// An update that began `at` this time has been applied.
+    Synced {
+        generation: u64,
+        at: Timestamp,
+    },
+    Failed {
+        generation: u64,
+        why: String,
+    },
+    /// Refused unless that is still what [`crate::replica::next_step`] says.
+    Remove {
+        generation: u64,
+    },
+    /// Its host says why it takes no more updates.
+    Unusable {
+        generation: u64,
+        why: String,
+    },
+}
+
+/// Reserves the folder that an upload for a volume is unpacked into. Its generation is the index of the entry. It is a leftover until a
+/// task switches to it.
+#[wire(kind = 237, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BeginImport {
+    pub app: AppName,
+    pub volume: String,
 }
 
 /// Has the leader delete an app's leftovers, and with `snapshots` also its snapshots.

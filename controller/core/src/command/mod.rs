@@ -179,6 +179,8 @@ commands! {
     ChangeLinks,
     SetReplicated,
     ForcePrimary,
+    AdvanceReplica,
+    BeginImport,
     ReportMembers,
     NoteClone,
     #[cfg(feature = "next-level")]

@@ -144,6 +144,8 @@ impl State {
         let is_empty = copies.snapshots.is_empty()
             && copies.leftovers.is_empty()
             && copies.task.is_none()
+            && copies.repositories.is_empty()
+            && copies.replica.is_none()
             && copies.archive.histories.is_empty();
         match is_empty && !self.volumes.contains_key(app) {
             true => self.copies.remove(app),

@@ -41,7 +41,11 @@ impl State {
         let drains = drains.map(|(name, drain)| (SecretPlace::LogDrain { name: name.clone() }, &drain.url));
         let pools = self.pools.values();
         let pools = pools.map(|row| (SecretPlace::Pool { name: row.name.clone() }, &row.settings.secret));
+        let repositories = self.copies().flat_map(|row| {
+            row.copies.repositories.iter().map(|one| (SecretPlace::Repository { app: row.app.clone() }, &one.password))
+        });
         environments
+            .chain(repositories)
             .chain(previous)
             .chain(pools)
             .chain(drains)

@@ -91,7 +91,20 @@ fn volumes(data: &AppData) -> Markup {
             }
         }
     };
-    layout::table("List of volumes", &["Volume", "Host", "Used", "State"], rows)
+    html! {
+        (layout::table("List of volumes", &["Volume", "Host", "Used", "State"], rows))
+        @if let Some(replica) = &data.replica {
+            p {
+                "Replica, with " (replica.failover) " failover: "
+                @match (&replica.host, replica.synced_at) {
+                    (None, _) => "none yet.",
+                    (Some(host), None) => { "making its first copy on " (host) "." },
+                    (Some(host), Some(at)) => { "on " (host) ", updated " (time(at.0)) "." },
+                }
+                @if let Some(why) = &replica.error { " " (state(State::Bad, format!("It is not being updated: {why}"))) }
+            }
+        }
+    }
 }
 
 fn snapshots(data: &AppData) -> Markup {

@@ -26,15 +26,5 @@ pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, tunnels: Tunnels)
         fetcher: api.fetcher.clone(),
         stopping: api.shutdown.clone(),
     });
-    runner.add(Copier {
-        own: api.consensus.id(),
-        peers: api.consensus.peers(),
-        feed: api.feed.clone(),
-        proposer: api.proposer.clone(),
-        sealing: api.sealing.clone(),
-        usage: api.usage.clone(),
-        terminals: api.terminals.clone(),
-        tunnels,
-        own_series: Default::default(),
-    });
+    runner.add(Copier { tunnels, ..Copier::of(api) });
 }

@@ -8,7 +8,7 @@ use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use pontoon_api::services::Kind;
-use pontoon_model::{Digest, ServiceSettings};
+use pontoon_model::{Digest, Failover, ServiceSettings};
 
 /// An empty file that tells built-in sources from adapted copies.
 const MARK: &str = "built-in";
@@ -23,6 +23,8 @@ pub(crate) struct Additions {
     pub(crate) packages: Vec<String>,
     /// `[build] refresh`
     pub(crate) refresh: Option<String>,
+    /// Set if its volume has a replica.
+    pub(crate) replica: Option<Failover>,
 }
 
 impl Additions {
@@ -51,6 +53,9 @@ impl Additions {
         let packages: String = self.packages.iter().map(|name| format!("{name:?}, ")).collect();
         let refresh = self.refresh.as_ref().map(|label| format!("refresh = {label:?}\n")).unwrap_or_default();
         let manifest = manifest.replacen("packages = [", &format!("packages = [{packages}"), 1);
+        let replica =
+            self.replica.map(|failover| format!("replicas = 2\nfailover = \"{failover}\"\n")).unwrap_or_default();
+        let manifest = manifest.replacen("[volumes]\n", &format!("[volumes]\n{replica}"), 1);
         manifest.replacen("[build]\n", &format!("[build]\n{refresh}"), 1)
     }
 }

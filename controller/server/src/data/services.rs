@@ -149,8 +149,10 @@ pub(crate) async fn create(
             "an app, a service or a volume already uses the name {name}; choose another"
         )));
     }
-    if body.replicas.map_or(Ok(false), replication::is_replicated)? {
-        check_replicas(&state, &body)?;
+    match replicas_of(&body)? {
+        Replicas::None => {}
+        Replicas::Members => check_replicas(&state, &body)?,
+        Replicas::Volumes(_) => replica::check_sites(&state, name)?,
     }
     let plan = match &body.standby_of {
         Some(primary) => plan_standby(&api, &state, &body, primary)?,
@@ -172,13 +174,20 @@ pub(crate) async fn create(
     created
 }
 
+fn replicas_of(body: &CreateService) -> ApiResult<Replicas> {
+    let count = body.replicas.unwrap_or(1);
+    match body.kind.as_deref().filter(|_| body.standby_of.is_none()) {
+        Some(kind) => Replicas::of(Kind::named(kind).map_err(ApiError::invalid)?.name, count, body.failover),
+        None if count == 1 && body.failover.is_none() => Ok(Replicas::None),
+        None => Err(ApiError::invalid(
+            "only a built-in kind can be created with replicas; for your own service, set `replicas` under [volumes] in its pontoon.toml",
+        )),
+    }
+}
+
 fn check_replicas(state: &State, body: &CreateService) -> ApiResult<()> {
     /// As in the recipe.
     const MEMORY: MemoryBytes = MemoryBytes::mib(256);
-    let kind = body.kind.as_deref().map(Kind::named).transpose().map_err(ApiError::invalid)?;
-    if kind.is_none_or(|kind| kind.name != ServiceSettings::POSTGRES) || body.standby_of.is_some() {
-        return Err(ApiError::invalid("only a service of the kind postgres can be created with replicas"));
-    }
     let first = volumes::new_host(state, &body.name, body.host.as_ref())?;
     Ok(check_room(state, &body.name, &first, body.memory.unwrap_or(MEMORY))?)
 }
@@ -206,7 +215,11 @@ async fn plan(api: &Api, state: &State, body: &CreateService) -> ApiResult<Plan>
     }
     let source = match kind {
         Some(kind) => {
-            let mut additions = Additions { refresh: newest_refresh(state, kind), ..Additions::default() };
+            let mut additions = Additions {
+                refresh: newest_refresh(state, kind),
+                replica: replicas_of(body)?.of_volumes(),
+                packages: Vec::new(),
+            };
             additions.add_extensions(kind, &body.extensions).map_err(ApiError::invalid)?;
             Some(store_recipe(api, kind, &additions).await?)
         }
@@ -303,7 +316,7 @@ async fn set_up(api: &Api, body: &CreateService, plan: Plan) -> ApiResult<Applie
     if let Some(host) = plan.host {
         api.propose(Key::none(), command::PlaceVolumes { app: app.clone(), host }).await?;
     }
-    if body.replicas.is_some_and(|replicas| replicas > 1) {
+    if replicas_of(body)? == Replicas::Members {
         api.propose(Key::none(), command::SetReplicated { app: app.clone(), replicated: true }).await?;
     }
     if let Some(scale) = plan.scale {
@@ -332,7 +345,8 @@ pub(crate) async fn update(
     Path(name): Path<AppName>,
     Json(body): Json<UpdateService>,
 ) -> ApiResult<Applied<Build>> {
-    update_recipe(&api, key, &name, &body).await
+    let replica = replica::wanted(&api.feed.snapshot(), &name);
+    update_recipe(&api, key, &name, &body, replica).await
 }
 
 /// Starts a build of the current built-in recipe for an existing service. Its release is deployed like any other.
@@ -341,6 +355,7 @@ pub(crate) async fn update_recipe(
     key: Key,
     name: &AppName,
     how: &UpdateService,
+    replica: Option<Failover>,
 ) -> ApiResult<Applied<Build>> {
     let state = api.state_to_seal_by().await?;
     let kind = check_update(api, &state, name, how).await?;
@@ -350,6 +365,7 @@ pub(crate) async fn update_recipe(
     let mut additions = Additions {
         packages: runtime.into_iter().flat_map(Runtime::packages).map(str::to_owned).collect(),
         refresh: if how.refresh { Some(now) } else { runtime.and_then(Runtime::refresh).map(str::to_owned) },
+        replica,
     };
     additions.add_extensions(kind, &how.extensions).map_err(ApiError::invalid)?;
     if kind.name == ServiceSettings::POSTGRES {

@@ -9,7 +9,7 @@ use pontoon_api::problems::Problem;
 use pontoon_api::states::MemberRole;
 use pontoon_core::State;
 use pontoon_kit::metrics::{self, Kind, Labels, Metrics};
-use pontoon_model::{CpuMillis, HostState, Pressure, ProcessName, Servo};
+use pontoon_model::{CpuMillis, HostState, Pressure, ProcessName, Servo, Timestamp};
 use pontoon_proto::ReportedUsage;
 
 use super::problems::ProblemTimes;
@@ -35,6 +35,7 @@ pub(crate) async fn show(
     add_hosts(&mut all, &state);
     add_apps(&mut all, &state);
     add_replication(&mut all, &state, &usage);
+    add_volumes(&mut all, &state, api.feed.now());
     usage.iter().for_each(|report| add_usage(&mut all, &state, report));
     ([(CONTENT_TYPE, metrics::CONTENT_TYPE)], all.into_text()).into_response()
 }
@@ -58,6 +59,18 @@ fn add_apps(all: &mut Metrics, state: &State) {
         let ready = state.servos_of(&app.name).filter(serves).count();
         all.add("pontoon_app_servos_ready", Kind::Gauge, labels, ready);
         all.add("pontoon_app_servos_wanted", Kind::Gauge, labels, app.scale_of(&web).count.total());
+    }
+}
+
+fn add_volumes(all: &mut Metrics, state: &State, now: Timestamp) {
+    for row in state.copies() {
+        let replica = pontoon_core::replica::current(state, &row.app).and_then(|replica| replica.synced_at);
+        let snapshot = row.copies.snapshots.last().map(|snapshot| snapshot.at);
+        for (name, at) in
+            [("pontoon_volume_replica_age_seconds", replica), ("pontoon_volume_snapshot_age_seconds", snapshot)]
+        {
+            at.into_iter().for_each(|at| all.add(name, Kind::Gauge, &[("app", &row.app)], now.since(at).as_secs()));
+        }
     }
 }
 

@@ -63,13 +63,13 @@ pub(crate) fn of_cluster(
 }
 
 /// The problems of apps and their volumes.
-pub(crate) fn of_apps(state: &State, reports: &MachineReports, facts: &AppFacts) -> Vec<Problem> {
+pub(crate) fn of_apps(state: &State, reports: &MachineReports, facts: &AppFacts, now: Timestamp) -> Vec<Problem> {
     let mut problems = Vec::new();
     for app in facts.apps {
         let serving = facts.serving.get(&app.name).copied().unwrap_or_default();
         let (responses, waiting) = (reports.responses.get(&app.name), facts.waiting.get(&app.name));
         problems.extend(apps::problems::all(state, app, serving, responses, waiting.map(Vec::as_slice)));
-        problems.extend(volumes::problems::all(state, app, &reports.volumes));
+        problems.extend(volumes::problems::all(state, app, &reports.volumes, now));
         problems.extend(replication::problems::all(state, &app.name));
     }
     problems

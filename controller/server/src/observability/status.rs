@@ -84,7 +84,7 @@ fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, repo
     }
     let waiting = api.wait_reasons.by_app(state);
     let facts = AppFacts { apps: &apps, serving: &servos.serving, waiting: &waiting };
-    problems.extend(problems::of_apps(state, reports, &facts));
+    problems.extend(problems::of_apps(state, reports, &facts, now));
     for problem in &mut problems {
         problem.since = api.feed.to_local_time(times.since(problem, now));
     }

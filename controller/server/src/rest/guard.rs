@@ -61,7 +61,9 @@ where
         "DELETE" => MethodFilter::DELETE,
         other => unreachable!("{action} has the method {other}, which no endpoint has"),
     };
-    let is_upload = [Endpoint::UploadSource, Endpoint::Push, Endpoint::Pull].map(Endpoint::name).contains(&action);
+    let is_upload = [Endpoint::UploadSource, Endpoint::ImportVolume, Endpoint::Push, Endpoint::Pull]
+        .map(Endpoint::name)
+        .contains(&action);
     on(filter, Guarded { handler, action, needs, changes: filter != MethodFilter::GET, is_upload })
 }
 

@@ -137,6 +137,8 @@ pub enum SecretPlace {
     LogDrain { name: String },
     /// What the provider of a pool wants to see.
     Pool { name: String },
+    /// The password of a repository with an app's snapshots.
+    Repository { app: AppName },
 }
 
 impl SecretPlace {
@@ -153,6 +155,7 @@ impl SecretPlace {
             Self::Backups => "backups".to_owned(),
             Self::LogDrain { name } => format!("log drain\0{name}"),
             Self::Pool { name } => format!("pool\0{name}"),
+            Self::Repository { app } => format!("repository\0{app}"),
         }
         .into_bytes()
     }
@@ -171,6 +174,7 @@ impl fmt::Display for SecretPlace {
             Self::Backups => f.write_str("the key or passphrase of the cluster's backups"),
             Self::LogDrain { name } => write!(f, "the URL of the log drain {name}"),
             Self::Pool { name } => write!(f, "the secret of the pool {name}"),
+            Self::Repository { app } => write!(f, "the password of the snapshots of {app}"),
         }
     }
 }

@@ -58,6 +58,9 @@ pub struct ReleaseSettings {
     /// `[snapshots]`, unless it has the defaults.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub snapshots: Option<SnapshotSchedule>,
+    /// Set with `[volumes] replicas = 2`.
+    #[since(5)]
+    pub replica: Option<crate::Failover>,
     /// `[service]`: makes the app a service that others can attach.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceSettings>,

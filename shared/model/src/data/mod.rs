@@ -2,6 +2,7 @@
 
 pub mod archive;
 pub mod backups;
+pub mod replica;
 pub mod replication;
 pub mod service;
 pub mod snapshot;

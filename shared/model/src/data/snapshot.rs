@@ -8,20 +8,31 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AppName, BaseBackup, BaseReason, Digest, HostName, RecoveryTarget, ServoId, Timestamp, WalArchive, WalStart, wire,
+    AppName, BaseBackup, BaseReason, Digest, HostName, RecoveryTarget, Replica, Secret, ServoId, Takeover, Timestamp,
+    WalArchive, WalStart, wire,
 };
 
 /// `[snapshots]`
+#[wire]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotSchedule {
     /// 0: only on request.
     pub every_secs: u32,
     pub keep: u32,
+    #[since(5)]
+    pub keep_days: Option<u32>,
+}
+
+impl SnapshotSchedule {
+    /// For how many days some incremental snapshots stay besides the newest. Whoever sets `keep` alone means that number.
+    pub fn days(&self) -> u32 {
+        self.keep_days.unwrap_or(if self.keep == Self::default().keep { 30 } else { 0 })
+    }
 }
 
 impl Default for SnapshotSchedule {
     fn default() -> Self {
-        Self { every_secs: 24 * 3600, keep: 7 }
+        Self { every_secs: 24 * 3600, keep: 7, keep_days: None }
     }
 }
 
@@ -59,6 +70,12 @@ impl Location {
     pub const WAL: &str = "_wal";
     /// The only file in these folders.
     pub const FILE: &str = "content";
+    /// Takes the place of a volume's name in the folder of a [`Repository`], also in the backup target.
+    pub const REPOSITORY: &str = "_repository";
+
+    pub fn is_repository(&self) -> bool {
+        self.path.rsplit('/').next().is_some_and(|name| name.starts_with(Self::REPOSITORY))
+    }
 
     pub fn on(host: &HostName, path: String) -> Self {
         Self { place: Place::Host(host.clone()), path }
@@ -74,18 +91,49 @@ pub struct VolumeSnapshot {
     /// It has every write from before this time.
     pub at: Timestamp,
     pub location: Location,
-    /// Compressed, in bytes.
+    /// In bytes: of the compressed content, or of all files if it is incremental.
     pub size: u64,
-    /// Of the compressed content.
+    /// Of the compressed content, or restic's id if it is incremental.
     pub digest: Digest,
     pub volumes: BTreeSet<String>,
     /// The kind of service if it is a dump; `None` if it has the files.
     pub dump_of: Option<String>,
-    /// Why the test restore of a dump failed.
+    /// Why the test restore of a dump failed, or what is wrong with the repository.
     pub unverified: Option<String>,
     /// Set if the dump is a base backup of PostgreSQL.
     #[since(5)]
     pub base: Option<BaseBackup>,
+    /// Set if it is incremental: how many bytes it has added to the restic repository at `location`.
+    #[since(5)]
+    pub added: Option<u64>,
+}
+
+/// Where the incremental snapshots of an app share their chunks (docs/decisions/0039).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Repository {
+    pub location: Location,
+    pub password: Secret,
+    /// The epoch of the cluster that writes to it. A restored cluster does not know the newest snapshots there, and would delete them.
+    pub epoch: u64,
+    pub damaged: bool,
+}
+
+/// An entry of a folder in a snapshot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SnapshotFile {
+    pub name: String,
+    pub kind: FileType,
+    /// In bytes; 0 unless it is a file.
+    pub size: u64,
+    pub modified: Timestamp,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FileType {
+    File,
+    Folder,
+    Symlink,
 }
 
 impl VolumeSnapshot {
@@ -101,7 +149,8 @@ impl VolumeSnapshot {
     pub fn describe(&self) -> String {
         let format = if self.base.is_some() { "base backup" } else { "dump" };
         match (&self.dump_of, &self.unverified) {
-            (None, _) => "files".to_owned(),
+            (None, None) => "files".to_owned(),
+            (None, Some(why)) => format!("files, may be damaged: {why}"),
             (Some(kind), None) => format!("{kind} {format}, test restore passed"),
             (Some(kind), Some(why)) => format!("{kind} {format}, test restore failed: {why}"),
         }
@@ -109,6 +158,7 @@ impl VolumeSnapshot {
 }
 
 /// Files that are no longer used.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Leftover {
     pub location: Location,
@@ -116,6 +166,9 @@ pub struct Leftover {
     pub why: String,
     /// `None`: they stay until somebody prunes them.
     pub delete_at: Option<Timestamp>,
+    /// Set after a failover: these files have the writes from this time on, which the app has lost.
+    #[since(5)]
+    pub has_writes_after: Option<Timestamp>,
 }
 
 /// What a task does with the volumes of an app.
@@ -148,6 +201,19 @@ pub enum VolumeAction {
         #[since(5)]
         lossless: bool,
     },
+    /// Continues on the replica of the volumes.
+    UseReplica {
+        #[serde(default)]
+        how: Takeover,
+        /// The cluster sets this unless it is planned: later writes are lost.
+        #[serde(default)]
+        synced_at: Option<Timestamp>,
+    },
+    /// Replaces a volume with what was uploaded. Only the cluster starts this.
+    Import {
+        volume: String,
+        generation: u64,
+    },
 }
 
 impl VolumeAction {
@@ -167,6 +233,8 @@ impl fmt::Display for VolumeAction {
             Self::Restore { snapshot, from: Some(from), .. } => write!(f, "restoring snapshot {snapshot} of {from}"),
             Self::Restore { snapshot, .. } => write!(f, "restoring snapshot {snapshot}"),
             Self::Failover { .. } => f.write_str("failing over to the standby"),
+            Self::UseReplica { .. } => f.write_str("failing over to the replica"),
+            Self::Import { volume, .. } => write!(f, "importing the volume {volume}"),
         }
     }
 }
@@ -219,11 +287,19 @@ pub struct Copies {
     pub ended: Vec<EndedTask>,
     #[since(5)]
     pub archive: WalArchive,
+    #[since(5)]
+    pub repositories: Vec<Repository>,
+    #[since(5)]
+    pub replica: Option<Replica>,
 }
 
 impl Copies {
     pub fn snapshot(&self, number: u32) -> Option<&VolumeSnapshot> {
         self.snapshots.iter().find(|snapshot| snapshot.number == number)
+    }
+
+    pub fn repository(&self, location: &Location) -> Option<&Repository> {
+        self.repositories.iter().find(|repository| repository.location == *location)
     }
 
     /// The failures of tasks like `action` since the last one that succeeded, newest first.

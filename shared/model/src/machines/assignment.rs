@@ -114,6 +114,9 @@ pub struct ServoSpec {
     /// Set if it is a member of a replicated service. Unlike the other fields, this one changes while the servo runs.
     #[since(5)]
     pub member: Option<MemberOrders>,
+    /// It only runs while its host has the lease for the app's volumes.
+    #[since(5)]
+    pub leased: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -159,6 +162,7 @@ impl ServoSpec {
             names: Vec::new(),
             container_suffix: None,
             member: None,
+            leased: false,
         }
     }
 

@@ -8,7 +8,7 @@ use pontoon_api::call;
 use pontoon_api::manifest::Manifest;
 use pontoon_api::services::{CreateService, Kind};
 use pontoon_api::source::MAX_TEXT;
-use pontoon_model::{AppName, HostName, MemoryBytes};
+use pontoon_model::{AppName, Failover, HostName, MemoryBytes};
 
 use super::{AttachArgs, NameArg, attach, find, replicas};
 use crate::args::WaitArg;
@@ -17,6 +17,7 @@ use crate::output::{self, or_none};
 use crate::pack::{self, Limits, Packed};
 use crate::session::Session;
 use crate::verb::builds::deploy;
+use crate::verb::data::volume::replica;
 use crate::{manifest, small_file, wait};
 
 #[derive(Debug, Args)]
@@ -36,9 +37,12 @@ pub struct CreateArgs {
     /// Host that stores its data
     #[arg(long)]
     pub host: Option<HostName>,
-    /// 3 gives PostgreSQL a member on each of three hosts, with automatic failover
+    /// 3 gives PostgreSQL a member on each of three hosts, with automatic failover; 2 gives other kinds a replica in another site
     #[arg(long, value_name = "COUNT")]
     pub replicas: Option<u32>,
+    /// With 2 replicas: auto, or manual by `pontoon volume failover` [default: manual]
+    #[arg(long, value_name = "MODE")]
+    pub failover: Option<Failover>,
     /// Read its password from this file, or - for standard input [default: a random password]
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
@@ -67,6 +71,7 @@ pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<(
         memory,
         host,
         replicas,
+        failover,
         password_file,
         extensions,
     } = args;
@@ -92,11 +97,22 @@ pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<(
     let password = password_file.as_deref().map(read_password).transpose()?;
     create(
         session,
-        &CreateService { kind, password, memory, host, replicas, extensions, ..CreateService::named(name.clone()) },
+        &CreateService {
+            kind,
+            password,
+            memory,
+            host,
+            replicas,
+            failover,
+            extensions,
+            ..CreateService::named(name.clone())
+        },
         packed,
     )
     .await?;
-    if replicas.is_some_and(|replicas| replicas > 1) {
+    if replicas == Some(2) {
+        replica::summary(&replica::until_synced(session, &name).await?).iter().for_each(|text| output::note(text));
+    } else if replicas.is_some_and(|replicas| replicas > 1) {
         let service = replicas::until_replicated(session, &name).await?;
         replicas::summary(&service).iter().flat_map(|text| text.lines()).for_each(output::note);
     }

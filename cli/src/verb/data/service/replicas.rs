@@ -9,7 +9,7 @@ use pontoon_api::problems::ProblemKind;
 use pontoon_api::replication::{ForceFailover, Member, Replication, SetReplicas};
 use pontoon_api::services::{ChangeLinks, Service};
 use pontoon_api::states::{MemberRole, MemberState, ServiceState, Survives};
-use pontoon_model::{AppName, Link};
+use pontoon_model::{AppName, Failover, Link};
 
 use super::{AttachArgs, NameArg, find, link};
 use crate::args::WaitArg;
@@ -18,6 +18,7 @@ use crate::output::{self, or_none, table};
 use crate::progress::{self, Progress};
 use crate::session::Session;
 use crate::verb::builds::deploy;
+use crate::verb::data::volume::replica;
 use crate::wait;
 
 /// How long members may take to copy the data before the command stops watching.
@@ -31,25 +32,34 @@ const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 pub struct ReplicasArgs {
     #[command(flatten)]
     pub service: NameArg,
-    /// 3 for automatic failover, or 1 for a single server
+    /// 3 for PostgreSQL, which loses no commit; 2 for other kinds, which lose about a minute; or 1 for a single server
     pub replicas: u32,
+    /// With 2 replicas: auto, or manual by `pontoon volume failover` [default: manual]
+    #[arg(long, value_name = "MODE")]
+    pub failover: Option<Failover>,
 }
 
 pub(super) async fn set(
     session: &Session,
-    ReplicasArgs { service: NameArg { name }, replicas }: ReplicasArgs,
+    ReplicasArgs { service: NameArg { name }, replicas, failover }: ReplicasArgs,
 ) -> anyhow::Result<()> {
     let client = &session.client;
-    let set = client.send(call::set_replicas(&name, &SetReplicas { replicas })).await?;
+    let set = client.send(call::set_replicas(&name, &SetReplicas { replicas, failover })).await?;
+    if let Some(id) = set.build {
+        let build = wait::appeared(async || client.send(call::show_build(&name, id)).await).await?;
+        let failed =
+            || if replicas == 3 { stays_single(&name) } else { format!("{name} keeps the replicas that it had") };
+        let updating = async { deploy::until_live(client, &name, build).await.with_context(failed) };
+        wait::unless_interrupted(updating, &continues(&name)).await?;
+    }
     if replicas == 1 {
         let service = until_single(session, &name).await?;
         let done = format!("{name} is a single server on {}", or_none(service.host.as_ref()));
         return Ok(output::print(session.format, &service, |_| done)?);
     }
-    if let Some(id) = set.build {
-        let build = wait::appeared(async || client.send(call::show_build(&name, id)).await).await?;
-        let updating = async { deploy::until_live(client, &name, build).await.with_context(|| stays_single(&name)) };
-        wait::unless_interrupted(updating, &continues(&name)).await?;
+    if replicas == 2 {
+        let done = replica::summary(&replica::until_synced(session, &name).await?);
+        return Ok(output::print(session.format, &find(session, &name).await?, |_| done.unwrap_or_default())?);
     }
     let service = until_replicated(session, &name).await?;
     Ok(output::print(session.format, &service, |service| summary(service).unwrap_or_default())?)

@@ -7,7 +7,9 @@ use clap::Args;
 use pontoon_api::call;
 use pontoon_api::states::ServoState;
 use pontoon_api::volumes::AppData;
-use pontoon_model::{AppName, BaseReason, HostName, Place, RecoveryTarget, RestorableRange, Timestamp, VolumeAction};
+use pontoon_model::{
+    AppName, BaseReason, HostName, Place, RecoveryTarget, RestorableRange, Timestamp, VolumeAction, VolumeSnapshot,
+};
 
 use super::ranges::utc;
 use crate::confirm::YesArg;
@@ -39,7 +41,7 @@ pub(crate) async fn snapshot(session: &Session, app: &AppName) -> anyhow::Result
     let done = format!(
         "stored snapshot {} of {app} ({}) at {}: {}",
         made.number,
-        size(made.size),
+        stored_size(made),
         made.location.place,
         made.describe()
     );
@@ -54,6 +56,11 @@ pub(crate) async fn snapshot(session: &Session, app: &AppName) -> anyhow::Result
         );
     }
     Ok(())
+}
+
+pub(super) fn stored_size(snapshot: &VolumeSnapshot) -> String {
+    let added = snapshot.added.map(|added| format!(", {} new", size(added))).unwrap_or_default();
+    format!("{}{added}", size(snapshot.size))
 }
 
 /// What is restored.
@@ -123,10 +130,20 @@ pub(crate) fn host(data: &AppData) -> String {
 /// Returns when the task has succeeded, and the app runs again if it was stopped for it.
 pub(crate) async fn run(session: &Session, app: &AppName, action: VolumeAction) -> anyhow::Result<AppData> {
     let id = session.client.send(call::start_volume_task(app, &action)).await?.index;
+    follow(session, app, &action, id).await
+}
+
+/// Like [`run`], for a task that has been started.
+pub(super) async fn follow(
+    session: &Session,
+    app: &AppName,
+    action: &VolumeAction,
+    id: u64,
+) -> anyhow::Result<AppData> {
     let progress = Progress::start();
     let waiting = async {
         let data = until_ended(session, app, id, &progress).await?;
-        if matches!(action, VolumeAction::Move { .. } | VolumeAction::Restore { .. }) {
+        if !matches!(action, VolumeAction::Snapshot | VolumeAction::Destroy | VolumeAction::Failover { .. }) {
             progress.now(&format!("starting {app} on {}", host(&data)));
             until_running(session, app).await?;
         }

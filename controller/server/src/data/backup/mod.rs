@@ -5,6 +5,7 @@ mod bucket;
 pub(crate) mod download;
 pub(crate) mod handlers;
 pub(crate) mod problems;
+mod repository;
 mod restore;
 mod target;
 pub(crate) mod task;

@@ -39,7 +39,7 @@ const PARTS_AT_ONCE: usize = 2;
 
 /// A folder or bucket for backups.
 pub struct Target {
-    store: Arc<dyn ObjectStore>,
+    pub(super) store: Arc<dyn ObjectStore>,
     /// `None` for a folder.
     bucket: Option<Bucket>,
     folder: Path,
@@ -69,7 +69,12 @@ impl Target {
             }
             let store = LocalFileSystem::new_with_prefix(url);
             let store = store.map_err(|error| format!("the folder {url} cannot be used: {}", reason(&error)))?;
-            return Ok(Self { store: Arc::new(store), bucket: None, folder: Path::default(), url: url.to_owned() });
+            return Ok(Self {
+                store: Arc::new(store.with_automatic_cleanup(true)),
+                bucket: None,
+                folder: Path::default(),
+                url: url.to_owned(),
+            });
         };
         let (bucket, folder) = rest.split_once('/').unwrap_or((rest, ""));
         let folder = Path::parse(folder.trim_end_matches('/'));
@@ -178,6 +183,7 @@ impl Target {
             }
         };
         stored.map_err(|error| format!("nothing was stored in {}: {}", self.url, reason(&error)))?;
+        self.sync(name).await.map_err(|error| format!("{} cannot be used: {error}", self.url))?;
         Ok(self.store.head(&path).await.map_err(|error| self.explain(&error))?.size)
     }
 
@@ -232,11 +238,19 @@ impl Target {
         Ok(SyncIoBridge::new_with_handle(StreamReader::new(bytes), Handle::current()))
     }
 
+    /// Flushes a file of a folder to its disk, with the folders above it. The library does not.
+    pub(super) async fn sync(&self, name: &str) -> io::Result<()> {
+        let (path, depth) = (std::path::Path::new(&self.url).join(name), name.split('/').count());
+        let syncing =
+            move || path.ancestors().take(depth + 1).try_for_each(|path| std::fs::File::open(path)?.sync_all());
+        if self.bucket.is_some() { Ok(()) } else { tokio::task::spawn_blocking(syncing).await? }
+    }
+
     pub async fn remove(&self, name: &str) -> Result<(), String> {
         self.delete(&self.path(name)).await.map(drop)
     }
 
-    async fn delete(&self, path: &Path) -> Result<Deleted, String> {
+    pub(super) async fn delete(&self, path: &Path) -> Result<Deleted, String> {
         if let Some(bucket) = &self.bucket {
             return bucket.delete(path).await.map_err(|why| format!("{} cannot be used: {why}", self.url));
         }
@@ -246,11 +260,11 @@ impl Target {
         }
     }
 
-    fn path(&self, name: &str) -> Path {
+    pub(super) fn path(&self, name: &str) -> Path {
         name.split('/').fold(self.folder.clone(), Path::join)
     }
 
-    fn explain(&self, error: &object_store::Error) -> String {
+    pub(super) fn explain(&self, error: &object_store::Error) -> String {
         format!("{} cannot be used: {}", self.url, reason(error))
     }
 }

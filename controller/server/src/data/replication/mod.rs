@@ -7,8 +7,8 @@ use axum::extract::State as Context;
 use pontoon_api::Changed;
 use pontoon_api::replication::{ForceFailover, ReplicasSet, SetReplicas};
 use pontoon_api::services::UpdateService;
-use pontoon_core::command;
-use pontoon_model::{AppName, Capability, ReplicationRow};
+use pontoon_core::{command, replica};
+use pontoon_model::{AppName, Capability, Failover, ReplicationRow, ServiceSettings};
 
 use super::services;
 use crate::rest::Api;
@@ -17,14 +17,37 @@ use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
 use crate::rest::params::find_app;
 
-/// Whether this number of replicas means a replicated service.
-pub(super) fn is_replicated(replicas: u32) -> ApiResult<bool> {
-    match replicas as usize {
-        1 => Ok(false),
-        ReplicationRow::REPLICAS => Ok(true),
-        _ => Err(ApiError::invalid(format!(
-            "a service has 1 or 3 replicas, not {replicas}; with two, `pontoon service standby` gives a standby that you promote yourself"
-        ))),
+/// How a service keeps its data in other places.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Replicas {
+    None,
+    /// PostgreSQL's own replication.
+    Members,
+    /// A replica of its volumes.
+    Volumes(Failover),
+}
+
+impl Replicas {
+    pub(super) fn of(kind: &str, count: u32, failover: Option<Failover>) -> ApiResult<Self> {
+        let refusal = match (kind == ServiceSettings::POSTGRES, count as usize, failover) {
+            (_, 1, None) => return Ok(Self::None),
+            (true, ReplicationRow::REPLICAS, None) => return Ok(Self::Members),
+            (false, 2, _) => return Ok(Self::Volumes(failover.unwrap_or_default())),
+            (_, 1, _) | (true, ReplicationRow::REPLICAS, _) => {
+                "--failover is only for 2 replicas; PostgreSQL with 3 always fails over".into()
+            }
+            (true, ..) => format!(
+                "a PostgreSQL service has 1 or 3 replicas, not {count}; with two, `pontoon service standby` gives a standby that you promote yourself"
+            ),
+            (false, ..) => format!(
+                "only a service of the kind postgres can have 3 replicas; a {kind} service has 1 or 2, not {count}"
+            ),
+        };
+        Err(ApiError::invalid(refusal))
+    }
+
+    pub(super) fn of_volumes(self) -> Option<Failover> {
+        if let Self::Volumes(failover) = self { Some(failover) } else { None }
     }
 }
 
@@ -36,16 +59,22 @@ pub(crate) async fn set_replicas(
     Json(body): Json<SetReplicas>,
 ) -> ApiResult<Applied<ReplicasSet>> {
     find_app(&state, &app)?;
-    let replicated = is_replicated(body.replicas)?;
     let service = state.live_release(&app).and_then(|release| release.settings.service.as_ref());
     let service = service
         .ok_or_else(|| ApiError::conflict(format!("{app} is not a running service; see `pontoon service list`")))?;
+    let replicas = Replicas::of(&service.kind, body.replicas, body.failover)?;
+    if replicas.of_volumes() != replica::wanted(&state, &app) && replicas != Replicas::Members {
+        let how = UpdateService::default();
+        let Applied { index, body } = services::update_recipe(&api, key, &app, &how, replicas.of_volumes()).await?;
+        return Ok(Applied { index, body: ReplicasSet { build: Some(body.id) } });
+    }
+    let replicated = replicas == Replicas::Members;
     let (_, index) = api.propose(key, command::SetReplicated { app: app.clone(), replicated }).await?;
     if !replicated || service.supports.contains(&Capability::Replicas) {
         return Ok(Applied { index, body: ReplicasSet { build: None } });
     }
     // Its server becomes the first member as it is, and the others start with the new release.
-    match services::update_recipe(&api, Key::none(), &app, &UpdateService::default()).await {
+    match services::update_recipe(&api, Key::none(), &app, &UpdateService::default(), None).await {
         Ok(Applied { index, body }) => Ok(Applied { index, body: ReplicasSet { build: Some(body.id) } }),
         Err(error) => {
             api.propose(Key::none(), command::SetReplicated { app, replicated: false }).await?;

@@ -12,11 +12,12 @@ use pontoon_model::{
     VolumeSnapshot, VolumesRow,
 };
 use pontoon_proto::Transfer;
+use pontoon_proto::volumes::RepositoryJob;
 use tokio::time::timeout;
 
 use super::streams::{Data, drain, send, storage_folder};
+use super::update::Copy;
 use super::{Copier, shortened};
-use crate::sessions::usage::volume_size;
 
 /// Balancers may delay a stop by a minute, and the servo by another 30 s.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3 * 60);
@@ -36,7 +37,11 @@ impl Attempt<'_> {
         let row = || state.volumes_of(self.app).ok_or_else(|| io::Error::other("the volumes are gone"));
         let last = match action {
             VolumeAction::Snapshot | VolumeAction::Destroy => self.snapshot(&state, row()?).await?,
-            VolumeAction::Move { to: Some(to) } => self.move_to(row()?, to).await?,
+            VolumeAction::Move { to: Some(to) } => self.move_to(&state, row()?, to).await?,
+            VolumeAction::UseReplica { how, .. } => self.use_replica(&state, row()?, *how).await?,
+            VolumeAction::Import { volume, .. } => {
+                self.halt().await.map(|()| TaskStep::Copied([volume.clone()].into()))?
+            }
             VolumeAction::Restore { snapshot, to: Some(to), until, from } => {
                 self.restore(from.as_ref().unwrap_or(self.app), *snapshot, *until, to).await?
             }
@@ -59,6 +64,11 @@ impl Attempt<'_> {
         let dump = service
             .zip(server)
             .and_then(|(service, servo)| Some((service.kind.clone(), servo.id, service.dump.clone()?)));
+        let place = volumes::snapshot_place(state, row);
+        let is_new = |host| volumes::has_updates(state, host);
+        if dump.is_none() && is_new(&row.host) && !matches!(&place, Place::Host(host) if !is_new(host)) {
+            return self.incremental_snapshot(state, row, place).await;
+        }
         let (dump_of, transfer) = match dump {
             Some((kind, servo, command)) => (Some(kind), Transfer::Dump { servo, command }),
             None => (None, Transfer::Pack { app: self.app.clone(), folders: row.folders(), stopped: false }),
@@ -69,14 +79,24 @@ impl Attempt<'_> {
         };
         let at = self.copier.feed.now();
         let format = base.as_ref().map(|_| "base").or(dump_of.as_ref().map(|_| "dump")).unwrap_or("tar");
-        let location = self.snapshot_location(state, row, at, format);
+        let location = self.snapshot_location(state, place.clone(), at, format);
         self.step(TaskStep::Reserve(vec![location.clone()])).await?;
-        let expected = self.size_of(row).await;
+        let expected = self.copier.size_of(row).await;
         let data = self.copier.tunnels.open(&row.host, transfer).await?.into_bytes();
         let (digest, size) = self.copier.store(&location, data, expected).await?;
         let volumes = row.volumes.keys().cloned().collect();
-        let mut snapshot =
-            VolumeSnapshot { number: 0, at, location, size, digest, volumes, dump_of, unverified: None, base: None };
+        let mut snapshot = VolumeSnapshot {
+            number: 0,
+            at,
+            location,
+            size,
+            digest,
+            volumes,
+            dump_of,
+            unverified: None,
+            base: None,
+            added: None,
+        };
         if let Some((server, start)) = base {
             snapshot.base = Some(self.copier.finish_base(server, start).await?);
         }
@@ -94,8 +114,7 @@ impl Attempt<'_> {
         Ok(TaskStep::Stored(Box::new(snapshot)))
     }
 
-    fn snapshot_location(&self, state: &State, row: &VolumesRow, at: Timestamp, format: &str) -> Location {
-        let place = volumes::snapshot_place(state, row);
+    fn snapshot_location(&self, state: &State, place: Place, at: Timestamp, format: &str) -> Location {
         let path = match place {
             Place::Host(_) => self.folder(Location::SNAPSHOT),
             Place::Storage(_) => {
@@ -106,19 +125,18 @@ impl Attempt<'_> {
         Location { place, path }
     }
 
-    /// The bytes in all volumes, as far as their host has reported them.
-    async fn size_of(&self, row: &VolumesRow) -> u64 {
-        let Copier { usage, own, peers, .. } = self.copier;
-        let usage = usage.of_all(*own, peers).await;
-        row.volumes.keys().filter_map(|name| volume_size(&usage, row, name)).map(|size| size.0).sum()
-    }
-
-    async fn move_to(&self, row: &VolumesRow, to: &HostName) -> io::Result<TaskStep> {
+    async fn move_to(&self, state: &State, row: &VolumesRow, to: &HostName) -> io::Result<TaskStep> {
         let tunnels = &self.copier.tunnels;
         let names: BTreeSet<String> = row.volumes.keys().cloned().collect();
-        let bytes = self.size_of(row).await;
+        let folders = self.reserve(to, &names).await?;
+        if volumes::has_updates(state, &row.host) && volumes::has_updates(state, to) {
+            return self
+                .hand_over(Copy { row, host: to, generation: self.number, exists: false, is_replica: false })
+                .await;
+        }
+        let bytes = self.copier.size_of(row).await;
         // First, so that the app is not stopped for a host that cannot take it.
-        let sink = tunnels.open(to, Transfer::Unpack { folders: self.reserve(to, &names).await?, bytes }).await?;
+        let sink = tunnels.open(to, Transfer::Unpack { folders, bytes }).await?;
         self.halt().await?;
         let source = tunnels
             .open(&row.host, Transfer::Pack { app: self.app.clone(), folders: row.folders(), stopped: true })
@@ -142,6 +160,12 @@ impl Attempt<'_> {
             self.load(self.copier.recovery(source, snapshot, target).await?, to).await?
         } else if snapshot.dump_of.is_some() {
             self.load(self.copier.read(snapshot).await?, to).await?
+        } else if snapshot.added.is_some() {
+            let folders = self.reserve(to, &snapshot.volumes).await?;
+            // Its size counts the holes of sparse files, so the host only checks its disk as it writes.
+            let job = RepositoryJob::Restore { snapshot: snapshot.digest, folders };
+            self.copier.use_repository(source, &snapshot.location, to, job, None).await?;
+            snapshot.volumes.clone()
         } else {
             let unpack = Transfer::Unpack { folders: self.reserve(to, &snapshot.volumes).await?, bytes: snapshot.size };
             send(self.copier.read(snapshot).await?, self.copier.tunnels.open(to, unpack).await?).await?;
@@ -179,7 +203,7 @@ impl Attempt<'_> {
         Ok(names)
     }
 
-    fn folder(&self, name: &str) -> String {
+    pub(super) fn folder(&self, name: &str) -> String {
         VolumesRow::folder_of(self.app, name, self.number)
     }
 

@@ -6,8 +6,8 @@ use axum::extract::State as Context;
 use pontoon_api::volumes::{AppData, Prune, RunningTask, Volume};
 use pontoon_api::{Changed, Needs};
 use pontoon_core::command::TaskStep;
-use pontoon_core::{State, command};
-use pontoon_model::{AppName, Copies, Timestamp, VolumeAction, VolumeTask, VolumesRow};
+use pontoon_core::{State, command, replica};
+use pontoon_model::{AppName, Copies, Takeover, Timestamp, VolumeAction, VolumeTask, VolumesRow};
 use pontoon_proto::ReportedUsage;
 
 use crate::rest::Api;
@@ -65,7 +65,17 @@ fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData {
     let task =
         task.map(|VolumeTask { id, action, started_at, halted, .. }| RunningTask { id, action, started_at, halted });
     let volumes = volumes.iter().filter(|volume| volume.app == *app).cloned().collect();
-    AppData { app: app.clone(), volumes, snapshots, leftovers, task, ended, restorable, archive_error: archive.error }
+    AppData {
+        app: app.clone(),
+        volumes,
+        snapshots,
+        leftovers,
+        task,
+        ended,
+        restorable,
+        archive_error: archive.error,
+        replica: super::replica::describe(state, app),
+    }
 }
 
 pub(crate) async fn list_data(
@@ -95,10 +105,18 @@ pub(crate) async fn start(
     caller: Caller,
     key: Key,
     Path(app): Path<AppName>,
+    Snapshot(state): Snapshot,
     Json(action): Json<VolumeAction>,
 ) -> ApiResult<Applied<Changed>> {
     if matches!(action, VolumeAction::Destroy | VolumeAction::Failover { .. }) {
         caller.check(Needs::Admin, "")?;
+    }
+    if matches!(action, VolumeAction::Import { .. } | VolumeAction::UseReplica { how: Takeover::Automatic, .. }) {
+        return Err(ApiError::invalid("only the cluster starts this task"));
+    }
+    if let VolumeAction::UseReplica { how, .. } = action {
+        // Controllers of an earlier version could not read the command. They have no replicas.
+        replica::usable(&state, &app, how, api.feed.now())?;
     }
     if let VolumeAction::Restore { from: Some(source), .. } = &action
         && !caller.can_change(source)

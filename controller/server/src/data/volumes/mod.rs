@@ -5,23 +5,28 @@ mod archive;
 mod attempt;
 mod chunks;
 mod failover;
+pub(crate) mod files;
 pub(crate) mod handlers;
 pub(crate) mod problems;
 mod recovery;
+pub(crate) mod replica;
+mod repository;
 mod streams;
 mod task;
+mod update;
 
 use std::io;
 use std::time::Duration;
 
-use pontoon_consensus::{Peers, Proposer, StateFeed};
+use pontoon_consensus::{Peers, Proposer, Reads, StateFeed};
 use pontoon_core::command::TaskStep;
 use pontoon_core::{Command, Reply};
-use pontoon_model::{AppName, ControllerId, Servo, VolumeTask};
+use pontoon_model::{AppName, ControllerId, Servo, VolumeTask, VolumesRow};
 use tokio::time::{sleep, timeout};
 
+use crate::rest::Api;
 use crate::sealing::SealingKeys;
-use crate::sessions::usage::UsageReports;
+use crate::sessions::usage::{UsageReports, volume_size};
 use crate::sessions::{Terminals, Tunnels};
 use archive::OwnSeries;
 use attempt::Attempt;
@@ -38,6 +43,7 @@ pub(crate) struct Copier {
     pub(crate) own: ControllerId,
     pub(crate) feed: StateFeed,
     pub(crate) proposer: Proposer,
+    pub(crate) reads: Reads,
     pub(crate) peers: Peers,
     pub(crate) sealing: SealingKeys,
     pub(crate) usage: UsageReports,
@@ -47,6 +53,21 @@ pub(crate) struct Copier {
 }
 
 impl Copier {
+    pub(crate) fn of(api: &Api) -> Self {
+        Self {
+            own: api.consensus.id(),
+            peers: api.consensus.peers(),
+            reads: api.consensus.reads().clone(),
+            feed: api.feed.clone(),
+            proposer: api.proposer.clone(),
+            sealing: api.sealing.clone(),
+            usage: api.usage.clone(),
+            terminals: api.terminals.clone(),
+            tunnels: api.tunnels.clone(),
+            own_series: Default::default(),
+        }
+    }
+
     /// Works on a task from its beginning, and records how it ended.
     pub(crate) async fn run(self, app: AppName, task: VolumeTask) {
         tracing::info!(%app, "{}", task.action);
@@ -61,6 +82,12 @@ impl Copier {
             }
             sleep(RETRY).await;
         }
+    }
+
+    /// The bytes in all volumes, as far as their host has reported them.
+    async fn size_of(&self, row: &VolumesRow) -> u64 {
+        let usage = self.usage.of_all(self.own, &self.peers).await;
+        row.volumes.keys().filter_map(|name| volume_size(&usage, row, name)).map(|size| size.0).sum()
     }
 
     /// Returns what the command has printed. The inner error says how it has failed.

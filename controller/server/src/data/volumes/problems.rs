@@ -4,23 +4,29 @@ use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_api::states::ServiceState;
 use pontoon_api::volumes::Volume;
-use pontoon_core::{State, volumes};
+use pontoon_core::{State, replica, volumes};
 use pontoon_kit::clock;
-use pontoon_model::{App, AppName, HostState, VolumeAction, VolumesRow};
+use pontoon_model::{
+    App, AppName, Failover, HostState, Location, Replica, Takeover, Timestamp, VolumeAction, VolumesRow,
+};
 
 use crate::data::services;
 
 /// In percent of the volume's size.
 const NEARLY_FULL: u128 = 90;
 
-pub(crate) fn all(state: &State, app: &App, reported: &[Volume]) -> Vec<Problem> {
+pub(crate) fn all(state: &State, app: &App, reported: &[Volume], now: Timestamp) -> Vec<Problem> {
     let Some(row) = state.volumes_of(&app.name) else { return Vec::new() };
     let full = reported.iter().filter(|volume| volume.app == app.name).map(full);
     // A replicated service depends on no single host, and has problems of its own.
-    let single = [host_lost(state, app, row), blocks_drain(state, row), service_not_ready(state, &app.name)];
+    let single = [host_lost(state, app, row, now), blocks_drain(state, row), service_not_ready(state, &app.name)];
     let single = single.into_iter().filter(|_| state.replicated(&app.name).is_none());
     let others = [
         snapshot_failed(state, &app.name),
+        snapshot_damaged(state, &app.name),
+        replica_behind(state, &app.name, now),
+        replica_unusable(state, row, now),
+        writes_lost(state, &app.name),
         no_remote_snapshot(state, row),
         test_restore_failed(state, &app.name),
         archive_failing(state, &app.name),
@@ -38,13 +44,18 @@ fn full(volume: &Volume) -> Option<Problem> {
     })
 }
 
-fn host_lost(state: &State, row: &App, VolumesRow { app, host, .. }: &VolumesRow) -> Option<Problem> {
+fn host_lost(state: &State, row: &App, VolumesRow { app, host, .. }: &VolumesRow, now: Timestamp) -> Option<Problem> {
     let release = state.live_release(app)?;
     let is_wanted = release.processes.keys().any(|process| row.scale_of(process).count.total() > 0);
     (is_wanted && !release.settings.volumes.is_empty() && state.host_is(host, HostState::Lost)).then_some(())?;
     let archived = state.copies_of(app).and_then(|copies| copies.restorable().last()).filter(|range| range.is_open);
+    let replica = replica::usable(state, app, Takeover::Forced, now).ok().and_then(|replica| replica.synced_at);
     let next = match (state.standby_of(app), state.copies_of(app).and_then(|copies| copies.snapshots.last())) {
         (Some(standby), _) => format!("`pontoon service promote {standby}` switches to its standby"),
+        (None, _) if replica.is_some() => format!(
+            "`pontoon volume failover --app {app}` continues on its replica of {}",
+            clock::rfc3339(replica.unwrap_or_default().0 / 1000)
+        ),
         (None, _) if archived.is_some() => {
             format!("`pontoon service restore {app} --latest` restores its last archived state on another host")
         }
@@ -88,6 +99,63 @@ fn snapshot_failed(state: &State, app: &AppName) -> Option<Problem> {
     Some(problem.next_step(format!("`pontoon volume snapshot --app {app}` retries now")))
 }
 
+/// Until enough newer ones are intact.
+fn snapshot_damaged(state: &State, app: &AppName) -> Option<Problem> {
+    let recent = state.copies_of(app)?.snapshots.iter().rev().take(volumes::schedule(state, app).keep as usize + 1);
+    let mut incremental = recent.filter(|snapshot| snapshot.added.is_some());
+    let (newest, why) =
+        incremental.find(|one| one.unverified.is_some()).and_then(|one| Some((one, one.unverified.as_ref()?)))?;
+    let message =
+        format!("its snapshots up to {} may not restore, as their repository is damaged: {why}", newest.number);
+    let problem = Problem::of_app(Warning, Kind::SnapshotDamaged, app, message);
+    Some(
+        problem.next_step(format!("check the disk of {}; new snapshots go to a new repository", newest.location.place)),
+    )
+}
+
+fn replica_behind(state: &State, app: &AppName, now: Timestamp) -> Option<Problem> {
+    let replica = super::replica::describe(state, app).filter(|replica| replica.source_up)?;
+    let (age, usual) = (replica.synced_at.map(|at| now.since(at)), Replica::INTERVAL);
+    let minutes = age.unwrap_or_default().as_secs() / 60;
+    let message = match (replica.error, age) {
+        (Some(why), None) => format!("its volumes have no replica: {why}"),
+        (Some(why), Some(age)) if age > 2 * usual => format!("its replica is {minutes} minutes old: {why}"),
+        (None, Some(_)) if replica.interval_secs > usual.as_secs() => {
+            format!("its volumes change so much that their replica is only updated every {} s", replica.interval_secs)
+        }
+        (None, Some(age)) if age > 3 * usual => {
+            format!("its replica is {minutes} minutes old, as an update takes long")
+        }
+        _ => return None,
+    };
+    Some(
+        Problem::of_app(Warning, Kind::ReplicaBehind, app, message)
+            .next_step(format!("see `pontoon volume show --app {app}`")),
+    )
+}
+
+/// The replica is there, but the app could not run on its host.
+fn replica_unusable(state: &State, VolumesRow { app, host, .. }: &VolumesRow, now: Timestamp) -> Option<Problem> {
+    replica::current(state, app)
+        .filter(|replica| replica.synced_at.is_some() && state.host_is(&replica.host, HostState::Up))?;
+    let is_due = state.host_is(host, HostState::Lost) && replica::wanted(state, app) == Some(Failover::Auto);
+    let how = if is_due && state.volume_task(app).is_none() { Takeover::Automatic } else { Takeover::Forced };
+    let why = replica::usable(state, app, how, now).err()?.message;
+    Some(Problem::of_app(Warning, Kind::ReplicaUnusable, app, format!("it cannot fail over: {why}")))
+}
+
+/// Until somebody has pruned the files that have them.
+fn writes_lost(state: &State, app: &AppName) -> Option<Problem> {
+    let kept = state.copies_of(app)?.leftovers.iter().filter(|leftover| leftover.delete_at.is_none());
+    let (leftover, after) = kept.filter_map(|leftover| Some((leftover, leftover.has_writes_after?))).next_back()?;
+    let [from, to] = [after, leftover.since].map(|time| clock::rfc3339(time.0 / 1000));
+    let message = format!("it failed over to its replica, and lacks what it wrote between {from} and {to}");
+    let Location { place, path } = &leftover.location;
+    Some(Problem::of_app(Warning, Kind::WritesLost, app, message).next_step(format!(
+        "{place} has the newer files in volumes/{path}; copy what you need, and run `pontoon volume prune --app {app}`"
+    )))
+}
+
 fn no_remote_snapshot(state: &State, row: &VolumesRow) -> Option<Problem> {
     let VolumesRow { app, host, .. } = row;
     volumes::has_only_local_snapshots(state, row).then(|| {
@@ -102,7 +170,7 @@ fn no_remote_snapshot(state: &State, row: &VolumesRow) -> Option<Problem> {
 }
 
 fn test_restore_failed(state: &State, app: &AppName) -> Option<Problem> {
-    let why = state.copies_of(app)?.snapshots.last()?.unverified.as_ref()?;
+    let why = state.copies_of(app)?.snapshots.last().filter(|last| last.dump_of.is_some())?.unverified.as_ref()?;
     let message = format!("the test restore of its last dump failed: {why}");
     let problem = Problem::of_app(Warning, Kind::TestRestoreFailed, app, message);
     Some(problem.next_step(format!("`pontoon service backup {app}` makes a new dump")))

@@ -64,16 +64,19 @@ impl Copier {
             .boxed())
     }
 
-    pub(crate) async fn delete(&self, Location { place, path }: &Location) -> io::Result<()> {
+    pub(crate) async fn delete(&self, location @ Location { place, path }: &Location) -> io::Result<()> {
         match place {
             Place::Host(host) => {
                 drain(self.tunnels.open(host, Transfer::Delete { folder: path.clone() }).await?.into_bytes()).await
+            }
+            Place::Storage(url) if location.is_repository() => {
+                self.target(url)?.0.remove_folder(path).await.map_err(io::Error::other)
             }
             Place::Storage(url) => self.target(url)?.0.remove(path).await.map_err(io::Error::other),
         }
     }
 
-    fn target(&self, url: &str) -> io::Result<(Target, SecretString)> {
+    pub(super) fn target(&self, url: &str) -> io::Result<(Target, SecretString)> {
         let row =
             self.feed.look(|state| state.backups().filter(|row| row.target.url == url).cloned()).ok_or_else(|| {
                 io::Error::other(format!(

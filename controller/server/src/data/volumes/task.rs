@@ -9,7 +9,7 @@ use pontoon_model::{AppName, HostState, Location, Place};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Copier, archive};
+use super::{Copier, archive, replica};
 use crate::leader::{LeaderTask, Term};
 
 pub(super) const POLL: Duration = Duration::from_millis(500);
@@ -21,7 +21,14 @@ impl LeaderTask for Copier {
 
     async fn lead(&mut self, _: &Term) {
         self.own_series = Default::default();
-        tokio::join!(work(self), delete_leftovers(self), archive::archive_all(self), archive::delete_expired(self));
+        tokio::join!(
+            work(self),
+            delete_leftovers(self),
+            archive::archive_all(self),
+            archive::delete_expired(self),
+            replica::keep_replicas(self),
+            replica::grant_leases(self)
+        );
     }
 }
 

@@ -1,0 +1,181 @@
+use pontoon_model::{Digest, SnapshotFile, Timestamp};
+use pontoon_proto::volumes::{Backup, RepositoryJob, RepositoryMessage};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+
+use super::*;
+
+const PASSWORD: &str = "0123456789abcdef";
+const MONTH: u64 = 31 * 24 * 3600 * 1000;
+
+struct Scene {
+    source: Host,
+    store: Host,
+    snapshots: Vec<(Digest, Timestamp)>,
+    now: Timestamp,
+    /// The store goes away after this many requests.
+    requests: usize,
+}
+
+impl Scene {
+    fn new(script: &str) -> Self {
+        Self {
+            source: Host::with(script),
+            store: Host::new(),
+            snapshots: Vec::new(),
+            now: Timestamp(MONTH),
+            requests: usize::MAX,
+        }
+    }
+
+    fn repository(&self) -> PathBuf {
+        self.store.volumes.root.join("shop/_repository.1")
+    }
+
+    /// Passes messages on as the leader does. Returns the last message and the output.
+    async fn run(
+        &self,
+        host: &Host,
+        password: &str,
+        job: RepositoryJob,
+    ) -> io::Result<(Option<RepositoryMessage>, Vec<u8>)> {
+        let mut store = self.store.open(Transfer::StoreRepository { folder: "shop/_repository.1".into() }).await?;
+        let mut worker = host.open(Transfer::UseRepository { password: password.into(), job }).await?;
+        let (mut last, mut output, mut requests) = (None, Vec::new(), 0..self.requests);
+        while let Some((message, body)) = worker.receiver.message().await? {
+            match message {
+                RepositoryMessage::Request(_) => {
+                    requests.next().ok_or(io::ErrorKind::ConnectionAborted)?;
+                    store.sender.send_message(&message, &body).await?;
+                    let (answer, body) = store.receiver.message().await?.unwrap();
+                    worker.sender.send_message(&answer, &body).await?;
+                }
+                RepositoryMessage::Output => output.extend(body.concat()),
+                message => last = Some(message),
+            }
+        }
+        Ok((last, output))
+    }
+
+    /// Returns how many bytes it has added, or how the repository is damaged.
+    async fn back_up(&mut self) -> io::Result<Result<u64, String>> {
+        let (parent, keep) = (self.snapshots.last().copied(), self.snapshots.iter().map(|(id, _)| *id).collect());
+        let job = Backup { app: "shop".parse().unwrap(), folders: folders(1), parent, keep, at: self.now };
+        match self.run(&self.source, PASSWORD, RepositoryJob::Backup(job)).await?.0 {
+            Some(RepositoryMessage::Stored { id, added, .. }) => {
+                self.snapshots.push((id, self.now));
+                Ok(Ok(added))
+            }
+            Some(RepositoryMessage::Damaged { why }) => Ok(Err(why)),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    async fn restored(&self, index: usize, password: &str) -> io::Result<String> {
+        let (host, snapshot) = (Host::new(), self.snapshots[index].0);
+        let restored = self.run(&host, password, RepositoryJob::Restore { snapshot, folders: folders(2) }).await;
+        assert_eq!(host.volume(2).exists(), restored.is_ok());
+        restored.map(|_| listing(&host.volume(2)))
+    }
+}
+
+#[tokio::test]
+async fn a_snapshot_keeps_everything_and_stores_only_what_is_new() {
+    let mut scene = Scene::new(&format!("{ODD_FILES}\nhead -c 12000000 /dev/urandom >large; echo secret-text >plain"));
+    let first = listing(&scene.source.volume(1));
+    assert!(scene.back_up().await.unwrap().unwrap() > 12_300_000);
+    assert_eq!(scene.back_up().await.unwrap(), Ok(0));
+    scene.source.sh("head -c 100000 /dev/urandom >>large; mv random renamed");
+    assert!(scene.back_up().await.unwrap().unwrap() < 2_300_000);
+    assert_eq!(scene.restored(0, PASSWORD).await.unwrap(), first);
+    assert_eq!(scene.restored(2, PASSWORD).await.unwrap(), listing(&scene.source.volume(1)));
+    assert_eq!(sh(&scene.repository(), "ls snapshots | wc -l; grep -rl -e secret-text -e renamed . || true"), "3\n");
+    assert!(scene.restored(0, "wrong").await.unwrap_err().to_string().contains("password"));
+}
+
+#[tokio::test]
+async fn random_changes_are_all_seen_and_pruning_harms_no_snapshot_that_is_kept() {
+    let (mut scene, mut random, mut listings) = (Scene::new("true"), StdRng::seed_from_u64(1), Vec::new());
+    for _ in 0..12 {
+        scene.source.sh(&random_changes(&mut random));
+        scene.back_up().await.unwrap().unwrap();
+        listings.push(listing(&scene.source.volume(1)));
+        if scene.snapshots.len() > 2 {
+            scene.snapshots.remove(0);
+            listings.remove(0);
+        }
+        assert_eq!(scene.restored(0, PASSWORD).await.unwrap(), listings[0]);
+    }
+    assert_eq!(sh(&scene.repository(), "ls snapshots | wc -l"), "3\n");
+}
+
+#[tokio::test]
+async fn files_with_equal_sizes_and_times_are_told_apart_when_their_folders_are_swapped() {
+    let mut scene = Scene::new("mkdir a b; for n in $(seq 20); do echo 1 >a/$n; echo 2 >b/$n; done");
+    scene.back_up().await.unwrap().unwrap();
+    scene.source.sh("mv a c; mv b a; mv c b");
+    scene.back_up().await.unwrap().unwrap();
+    assert_eq!(scene.restored(1, PASSWORD).await.unwrap(), listing(&scene.source.volume(1)));
+}
+
+#[tokio::test]
+async fn a_snapshot_that_is_interrupted_at_any_request_harms_nothing() {
+    let mut scene = Scene::new("head -c 100000 /dev/urandom >one");
+    for round in 0..2 {
+        for requests in 0.. {
+            scene.requests = requests;
+            if let Ok(stored) = scene.back_up().await {
+                stored.unwrap();
+                break;
+            }
+        }
+        scene.requests = usize::MAX;
+        assert_eq!(scene.restored(round, PASSWORD).await.unwrap(), listing(&scene.source.volume(1)));
+        scene.source.sh("head -c 100000 /dev/urandom >two");
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_repository_fails_a_restore_and_is_found_by_a_later_snapshot() {
+    let largest = "$(ls -S data/*/* | head -1)";
+    for (damage, waits, why) in [
+        (format!("printf xxxx | dd of={largest} bs=1 seek=5000 conv=notrunc"), MONTH, "is damaged"),
+        (format!("rm {largest}"), 0, "is missing"),
+        ("rm index/*".into(), 0, ""),
+        ("rm -r ./*".into(), 0, "it is gone"),
+    ] {
+        let mut scene = Scene::new("head -c 100000 /dev/urandom >one");
+        scene.back_up().await.unwrap().unwrap();
+        sh(&scene.repository(), &damage);
+        let error = scene.restored(0, PASSWORD).await.unwrap_err().to_string();
+        assert!(error.contains("the snapshot is damaged"), "{error}");
+        scene.now.0 += waits;
+        let found = scene.back_up().await.unwrap().expect_err(&damage);
+        assert!(found.contains(why), "{found}");
+    }
+}
+
+#[tokio::test]
+async fn a_snapshot_is_listed_and_exported() {
+    let mut scene = Scene::new(ODD_FILES);
+    scene.back_up().await.unwrap().unwrap();
+    let snapshot = scene.snapshots[0].0;
+    let names = async |path: &str| {
+        let (_, json) = scene.run(&scene.store, PASSWORD, RepositoryJob::List { snapshot, path: path.into() }).await?;
+        io::Result::Ok(
+            serde_json::from_slice::<Vec<SnapshotFile>>(&json)?.into_iter().map(|file| file.name).collect::<Vec<_>>(),
+        )
+    };
+    assert_eq!(
+        [names("").await.unwrap(), names("data/shared/").await.unwrap(), names("data/a.b").await.unwrap()],
+        [["data"], ["tool"], ["a.b"]]
+    );
+    assert!(names("data/a.b/c").await.unwrap_err().to_string().contains("has no"));
+
+    let (_, archive) =
+        scene.run(&scene.store, PASSWORD, RepositoryJob::Export { snapshot, path: "data".into() }).await.unwrap();
+    let target = Host::new();
+    let import = Transfer::Import { folder: folders(2)["data"].clone(), to_servo_user: false, outside_links: true };
+    feed(target.open(import).await.unwrap(), &archive).await.unwrap();
+    assert_eq!(listing(&target.volume(2)), listing(&scene.source.volume(1)));
+}

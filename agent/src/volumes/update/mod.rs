@@ -1,0 +1,43 @@
+//! Brings a copy of volumes on another host up to date, by sending only the blocks that differ (docs/decisions/0040).
+//!
+//! An update is a zstd stream of [`Change`]s, each after its length in four bytes.
+
+mod receive;
+mod send;
+
+use std::io::{self, BufRead, Read, Write};
+
+use pontoon_model::wire;
+use pontoon_proto::volumes::Change;
+pub(super) use receive::Receiver;
+pub(super) use send::Sender;
+
+/// Files are compared in blocks of this size. The sender keeps 16 bytes for each.
+const BLOCK: usize = 32 * 1024;
+
+fn write_change(to: &mut impl Write, change: &Change) -> io::Result<()> {
+    let bytes = wire::encode(change).map_err(io::Error::other)?;
+    to.write_all(&(bytes.len() as u32).to_be_bytes())?;
+    to.write_all(&bytes)
+}
+
+/// Calls `each` with every change, and with the bytes of those that write.
+fn read_changes(from: impl Read, mut each: impl FnMut(Change, &[u8]) -> io::Result<()>) -> io::Result<()> {
+    let (mut from, mut bytes) = (io::BufReader::new(zstd::Decoder::new(from)?), Vec::new());
+    let read = |from: &mut dyn Read, bytes: &mut Vec<u8>, length: u32| {
+        if length as usize > wire::MAX_PAYLOAD {
+            return Err(io::Error::other("the update is damaged"));
+        }
+        bytes.resize(length as usize, 0);
+        from.read_exact(bytes)
+    };
+    while !from.fill_buf()?.is_empty() {
+        let mut length = [0; 4];
+        from.read_exact(&mut length)?;
+        read(&mut from, &mut bytes, u32::from_be_bytes(length))?;
+        let change = wire::decode(&bytes).map_err(io::Error::other)?;
+        read(&mut from, &mut bytes, if let Change::Write { length, .. } = change { length } else { 0 })?;
+        each(change, &bytes)?;
+    }
+    Ok(())
+}

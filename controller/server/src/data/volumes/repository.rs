@@ -1,0 +1,181 @@
+//! Incremental snapshots. An agent does the work, and asks this controller for each file of the repository.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::{self, StreamExt};
+use pontoon_core::command::TaskStep;
+use pontoon_core::{State, volumes};
+use pontoon_model::{AppName, HostName, Location, Place, Repository, SecretPlace, VolumeSnapshot, VolumesRow};
+use pontoon_proto::tunnels::STALL_TIMEOUT;
+use pontoon_proto::volumes::{Backup, RepositoryJob, RepositoryMessage, StoreRequest};
+use pontoon_proto::{Transfer, Tunnel};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
+
+use super::Copier;
+use super::attempt::Attempt;
+use super::streams::storage_folder;
+use crate::data::backup::Target;
+
+/// An agent sends nothing while it reads large files of which the repository has every chunk. A dead one is found by keep-alive pings.
+const SILENCE: Duration = Duration::from_secs(12 * 3600);
+/// Has the repository's password, encrypted with the passphrase of the backup target.
+const PASSWORD_FILE: &str = "password.age";
+
+/// Where the files of a repository are.
+enum Store<'a> {
+    Target(Target),
+    /// With its tunnel, and when that was last used.
+    Host(&'a HostName, Option<(Tunnel, Instant)>),
+}
+
+impl Copier {
+    pub(super) fn password(&self, app: &AppName, repository: &Repository) -> io::Result<String> {
+        self.sealing
+            .open_one(&SecretPlace::Repository { app: app.clone() }, &repository.password)
+            .map_err(io::Error::other)
+    }
+
+    /// Has `host` do a job on a repository of `app`. Returns the message that ends a backup.
+    pub(super) async fn use_repository(
+        &self,
+        app: &AppName,
+        location: &Location,
+        host: &HostName,
+        job: RepositoryJob,
+        output: Option<mpsc::Sender<Bytes>>,
+    ) -> io::Result<Option<RepositoryMessage>> {
+        let state = self.feed.snapshot();
+        let repository = state.copies_of(app).and_then(|copies| copies.repository(location));
+        let password = self.password(app, repository.ok_or_else(|| io::Error::other("the snapshot is gone"))?)?;
+        if !volumes::has_updates(&state, host) {
+            return Err(io::Error::other(format!(
+                "{host} runs an older Pontoon, which cannot read this snapshot; upgrade it"
+            )));
+        }
+        let mut store = match &location.place {
+            Place::Host(host) => Store::Host(host, None),
+            Place::Storage(url) => Store::Target(self.target(url)?.0),
+        };
+        let (may_write, mut last) = (matches!(job, RepositoryJob::Backup(_)), None);
+        let mut worker = self.tunnels.open(host, Transfer::UseRepository { password, job }).await?;
+        while let Some((message, body)) = timeout(SILENCE, worker.receiver.message()).await?? {
+            match (message, &output) {
+                (RepositoryMessage::Request(StoreRequest::Write(_) | StoreRequest::Remove(_)), _) if !may_write => {
+                    return Err(io::Error::other(format!("{host} may only read the repository")));
+                }
+                (RepositoryMessage::Request(request), _) => {
+                    let (answer, body) = self.ask(&mut store, &location.path, request, body).await?;
+                    timeout(STALL_TIMEOUT, worker.sender.send_message(&answer, &body)).await??;
+                }
+                (RepositoryMessage::Output, Some(output)) => {
+                    for part in body {
+                        timeout(STALL_TIMEOUT, output.send(part)).await?.map_err(|_| io::ErrorKind::BrokenPipe)?;
+                    }
+                }
+                (message, _) => last = Some(message),
+            }
+        }
+        Ok(last)
+    }
+
+    async fn ask(
+        &self,
+        store: &mut Store<'_>,
+        folder: &str,
+        request: StoreRequest,
+        body: Vec<Bytes>,
+    ) -> io::Result<(RepositoryMessage, Vec<Bytes>)> {
+        let (host, open) = match store {
+            Store::Target(target) => return target.answer(folder, request, body).await,
+            Store::Host(host, open) => (host, open),
+        };
+        // Its agent ends a tunnel that is idle for long.
+        let mut tunnel = match open.take().filter(|(_, used)| used.elapsed() < STALL_TIMEOUT / 2) {
+            Some((tunnel, _)) => tunnel,
+            None => self.tunnels.open(host, Transfer::StoreRepository { folder: folder.to_owned() }).await?,
+        };
+        let asking = async {
+            // If the host has gone, its answer says why.
+            let _ = tunnel.sender.send_message(&RepositoryMessage::Request(request), &body).await;
+            tunnel.receiver.message().await?.ok_or_else(|| io::Error::other(format!("{host} has not answered")))
+        };
+        let answer = timeout(STALL_TIMEOUT, asking).await??;
+        *open = Some((tunnel, Instant::now()));
+        Ok(answer)
+    }
+}
+
+impl Attempt<'_> {
+    /// A damaged repository is left as it is, and a new one gets a full copy.
+    pub(super) async fn incremental_snapshot(
+        &self,
+        state: &State,
+        row: &VolumesRow,
+        place: Place,
+    ) -> io::Result<TaskStep> {
+        if let Some(known) = volumes::open_repository(state, self.app, &place) {
+            match self.back_up(row, known).await? {
+                Ok(stored) => return Ok(stored),
+                Err(why) => {
+                    tracing::error!(app = %self.app, %place, why, "a repository of snapshots is damaged; beginning a new one");
+                    self.step(TaskStep::Damaged(known.location.clone(), super::shortened(&io::Error::other(why))))
+                        .await?;
+                }
+            }
+        }
+        let path = match place {
+            Place::Host(_) => self.folder(Location::REPOSITORY),
+            Place::Storage(_) => {
+                format!("{}/{}.{}", storage_folder(state, self.app), Location::REPOSITORY, self.number)
+            }
+        };
+        let (secret_place, password) =
+            (SecretPlace::Repository { app: self.app.clone() }, format!("{:032x}", rand::random::<u128>()));
+        let password = self
+            .copier
+            .sealing
+            .seal(self.copier.feed.snapshot().trust(), &secret_place, &password)
+            .map_err(io::Error::other)?;
+        let new = Repository { location: Location { place, path }, password, epoch: state.epoch(), damaged: false };
+        self.step(TaskStep::Create(Box::new(new.clone()))).await?;
+        self.back_up(row, &new).await?.map_err(|why| io::Error::other(format!("cannot create a repository: {why}")))
+    }
+
+    /// The inner error says how the repository is damaged.
+    async fn back_up(&self, row: &VolumesRow, repository: &Repository) -> io::Result<Result<TaskStep, String>> {
+        let (state, location, at) = (self.copier.feed.snapshot(), &repository.location, self.copier.feed.now());
+        let all = state.copies_of(self.app).into_iter().flat_map(|copies| &copies.snapshots);
+        let known: Vec<_> = all.filter(|snapshot| snapshot.location == *location).collect();
+        if known.is_empty() && matches!(location.place, Place::Storage(_)) {
+            let password = Bytes::from(self.copier.password(self.app, repository)?);
+            let file = Location { path: format!("{}/{PASSWORD_FILE}", location.path), ..location.clone() };
+            self.copier.store(&file, stream::iter([Ok(password)]).boxed(), 0).await?;
+        }
+        let job = Backup {
+            app: self.app.clone(),
+            folders: row.folders(),
+            parent: known.last().map(|snapshot| (snapshot.digest, snapshot.at)),
+            keep: known.iter().map(|snapshot| snapshot.digest).collect(),
+            at,
+        };
+        match self.copier.use_repository(self.app, location, &row.host, RepositoryJob::Backup(job), None).await? {
+            Some(RepositoryMessage::Stored { id, size, added }) => Ok(Ok(TaskStep::Stored(Box::new(VolumeSnapshot {
+                number: 0,
+                at,
+                location: location.clone(),
+                size,
+                digest: id,
+                volumes: row.volumes.keys().cloned().collect(),
+                dump_of: None,
+                unverified: None,
+                base: None,
+                added: Some(added),
+            })))),
+            Some(RepositoryMessage::Damaged { why }) => Ok(Err(why)),
+            _ => Err(io::Error::other(format!("{} has not said what it has stored", row.host))),
+        }
+    }
+}
