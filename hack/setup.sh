@@ -22,6 +22,7 @@ readonly -a packages_of_tests=(
     "git git"           # the client of `git push`, and the controllers' side
     "chromium chromium" # what a real browser makes of the balancer
     "pebble pebble"     # an ACME authority, and a DNS for it
+    "restic restic"     # opens snapshots without Pontoon
     "openssh-client ssh" # for Ansible
     "python3-venv -module=ensurepip" # for ansible-core and Playwright
 )

@@ -27,6 +27,7 @@ mod ports;
 mod pushing;
 mod recovery;
 mod replacing;
+mod replica;
 mod replication;
 mod services;
 mod sites;

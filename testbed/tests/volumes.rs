@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -147,14 +148,18 @@ fn volumes_are_watched_moved_and_restored() -> Result<()> {
         cluster.agent_data().iter().map(|data| data.join("volumes").join(path)).filter(|path| path.exists()).collect()
     };
     let snapshot = on_hosts(before["snapshots"][0]["location"]["path"].as_str().context("a path")?);
-    fs::File::options().write(true).open(snapshot[0].join("content"))?.set_len(1_000_000)?;
+    let packs =
+        fs::read_dir(snapshot[0].join("data"))?.flatten().flat_map(|folder| fs::read_dir(folder.path())).flatten();
+    let largest =
+        packs.flatten().map(|pack| pack.path()).max_by_key(|pack| fs::metadata(pack).map_or(0, |found| found.len()));
+    fs::File::options().write(true).open(largest.context("no pack")?)?.write_all_at(b"damage", 1_000_000)?;
     let refused = volume(&cluster, &["restore", "1", "--yes"])?.failed(1)?;
-    ensure!(refused.contains("it is damaged") && refused.contains("unchanged"), "{refused}");
+    ensure!(refused.contains("is damaged") && refused.contains("unchanged"), "{refused}");
 
     volume(&cluster, &["prune", "--snapshots", "--yes"])?.ok()?;
-    until("only the volume to be left", PATIENCE, || {
+    until("only the volume and its state to be left", PATIENCE, || {
         let left: Vec<_> = on_hosts("diary").iter().flat_map(fs::read_dir).flatten().collect();
-        ensure!(left.len() == 1, "{left:?}");
+        ensure!(left.len() == 2, "{left:?}");
         Ok(())
     })?;
     has(&cluster, "/first\n/third\n")?;
@@ -167,4 +172,73 @@ fn volumes_are_watched_moved_and_restored() -> Result<()> {
     ensure!(refused.contains("is missing; mount its disk"), "{refused}");
     volume(&cluster, &["restore", "--yes"])?.ok()?;
     has(&cluster, "/first\n/third\n")
+}
+
+#[test]
+fn files_go_in_and_out_of_volumes_and_snapshots() -> Result<()> {
+    if !root_or_skip("copies of volumes") {
+        return Ok(());
+    }
+    let (cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
+    let source = diary(folder.path())?;
+    cluster.run(&["deploy", &source])?.ok()?;
+    let run = |args: &[&str]| cluster.run(&[args, &["--app", "diary"]].concat());
+    let local = |name: &str| folder.path().join(name).to_string_lossy().into_owned();
+    let target = tempfile::tempdir()?;
+    cluster.run(&["backups", "set", &target.path().to_string_lossy()])?.ok()?;
+
+    let old = app::write(folder.path(), "old", &[("diary", "/imported\n"), ("a b", "text")])?;
+    std::os::unix::fs::symlink("/etc", old.join("link"))?;
+    let refused = run(&["volume", "import", &local("old"), "--yes"])?.failed(1)?;
+    ensure!(refused.contains("leads out of the volume") && refused.contains("unchanged"), "{refused}");
+    run(&["volume", "import", &local("old"), "--yes", "--allow-outside-links"])?.ok()?;
+    let diary = until("the app to answer", PATIENCE, || {
+        cluster.get(0, HOST, "/later").and_then(|(status, text)| (status == 200).then_some(text).context("not 200"))
+    })?;
+    ensure!(diary == "/imported\n/later\n", "{diary}");
+
+    run(&["volume", "export", &local("all.tar.gz")])?.ok()?;
+    let listed = run(&["volume", "files"])?.ok()?;
+    ensure!(listed.contains("kept/a b") && listed.contains("kept/link"), "{listed}");
+    ensure!(run(&["volume", "files", "kept/none"])?.failed(1)?.contains("has no"));
+
+    // One file comes back from the snapshot.
+    cluster.run(&["exec", "--app", "diary", "rm '/data/a b'"])?.ok()?;
+    run(&["volume", "export", &local("one"), "--snapshot", "1", "--path", "kept/a b"])?.ok()?;
+    run(&["cp", &local("one/a b"), ":/data"])?.ok()?;
+    run(&["cp", ":/data", &local("back")])?.ok()?;
+    ensure!(
+        fs::read_to_string(local("back/a b"))? == "text" && fs::read_link(local("back/link"))? == Path::new("/etc")
+    );
+    ensure!(run(&["cp", ":/data/none", &local("none")])?.failed(1)?.contains("nothing was copied"));
+
+    cluster.run(&["app", "create", "copy"])?.ok()?;
+    cluster.run(&["deploy", &source, "--app", "copy"])?.ok()?;
+    let copied = || cluster.run(&["exec", "--app", "copy", "cat /data/diary; rm /data/diary"])?.ok();
+    cluster.run(&["volume", "restore", "--from", "diary", "--app", "copy", "--yes"])?.ok()?;
+    ensure!(copied()? == diary);
+    cluster
+        .run(&["volume", "import", &local("all.tar.gz"), "--app", "copy", "--yes", "--allow-outside-links"])?
+        .ok()?;
+    ensure!(copied()? == diary);
+
+    // restic needs only the target and its passphrase, or this password.
+    let repository = &cluster.json(&["volume", "repositories", "--app", "diary"])?[0];
+    let path = target.path().join(repository["location"]["path"].as_str().context("no path")?);
+    ensure!(path.join("password.age").is_file());
+    let restic = |args: &[&str]| {
+        let mut restic = std::process::Command::new("restic");
+        restic
+            .env("RESTIC_PASSWORD", repository["password"].as_str().unwrap_or_default())
+            .arg("--no-cache")
+            .arg("--repo")
+            .arg(&path);
+        let output = restic.args(args).output().context("cannot run restic; `make setup` installs it")?;
+        ensure!(output.status.success(), "{output:?}");
+        Ok(())
+    };
+    restic(&["check", "--read-data"])?;
+    restic(&["restore", "latest", "--target", &local("restic")])?;
+    ensure!(fs::read_to_string(local("restic/kept/diary"))? == diary);
+    Ok(())
 }

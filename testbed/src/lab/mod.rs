@@ -2,7 +2,7 @@
 //!
 //! [`Machines`] has the power switches, the network and the programs of each machine. [`Lab`] is a Pontoon cluster on them.
 //! [`ledger`] writes to PostgreSQL from every site and checks that nothing is lost; [`Database`] runs it against a service, and
-//! [`Fault`] lists what that must survive.
+//! [`Fault`] lists what that must survive. [`Journal`] does the same for an app with a replicated volume.
 //!
 //! The test reaches each machine directly, so no cut hides anything from it. Machines reach nothing outside the lab.
 
@@ -10,6 +10,7 @@ mod cluster;
 mod database;
 mod fault;
 pub mod images;
+mod journal;
 pub mod ledger;
 mod machines;
 mod network;
@@ -18,6 +19,7 @@ mod site;
 pub use cluster::{Lab, Options, Role};
 pub use database::{Database, Member, MemberRole, Replication};
 pub use fault::{Fault, Leader, Outcome, Target};
+pub use journal::{Journal, Written};
 pub use machines::{Hardware, Machines};
 pub use network::Network;
 pub use site::Site;
