@@ -29,6 +29,7 @@ mod timeline;
 mod traffic;
 mod transfer;
 mod usage;
+mod volumes;
 mod workload;
 
 use anyhow::{Result, bail};
@@ -66,7 +67,7 @@ const BENCHES: [Bench; 22] = [
 ];
 
 /// Each runs alone. `autoscale` needs a file with real requests, `soak` takes an hour, and the others need root and take up to hours.
-const ONLY_BY_NAME: [Bench; 8] = [
+const ONLY_BY_NAME: [Bench; 11] = [
     ("autoscale", autoscale::run),
     ("soak", soak::run),
     ("links", postgres::links::run),
@@ -75,6 +76,9 @@ const ONLY_BY_NAME: [Bench; 8] = [
     ("postgres-patroni", postgres::patroni),
     ("postgres-commit", postgres::commit),
     ("postgres-restore", postgres::restore),
+    ("volume-sqlite", volumes::sqlite),
+    ("volume-files", volumes::files),
+    ("volume-failover", volumes::failover),
 ];
 
 fn main() -> Result<()> {

@@ -1,0 +1,201 @@
+//! Snapshots of volumes beside restic, and the failover to a replica.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use pontoon_testbed::lab::{self, Journal};
+use pontoon_testbed::process::Process;
+use pontoon_testbed::{Cluster, Options, app, until};
+
+use crate::figure::{self, RUNS, median, median_seconds};
+
+const WRITER: &str = include_str!("writer.py");
+/// For the first copy to a replica.
+const COPY_TIMEOUT: Duration = Duration::from_secs(3600);
+
+fn run(command: &mut Command) -> Result<String> {
+    let output = command.output().with_context(|| format!("cannot run {command:?}"))?;
+    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+fn megabytes(folder: &Path) -> Result<f64> {
+    let listed = run(Command::new("find").arg(folder).args(["-type", "f", "-printf", "%s\n"]))?;
+    Ok(listed.lines().filter_map(|size| size.parse::<f64>().ok()).sum::<f64>() / 1e6)
+}
+
+/// The most resident memory that one of them has had, in MB.
+fn peak_memory(processes: &[Process]) -> Result<f64> {
+    let peak = |process: &Process| {
+        let status = fs::read_to_string(format!("/proc/{}/status", process.pid()?)).ok()?;
+        status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim_end_matches("kB").trim().parse::<f64>().ok())
+    };
+    Ok(processes.iter().filter_map(peak).reduce(f64::max).context("none runs")? * 1024.0 / 1e6)
+}
+
+/// An app that writes all the time, and two repositories of its volume.
+struct Scene {
+    cluster: Cluster,
+    kind: &'static str,
+    folder: tempfile::TempDir,
+    volume: PathBuf,
+}
+
+impl Scene {
+    fn start(kind: &'static str) -> Result<Self> {
+        let (cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
+        let mut scene = Self { cluster, kind, folder, volume: PathBuf::new() };
+        fs::create_dir(scene.path("ours"))?;
+        scene.cluster.run(&["backups", "set", &scene.path("ours").to_string_lossy()])?.ok()?;
+        scene.deploy(1)?;
+        let shown = scene.cluster.json(&["volume", "show", "--app", kind])?;
+        let path =
+            |data: PathBuf| Some(data.join(shown["volumes"][0]["folder"].as_str()?)).filter(|path| path.exists());
+        scene.volume = scene.cluster.agent_data().into_iter().find_map(path).context("no volume")?;
+        scene.change("fill")?;
+        run(Command::new("chown").arg("-R").arg("--reference").args([&scene.volume; 2]))?;
+        fs::write(scene.volume.join("go"), "")?;
+        scene.restic(&["init"])?;
+        Ok(scene)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    fn deploy(&self, replicas: u8) -> Result<()> {
+        let manifest = format!(
+            "name = \"{0}\"\n[processes]\nworker = \"python3 writer.py /data {0} serve\"\n[scale]\nworker = {{ count = 1 }}\n\
+             [snapshots]\nevery = 0\nkeep = 100\n[volumes]\nreplicas = {replicas}\ndata = {{ path = \"/data\" }}\n",
+            self.kind
+        );
+        let files = [("requirements.txt", ""), ("writer.py", WRITER), ("pontoon.toml", &manifest)];
+        let source = app::write(self.folder.path(), "app", &files)?;
+        self.cluster.run(&["deploy", &source.to_string_lossy()])?.ok().map(drop)
+    }
+
+    fn change(&self, step: &str) -> Result<()> {
+        let scale = std::env::var("PONTOON_VOLUME_SCALE").unwrap_or_else(|_| "1".into());
+        run(Command::new("python3").arg(self.path("app/writer.py")).arg(&self.volume).args([self.kind, step, &scale]))?;
+        run(&mut Command::new("sync")).map(drop)
+    }
+
+    fn restic(&self, args: &[&str]) -> Result<()> {
+        let mut restic = Command::new("restic");
+        restic
+            .env("RESTIC_PASSWORD", "bench")
+            .env("RESTIC_CACHE_DIR", self.path("cache"))
+            .env("RESTIC_REPOSITORY", self.path("restic"));
+        run(restic.args(args)).map(drop)
+    }
+
+    /// The longest time between two writes of the app since the last call, in seconds.
+    fn pause(&self) -> Result<f64> {
+        let gaps =
+            self.cluster.run(&["exec", "--app", self.kind, "touch /tmp/gaps; cat /tmp/gaps; : >/tmp/gaps"])?.ok()?;
+        Ok(gaps.lines().filter_map(|gap| gap.parse().ok()).fold(0.0, f64::max))
+    }
+
+    /// The seconds and the megabytes of one snapshot each, ours first, and our pause.
+    fn snapshot(&self) -> Result<[f64; 5]> {
+        let measure = |repository, take: &dyn Fn() -> Result<()>| {
+            let (before, begun) = (megabytes(&self.path(repository))?, Instant::now());
+            take()?;
+            anyhow::Ok((begun.elapsed().as_secs_f64(), megabytes(&self.path(repository))? - before))
+        };
+        self.pause()?;
+        let ours = measure("ours", &|| self.cluster.run(&["volume", "snapshot", "--app", self.kind])?.ok().map(drop))?;
+        let pause = self.pause()?;
+        let restic = measure("restic", &|| self.restic(&["backup", &self.volume.to_string_lossy()]))?;
+        Ok([ours.0, restic.0, ours.1, restic.1, pause])
+    }
+
+    fn measure(&self, step: &str, runs: usize) -> Result<()> {
+        let one = |_| if step == "first" { self.snapshot() } else { self.change(step).and_then(|()| self.snapshot()) };
+        let all = (0..runs).map(one).collect::<Result<Vec<_>>>()?;
+        eprintln!("{all:.2?}");
+        let column = |index: usize| all.iter().map(|run| run[index]).collect::<Vec<_>>();
+        let (name, percent) = (format!("snapshot_{}_{step}", self.kind), megabytes(&self.volume)? / 100.0);
+        figure::print_beside(&name, median(column(0)), "s", "restic", median(column(1)));
+        figure::print_beside(
+            &format!("{name}_stored"),
+            median(column(2)) / percent,
+            "%",
+            "restic",
+            median(column(3)) / percent,
+        );
+        figure::print(&format!("{name}_longest_pause"), column(4).into_iter().fold(0.0, f64::max), "s");
+        Ok(())
+    }
+
+    /// The pause of the first update after the first copy.
+    fn measure_update(&self) -> Result<()> {
+        self.deploy(2)?;
+        let synced_after = |known: Option<u64>| {
+            until("an update of the replica", COPY_TIMEOUT, || {
+                sleep(Duration::from_secs(1));
+                let shown = self.cluster.json(&["volume", "show", "--app", self.kind])?;
+                shown["replica"]["synced_at"].as_u64().filter(|at| Some(*at) > known).with_context(|| shown.to_string())
+            })
+        };
+        let first = synced_after(None)?;
+        self.change("change")?;
+        self.pause()?;
+        let began = synced_after(Some(first))?;
+        figure::print(
+            &format!("update_{}", self.kind),
+            (pontoon_kit::clock::unix_millis() - began) as f64 / 1000.0,
+            "s",
+        );
+        figure::print(&format!("update_{}_pause", self.kind), self.pause()?, "s");
+        Ok(())
+    }
+}
+
+fn snapshots(kind: &'static str, steps: &[(&str, usize)]) -> Result<()> {
+    let scene = Scene::start(kind)?;
+    steps.iter().try_for_each(|(step, runs)| scene.measure(step, *runs))?;
+    scene.measure_update()?;
+    figure::print(&format!("snapshot_{kind}_agent_memory"), peak_memory(&scene.cluster.agents)?, "MB");
+    figure::print(&format!("snapshot_{kind}_controller_memory"), peak_memory(&scene.cluster.controllers)?, "MB");
+    Ok(())
+}
+
+pub fn sqlite() -> Result<()> {
+    snapshots("sqlite", &[("first", 1), ("change", RUNS), ("scatter", 1)])
+}
+
+pub fn files() -> Result<()> {
+    snapshots("files", &[("first", 1), ("change", RUNS)])
+}
+
+/// The site with the volume and the Raft leader loses power, just before the next update.
+pub fn failover() -> Result<()> {
+    Journal::run(lab::Options::default(), |journal| {
+        let (lab, mut down, mut lost) = (&journal.lab, Vec::new(), Vec::new());
+        for _ in 0..RUNS {
+            let (site, _) = journal.sites()?;
+            lab.move_leader(site)?;
+            let synced_at = journal.data()?.replica.and_then(|replica| replica.synced_at).context("no replica")?;
+            sleep(Duration::from_millis((synced_at.0 + 58_000).saturating_sub(pontoon_kit::clock::unix_millis())));
+            let begun = Instant::now();
+            lab.machines.power_off(&[site])?;
+            journal.until_left(site)?;
+            down.push(journal.longest_pause(begun));
+            lost.push(journal.check()?);
+            eprintln!("down for {down:.1?}, lost {lost:.1?}");
+            lab.machines.power_on(&[site])?;
+            lab.until_hosts_up()?;
+            until("a new replica", COPY_TIMEOUT, || {
+                journal.data()?.replica.and_then(|replica| replica.synced_at).context("there is none")
+            })?;
+        }
+        figure::print("volume_failover_downtime", median_seconds(&down), "s");
+        figure::print("volume_failover_writes_lost", median_seconds(&lost), "s");
+        Ok(())
+    })
+}
