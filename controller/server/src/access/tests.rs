@@ -273,6 +273,7 @@ fn has_reached(path: &str, status: u16) -> bool {
             "/7/restart",
             "/7/test",
             "/7/drain",
+            "/7/import",
             "/t999",
             "/backups/stored",
             "/service-url",
