@@ -23,7 +23,7 @@ const CLI: &[&[&str]] = &[
     // Files, arguments and printing.
     &["small_file", "dotenv", "shell", "runtime", "args", "output", "error", "progress", "confirm", "silent"],
     // What commands share.
-    &["aws", "labels", "scale", "manifest", "pack", "compose", "role"],
+    &["aws", "labels", "scale", "manifest", "tarball", "pack", "compose", "role"],
     // Talking to a cluster.
     &["context", "client", "session", "follow", "release_ref", "wait"],
     // The features.
