@@ -1,5 +1,6 @@
 //! The faults that a replicated service must survive without a person.
 
+use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -263,9 +264,13 @@ impl Scene<'_> {
         }
         machines.power_off(&[self.primary])?;
         let successor = until("a promotion", PATIENCE, || {
-            standbys.into_iter().find(|site| machines.on(*site, "ls /run/promoted").is_ok()).context("there is none")
+            let is_promoted = |site: &Site| fs::remove_file(machines.logs(*site).join("promoted")).is_ok();
+            standbys.into_iter().find(is_promoted).context("there is none")
         })?;
-        standbys.into_iter().try_for_each(|site| machines.stop_program(site, "watch"))?;
+        standbys
+            .into_iter()
+            .filter(|site| *site != successor)
+            .try_for_each(|site| machines.stop_program(site, "watch"))?;
         machines.power_off(&[successor])?;
         // The two that are left must find out what the successor may have done.
         machines.power_on(&[self.primary])?;
