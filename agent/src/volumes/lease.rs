@@ -33,13 +33,23 @@ impl Volumes {
         self.root.join(app.as_str()).join("_grantor")
     }
 
-    fn grantor(&self, app: &AppName) -> Option<Grantor> {
-        serde_json::from_slice(&std::fs::read(self.grantor_file(app)).ok()?).ok()
+    /// `None` before the first update of a replica.
+    fn grantor(&self, app: &AppName) -> io::Result<Option<Grantor>> {
+        let path = self.grantor_file(app);
+        match std::fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(io::Error::other(format!("cannot read {}: {error}", path.display()))),
+            Ok(grantor) => Ok(Some(grantor)),
+        }
     }
 
     pub(super) fn set_grantor(&self, app: &AppName, grantor: &Grantor) -> io::Result<()> {
-        if self.grantor(app).as_ref() == Some(grantor) {
-            return Ok(());
+        match self.grantor(app) {
+            Ok(known) if known.as_ref() == Some(grantor) => return Ok(()),
+            Ok(_) => {}
+            Err(error) => {
+                tracing::warn!(%app, %error, "the replica could not renew the lease of an app; repairing that")
+            }
         }
         file::replace(&self.grantor_file(app), &serde_json::to_vec(grantor)?, 0o600)
     }
@@ -103,7 +113,7 @@ impl Volumes {
     async fn ask_replica(&self, app: &AppName, internal: &Internal) -> io::Result<()> {
         // First, so that a grantor that is replaced meanwhile cannot extend it beyond what it could before.
         let asked = BootTime::now();
-        let Some(Grantor { host, agent, folders }) = self.grantor(app) else { return Ok(()) };
+        let Some(Grantor { host, agent, folders }) = self.grantor(app)? else { return Ok(()) };
         let purpose = Purpose::AskLease { from: self.host.clone(), folders };
         let request = TunnelPart::Request(TunnelRequest { host: host.clone(), purpose });
         timeout(ASK_TIMEOUT, async { internal.direct(&host, agent, request).await?.accepted().await }).await??;
