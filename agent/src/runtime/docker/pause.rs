@@ -31,22 +31,26 @@ impl DockerRuntime {
         self.pauses.borrow().paused.contains(&servo)
     }
 
-    pub(super) async fn until_resumed(&self, servo: ServoId) {
-        let _ = timeout(PAUSE_TIMEOUT, self.pauses.subscribe().wait_for(|all| !all.paused.contains(&servo))).await;
+    pub(super) async fn until_resumed(&self, servo: ServoId) -> Result<(), RuntimeError> {
+        let mut pauses = self.pauses.subscribe();
+        let resumed = timeout(PAUSE_TIMEOUT, pauses.wait_for(|all| !all.paused.contains(&servo))).await;
+        let why = "it is still paused for a copy of its volumes; try again";
+        resumed.map(drop).map_err(|_| RuntimeError::Enter { servo, why: why.into() })
     }
 
     /// Returns when the command `exec` may start.
-    pub(super) async fn announce_command(&self, servo: ServoId, exec: &str) {
+    pub(super) async fn announce_command(&self, servo: ServoId, exec: &str) -> Result<(), RuntimeError> {
         let announce = |all: &mut Pauses| {
             all.starting.retain(|(_, _, at)| at.elapsed() < START_TIMEOUT);
             let is_free = !all.paused.contains(&servo);
             all.starting.extend(is_free.then(|| (servo, exec.to_owned(), Instant::now())));
             is_free
         };
-        if !self.pauses.send_if_modified(announce) {
-            self.until_resumed(servo).await;
-            self.pauses.send_if_modified(announce);
+        // Another pause may follow at once, but a copy makes only a few.
+        while !self.pauses.send_if_modified(announce) {
+            self.until_resumed(servo).await?;
         }
+        Ok(())
     }
 
     pub(super) async fn pause_servo(&self, servo: ServoId) -> Result<(), RuntimeError> {

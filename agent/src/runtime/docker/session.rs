@@ -46,9 +46,9 @@ impl DockerRuntime {
             ..CreateExecOptions::default()
         };
         let in_docker = |error: EngineError| failed(describe(&error));
-        self.until_resumed(servo).await;
+        self.until_resumed(servo).await?;
         let created = self.engine.create_exec(&self.servo_name(servo), options).await.map_err(in_docker)?;
-        self.announce_command(servo, &created.id).await;
+        self.announce_command(servo, &created.id).await?;
         let start = StartExecOptions { output_capacity: Some(READ_AHEAD), ..StartExecOptions::default() };
         match self.engine.start_exec(&created.id, Some(start)).await.map_err(in_docker)? {
             StartExecResults::Attached { output, input } => {
