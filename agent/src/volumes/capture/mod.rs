@@ -24,7 +24,7 @@ use sqlite::Holds;
 use staging::Staging;
 
 /// The kernel's clock for files is behind by at most half of this.
-const TICK: Duration = Duration::from_millis(20);
+pub(super) const TICK: Duration = Duration::from_millis(20);
 /// A capture fails rather than pausing its app for longer.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// A pause is in vain if a servo starts or stops meanwhile.

@@ -9,7 +9,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use pontoon_proto::volumes::Folders;
@@ -46,9 +45,9 @@ for p in sys.argv[1:]:
     sh(folder, &script)
 }
 
-/// Until files that were just written have a stamp.
+/// Until files that were just written have a stamp, which depends on the clock alone.
 fn settle() {
-    std::thread::sleep(Duration::from_millis(60));
+    std::thread::sleep(3 * super::capture::TICK);
 }
 
 /// An agent whose app `shop` has no servos.
