@@ -29,21 +29,7 @@ fn world() -> World {
 }
 
 fn service(world: &mut World, app: &str, supports: &[Capability]) {
-    world.apply(CreateApp { name: name(app) }).unwrap();
-    world.apply(PlaceVolumes { app: name(app), host: name("a") }).unwrap();
-    let settings = ReleaseSettings {
-        volumes: [("data".into(), VolumeSettings { path: "/data".into(), ..Default::default() })].into(),
-        service: Some(ServiceSettings {
-            kind: "postgres".into(),
-            supports: supports.iter().copied().collect(),
-            ..Default::default()
-        }),
-        snapshots: Some(SnapshotSchedule { keep: 2, ..Default::default() }),
-        in_place: Some(true),
-        ..Default::default()
-    };
-    world.build_with(&name(app), HealthCheck::default(), settings).unwrap();
-    world.converge();
+    world.service(app, "a", ServiceSettings { supports: supports.iter().copied().collect(), ..Default::default() });
 }
 
 fn copies(world: &World) -> Copies {

@@ -29,22 +29,8 @@ fn world() -> World {
 }
 
 fn service(world: &mut World, app: &str, host: &str) {
-    world.apply(CreateApp { name: name(app) }).unwrap();
-    world.apply(PlaceVolumes { app: name(app), host: name(host) }).unwrap();
-    let settings = ReleaseSettings {
-        volumes: [("data".into(), VolumeSettings { path: "/data".into(), ..Default::default() })].into(),
-        service: Some(ServiceSettings {
-            kind: "postgres".into(),
-            connect: Some("psql".into()),
-            restore: Some("load".into()),
-            ..Default::default()
-        }),
-        snapshots: Some(SnapshotSchedule { keep: 2, ..Default::default() }),
-        in_place: Some(true),
-        ..Default::default()
-    };
-    world.build_with(&name(app), HealthCheck::default(), settings).unwrap();
-    world.converge();
+    let (connect, restore) = (Some("psql".into()), Some("load".into()));
+    world.service(app, host, ServiceSettings { connect, restore, ..Default::default() });
 }
 
 fn start(world: &mut World, action: VolumeAction) -> Outcome {

@@ -177,6 +177,22 @@ impl World {
         PlanInput { now: self.now, leader_since: self.leader_since }
     }
 
+    /// Runs a PostgreSQL service that keeps two backups.
+    pub fn service(&mut self, app: &str, host: &str, service: ServiceSettings) {
+        let app: AppName = app.parse().unwrap();
+        self.apply(CreateApp { name: app.clone() }).unwrap();
+        self.apply(PlaceVolumes { app: app.clone(), host: host.parse().unwrap() }).unwrap();
+        let settings = ReleaseSettings {
+            volumes: [("data".into(), VolumeSettings { path: "/data".into(), ..Default::default() })].into(),
+            service: Some(ServiceSettings { kind: "postgres".into(), ..service }),
+            snapshots: Some(SnapshotSchedule { keep: 2, ..Default::default() }),
+            in_place: Some(true),
+            ..Default::default()
+        };
+        self.build_with(&app, HealthCheck::default(), settings).unwrap();
+        self.converge();
+    }
+
     /// Plans once with each of the three functions, whose results must agree.
     pub fn plan(&mut self) -> Plan {
         let input = self.input();
