@@ -163,7 +163,10 @@ fn a_restart_is_one_switchover_and_needs_all_members() {
     cluster.run(10);
     cluster.world.apply(Restart { app: name("db") }).unwrap();
     let written = cluster.acknowledged.len();
-    cluster.run(62);
+    cluster.run(2);
+    let waiting = cluster.world.plan().waiting;
+    assert!(waiting[&name("db")].iter().any(|why| why.contains("is not running")), "{waiting:?}");
+    cluster.run(60);
     assert!(matches!(last_phase(&cluster), Phase::Failed { reason, .. } if reason.contains("is not running")));
     assert_eq!(cluster.acknowledged.len(), written + 62 * 4);
 }

@@ -172,11 +172,15 @@ fn has_failed(draft: &mut Draft<'_>, members: Members<'_>, app: &App, deployment
         // Its host may be installing PostgreSQL.
         let is_starting =
             members.is_present(member) && members.servo(member).is_some_and(|servo| !servo.status.is_up());
-        if !is_starting && has_passed(draft, since.max(deployment.started_at), PATIENCE) {
-            why = Some(format!(
-                "{reason}, and the others only restart while all members run; see `pontoon service show {}`",
-                app.name
-            ));
+        if is_starting {
+            continue;
+        }
+        let reason = format!("{reason}, and the others only restart while all members run");
+        if has_passed(draft, since.max(deployment.started_at), PATIENCE) {
+            why = Some(format!("{reason}; see `pontoon service show {}`", app.name));
+        } else if since < deployment.started_at {
+            // The members that the deployment restarts itself are away only briefly.
+            draft.explain_wait(&app.name, reason);
         }
     }
     why.map(|why| rollout::fail(draft, deployment, why, Vec::new())).is_some()
