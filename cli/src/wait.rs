@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use pontoon_api::query::OutputQuery;
-use pontoon_api::states::DeploymentState;
-use pontoon_api::{App, Changed, Deployment, LogLine, call};
+use pontoon_api::states::{DeploymentState, ServoState};
+use pontoon_api::{App, Changed, Deployment, LogLine, Servo, call};
 use pontoon_model::{AppName, DeploymentId, ProcessName, ReleaseNumber};
 
 use crate::args::{Format, WaitArg};
@@ -55,8 +55,8 @@ pub(crate) async fn deployment(
         match deployment.state {
             DeploymentState::Done => return Ok(deployment),
             DeploymentState::Failed => {
-                let is_live = client.send(call::show_app(app)).await.is_ok_and(|app| app.live.is_some());
-                return Err(failure(&deployment, is_live, progress));
+                let left = what_is_left(client, app).await.unwrap_or_default();
+                return Err(failure(&deployment, &left, progress));
             }
             _ => progress.now(&step(&deployment)),
         }
@@ -118,15 +118,25 @@ pub(crate) fn servos(count: u32) -> &'static str {
     if count == 1 { "servo" } else { "servos" }
 }
 
-/// `is_live` says whether the app has a live release.
-fn failure(deployment: &Deployment, is_live: bool, progress: &Progress) -> anyhow::Error {
+/// Continues the sentence that a deployment has failed. One in place has stopped the previous release, which may not start again.
+async fn what_is_left(client: &Client, name: &AppName) -> Result<String, ClientError> {
+    let app = client.send(call::show_app(name)).await?;
+    let Some(live) = app.live else { return Ok(", and nothing is live yet".to_owned()) };
+    let is_ready = |servo: &Servo| servo.release == live && servo.one_off.is_none() && servo.state == ServoState::Ready;
+    let is_scaled_to_zero = app.scale.values().all(|wanted| scale::total(wanted) == 0);
+    Ok(match is_scaled_to_zero || client.send(call::list_servos(name)).await?.iter().any(is_ready) {
+        true => ", and the previous release stays live".to_owned(),
+        false => format!(", and {live} has no ready servo now (`pontoon ps --app {name}` shows whether it returns)"),
+    })
+}
+
+fn failure(deployment: &Deployment, left: &str, progress: &Progress) -> anyhow::Error {
     last_lines(progress, &deployment.last_lines);
     let reason = deployment.reason.as_deref().unwrap_or("unknown reason");
     if deployment.superseded || released::was_superseded(deployment) {
         return anyhow!("the deployment of {} was superseded: {reason}", deployment.release);
     }
-    let live = if is_live { "and the previous release stays live" } else { "and nothing is live yet" };
-    anyhow!("the deployment of {} failed, {live}: {reason}", deployment.release)
+    anyhow!("the deployment of {} failed{left}: {reason}", deployment.release)
 }
 
 /// Prints the last lines of output before a failure.
