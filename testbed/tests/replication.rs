@@ -159,6 +159,22 @@ fn a_memory_change_and_a_drain_are_switchovers() -> Result<()> {
 }
 
 #[test]
+fn a_rotation_keeps_replication_and_fails_if_the_roles_cannot_be_updated() -> Result<()> {
+    replicated(|database| {
+        let (lab, rotate) = (&database.lab, ["service", "rotate-password", Database::NAME]);
+        let sql = |statement| lab.ok(&["service", "connect", Database::NAME, "--", "-d", "postgres", "-c", statement]);
+        // Only the script for the roles uses this function.
+        sql("ALTER FUNCTION to_regrole(text) RENAME TO hidden")?;
+        let said = lab.run(&rotate)?.failed(1)?;
+        ensure!(said.contains("cannot update its roles") && said.contains("not finished"), "{said}");
+        sql("ALTER FUNCTION hidden(text) RENAME TO to_regrole")?;
+        lab.ok(&rotate)?;
+        database.until_healthy()?;
+        database.check()
+    })
+}
+
+#[test]
 fn a_single_server_is_converted_under_load_and_back() -> Result<()> {
     in_lab(Options::default(), 1, |database| {
         let begun = Instant::now();

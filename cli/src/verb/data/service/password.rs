@@ -14,6 +14,7 @@ use pontoon_model::{AppName, Capability, Link, ServiceSettings};
 use super::{NameArg, find, require};
 use crate::progress::Progress;
 use crate::session::Session;
+use crate::verb::apps::exec;
 use crate::{output, wait};
 
 /// How long servos with the old password may take to stop. Requests in flight get 30 s by default.
@@ -85,9 +86,14 @@ async fn rotate(
 ) -> anyhow::Result<()> {
     let (client, progress) = (&session.client, Progress::start());
     let change_all = async |change: ChangeEnv, step: &str| {
-        for Service { name, .. } in servers {
+        for Service { name, replication, .. } in servers {
             progress.step(&format!("{step} {name}"));
             deployed(session, name, client.send(call::change_env(name, &change)).await?, &progress).await?;
+            if replication.is_some() {
+                // A primary serves even if it cannot update its roles, unlike a single server. Doing it again changes nothing.
+                let updated = exec::output_of(session, name, "bash service.sh accounts").await;
+                updated.with_context(|| format!("{name} cannot update its roles"))?;
+            }
         }
         anyhow::Ok(())
     };
