@@ -14,7 +14,7 @@ use super::machines::CAPABILITIES;
 use crate::cluster::output_of;
 use crate::docker::docker;
 
-const SEED_LABEL: &str = "pontoon.test=lab-images";
+const SEED_LABEL: &str = "pontoon.test.lab-images";
 
 /// A file or folder of the repository.
 pub fn in_repository(path: &str) -> PathBuf {
@@ -54,17 +54,19 @@ pub(super) fn seed(machine: &str, sources: &[PathBuf]) -> Result<String> {
     }
     let _lock = lock()?;
     let ids = images.iter().map(|image| id_of(image)).collect::<Result<Vec<_>>>()?;
-    let volume = format!("pontoon-lab-images-{}", hash((machine, ids)));
+    // Labs with other images keep their volume: they may be about to use it.
+    let (volume, label) =
+        (format!("pontoon-lab-images-{}", hash((machine, ids))), format!("{SEED_LABEL}={}", hash(&images)));
     let mount = format!("{volume}:/seed");
     let exists = docker(&["volume", "inspect", &volume]).is_ok();
     if exists && docker(&["run", "--rm", "--network=none", "-v", &mount, machine, "ls", "/seed/complete"]).is_ok() {
         return Ok(volume);
     }
-    for outdated in docker(&["volume", "ls", "--quiet", "--filter", &format!("label={SEED_LABEL}")])?.lines() {
+    for outdated in docker(&["volume", "ls", "--quiet", "--filter", &format!("label={label}")])?.lines() {
         // Docker refuses if another lab uses it.
         let _ = docker(&["volume", "rm", outdated]);
     }
-    docker(&["volume", "create", "--label", SEED_LABEL, &volume])?;
+    docker(&["volume", "create", "--label", &label, &volume])?;
     let mut save = Command::new("docker").arg("save").args(&images).stdout(Stdio::piped()).spawn()?;
     let loaded = output_of(
         Command::new("docker")
