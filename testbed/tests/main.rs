@@ -12,6 +12,7 @@ mod compose;
 mod dashboard;
 mod deploying;
 mod dev;
+mod disaster;
 mod failures;
 mod faults;
 mod joining;

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use pontoon_testbed::lab::Leader::{Elsewhere, InThatSite};
 use pontoon_testbed::lab::Target::{Primary, Standby};
 use pontoon_testbed::lab::ledger::Url;
-use pontoon_testbed::lab::{Database, Fault, Leader, Options, Role, Site};
+use pontoon_testbed::lab::{Database, Fault, Lab, Leader, Options, Role, Site};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
@@ -177,9 +177,7 @@ pub fn commit() -> Result<()> {
 pub fn restore() -> Result<()> {
     Database::run(Options::default(), 3, |database| {
         let (lab, mut lost, mut known) = (&database.lab, Vec::new(), Default::default());
-        // It stands for a share, as the leader stays the same.
-        Site::THREE.into_iter().try_for_each(|site| lab.machines.on(site, "mkdir /backups").map(drop))?;
-        lab.ok(&["backups", "set", "/backups"])?;
+        lab.ok(&["backups", "set", Lab::SHARE])?;
         for run in 0..RUNS as u64 {
             database.until_healthy()?;
             lab.ok(&["service", "backup", Database::NAME])?;

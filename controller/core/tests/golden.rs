@@ -374,6 +374,7 @@ fn commands() -> Vec<Command> {
         ForcePrimary { app: name("db"), member: MemberId(2) }.into(),
         AdvanceReplica { app: name("web"), step: ReplicaStep::Synced { generation: 4, at: Timestamp(5) } }.into(),
         BeginImport { app: name("web"), volume: "data".into() }.into(),
+        NoteLatestBackup { error: Some("why".into()) }.into(),
         ReportMembers { host: name("a"), incarnation: Incarnation(4), reports: member_reports() }.into(),
         NoteClone { host: name("a"), address: Some([10, 0, 0, 1].into()) }.into(),
         #[cfg(feature = "next-level")]
@@ -982,7 +983,9 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "UndoRow", &UndoRow { deployment: DeploymentId(6), app: name("web"), undo });
     row(&mut text, "ReplicationRow", &replication(at));
     row(&mut text, "LogDrainsRow", &LogDrainsRow { drains: [("logs".into(), log_drain())].into() });
-    row(&mut text, "BackupsRow", &BackupsRow { target: backup_target(), progress });
+    let backups = BackupsRow { target: backup_target(), progress, latest_error: None };
+    row(&mut text, "BackupsRow", &backups);
+    row(&mut text, "BackupsRow.latest_error", &BackupsRow { latest_error: Some("why".into()), ..backups });
     row(&mut text, "WebhooksRow", &WebhooksRow { hooks, notices: vec![notice], told });
     row(&mut text, "OpenPortsRow", &OpenPortsRow { host: name("a"), why: "why".into() });
     row(&mut text, "EdgeStamp", &EdgeStamp { version: RouteVersion(7) });

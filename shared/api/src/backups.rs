@@ -60,4 +60,7 @@ pub struct Backups {
     pub error: Option<String>,
     /// When that happened, in Unix milliseconds.
     pub failed_at: Option<u64>,
+    /// Why the latest state cannot be stored between these backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latest_error: Option<String>,
 }

@@ -65,16 +65,21 @@ pub struct Lab {
 }
 
 impl Lab {
+    /// A folder that all machines share, and that outlives them.
+    pub const SHARE: &str = "/share";
+
     /// Starts the machines, and waits until all controllers vote and all hosts are up.
     pub fn start(options: &Options) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         // A build may replace the original while machines reboot.
         let (original, program) = (binary::pontoon()?, folder.path().join("pontoon"));
         fs::hard_link(&original, &program).or_else(|_| fs::copy(&original, &program).map(drop))?;
-        let image = images::machine()?;
+        let (image, share) = (images::machine()?, folder.path().join("share"));
+        fs::create_dir(&share)?;
         let volumes = vec![
             format!("{}:/usr/bin/pontoon:ro", program.display()),
             format!("{}:/seed:ro", images::seed(&image, &options.sources)?),
+            format!("{}:{}", share.display(), Self::SHARE),
             "/var/lib/docker".into(),
             "/var/lib/pontoon".into(),
         ];
@@ -93,8 +98,32 @@ impl Lab {
         self.token = serde_json::from_str::<Value>(&init)?["token"].as_str().context("no admin token")?.to_owned();
         let authority = machines.on(Site::A, "cat /var/lib/pontoon/controller/tls/ca.pem")?;
         fs::write(self.folder.path().join("ca.pem"), authority)?;
+        self.start_first_controller()?;
+        self.join_others()
+    }
+
+    /// Destroys all that the machines have of Pontoon, and sets them up again from the backups in [`Lab::SHARE`], as the manual says.
+    /// Returns what `pontoon restore` has printed.
+    pub fn destroy_and_restore(&self, passphrase: &str) -> Result<String> {
+        let machines = &self.machines;
+        for role in [Role::Controller, Role::Agent] {
+            in_parallel(&Site::THREE, |site| self.stop_role(site, role))?;
+        }
+        let destroy = "docker ps --all --quiet | xargs --no-run-if-empty docker rm --force; rm -r /var/lib/pontoon/*";
+        in_parallel(&Site::THREE, |site| machines.on(site, destroy).map(drop))?;
+        let restore = format!("PONTOON_PASSPHRASE={passphrase} pontoon restore {} --site site-a 2>&1", Self::SHARE);
+        let said = machines.on(Site::A, &restore)?;
+        self.start_first_controller()?;
+        Site::THREE.into_iter().try_for_each(|site| self.ok(&["revoke", "agent", &site.to_string()]).map(drop))?;
+        self.join_others().map(|()| said)
+    }
+
+    fn start_first_controller(&self) -> Result<()> {
         self.start_role(Site::A, Role::Controller)?;
-        self.until_status("the first controller", |status| !status["leader"].is_null())?;
+        self.until_status("the first controller", |status| !status["leader"].is_null())
+    }
+
+    fn join_others(&self) -> Result<()> {
         for site in Site::A.others() {
             self.join(site, Role::Controller)?;
         }
@@ -104,7 +133,7 @@ impl Lab {
             ensure!(voters.count() == 2, "{controllers}");
             Ok(())
         })?;
-        in_parallel(machines.sites(), |site| self.join(site, Role::Agent))?;
+        in_parallel(self.machines.sites(), |site| self.join(site, Role::Agent))?;
         self.until_hosts_up()
     }
 

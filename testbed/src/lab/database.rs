@@ -68,7 +68,8 @@ impl Database {
     /// fails.
     pub fn run<T>(options: Options, replicas: u8, test: impl FnOnce(&Self) -> Result<T>) -> Result<T> {
         let begun = Instant::now();
-        let sources = vec![images::in_repository("images/services/postgres"), ledger::app()];
+        let sources =
+            [&options.sources[..], &[images::in_repository("images/services/postgres"), ledger::app()]].concat();
         let database = Self { ledger: Ledger::default(), lab: Lab::start(&Options { sources, ..options })? };
         eprintln!("the cluster is up after {:.0?}", begun.elapsed());
         let created = database.create(replicas);

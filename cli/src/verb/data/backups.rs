@@ -40,7 +40,7 @@ pub enum Verb {
 #[command(
     after_help = "Each backup is verified. Retention: all backups for a day, one per day for a week, one per week for \
         a month, and one per month for a year.\n\n\
-        `pontoon restore URL` restores the newest backup."
+        The latest state is stored every 30 s besides, and `pontoon restore URL` restores that."
 )]
 pub struct SetArgs {
     /// s3://BUCKET/FOLDER, or the absolute path of a folder that all controllers share, such as a network drive
@@ -182,6 +182,7 @@ fn summary(row: &Backups) -> String {
         ("bundles", Some(if row.bundles { "included" } else { "not included" }.to_owned())),
         ("last", Some(row.last.as_ref().map_or("none yet".to_owned(), last))),
         ("failed", failed.map(|(at, error)| format!("{} ago: {error}", age(at)))),
+        ("latest state", row.latest_error.as_ref().map(|error| format!("cannot be stored: {error}"))),
     ];
     pairs(lines.into_iter().filter_map(|(name, value)| Some((name, value?))))
 }

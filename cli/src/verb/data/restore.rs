@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::Args;
 use pontoon_backup::seal::open_from;
-use pontoon_controller::data::backup::{Access, Place, Restored, SUFFIX, Target, restore};
+use pontoon_controller::data::backup::{Access, Bundles, Newest, Place, Restored, SUFFIX, Target, restore};
 use pontoon_kit::{Role, file};
 use pontoon_model::{ControllerName, SiteName};
 use serde_json::json;
@@ -26,7 +26,7 @@ use crate::verb::machines::start;
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// Backup file, or - for standard input; a folder or s3://BUCKET/FOLDER restores its newest backup
+    /// Backup file, or - for standard input; a folder or s3://BUCKET/FOLDER restores its latest state
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Name of the controller [default: this machine's host name]
@@ -55,21 +55,28 @@ pub fn run(args: &RestoreArgs, format: Format) -> anyhow::Result<()> {
     // Reads a store's answers as long as the backup is read.
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let runtime = runtime.context("cannot start the asynchronous runtime")?;
+    let mut latest = None;
     let source: Box<dyn Read> = if args.file == Path::new("-") {
         if io::stdin().is_terminal() {
             return Err(Usage("a backup is binary data: name a file, or pipe it in".into()).into());
         }
         Box::new(io::stdin().lock())
     } else if let Some(url) = args.file.to_str().filter(|url| url.starts_with("s3://") || args.file.is_dir()) {
-        runtime.block_on(from_store(url, &args.access))?
+        let (folder, name, is_latest) = runtime.block_on(find_in_store(url, &args.access))?;
+        output::note(&format!("restoring {name}{}", if is_latest { ", the latest state" } else { "" }));
+        latest = is_latest.then(|| folder.clone());
+        Box::new(runtime.block_on(folder.read(&name)).map_err(anyhow::Error::msg)?)
     } else {
         let file = std::fs::File::open(&args.file);
         Box::new(file.with_context(|| format!("cannot read {}", args.file.display()))?)
     };
-    let input = open_from(source, args.passphrase.for_existing_file()?)?;
+    let passphrase = args.passphrase.for_existing_file()?;
+    let input = open_from(source, passphrase.clone())?;
+    let bundles = latest.map(|folder| runtime.block_on(Bundles::list(&folder, passphrase)));
+    let bundles = bundles.transpose().map_err(anyhow::Error::msg)?;
     let config = toml_of(&controller_file(&own, &args.site, &args.listen, ip, std::slice::from_ref(&own)));
     let member = pontoon_consensus::Member { id: own.id, name: own.name.clone(), grpc: own.grpc };
-    let restored = restore(input, &Place { folder: &folder, own: member }, |made| {
+    let restored = restore(input, bundles.as_ref(), &Place { folder: &folder, own: member }, |made| {
         let path = made.join("config.toml");
         file::replace(&path, config.as_bytes(), 0o600).map_err(|error| format!("cannot write config.toml: {error}"))?;
         pontoon_controller::Config::load(&path).map(drop).map_err(|error| error.to_string())
@@ -84,8 +91,8 @@ pub fn run(args: &RestoreArgs, format: Format) -> anyhow::Result<()> {
     Ok(output::print(format, &made, |_| summary(&config, &own, &restored, &login))?)
 }
 
-/// The backup that `url` names, or the newest of that folder.
-async fn from_store(url: &str, access: &AccessArgs) -> anyhow::Result<Box<dyn Read>> {
+/// The backup that `url` names, or the newest of that folder: where it is, its name, and whether it is the latest state.
+async fn find_in_store(url: &str, access: &AccessArgs) -> anyhow::Result<(Target, String, bool)> {
     let (folder, name) = match url.rsplit_once('/').filter(|(_, name)| name.ends_with(SUFFIX)) {
         Some((folder, name)) => (folder.to_owned(), Some(name.to_owned())),
         None if url.starts_with("s3://") => (url.to_owned(), None),
@@ -95,12 +102,14 @@ async fn from_store(url: &str, access: &AccessArgs) -> anyhow::Result<Box<dyn Re
     let access =
         Access { endpoint, region, access_key, secret_key: access.secret_key()?, session_token: session_token() };
     let target = Target::open(&folder, &access).map_err(anyhow::Error::msg)?;
-    let name = match name {
-        Some(name) => name,
+    let newest = match name {
+        Some(name) => Newest::Scheduled { name },
         None => target.newest().await.map_err(anyhow::Error::msg)?,
     };
-    output::note(&format!("restoring {name}"));
-    Ok(Box::new(target.read(&name).await.map_err(anyhow::Error::msg)?))
+    Ok(match newest {
+        Newest::Scheduled { name } => (target, name, false),
+        Newest::Latest { folder, name } => (folder, name, true),
+    })
 }
 
 /// The command to log in. With a single authority its fingerprint is enough, on any machine; after or during a rotation
@@ -116,7 +125,7 @@ fn login(listen: &ListenArgs, ip: IpAddr, ca: &Path) -> String {
 }
 
 fn summary(config: &Path, own: &Member, restored: &Restored, login: &str) -> String {
-    let Restored { manifest, bundles, missing, former, epoch, apps } = restored;
+    let Restored { manifest, bundles, missing, former, epoch, apps, with_data } = restored;
     let files = match missing {
         0 => format!("{} here", counted(*bundles, "bundle")),
         _ => format!(
@@ -136,10 +145,18 @@ fn summary(config: &Path, own: &Member, restored: &Restored, login: &str) -> Str
             own.grpc
         )
     };
+    let data = match with_data {
+        0 => String::new(),
+        _ => format!(
+            "\n\nIf the hosts are lost too, add new ones, and restore the data of {}, which `pontoon volume list` shows:\n\n    \
+             pontoon volume restore --app APP\n    pontoon service restore SERVICE    # for PostgreSQL, add --latest",
+            counted(*with_data as u64, "app")
+        ),
+    };
     format!(
         "restored cluster {} at index {} with {apps} apps, on controller {} at {} (epoch {epoch})\n\n  \
          {files}\n  {others}\n  the former controllers no longer belong to the cluster: their certificates are revoked\n\n\
-         start it with\n\n    {}\n\nand then log in with an existing token:\n\n    {login}",
+         start it with\n\n    {}\n\nand then log in with an existing token:\n\n    {login}{data}",
         manifest.cluster,
         manifest.index,
         own.name,

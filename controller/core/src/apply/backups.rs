@@ -2,7 +2,7 @@
 
 use pontoon_model::{BackupProgress, BackupsRow};
 
-use crate::command::{NoteBackup, SetBackups};
+use crate::command::{NoteBackup, NoteLatestBackup, SetBackups};
 use crate::{Outcome, Rejected, Reply, State};
 
 impl State {
@@ -16,7 +16,7 @@ impl State {
         let known = self.backups.as_ref().filter(|row| row.target.url == target.url);
         let last = known.and_then(|row| row.progress.last.clone());
         let progress = BackupProgress { since: self.header.time, asked: None, last, trouble: None };
-        self.backups = Some(BackupsRow { target: target.clone(), progress }.into());
+        self.backups = Some(BackupsRow { target: target.clone(), progress, latest_error: None }.into());
         Ok(Reply::Done)
     }
 
@@ -33,6 +33,12 @@ impl State {
         row.progress.last = stored.or(row.progress.last);
         row.progress.trouble = trouble;
         self.backups = Some(row.into());
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn note_latest_backup(&mut self, command: &NoteLatestBackup) -> Outcome {
+        let row = self.backups.as_deref().cloned().ok_or_else(no_target)?;
+        self.backups = Some(BackupsRow { latest_error: command.error.clone(), ..row }.into());
         Ok(Reply::Done)
     }
 }

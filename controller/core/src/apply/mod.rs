@@ -101,6 +101,7 @@ impl State {
             Command::SetBackups(command) => self.set_backups(command),
             Command::AskBackup(AskBackup {}) => self.ask_backup(),
             Command::NoteBackup(command) => self.note_backup(command),
+            Command::NoteLatestBackup(command) => self.note_latest_backup(command),
             Command::PutLogDrain(command) => self.put_log_drain(command),
             Command::RemoveLogDrain(command) => self.remove_log_drain(command),
             Command::NoteLogDrain(command) => self.note_log_drain(command),
@@ -267,6 +268,7 @@ fn needs_deduplication(command: &Command) -> bool {
             | Command::NoteDelivery(_)
             | Command::Announce(_)
             | Command::NoteBackup(_)
+            | Command::NoteLatestBackup(_)
             | Command::ChangePool(_)
             | Command::ReportMetric(_)
             | Command::ScaleByRules(_)

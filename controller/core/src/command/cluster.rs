@@ -57,6 +57,13 @@ pub struct NoteBackup {
     pub trouble: Option<Trouble>,
 }
 
+/// Records that the latest state cannot be stored in the backup target, or that it can be again.
+#[wire(kind = 238, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteLatestBackup {
+    pub error: Option<String>,
+}
+
 /// Stands in for a command of a later Pontoon version; exists only in test builds.
 #[cfg(feature = "next-level")]
 #[wire(kind = 290, level = 6)]

@@ -181,6 +181,7 @@ commands! {
     ForcePrimary,
     AdvanceReplica,
     BeginImport,
+    NoteLatestBackup,
     ReportMembers,
     NoteClone,
     #[cfg(feature = "next-level")]

@@ -14,17 +14,20 @@ mod tests;
 use crate::leader::Runner;
 use crate::rest::Api;
 use crate::sessions::Tunnels;
+use backup::latest::LatestKeeper;
 use backup::task::BackupMaker;
 use volumes::Copier;
 
 pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, tunnels: Tunnels) {
-    runner.add(BackupMaker {
+    let maker = BackupMaker {
         feed: api.feed.clone(),
         proposer: api.proposer.clone(),
         sealing: api.sealing.clone(),
         store: api.store.clone(),
         fetcher: api.fetcher.clone(),
         stopping: api.shutdown.clone(),
-    });
+    };
+    runner.add(LatestKeeper(maker.clone()));
+    runner.add(maker);
     runner.add(Copier { tunnels, ..Copier::of(api) });
 }

@@ -107,7 +107,7 @@ async fn a_restored_controller_has_the_state_and_leads_alone_in_the_next_epoch()
     let folder = parent.path().join("controller");
     let (id, name): (_, ControllerName) = (ControllerId(99), "b".parse().unwrap());
     let own = Member { id, name: name.clone(), grpc: SocketAddr::from(([127, 0, 0, 1], 1)) };
-    let restored = restore(&bytes[..], &Place { folder: &folder, own: own.clone() }, |_| Ok(())).unwrap();
+    let restored = restore(&bytes[..], None, &Place { folder: &folder, own: own.clone() }, |_| Ok(())).unwrap();
     assert_eq!((restored.epoch, restored.apps, restored.missing), (1, 2, 0));
 
     let identity = pontoon_kit::Identity::load(&folder.join("tls")).unwrap();
@@ -174,7 +174,7 @@ async fn bundles_are_included_on_request_and_their_digests_are_checked() {
     let folder = parent.path().join("c");
     let own = Member { id: ControllerId(9), name: "b".parse().unwrap(), grpc: SocketAddr::from(([127, 0, 0, 1], 1)) };
     let place = Place { folder: &folder, own };
-    let restored = restore(&bytes[..], &place, |_| Ok(())).unwrap();
+    let restored = restore(&bytes[..], None, &place, |_| Ok(())).unwrap();
     assert_eq!((restored.bundles, restored.missing), (1, 0));
     let store = BlobStore::open(&folder.join("data")).unwrap();
     let (kept, mut file) = store.read(&blob.digest).await.unwrap();

@@ -192,7 +192,7 @@ async fn a_single_controller_that_lost_its_sealing_keys_explains_it_and_a_backup
     let folder = parent.path().join("restored");
     let own = Member { id: ControllerId(99), name: "c0".parse().unwrap(), grpc: cluster.grpc(0) };
     let id = own.id;
-    restore(&backup[..], &Place { folder: &folder, own }, |_| Ok(())).unwrap();
+    restore(&backup[..], None, &Place { folder: &folder, own }, |_| Ok(())).unwrap();
     assert_eq!(holding(&folder.join("data"), NEEDLE.as_bytes()), Vec::<PathBuf>::new());
     cluster.launch_as(0, |config| {
         (config.id, config.founding) = (id, None);

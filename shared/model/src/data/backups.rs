@@ -55,6 +55,9 @@ pub struct BackupsRow {
     pub target: BackupTarget,
     #[legacy_json]
     pub progress: BackupProgress,
+    /// Why the latest state cannot be stored between the scheduled backups.
+    #[since(5)]
+    pub latest_error: Option<String>,
 }
 
 /// How backups went.
@@ -113,7 +116,8 @@ mod tests {
             bundles: false,
         };
         let at = |hours: u64| Timestamp(hours * 3_600_000);
-        let mut row = BackupsRow { target, progress: BackupProgress { since: at(0), ..Default::default() } };
+        let mut row =
+            BackupsRow { target, progress: BackupProgress { since: at(0), ..Default::default() }, latest_error: None };
         assert!(row.is_due(at(0)), "the first one comes at once");
         assert_eq!((row.is_late(at(25)), row.is_late(at(26))), (None, Some(Duration::from_secs(26 * 3600))));
 

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::thread;
@@ -62,9 +63,14 @@ pub struct Journal {
 impl Journal {
     pub const NAME: &str = "journal";
 
+    /// The app's folder.
+    pub fn source() -> PathBuf {
+        images::in_repository("testbed/src/lab/journal/app")
+    }
+
     /// Starts a lab, and runs `test` once the app has a replica with some numbers. Prints the logs if that fails.
     pub fn run<T>(options: Options, test: impl FnOnce(&Self) -> Result<T>) -> Result<T> {
-        let app = images::in_repository("testbed/src/lab/journal/app");
+        let app = Self::source();
         let lab = Lab::start(&Options { sources: vec![app.clone()], ..options })?;
         let journal = Self { shared: Arc::default(), lost: Mutex::default(), lab };
         let running = || {

@@ -31,6 +31,7 @@ pub struct Access {
     pub session_token: Option<String>,
 }
 
+#[derive(Clone)]
 pub(super) struct Bucket {
     pub(super) store: AmazonS3,
     region: String,

@@ -25,7 +25,7 @@ const EVERY: std::ops::RangeInclusive<Duration> = Duration::from_secs(900)..=Dur
 
 pub(crate) async fn show(Snapshot(state): Snapshot) -> Json<Option<Backups>> {
     let to_response = |row: &std::sync::Arc<BackupsRow>| {
-        let BackupsRow { target, progress } = BackupsRow::clone(row);
+        let BackupsRow { target, progress, latest_error } = BackupsRow::clone(row);
         Backups {
             url: target.url,
             endpoint: target.endpoint,
@@ -37,6 +37,7 @@ pub(crate) async fn show(Snapshot(state): Snapshot) -> Json<Option<Backups>> {
             last: progress.last,
             failed_at: progress.trouble.as_ref().map(|trouble| trouble.at.0),
             error: progress.trouble.map(|trouble| trouble.error),
+            latest_error,
         }
     };
     Json(state.backups().map(to_response))

@@ -4,6 +4,7 @@
 mod bucket;
 pub(crate) mod download;
 pub(crate) mod handlers;
+pub(crate) mod latest;
 pub(crate) mod problems;
 mod repository;
 mod restore;
@@ -25,9 +26,10 @@ use crate::sealing::SealError;
 use pontoon_consensus::SnapshotError;
 
 pub use bucket::{Access, Deleted};
+pub use latest::Bundles;
 pub use restore::{Place, Restored, restore};
 pub(crate) use target::superfluous;
-pub use target::{SUFFIX, Target};
+pub use target::{Newest, SUFFIX, Target};
 pub(crate) use write::{Source, SourceError, stream};
 
 /// Why a backup cannot be read or restored.
@@ -56,6 +58,8 @@ pub enum BackupError {
     Blobs(#[from] BlobError),
     #[error("cannot create the store of the restored controller")]
     Snapshot(#[from] SnapshotError),
+    #[error("{0}; restore a scheduled backup instead, by its name. Nothing was changed")]
+    Bundle(String),
     /// The caller's last step failed.
     #[error("{0}")]
     Finish(String),

@@ -6,7 +6,14 @@ use pontoon_core::State;
 use pontoon_model::{BackupsRow, Timestamp};
 
 pub(crate) fn all(state: &State, now: Timestamp) -> Option<Problem> {
-    overdue_backup(state.backups()?, now)
+    let row = state.backups()?;
+    overdue_backup(row, now).or_else(|| stale_latest(row))
+}
+
+fn stale_latest(row: &BackupsRow) -> Option<Problem> {
+    let why = row.latest_error.as_ref()?;
+    let what = format!("the backup target lacks the latest state, so a restore would miss the newest snapshots: {why}");
+    Some(Problem::new(Warning, Kind::BackupOverdue, Problem::CLUSTER, what).next_step("see `pontoon backups show`"))
 }
 
 fn overdue_backup(row: &BackupsRow, now: Timestamp) -> Option<Problem> {

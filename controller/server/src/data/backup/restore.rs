@@ -1,5 +1,6 @@
 //! Restores a backup: creates the first controller of a new cluster, which continues with the state of the former one.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::net::SocketAddr;
@@ -11,7 +12,7 @@ use pontoon_enrol::role_of;
 use pontoon_kit::{Identity, KeyId, clock};
 use pontoon_model::{BlobRef, ControllerName, Digest, Machine, MachineRole, Timestamp};
 
-use super::BackupError;
+use super::{BackupError, Bundles};
 use crate::blobs::BlobStore;
 use crate::sealing::SealingKeys;
 use crate::trust::{SignError, certificate_for, roots};
@@ -33,6 +34,8 @@ pub struct Restored {
     /// The new epoch: how often the cluster was restored or recovered.
     pub epoch: u64,
     pub apps: usize,
+    /// How many of them have volumes.
+    pub with_data: usize,
     /// Bundles that were restored.
     pub bundles: u64,
     /// Bundles that the state refers to but the backup lacks.
@@ -42,9 +45,10 @@ pub struct Restored {
 }
 
 /// Creates a controller's folder from `input`: key and certificate in `tls`, store and bundles in `data`; `finish` adds
-/// whatever else it needs. The folder is built under a temporary name and renamed when it is complete.
+/// whatever else it needs. `beside` has the bundles of the latest state. The folder is built under a temporary name and renamed when it is complete.
 pub fn restore(
     input: impl Read,
+    beside: Option<&Bundles>,
     place: &Place<'_>,
     finish: impl FnOnce(&Path) -> Result<(), String>,
 ) -> Result<Restored, BackupError> {
@@ -62,7 +66,7 @@ pub fn restore(
     make_private(&data).map_err(disk("create", &data))?;
     let store = BlobStore::open(&data)?;
     let contents = read(input, &mut |blob, bytes| store_blob(&store, blob, bytes))?;
-    let restored = fill(contents, place, &temporary.0, &store)?;
+    let restored = fill(contents, beside, place, &temporary.0, &store)?;
     finish(&temporary.0).map_err(BackupError::Finish)?;
     // Replaces an empty folder; fails if something was put into it meanwhile.
     fs::rename(&temporary.0, place.folder).map_err(disk("move the restored controller to", place.folder))?;
@@ -99,11 +103,27 @@ impl Drop for TempFolder {
     }
 }
 
-fn fill(contents: Contents, place: &Place<'_>, folder: &Path, store: &BlobStore) -> Result<Restored, BackupError> {
+fn fill(
+    contents: Contents,
+    beside: Option<&Bundles>,
+    place: &Place<'_>,
+    folder: &Path,
+    store: &BlobStore,
+) -> Result<Restored, BackupError> {
     let Contents { manifest, records, keys, listed, end } = contents;
     let state = State::from_records(&records).map_err(ReadError::State)?;
     drop(records);
+    let mut bundles = end.bundles;
+    if let Some(beside) = beside {
+        let wanted: BTreeSet<_> = state.blobs().chain(state.service_sources()).map(|blob| blob.digest).collect();
+        for digest in wanted.iter().filter(|digest| beside.has(digest)) {
+            let stored = write_blob(store, digest, |file| beside.copy(digest, file).map_err(io::Error::other));
+            stored.map_err(|error| BackupError::Bundle(error.to_string()))?;
+            bundles += 1;
+        }
+    }
     let former = state.controllers().map(|row| (row.name.clone(), row.grpc)).collect();
+    let with_data = state.volumes().count();
     let tls = folder.join("tls");
     make_private(&tls).map_err(|source| BackupError::Disk { doing: "create", path: tls.clone(), source })?;
     let keys = SealingKeys::restore(&tls, &keys)?;
@@ -111,7 +131,7 @@ fn fill(contents: Contents, place: &Place<'_>, folder: &Path, store: &BlobStore)
     let state = state.into_next_epoch(Some(own), Timestamp(clock::unix_millis()));
     seed(&folder.join("data"), std::slice::from_ref(&place.own), &state)?;
     let missing = listed.iter().filter(|listed| !store.path(&listed.digest).exists()).count() as u64;
-    Ok(Restored { manifest, epoch: state.epoch(), apps: state.apps().count(), bundles: end.bundles, missing, former })
+    Ok(Restored { manifest, epoch: state.epoch(), apps: state.apps().count(), bundles, missing, former, with_data })
 }
 
 /// Creates a key and a certificate for the restored controller in `tls`.
@@ -139,14 +159,17 @@ fn create_identity((trust, keys): (&Trust, &SealingKeys), name: &str, tls: &Path
     })
 }
 
+fn write_blob(store: &BlobStore, digest: &Digest, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+    let path = store.path(digest);
+    fs::create_dir_all(path.parent().unwrap_or(&path))?;
+    let mut file = File::create_new(&path)?;
+    write(&mut file)?;
+    file.sync_all()
+}
+
 fn store_blob(store: &BlobStore, blob: BlobRef, bytes: &mut dyn Read) -> Result<(), ReadError> {
     let path = store.path(&blob.digest);
-    let written = (|| {
-        fs::create_dir_all(path.parent().unwrap_or(&path))?;
-        let mut file = File::create_new(&path)?;
-        io::copy(bytes, &mut file)?;
-        file.sync_all()
-    })();
+    let written = write_blob(store, &blob.digest, |file| io::copy(bytes, file).map(drop));
     written.map_err(|source| match source.kind() {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData => ReadError::damaged(source.to_string()),
         _ => ReadError::Keep { path, source },

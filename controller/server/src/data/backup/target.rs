@@ -22,6 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::bucket::{Access, Bucket, Deleted, message_in};
+use super::latest;
 use crate::causes::with_causes;
 use crate::sealing::{SealError, SealingKeys, WithToken};
 
@@ -38,12 +39,27 @@ const MAX_PARTS: u64 = 9_990;
 const PARTS_AT_ONCE: usize = 2;
 
 /// A folder or bucket for backups.
+#[derive(Clone)]
 pub struct Target {
     pub(super) store: Arc<dyn ObjectStore>,
     /// `None` for a folder.
     bucket: Option<Bucket>,
     folder: Path,
     url: String,
+    /// How many levels it is below the target of the settings.
+    depth: usize,
+}
+
+/// The backup that a restore takes if none is named.
+pub enum Newest {
+    Scheduled {
+        name: String,
+    },
+    /// The latest state, whose [`Bundles`](super::Bundles) are beside it.
+    Latest {
+        folder: Target,
+        name: String,
+    },
 }
 
 impl Target {
@@ -74,13 +90,14 @@ impl Target {
                 bucket: None,
                 folder: Path::default(),
                 url: url.to_owned(),
+                depth: 0,
             });
         };
         let (bucket, folder) = rest.split_once('/').unwrap_or((rest, ""));
         let folder = Path::parse(folder.trim_end_matches('/'));
         let folder = folder.map_err(|error| format!("{url:?} is not a valid bucket folder: {error}"))?;
         let bucket = Bucket::open(bucket, access).map_err(|why| format!("{url} cannot be used: {why}"))?;
-        Ok(Self { store: Arc::new(bucket.store.clone()), bucket: Some(bucket), folder, url: url.to_owned() })
+        Ok(Self { store: Arc::new(bucket.store.clone()), bucket: Some(bucket), folder, url: url.to_owned(), depth: 0 })
     }
 
     /// Writes a small file, reads it and deletes it.
@@ -95,28 +112,40 @@ impl Target {
         deleted
     }
 
+    pub(super) fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// A folder in this one, which need not exist yet.
+    pub(super) fn below(&self, name: &str) -> Self {
+        let url = format!("{}/{name}", self.url.trim_end_matches('/'));
+        Self { folder: self.path(name), url, depth: self.depth + 1, ..self.clone() }
+    }
+
+    /// Names and sizes, without those in other folders.
+    pub(super) async fn files(&self) -> Result<Vec<(String, u64)>, String> {
+        let listed = self.store.list_with_delimiter(Some(&self.folder)).await;
+        let files = listed.map_err(|error| self.explain(&error))?.objects.into_iter();
+        Ok(files.filter_map(|file| Some((file.location.filename()?.to_owned(), file.size))).collect())
+    }
+
     /// The backups there, oldest first; with `cluster`, only those of that cluster.
     pub async fn list(&self, cluster: Option<&str>) -> Result<Vec<StoredBackup>, String> {
-        let listed = self.store.list_with_delimiter(Some(&self.folder)).await;
-        let files = listed.map_err(|error| self.explain(&error))?.objects;
-        let mut found: Vec<StoredBackup> = files
-            .into_iter()
-            .filter_map(|file| {
-                let name = file.location.filename()?.to_owned();
-                let (of, at) = parse_name(&name)?;
-                (cluster.is_none_or(|cluster| cluster == of)).then_some(StoredBackup { at, size: file.size, name })
-            })
-            .collect();
+        let backup = |(name, size): (String, u64)| {
+            let (of, at) = parse_name(&name)?;
+            cluster.is_none_or(|cluster| cluster == of).then_some(StoredBackup { at, size, name })
+        };
+        let mut found: Vec<_> = self.files().await?.into_iter().filter_map(backup).collect();
         found.sort_by_key(|backup| backup.at);
         Ok(found)
     }
 
-    /// The name of the newest backup there.
-    pub async fn newest(&self) -> Result<String, String> {
+    /// The newest backup of the one cluster that has backups there.
+    pub async fn newest(&self) -> Result<Newest, String> {
         let all = self.list(None).await?;
         let newest = all.last().ok_or_else(|| format!("there is no backup in {}", self.url))?;
         let clusters: BTreeSet<&str> = all.iter().filter_map(|backup| Some(parse_name(&backup.name)?.0)).collect();
-        if clusters.len() > 1 {
+        let [cluster] = Vec::from_iter(&clusters)[..] else {
             let clusters = clusters.into_iter().collect::<Vec<_>>().join(", ");
             return Err(format!(
                 "{} has backups of several clusters ({clusters}); name one backup, for example {}/{}",
@@ -124,8 +153,16 @@ impl Target {
                 self.url.trim_end_matches('/'),
                 newest.name
             ));
-        }
-        Ok(newest.name.clone())
+        };
+        self.newest_since(cluster, newest.clone()).await
+    }
+
+    async fn newest_since(&self, cluster: &str, scheduled: StoredBackup) -> Result<Newest, String> {
+        let folder = latest::folder(self, cluster);
+        Ok(match folder.list(Some(cluster)).await?.pop().filter(|latest| latest.at > scheduled.at) {
+            Some(latest) => Newest::Latest { folder, name: latest.name },
+            None => Newest::Scheduled { name: scheduled.name },
+        })
     }
 
     /// Stores a backup under the name that it gets for `at`, encrypted.
@@ -240,7 +277,7 @@ impl Target {
 
     /// Flushes a file of a folder to its disk, with the folders above it. The library does not.
     pub(super) async fn sync(&self, name: &str) -> io::Result<()> {
-        let (path, depth) = (std::path::Path::new(&self.url).join(name), name.split('/').count());
+        let (path, depth) = (std::path::Path::new(&self.url).join(name), self.depth + name.split('/').count());
         let syncing =
             move || path.ancestors().take(depth + 1).try_for_each(|path| std::fs::File::open(path)?.sync_all());
         if self.bucket.is_some() { Ok(()) } else { tokio::task::spawn_blocking(syncing).await? }

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use pontoon_backup::seal::SecretString;
 use pontoon_consensus::{Proposer, StateFeed};
 use pontoon_core::command::NoteBackup;
 use pontoon_kit::CancellationToken;
-use pontoon_model::{BackupsRow, SecretPlace, StoredBackup, Trouble};
+use pontoon_model::{BackupsRow, SecretPlace, StoredBackup, Timestamp, Trouble};
 use tokio::time::sleep;
 
 use super::{Source, Target, stream, superfluous};
@@ -14,10 +15,11 @@ use crate::causes::with_causes;
 use crate::leader::{LeaderTask, Term};
 use crate::sealing::SealingKeys;
 
-const CHECK_EVERY: Duration = Duration::from_secs(5);
+pub(super) const CHECK_EVERY: Duration = Duration::from_secs(5);
 /// How long a slow store may take for what it was sent last.
-const PATIENCE: Duration = Duration::from_secs(900);
+pub(super) const PATIENCE: Duration = Duration::from_secs(900);
 
+#[derive(Clone)]
 pub(crate) struct BackupMaker {
     pub(crate) feed: StateFeed,
     pub(crate) proposer: Proposer,
@@ -62,29 +64,47 @@ impl BackupMaker {
         }
     }
 
-    async fn make(&self, row: &BackupsRow) -> Result<StoredBackup, String> {
+    /// The target, and its passphrase.
+    pub(super) fn open(&self, row: &BackupsRow) -> Result<(Target, SecretString), String> {
         let target = Target::of(&row.target, &self.sealing).map_err(|error| with_causes(&error))??;
         let passphrase = self.sealing.open_one(&SecretPlace::Backups, &row.target.passphrase);
-        let passphrase = passphrase.map_err(|error| with_causes(&error))?;
+        Ok((target, passphrase.map_err(|error| with_causes(&error))?.into()))
+    }
+
+    async fn make(&self, row: &BackupsRow) -> Result<StoredBackup, String> {
+        let (target, passphrase) = self.open(row)?;
         let (state, at) = (self.feed.snapshot(), self.feed.now());
         let bundles = row.target.bundles.then(|| (self.store.clone(), self.fetcher.clone()));
         let source = Source::new(state, &self.sealing, bundles, PATIENCE).map_err(|error| with_causes(&error))?;
         let cluster = source.cluster.clone();
-        let bytes = stream(source, (), self.stopping.clone());
-        let stored = target.store(&cluster, at, bytes, passphrase.clone().into()).await?;
-        if let Err(error) = target.verify(&stored.name, passphrase.into()).await {
-            // It must not be taken for a good one.
-            let removed = target.remove(&stored.name).await;
-            return Err(removed.err().map_or(error.clone(), |why| format!("{error}; and it is still there: {why}")));
-        }
+        let stored = self.store(&target, source, at, passphrase).await?;
         if let Err(error) = remove_old(&target, &cluster, at).await {
             tracing::warn!(%error, "old backups of the cluster were not removed; trying again after the next one");
         }
         Ok(stored)
     }
+
+    /// Stores a backup, and reads it back.
+    pub(super) async fn store(
+        &self,
+        target: &Target,
+        source: Source,
+        at: Timestamp,
+        passphrase: SecretString,
+    ) -> Result<StoredBackup, String> {
+        let cluster = source.cluster.clone();
+        let bytes = stream(source, (), self.stopping.clone());
+        let stored = target.store(&cluster, at, bytes, passphrase.clone()).await?;
+        if let Err(error) = target.verify(&stored.name, passphrase).await {
+            // It must not be taken for a good one.
+            let removed = target.remove(&stored.name).await;
+            return Err(removed.err().map_or(error.clone(), |why| format!("{error}; and it is still there: {why}")));
+        }
+        Ok(stored)
+    }
 }
 
-async fn remove_old(target: &Target, cluster: &str, now: pontoon_model::Timestamp) -> Result<(), String> {
+async fn remove_old(target: &Target, cluster: &str, now: Timestamp) -> Result<(), String> {
     let all = target.list(Some(cluster)).await?;
     for backup in superfluous(&all, now) {
         target.remove(&backup.name).await?;

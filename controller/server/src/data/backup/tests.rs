@@ -85,7 +85,7 @@ async fn a_truncated_or_damaged_backup_is_refused_and_nothing_is_created() {
     let parent = tempfile::tempdir().unwrap();
     let folder = parent.path().join("controller");
     let refused = |bytes: &[u8]| {
-        let error = restore(bytes, &place(&folder), |_| Ok(())).unwrap_err();
+        let error = restore(bytes, None, &place(&folder), |_| Ok(())).unwrap_err();
         assert_eq!(entries(parent.path()), 0, "{error}");
         error
     };
@@ -123,14 +123,14 @@ async fn a_folder_that_is_not_empty_is_left_alone() {
     let file = folder.path().join("mine");
     std::fs::write(&file, b"x").unwrap();
     for place_at in [folder.path(), &file] {
-        let error = restore(&bytes[..], &place(place_at), |_| Ok(())).unwrap_err();
+        let error = restore(&bytes[..], None, &place(place_at), |_| Ok(())).unwrap_err();
         assert!(matches!(error, BackupError::NotEmpty { .. }), "{error}");
     }
     assert_eq!((entries(folder.path()), std::fs::read(&file).unwrap()), (1, b"x".to_vec()));
     // If the last step fails, nothing is left.
     let empty = tempfile::tempdir().unwrap();
     let inner = empty.path().join("c");
-    let error = restore(&bytes[..], &place(&inner), |_| Err("no".into())).unwrap_err();
+    let error = restore(&bytes[..], None, &place(&inner), |_| Err("no".into())).unwrap_err();
     assert!(matches!(error, BackupError::Finish(_)), "{error}");
     assert_eq!(entries(empty.path()), 0);
 }
