@@ -36,10 +36,15 @@ class Request(StreamRequestHandler):
 
 
 def store(number: int) -> int:
-    with open(FILES / str(number), "w") as file:
-        print(number, file=file, flush=True)
-        os.fsync(file.fileno())
-    DB.execute("INSERT INTO journal VALUES (?, randomblob(2000))", (number,))
+    try:
+        with open(FILES / str(number), "w") as file:
+            print(number, file=file, flush=True)
+            os.fsync(file.fileno())
+        DB.execute("INSERT INTO journal VALUES (?, randomblob(2000))", (number,))
+    except (OSError, sqlite3.OperationalError):
+        # The disk is full. Only a stop may leave a file without its row.
+        (FILES / str(number)).unlink(missing_ok=True)
+        raise
     return number
 
 
