@@ -15,7 +15,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-pub(super) use view::{Content, Entry, Kind, Stamp, View};
+pub(super) use view::{CHANGED, Content, Entry, Kind, Stamp, View};
 
 use super::Roots;
 use super::records::Records;

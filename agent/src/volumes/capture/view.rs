@@ -1,7 +1,7 @@
 //! A list of all files in some volumes, with the way to their content.
 
 use std::fs::{File, Metadata};
-use std::io::{self, Read, Take};
+use std::io::{self, Read, Seek, Take};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -66,12 +66,26 @@ pub(in crate::volumes) struct View {
 
 impl View {
     pub(super) fn new(roots: Roots, entries: File, is_exact: bool) -> Self {
-        Self { entries, content: Content { roots, staging: None, notes: Notes(Arc::new(is_exact.into())) } }
+        Self {
+            entries,
+            content: Content { roots, is_final: false, staging: None, notes: Notes(Arc::new(is_exact.into())) },
+        }
     }
 
     /// From now on, a file that has changed is an error.
     pub(super) fn exact(self, staging: Staging) -> Self {
-        Self { content: Content { staging: Some(staging), ..self.content }, ..self }
+        Self { content: Content { is_final: true, staging: Some(staging), ..self.content }, ..self }
+    }
+
+    /// Whether no other view of this capture can follow.
+    pub(in crate::volumes) fn is_final(&self) -> bool {
+        self.content.is_final
+    }
+
+    /// A rough view once more, as the final one. It may be opened once this one has been read, and no other has followed.
+    pub(in crate::volumes) fn spare(&self) -> io::Result<Self> {
+        let content = Content { roots: self.content.roots.clone(), is_final: true, staging: None, notes: self.notes() };
+        Ok(Self { entries: self.entries.try_clone()?, content })
     }
 
     pub(super) fn notes(&self) -> Notes {
@@ -79,13 +93,15 @@ impl View {
     }
 
     /// The entries are in the order of their paths.
-    pub(in crate::volumes) fn open(self) -> (impl Iterator<Item = io::Result<Entry>> + Send, Content) {
-        (records::read(self.entries), self.content)
+    pub(in crate::volumes) fn open(mut self) -> (impl Iterator<Item = io::Result<Entry>> + Send, Content) {
+        let failure = self.entries.rewind().err().map(Err);
+        (failure.into_iter().chain(records::read(self.entries)), self.content)
     }
 }
 
 pub(in crate::volumes) struct Content {
     roots: Roots,
+    is_final: bool,
     staging: Option<Staging>,
     notes: Notes,
 }
@@ -99,7 +115,7 @@ impl Content {
         }
         let mut parts = entry.path.path().iter();
         let root = parts.next().and_then(|name| self.roots.get(name.to_str()?)).ok_or(io::ErrorKind::NotFound)?;
-        let expected = self.staging.as_ref().map(|_| (entry.stamp, entry.path.path().to_owned()));
+        let expected = self.is_final.then(|| (entry.stamp, entry.path.path().to_owned()));
         match (open_below(root, parts.as_path(), entry.inode)?, expected) {
             (Some(file), expected) => Ok(Some(Reader { file: file.take(size), expected })),
             (None, Some((_, path))) => Err(changed(&path)),
@@ -130,6 +146,9 @@ impl Read for Reader {
     }
 }
 
+/// The kind of the error for a file that has changed since the final view, and that no earlier one had.
+pub(in crate::volumes) const CHANGED: io::ErrorKind = io::ErrorKind::ResourceBusy;
+
 fn changed(path: &std::path::Path) -> io::Error {
-    io::Error::other(format!("{path:?} was moved and then changed during the copy; try again"))
+    io::Error::new(CHANGED, format!("{path:?} was moved and then changed during the copy; try again"))
 }

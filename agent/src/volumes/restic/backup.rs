@@ -1,11 +1,13 @@
 //! Adds a snapshot to a repository.
 
 use std::io::{self, Read};
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use pontoon_model::Digest;
 use pontoon_proto::volumes::{Backup, FileKind, Reading, RepositoryFile, RepositoryMessage, StoreRequest};
+use rustic_core::jiff::{Timestamp, Zoned};
 use rustic_core::repofile::SnapshotFile;
 use rustic_core::{
     BackupOptions, Credentials, OpenStatus, ReadSource, ReadSourceEntry, ReadSourceOpen, Repository, RusticResult,
@@ -14,7 +16,10 @@ use rustic_core::{
 use super::remote::{Remote, digest, failed};
 use super::{brief, care, nodes, repository};
 use crate::volumes::Volumes;
-use crate::volumes::capture::{Content, Entry, View};
+use crate::volumes::capture::{CHANGED, Content, Entry, Kind, Stamp, View};
+
+/// Some file systems round times down by this much.
+const COARSE_SECONDS: i64 = 2;
 
 /// Returns the message that ends the job.
 pub(super) fn run(
@@ -30,71 +35,146 @@ pub(super) fn run(
         Err(error) if !remote.has_failed() => return Ok(RepositoryMessage::Damaged { why: error.to_string() }),
         key => Credentials::Masterkey(key?),
     };
-    let (mut made, mut size, mut added) = (Vec::<Digest>::new(), 0, 0);
-    let mut read = |reading| {
-        volumes.read(&job.app, &roots, &work, reading, |view| {
-            let parent = made.last().copied().or(job.parent.map(|(id, _)| id));
-            let open = repository(remote, &cache).and_then(|closed| closed.open(&key)).map_err(brief)?;
-            let snapshot = store(open, job, parent, view, remote)?;
-            let summary = snapshot.summary.unwrap_or_default();
-            (size, added) = (summary.total_bytes_processed, added + summary.data_added_packed);
-            made.push(digest(&snapshot.id));
-            Ok(())
-        })
+    let mut passes = Passes { job, remote, cache: &cache, key, began: Zoned::now(), drafts: Vec::new(), added: 0 };
+    let read =
+        |reading, sink: &mut dyn FnMut(View) -> io::Result<()>| volumes.read(&job.app, &roots, &work, reading, sink);
+    let stored_until = match job.parent {
+        Some((id, _)) => match passes.time_of(id) {
+            Err(error) if !remote.has_failed() => return Ok(RepositoryMessage::Damaged { why: error.to_string() }),
+            time => time?,
+        },
+        None => {
+            // The first one takes long, and the files that change meanwhile would all need room on this host.
+            read(Reading::Rough, &mut |view| passes.draft(view, None))?;
+            passes.began.timestamp()
+        }
     };
-    if job.parent.is_none() {
-        // The first one takes long, and the files that change meanwhile would all need room on this host.
-        read(Reading::Rough)?;
-    }
-    read(Reading::Instant)?;
-    let id = made.pop().ok_or_else(|| io::Error::other("nothing was stored"))?;
-    for rough in made {
-        remote.ask(StoreRequest::Remove(RepositoryFile { kind: FileKind::Snapshot, id: rough }), &[])?;
-    }
-    Ok(RepositoryMessage::Stored { id, size, added })
+    let mut capture = |since| {
+        let mut last = None;
+        read(Reading::Instant, &mut |view| {
+            if view.is_final() {
+                last = Some(view);
+                return Ok(());
+            }
+            last = Some(view.spare()?);
+            passes.draft(view, since)
+        })?;
+        passes.store(last.ok_or_else(|| io::Error::other("nothing was read"))?, None, true)
+    };
+    let stored = match capture(Some(stored_until)) {
+        // The files of a renamed folder keep their times, so the draft lacked them.
+        Err(error) if error.kind() == CHANGED => capture(None),
+        stored => stored,
+    }?;
+    passes.drafts.iter().try_for_each(|draft| passes.remove(*draft))?;
+    let size = stored.summary.as_ref().map_or(0, |summary| summary.total_bytes_processed);
+    Ok(RepositoryMessage::Stored { id: digest(&stored.id), size, added: passes.added })
 }
 
-fn store(
-    repository: Repository<OpenStatus>,
-    job: &Backup,
-    parent: Option<Digest>,
-    view: View,
-    remote: &Arc<Remote>,
-) -> io::Result<SnapshotFile> {
-    let mut options = BackupOptions::default().no_scan(true);
-    options.parent_opts.force = parent.is_none();
-    options.parent_opts.parents.extend(parent.map(|id| id.to_string()));
-    let snapshot =
-        SnapshotFile { hostname: job.app.to_string(), program_version: "pontoon".into(), ..SnapshotFile::default() };
-    let (entries, content) = view.open();
-    let shared =
-        Arc::new(Shared { content, remote: Arc::clone(remote), failure: OnceLock::new(), files: AtomicU64::new(0) });
-    let source = Source { entries: Mutex::new(Some(Box::new(entries))), shared: Arc::clone(&shared) };
-    let stored =
-        repository.to_indexed_ids().and_then(|indexed| indexed.archive(&options, &source, snapshot, &["/".into()]));
-    // The library leaves out what it cannot read or store, and reports success.
-    if let Some(why) = shared.failure.get() {
-        return Err(io::Error::other(why.clone()));
+/// The library stores a view only as a snapshot. Those of rough views are drafts, in which the next pass finds the chunks of unchanged files.
+struct Passes<'a> {
+    job: &'a Backup,
+    remote: &'a Arc<Remote>,
+    cache: &'a Path,
+    key: Credentials,
+    began: Zoned,
+    drafts: Vec<Digest>,
+    /// In bytes.
+    added: u64,
+}
+
+impl Passes<'_> {
+    fn open(&self) -> io::Result<Repository<OpenStatus>> {
+        repository(self.remote, self.cache).and_then(|closed| closed.open(&self.key)).map_err(brief)
     }
-    let stored = stored.map_err(brief)?;
-    let count = stored.summary.as_ref().map(|summary| summary.total_files_processed);
-    match count == Some(shared.files.load(Ordering::Relaxed)) && !remote.has_failed() {
-        true => Ok(stored),
-        false => Err(io::Error::other("some files could not be stored")),
+
+    /// By this host's clock, unless the volumes have moved. All their files are new then.
+    fn time_of(&self, snapshot: Digest) -> io::Result<Timestamp> {
+        let found = self.open()?.get_snapshot_from_str(&snapshot.to_string(), |_| true);
+        Ok(found.map_err(brief)?.time.timestamp())
     }
+
+    fn remove(&self, id: Digest) -> io::Result<()> {
+        self.remote.ask(StoreRequest::Remove(RepositoryFile { kind: FileKind::Snapshot, id }), &[]).map(drop)
+    }
+
+    fn draft(&mut self, view: View, since: Option<Timestamp>) -> io::Result<()> {
+        let stored = self.store(view, since, false)?;
+        self.drafts.push(digest(&stored.id));
+        Ok(())
+    }
+
+    /// With `since`, only the files that have changed from then on: each entry costs the library much time.
+    fn store(&mut self, view: View, since: Option<Timestamp>, is_final: bool) -> io::Result<SnapshotFile> {
+        let mut options = BackupOptions::default().no_scan(true);
+        let parents = self.drafts.iter().rev().copied().chain(self.job.parent.map(|(id, _)| id));
+        options.parent_opts.parents = parents.map(|id| id.to_string()).collect();
+        options.parent_opts.force = options.parent_opts.parents.is_empty();
+        let snapshot = SnapshotFile {
+            // A draft that a crash has left must not be the latest snapshot for restic.
+            time: if is_final { self.began.clone() } else { Zoned::default() },
+            hostname: self.job.app.to_string(),
+            program_version: "pontoon".into(),
+            ..SnapshotFile::default()
+        };
+        let (entries, content) = view.open();
+        let entries: Entries = match since {
+            Some(since) => Box::new(changed_since(entries, since.as_second() - COARSE_SECONDS)),
+            None => Box::new(entries),
+        };
+        let (remote, failure, files) = (Arc::clone(self.remote), OnceLock::new(), AtomicU64::new(0));
+        let shared = Arc::new(Shared { content, remote, failure, files });
+        let source = Source { entries: Mutex::new(Some(entries)), shared: Arc::clone(&shared) };
+        let indexed = self.open()?.to_indexed_ids();
+        let stored = indexed.and_then(|indexed| indexed.archive(&options, &source, snapshot, &["/".into()]));
+        let stored = stored.map_err(|error| shared.failure().unwrap_or_else(|| brief(error)))?;
+        // The library leaves out what it cannot read or store, and reports success.
+        let summary = stored.summary.clone().unwrap_or_default();
+        let is_whole =
+            summary.total_files_processed == shared.files.load(Ordering::Relaxed) && !self.remote.has_failed();
+        self.added += summary.data_added_packed;
+        match shared.failure().or_else(|| (!is_whole).then(|| io::Error::other("some files could not be stored"))) {
+            Some(error) => self.remove(digest(&stored.id)).and(Err(error)),
+            None => Ok(stored),
+        }
+    }
+}
+
+/// The files that may have changed since this second, with the folders that they are in.
+fn changed_since(
+    entries: impl Iterator<Item = io::Result<Entry>>,
+    second: i64,
+) -> impl Iterator<Item = io::Result<Entry>> {
+    let mut folders: Vec<Entry> = Vec::new();
+    entries.flat_map(move |entry| {
+        let Ok(entry) = entry else { return vec![entry] };
+        while folders.pop_if(|folder| !entry.path.path().starts_with(folder.path.path())).is_some() {}
+        match entry.kind {
+            Kind::Folder => folders.push(entry),
+            Kind::File { .. } if entry.stamp.is_none_or(|Stamp(_, changed, _)| changed >= second) => {
+                return folders.drain(..).chain([entry]).map(Ok).collect();
+            }
+            Kind::File { .. } | Kind::Symlink(_) => {}
+        }
+        Vec::new()
+    })
 }
 
 struct Shared {
     content: Content,
     remote: Arc<Remote>,
-    failure: OnceLock<String>,
+    failure: OnceLock<(io::ErrorKind, String)>,
     /// How many files and links the snapshot must have.
     files: AtomicU64,
 }
 
 impl Shared {
     fn noted<T>(&self, result: io::Result<T>) -> io::Result<T> {
-        result.inspect_err(|error| drop(self.failure.set(error.to_string())))
+        result.inspect_err(|error| drop(self.failure.set((error.kind(), error.to_string()))))
+    }
+
+    fn failure(&self) -> Option<io::Error> {
+        self.failure.get().map(|(kind, why)| io::Error::new(*kind, why.clone()))
     }
 }
 
@@ -154,5 +234,28 @@ struct Opened {
 impl Read for Opened {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.shared.noted(self.reader.read(buffer))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pontoon_proto::volumes::Attributes;
+
+    use super::*;
+
+    #[test]
+    fn a_draft_has_the_changed_files_and_only_their_folders() {
+        let entry = |(path, changed): (&str, Option<i64>)| {
+            let file = Kind::File { size: 0, links: 1, first: None, copy: None };
+            let kind = if path.ends_with('/') { Kind::Folder } else { file };
+            let attributes = Attributes { mode: 0, uid: 0, gid: 0, modified: (0, 0), extended: Vec::new() };
+            let stamp = changed.map(|second| Stamp(1, second, 0));
+            Ok(Entry { path: Path::new(path).into(), kind, attributes, inode: 1, stamp })
+        };
+        let (old, new) = (Some(9), Some(10));
+        let all = [("v/", new), ("v/a/", new), ("v/a/1", old), ("v/b/", old), ("v/b/c/", old), ("v/b/c/2", new)];
+        let all = all.into_iter().chain([("v/b/d/", old), ("v/b/e", None), ("v/f", old)]);
+        let kept: Vec<_> = changed_since(all.map(entry), 10).map(|entry| entry.unwrap().path.0).collect();
+        assert_eq!(kept, ["v/", "v/b/", "v/b/c/", "v/b/c/2", "v/b/e"]);
     }
 }

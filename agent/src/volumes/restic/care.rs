@@ -21,8 +21,8 @@ use crate::volumes::folder;
 /// Every file of a repository is read once within this time, in milliseconds. All later snapshots would share a damaged chunk.
 const VERIFIED_WITHIN: u64 = 30 * 24 * 3600 * 1000;
 /// Several of each are in memory, so they are smaller than restic's.
-const PACK_BYTES: u64 = 8 << 20;
-const TREE_PACK_BYTES: u64 = 2 << 20;
+const PACK_BYTES: u64 = 4 << 20;
+const TREE_PACK_BYTES: u64 = 1 << 20;
 /// A chunk has at least this size, and twice as much on average.
 const CHUNK_BYTES: u64 = 256 << 10;
 const LARGEST_CHUNK_BYTES: u64 = 2 << 20;

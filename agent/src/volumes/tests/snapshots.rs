@@ -1,5 +1,5 @@
 use pontoon_model::{Digest, SnapshotFile, Timestamp};
-use pontoon_proto::volumes::{Backup, RepositoryJob, RepositoryMessage};
+use pontoon_proto::volumes::{Backup, FileKind, RepositoryJob, RepositoryMessage, StoreRequest};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -15,6 +15,8 @@ struct Scene {
     now: Timestamp,
     /// The store goes away after this many requests.
     requests: usize,
+    /// Runs in the volume after the first draft, when the final view has been taken.
+    too_late: Option<&'static str>,
 }
 
 impl Scene {
@@ -25,6 +27,7 @@ impl Scene {
             snapshots: Vec::new(),
             now: Timestamp(MONTH),
             requests: usize::MAX,
+            too_late: None,
         }
     }
 
@@ -42,9 +45,14 @@ impl Scene {
         let mut store = self.store.open(Transfer::StoreRepository { folder: "shop/_repository.1".into() }).await?;
         let mut worker = host.open(Transfer::UseRepository { password: password.into(), job }).await?;
         let (mut last, mut output, mut requests) = (None, Vec::new(), 0..self.requests);
+        let (mut too_late, mut has_draft) = (self.too_late, false);
         while let Some((message, body)) = worker.receiver.message().await? {
             match message {
-                RepositoryMessage::Request(_) => {
+                RepositoryMessage::Request(request) => {
+                    if let Some(script) = too_late.take_if(|_| has_draft) {
+                        host.sh(script);
+                    }
+                    has_draft |= matches!(request, StoreRequest::Write(file) if file.kind == FileKind::Snapshot);
                     requests.next().ok_or(io::ErrorKind::ConnectionAborted)?;
                     store.sender.send_message(&message, &body).await?;
                     let (answer, body) = store.receiver.message().await?.unwrap();
@@ -84,7 +92,7 @@ async fn a_snapshot_keeps_everything_and_stores_only_what_is_new() {
     let mut scene = Scene::new(&format!("{ODD_FILES}\nhead -c 12000000 /dev/urandom >large; echo secret-text >plain"));
     let first = listing(&scene.source.volume(1));
     assert!(scene.back_up().await.unwrap().unwrap() > 12_300_000);
-    assert_eq!(scene.back_up().await.unwrap(), Ok(0));
+    assert!(scene.back_up().await.unwrap().unwrap() < 10_000);
     scene.source.sh("head -c 100000 /dev/urandom >>large; mv random renamed");
     assert!(scene.back_up().await.unwrap().unwrap() < 2_300_000);
     assert_eq!(scene.restored(0, PASSWORD).await.unwrap(), first);
@@ -116,6 +124,18 @@ async fn files_with_equal_sizes_and_times_are_told_apart_when_their_folders_are_
     scene.source.sh("mv a c; mv b a; mv c b");
     scene.back_up().await.unwrap().unwrap();
     assert_eq!(scene.restored(1, PASSWORD).await.unwrap(), listing(&scene.source.volume(1)));
+}
+
+#[tokio::test]
+async fn a_file_of_a_renamed_folder_may_change_while_it_is_stored() {
+    // So that the files are older than the first snapshot.
+    let mut scene = Scene::new("mkdir old; echo 1 >old/changed; echo 2 >old/removed; sleep 3.1");
+    scene.back_up().await.unwrap().unwrap();
+    scene.source.sh("mv old new");
+    scene.too_late = Some("echo 3 >new/changed; rm new/removed");
+    scene.back_up().await.unwrap().unwrap();
+    assert_eq!(scene.restored(1, PASSWORD).await.unwrap(), listing(&scene.source.volume(1)));
+    assert_eq!(sh(&scene.repository(), "ls snapshots | wc -l"), "2\n");
 }
 
 #[tokio::test]
