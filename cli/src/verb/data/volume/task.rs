@@ -18,7 +18,6 @@ use crate::progress::{Progress, size};
 use crate::session::Session;
 use crate::{scale, wait};
 
-const POLL: Duration = Duration::from_millis(300);
 /// The new host may have to build the image first.
 const START_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// How long the task may be unknown to a controller that lags behind.
@@ -172,7 +171,7 @@ async fn until_ended(session: &Session, app: &AppName, id: u64, progress: &Progr
             ));
             seen = Instant::now();
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(wait::POLL).await;
     }
     bail!("the cluster has no record of this task; see `pontoon volume show --app {app}`")
 }
@@ -199,6 +198,6 @@ async fn until_running(session: &Session, name: &AppName) -> anyhow::Result<()> 
                 "the data is in place, but {name} does not start; `pontoon ps --app {name}` and `pontoon logs --app {name}` say why"
             );
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(wait::POLL).await;
     }
 }

@@ -6,13 +6,15 @@ use std::time::Duration;
 use pontoon_core::command::ForgetLeftover;
 use pontoon_core::{State, volumes};
 use pontoon_model::{AppName, HostState, Location, Place};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Copier, archive, replica};
 use crate::leader::{LeaderTask, Term};
 
 pub(super) const POLL: Duration = Duration::from_millis(500);
+/// While the state keeps changing.
+const SHORTEST_POLL: Duration = Duration::from_millis(100);
 /// After a leftover could not be deleted.
 pub(super) const DELETE_BACKOFF: Duration = Duration::from_secs(5 * 60);
 
@@ -34,8 +36,10 @@ impl LeaderTask for Copier {
 
 async fn work(copier: &Copier) {
     let mut running: BTreeMap<(AppName, u64), AbortOnDropHandle<()>> = BTreeMap::new();
+    let mut feed = copier.feed.clone();
     loop {
-        sleep(POLL).await;
+        // Somebody may be waiting for a task that has just been started.
+        let _ = tokio::join!(timeout(POLL, feed.changed()), sleep(SHORTEST_POLL));
         let state = copier.feed.snapshot();
         running
             .retain(|(app, id), work| !work.is_finished() && state.volume_task(app).is_some_and(|task| task.id == *id));
