@@ -3,7 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread::sleep;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -28,13 +30,31 @@ fn megabytes(folder: &Path) -> Result<f64> {
     Ok(listed.lines().filter_map(|size| size.parse::<f64>().ok()).sum::<f64>() / 1e6)
 }
 
-/// The most resident memory that one of them has had, in MB.
-fn peak_memory(processes: &[Process]) -> Result<f64> {
-    let peak = |process: &Process| {
-        let status = fs::read_to_string(format!("/proc/{}/status", process.pid()?)).ok()?;
-        status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim_end_matches("kB").trim().parse::<f64>().ok())
-    };
-    Ok(processes.iter().filter_map(peak).reduce(f64::max).context("none runs")? * 1024.0 / 1e6)
+/// Watches the anonymous memory of some processes. The pages of the program's file are left out: all roles share them, and the kernel can
+/// drop them.
+struct PeakMemory(Arc<AtomicU64>);
+
+impl PeakMemory {
+    fn watch(processes: &[Process]) -> Self {
+        let (peak, pids) = (Arc::new(AtomicU64::new(0)), processes.iter().filter_map(Process::pid).collect::<Vec<_>>());
+        let kibibytes = |pid: &u32| {
+            let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+            status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.trim_end_matches("kB").trim().parse().ok())
+        };
+        let weak = Arc::downgrade(&peak);
+        thread::spawn(move || {
+            while let Some(peak) = weak.upgrade() {
+                peak.fetch_max(pids.iter().filter_map(kibibytes).max().unwrap_or(0), Ordering::Relaxed);
+                sleep(Duration::from_millis(20));
+            }
+        });
+        Self(peak)
+    }
+
+    /// The most that one of them has had.
+    fn megabytes(&self) -> f64 {
+        self.0.load(Ordering::Relaxed) as f64 * 1024.0 / 1e6
+    }
 }
 
 /// An app that writes all the time, and two repositories of its volume.
@@ -100,6 +120,10 @@ impl Scene {
         Ok(gaps.lines().filter_map(|gap| gap.parse().ok()).fold(0.0, f64::max))
     }
 
+    fn take_snapshot(&self) -> Result<()> {
+        self.cluster.run(&["volume", "snapshot", "--app", self.kind])?.ok().map(drop)
+    }
+
     /// The seconds and the megabytes of one snapshot each, ours first, and our pause.
     fn snapshot(&self) -> Result<[f64; 5]> {
         let measure = |repository, take: &dyn Fn() -> Result<()>| {
@@ -108,7 +132,7 @@ impl Scene {
             anyhow::Ok((begun.elapsed().as_secs_f64(), megabytes(&self.path(repository))? - before))
         };
         self.pause()?;
-        let ours = measure("ours", &|| self.cluster.run(&["volume", "snapshot", "--app", self.kind])?.ok().map(drop))?;
+        let ours = measure("ours", &|| self.take_snapshot())?;
         let pause = self.pause()?;
         let restic = measure("restic", &|| self.restic(&["backup", &self.volume.to_string_lossy()]))?;
         Ok([ours.0, restic.0, ours.1, restic.1, pause])
@@ -156,13 +180,24 @@ impl Scene {
     }
 }
 
-fn snapshots(kind: &'static str, steps: &[(&str, usize)]) -> Result<()> {
+fn with_memory(kind: &'static str, work: impl FnOnce(&Scene) -> Result<()>) -> Result<()> {
     let scene = Scene::start(kind)?;
-    steps.iter().try_for_each(|(step, runs)| scene.measure(step, *runs))?;
-    scene.measure_update()?;
-    figure::print(&format!("snapshot_{kind}_agent_memory"), peak_memory(&scene.cluster.agents)?, "MB");
-    figure::print(&format!("snapshot_{kind}_controller_memory"), peak_memory(&scene.cluster.controllers)?, "MB");
+    let (agents, controllers) =
+        (PeakMemory::watch(&scene.cluster.agents), PeakMemory::watch(&scene.cluster.controllers));
+    work(&scene)?;
+    figure::print(&format!("snapshot_{kind}_agent_memory"), agents.megabytes(), "MB");
+    figure::print(&format!("snapshot_{kind}_controller_memory"), controllers.megabytes(), "MB");
     Ok(())
+}
+
+fn snapshots(kind: &'static str, steps: &[(&str, usize)]) -> Result<()> {
+    with_memory(kind, |scene| match std::env::var_os("PONTOON_VOLUME_SCALE") {
+        None => {
+            steps.iter().try_for_each(|(step, runs)| scene.measure(step, *runs)).and_then(|()| scene.measure_update())
+        }
+        // Only for the memory. With restic and a replica, it would need four times its size on the disk.
+        Some(_) => scene.take_snapshot().and_then(|()| scene.change("change")).and_then(|()| scene.take_snapshot()),
+    })
 }
 
 pub fn sqlite() -> Result<()> {
