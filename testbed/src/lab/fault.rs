@@ -118,7 +118,11 @@ impl Fault {
         eprintln!("{self:?}: the primary is in {primary}, the standby in {}, epoch {epoch}", scene.standby);
         let served = self.cause(scene)?;
         sleep(DURATION.saturating_sub(begun.elapsed()));
-        database.until_served(&served)?;
+        match self {
+            // Its agent is paused meanwhile. On a busy machine that takes so long that the clients' servo is replaced.
+            Self::Wipe(_) => database.until_served_everywhere(),
+            _ => database.until_served(&served),
+        }?;
         let coped = Instant::now();
         self.end(scene)?;
         let has_new_primary = database.until_healthy()?.primary()? != primary;
