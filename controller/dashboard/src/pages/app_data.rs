@@ -10,7 +10,7 @@ use pontoon_api::volumes::AppData;
 use pontoon_model::{AppName, Link, MemoryBytes};
 
 use super::data::{link, page_of};
-use super::data_actions::offer;
+use super::data_actions::{FORCED, offer};
 use super::{deployments, services};
 use crate::api::{Answer, Api};
 use crate::layout::{self, State, state};
@@ -102,6 +102,9 @@ fn volumes(data: &AppData) -> Markup {
                     (Some(host), Some(at)) => { "on " (host) ", updated " (time(at.0)) "." },
                 }
                 @if let Some(why) = &replica.error { " " (state(State::Bad, format!("It is not being updated: {why}"))) }
+                @if replica.synced_at.is_some() && data.task.is_none() {
+                    " " (offer(&data.app, "replica", if replica.source_up { "" } else { FORCED }, "Fail over"))
+                }
             }
         }
     }
@@ -115,7 +118,12 @@ fn snapshots(data: &AppData) -> Markup {
                 td { (time(snapshot.at.0)) }
                 td { (MemoryBytes(snapshot.size)) }
                 td { (snapshot.location.place) }
-                td { (state(if snapshot.unverified.is_some() { State::Bad } else { State::Good }, snapshot.describe())) }
+                td {
+                    @match snapshot.unverified {
+                        Some(_) => { (state(State::Bad, "may not restore")) pre { (snapshot.describe()) } },
+                        None => (state(State::Good, snapshot.describe())),
+                    }
+                }
                 td { (offer(&data.app, "restore", &snapshot.number.to_string(), "Restore")) }
             }
         }

@@ -7,13 +7,16 @@ use pontoon_api::call;
 use pontoon_api::client::Escaped;
 use pontoon_api::services::ChangeLinks;
 use pontoon_api::volumes::Prune;
-use pontoon_model::{AppName, VolumeAction};
+use pontoon_model::{AppName, Takeover, VolumeAction};
 use serde::Deserialize;
 
 use super::data::page_of;
 use super::then_watch;
 use crate::api::{Answer, Api, Failure};
 use crate::layout;
+
+/// The item of a failover to a replica whose volumes' host is down.
+pub(super) const FORCED: &str = "forced";
 
 #[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -26,6 +29,7 @@ pub(crate) enum Action {
     Prune,
     Detach,
     Failover,
+    Replica,
     Destroy,
 }
 
@@ -57,7 +61,10 @@ pub(crate) async fn ask(
             format!("Restore snapshot {item}"),
             "The app restarts without what was written since. Its current files are set aside.",
         ),
-        Action::Move => (format!("Move to {item}"), "The app is stopped while its volumes are copied."),
+        Action::Move => (
+            format!("Move to {item}"),
+            "The volumes are copied while the app runs. It is stopped for the last changes.",
+        ),
         Action::Cancel => ("Cancel the task".into(), "The volumes stay as they were."),
         Action::Remove => {
             (format!("Remove the volume {item}"), "Its files are set aside, and the next volume of this name is empty.")
@@ -68,6 +75,11 @@ pub(crate) async fn ask(
             "Promote the standby".into(),
             "This service stops, and its apps use the standby. A running PostgreSQL primary hands over every write first; otherwise writes that the standby has not received are lost.",
         ),
+        Action::Replica if item == FORCED => (
+            "Fail over to the replica".into(),
+            "The app loses what it wrote since the replica was updated. Make sure that the host of the volumes is off, or both may write.",
+        ),
+        Action::Replica => ("Fail over to the replica".into(), "The app restarts there, and loses no write."),
         Action::Destroy => {
             (format!("Destroy {app}"), "A final backup is made first. Its files and snapshots are kept.")
         }
@@ -92,6 +104,10 @@ pub(crate) async fn act(
         Action::Restore => task(VolumeAction::restore(item.parse().map_err(Failure::of)?, None)),
         Action::Move => task(VolumeAction::Move { to: Some(item.parse().map_err(Failure::of)?) }),
         Action::Failover => task(VolumeAction::Failover { lossless: false }),
+        Action::Replica => {
+            let how = if item == FORCED { Takeover::Forced } else { Takeover::Planned };
+            task(VolumeAction::UseReplica { how, synced_at: None })
+        }
         Action::Destroy => task(VolumeAction::Destroy),
         Action::Cancel => call::cancel_volume_task(&app),
         Action::Remove => call::remove_volume(&app, &item),
