@@ -12,7 +12,7 @@ use super::ranges::utc;
 use super::{ago, task};
 use crate::args::AppArg;
 use crate::confirm::YesArg;
-use crate::output::{self, or_none};
+use crate::output;
 use crate::progress::Progress;
 use crate::session::{Session, app_of};
 use crate::wait;
@@ -102,7 +102,11 @@ pub(crate) async fn until_synced(session: &Session, app: &AppName) -> anyhow::Re
                     replica.error.as_deref().unwrap_or("its copy takes long")
                 );
             }
-            progress.now(&format!("copying to the replica on {}", or_none(replica.host.as_ref())));
+            progress.now(&match (&replica.error, &replica.host) {
+                (Some(why), _) => format!("waiting: {why}"),
+                (None, Some(host)) => format!("copying to the replica on {host}"),
+                (None, None) => "choosing a host for the replica".to_owned(),
+            });
             tokio::time::sleep(wait::POLL * 3).await;
         }
     };
