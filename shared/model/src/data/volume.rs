@@ -9,7 +9,7 @@ use crate::{AppName, HostName, MemoryBytes, Timestamp, wire};
 
 /// `[volumes] NAME`
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a table such as { path = \"/data\" }")]
+#[serde(deny_unknown_fields, expecting = "a table such as { path = \"/data\" }, or the key `replicas` or `failover`")]
 pub struct VolumeSettings {
     /// Where servos find it.
     pub path: String,
