@@ -103,6 +103,13 @@ pub(crate) async fn restore_from(
 ) -> anyhow::Result<()> {
     let (Source { snapshot, until, .. }, time) = (source, utc(source.time));
     let effect = format!("restores {app} to {time} ({}) and discards later writes", super::ago(Some(source.time)));
+    let replica = session.client.send(call::show_data(app)).await?.replica.filter(|replica| !replica.source_up);
+    if let Some(at) = replica.and_then(|replica| replica.synced_at).filter(|at| *at > source.time) {
+        output::note(&format!(
+            "warning: the replica of {} is newer; `pontoon volume failover --app {app}` continues on that",
+            utc(at)
+        ));
+    }
     args.yes.confirm(app, &effect)?;
     let data = run(session, app, VolumeAction::Restore { snapshot, to: args.to, until, from: None }).await?;
     let done = format!(
