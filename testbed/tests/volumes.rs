@@ -190,7 +190,7 @@ fn files_go_in_and_out_of_volumes_and_snapshots() -> Result<()> {
     let old = app::write(folder.path(), "old", &[("diary", "/imported\n"), ("a b", "text")])?;
     std::os::unix::fs::symlink("/etc", old.join("link"))?;
     let refused = run(&["volume", "import", &local("old"), "--yes"])?.failed(1)?;
-    ensure!(refused.contains("leads out of the volume") && refused.contains("unchanged"), "{refused}");
+    ensure!(refused.contains("lead out of the volume") && refused.contains("unchanged"), "{refused}");
     run(&["volume", "import", &local("old"), "--yes", "--allow-outside-links"])?.ok()?;
     let diary = until("the app to answer", PATIENCE, || {
         cluster.get(0, HOST, "/later").and_then(|(status, text)| (status == 200).then_some(text).context("not 200"))
@@ -240,5 +240,21 @@ fn files_go_in_and_out_of_volumes_and_snapshots() -> Result<()> {
     restic(&["check", "--read-data"])?;
     restic(&["restore", "latest", "--target", &local("restic")])?;
     ensure!(fs::read_to_string(local("restic/kept/diary"))? == diary);
-    Ok(())
+    damage_found_by_a_read_ends_the_repository(&cluster, &path, &local("damaged.tar"))
+}
+
+fn damage_found_by_a_read_ends_the_repository(cluster: &Cluster, repository: &Path, export: &str) -> Result<()> {
+    let volume = |args: &[&str]| cluster.run(&[&["volume"], args, &["--app", "diary"]].concat());
+    // Large enough for an export to have begun when it meets the damage.
+    cluster.run(&["exec", "--app", "diary", "head -c 3000000 /dev/urandom >/data/large"])?.ok()?;
+    volume(&["snapshot"])?.ok()?;
+    let damage = "printf xxxx | dd of=$(ls -S data/*/* | head -1) bs=1 seek=2900000 conv=notrunc status=none";
+    ensure!(std::process::Command::new("sh").args(["-ec", damage]).current_dir(repository).status()?.success());
+    let said = volume(&["export", export, "--snapshot", "2"])?.failed(1)?;
+    ensure!(said.contains("is damaged: a part of a file") && said.contains("nothing was written"), "{said}");
+    cluster.until_problem("repository is damaged")?;
+    let said = volume(&["restore", "2", "--yes"])?.failed(1)?;
+    ensure!(said.contains("is damaged") && said.contains("unchanged"), "{said}");
+    volume(&["snapshot"])?.ok()?;
+    volume(&["restore", "--yes"])?.ok().map(drop)
 }

@@ -375,6 +375,7 @@ fn commands() -> Vec<Command> {
         AdvanceReplica { app: name("web"), step: ReplicaStep::Synced { generation: 4, at: Timestamp(5) } }.into(),
         BeginImport { app: name("web"), volume: "data".into() }.into(),
         NoteLatestBackup { error: Some("why".into()) }.into(),
+        NoteDamaged { app: name("web"), location: Location::on(&name("a"), "p".into()), why: "why".into() }.into(),
         ReportMembers { host: name("a"), incarnation: Incarnation(4), reports: member_reports() }.into(),
         NoteClone { host: name("a"), address: Some([10, 0, 0, 1].into()) }.into(),
         #[cfg(feature = "next-level")]

@@ -152,6 +152,14 @@ fn a_person_fails_over_and_the_newer_files_are_kept() {
 }
 
 #[test]
+fn without_its_host_a_snapshot_points_to_the_replica() {
+    let mut world = replicated(Failover::Manual);
+    let old = host(&world);
+    lose(&mut world, old.as_str());
+    refused(start(&mut world, VolumeAction::Snapshot), RejectedKind::Conflict, "pontoon volume failover");
+}
+
+#[test]
 fn a_planned_failover_needs_the_host_and_keeps_its_lease() {
     let mut world = replicated(Failover::Auto);
     start(&mut world, use_replica(Takeover::Planned)).unwrap();
@@ -272,9 +280,7 @@ fn hourly_snapshots_share_a_repository_and_thin_out_by_age() {
 fn a_damaged_repository_gets_no_more_snapshots_and_goes_with_its_last() {
     let mut world = replicated(Failover::Manual);
     let first = snapshot(&mut world);
-    start(&mut world, VolumeAction::Snapshot).unwrap();
-    step(&mut world, TaskStep::Damaged(first.clone(), "a pack is missing".into())).unwrap();
-    step(&mut world, TaskStep::Fail("the leader has changed".into())).unwrap();
+    world.apply(NoteDamaged { app: app(), location: first.clone(), why: "a pack is missing".into() }).unwrap();
     assert!(copies(&world).snapshots[0].describe().contains("a pack is missing"));
     for day in 1..=30 {
         assert!(copies(&world).leftovers.is_empty(), "{day}");

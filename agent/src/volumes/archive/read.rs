@@ -124,7 +124,7 @@ impl Import {
                 target = inside(&target)?;
             } else if kind == EntryType::Symlink && !self.outside_links && leaves(&path, &target) {
                 return Err(io::Error::other(format!(
-                    "the link {path:?} leads out of the volume, to {target:?}; remove it, or add --allow-outside-links"
+                    "the link {path:?} can lead out of the volume, to {target:?}; remove it, or add --allow-outside-links"
                 )));
             }
             let mut attributes = attributes(&mut entry)?;
@@ -153,15 +153,12 @@ fn inside(path: &Path) -> io::Result<PathBuf> {
     Ok(Path::new(ROOT).components().chain(parts).collect())
 }
 
-/// Whether a link at `path` leads out of the volume, if no other link is on the way.
+/// Whether a link at `path` may lead out of the volume. A `..` after a name may, since that name can be another link.
 fn leaves(path: &Path, target: &Path) -> bool {
-    let step = |depth: usize, part| match part {
-        Component::Normal(_) => Some(depth + 1),
-        Component::CurDir => Some(depth),
-        Component::ParentDir => depth.checked_sub(1),
-        Component::RootDir | Component::Prefix(_) => None,
-    };
-    target.components().try_fold(path.components().count().saturating_sub(2), step).is_none()
+    let parts = || target.components().filter(|part| *part != Component::CurDir);
+    let up = parts().take_while(|part| *part == Component::ParentDir).count();
+    up > path.components().count().saturating_sub(2)
+        || parts().skip(up).any(|part| !matches!(part, Component::Normal(_)))
 }
 
 fn decompressed<'a>(mut from: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {

@@ -26,7 +26,7 @@ pub(super) fn work(volumes: &Volumes, password: &str, job: RepositoryJob, pipe: 
     // The library's threads need a backend that borrows nothing.
     let lent = std::mem::replace(pipe, Pipe::new(pipe.waiter.clone(), Tunnel::pair().0));
     let remote = Arc::new(Remote::new(lent));
-    let result = run(volumes, password, job, &remote);
+    let result = run(volumes, password, job, &remote).or_else(|error| remote.report_damage().and(Err(error)));
     let (returned, failure) = remote.close();
     *pipe = returned.ok_or_else(|| io::Error::other("the tunnel is gone"))?;
     // The library's error would only be a consequence.
@@ -53,5 +53,11 @@ fn repository(remote: &Arc<Remote>, cache: &Path) -> RusticResult<Repository<()>
 
 /// The library's errors take many lines, and ask people to report them there.
 fn brief(error: impl AsRef<RusticError>) -> io::Error {
-    io::Error::other(error.as_ref().display_log().split_whitespace().collect::<Vec<_>>().join(" "))
+    let whole = error.as_ref().display_log().split_whitespace().collect::<Vec<_>>().join(" ");
+    tracing::warn!(error = whole, "the library for snapshots has failed");
+    let text = whole.strip_prefix("Error: ").unwrap_or(&whole);
+    let what = text.split(" (kind:").next().unwrap_or(text);
+    // A cause of its own comes with all of those lines.
+    let cause = text.split_once("caused by: ").map(|(_, cause)| cause).filter(|cause| !cause.contains("rustic"));
+    io::Error::other(cause.map_or_else(|| what.to_owned(), |cause| format!("{what}: {cause}")))
 }

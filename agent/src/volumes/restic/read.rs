@@ -27,6 +27,7 @@ const MAX_DEPTH: usize = 202;
 pub(super) struct Snapshot {
     repository: Repository<IndexedFullStatus>,
     root: TreeId,
+    remote: Arc<Remote>,
     _cache: TempDir,
 }
 
@@ -38,13 +39,15 @@ impl Snapshot {
         let cache = tempfile::tempdir_in(scratch)?;
         remote.keep_packs_in(cache.path());
         let open = repository(remote, cache.path()).and_then(|closed| closed.open(&Credentials::password(password)));
-        let open = open.map_err(damaged)?;
-        let root = open.get_snapshot_from_str(&id.to_string(), |_| true).map_err(damaged)?.tree;
-        Ok(Self { repository: open.to_indexed().map_err(damaged)?, root, _cache: cache })
+        let open = open.map_err(damaged(remote, "the key for its password"))?;
+        let root =
+            open.get_snapshot_from_str(&id.to_string(), |_| true).map_err(damaged(remote, "its description"))?.tree;
+        let repository = open.to_indexed().map_err(damaged(remote, "its index"))?;
+        Ok(Self { repository, root, remote: Arc::clone(remote), _cache: cache })
     }
 
     fn children(&self, tree: TreeId) -> io::Result<Vec<Node>> {
-        Ok(self.repository.get_tree(&tree).map_err(damaged)?.nodes)
+        Ok(self.repository.get_tree(&tree).map_err(damaged(&self.remote, "a list of files"))?.nodes)
     }
 
     /// The node at `path`; `None` for the top, which has the volumes.
@@ -154,8 +157,11 @@ impl Snapshot {
     }
 }
 
-fn damaged(error: Box<rustic_core::RusticError>) -> io::Error {
-    io::Error::other(format!("the snapshot is damaged: {}", brief(error)))
+fn damaged(remote: &Remote, what: &str) -> impl FnOnce(Box<rustic_core::RusticError>) -> io::Error {
+    move |error| {
+        tracing::warn!(error = %brief(error), "cannot read {what} from a snapshot");
+        remote.damaged(&format!("{what} is missing or has been changed"))
+    }
 }
 
 /// The content of a file. Fails unless it has the expected size.
@@ -168,10 +174,13 @@ struct Chunks<'a> {
 
 impl Read for Chunks<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let wrong_size = || io::Error::other("the snapshot is damaged: the file does not have its size");
+        let Snapshot { repository, remote, .. } = self.snapshot;
+        let wrong_size = || remote.damaged("a file does not have its size");
         while self.unread.is_empty() {
             let Some(id) = self.chunks.next() else { return if self.left == 0 { Ok(0) } else { Err(wrong_size()) } };
-            self.unread = self.snapshot.repository.cat_blob(BlobType::Data, id.to_hex().as_str()).map_err(damaged)?;
+            self.unread = repository
+                .cat_blob(BlobType::Data, id.to_hex().as_str())
+                .map_err(damaged(remote, "a part of a file"))?;
             self.left = self.left.checked_sub(self.unread.len() as u64).ok_or_else(wrong_size)?;
         }
         (&mut self.unread).reader().read(buffer)

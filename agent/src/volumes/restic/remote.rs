@@ -22,8 +22,10 @@ const KEPT_PACKS: usize = 48;
 
 pub(super) struct Remote {
     pipe: Mutex<Option<Pipe>>,
-    /// The first failure of the tunnel or the store. It says nothing about the repository.
+    /// The first failure of the tunnel, the store or this host's disk. It says nothing about the repository.
     failure: OnceLock<String>,
+    /// What a job that reads has found to be wrong with the repository.
+    damage: OnceLock<String>,
     /// Packs are only kept if there is one.
     pack_folder: OnceLock<PathBuf>,
     /// The one that was used last comes first.
@@ -35,6 +37,7 @@ impl Remote {
         Self {
             pipe: Mutex::new(Some(pipe)),
             failure: OnceLock::new(),
+            damage: OnceLock::new(),
             pack_folder: OnceLock::new(),
             packs: Mutex::default(),
         }
@@ -48,6 +51,22 @@ impl Remote {
         self.failure.get().is_some()
     }
 
+    pub(super) fn damaged(&self, why: &str) -> io::Error {
+        self.damage.get_or_init(|| why.to_owned());
+        io::Error::other(format!("the snapshot is damaged: {why}"))
+    }
+
+    /// Tells the controller of any damage, unless a failure may be its cause.
+    pub(super) fn report_damage(&self) -> io::Result<()> {
+        let damage = self.damage.get().filter(|_| !self.has_failed());
+        damage.map_or(Ok(()), |why| self.send(&RepositoryMessage::Damaged { why: why.clone() }, &[]))
+    }
+
+    /// For errors of this host's disk or of the tunnel.
+    fn fail(&self, error: &io::Error) {
+        self.failure.get_or_init(|| error.to_string());
+    }
+
     pub(super) fn close(&self) -> (Option<Pipe>, Option<io::Error>) {
         (locked(&self.pipe).take(), self.failure.get().map(|why| io::Error::other(why.clone())))
     }
@@ -55,7 +74,7 @@ impl Remote {
     fn with<T>(&self, work: impl FnOnce(&mut Pipe) -> io::Result<T>) -> io::Result<T> {
         let mut pipe = locked(&self.pipe);
         let pipe = pipe.as_mut().filter(|_| !self.has_failed()).ok_or(io::ErrorKind::BrokenPipe)?;
-        work(pipe).inspect_err(|error| drop(self.failure.set(error.to_string())))
+        work(pipe).inspect_err(|error| self.fail(error))
     }
 
     /// Sends a message that gets no answer.
@@ -91,9 +110,9 @@ impl Remote {
         let pack = match known {
             Some((_, pack)) => pack,
             None => {
-                let mut pack = tempfile::tempfile_in(folder)?;
-                pack.write_all(&self.ask(StoreRequest::Read(file(FileType::Pack, id), None), &[])?)?;
-                pack
+                let content = self.ask(StoreRequest::Read(file(FileType::Pack, id), None), &[])?;
+                let kept = tempfile::tempfile_in(folder).and_then(|mut pack| pack.write_all(&content).map(|()| pack));
+                kept.inspect_err(|error| self.fail(error))?
             }
         };
         let mut bytes = vec![0; length as usize];

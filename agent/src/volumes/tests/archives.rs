@@ -68,9 +68,10 @@ async fn a_bad_archive_is_refused_and_writes_nothing() {
         "mkdir ../other d; ln -s ../other link; ln -s .. d/up; ln -s up/../other d/far; echo 1 | tee one two >../other/f; mkfifo pipe",
     );
     for (script, allows_links, why) in [
-        ("tar -cf ../archive link", false, "leads out of the volume"),
+        ("tar -cf ../archive link", false, "lead out of the volume"),
+        ("tar -cf ../archive d", false, "lead out of the volume"),
         ("tar -cf ../archive link link/f", true, "outside the volume"),
-        ("tar -cf ../archive d d/far/f", false, "outside the volume"),
+        ("tar -cf ../archive d d/far/f", true, "outside the volume"),
         ("tar -cPf ../archive ../other/f", true, "outside the volume"),
         ("tar -cf ../archive pipe", true, "a device or a pipe"),
         ("tar -c one two | head -c 1024 >../archive", true, "cut off"),

@@ -118,6 +118,7 @@ impl State {
             Command::AdvanceWalArchive(command) => self.advance_wal_archive(command),
             Command::AdvanceReplica(command) => self.advance_replica(command),
             Command::BeginImport(command) => self.begin_import(command),
+            Command::NoteDamaged(command) => self.note_damaged(command),
             Command::PruneVolumes(command) => self.prune_volumes(command),
             Command::ForgetLeftover(command) => self.forget_leftover(command),
             Command::ChangeLinks(command) => self.change_links(command),

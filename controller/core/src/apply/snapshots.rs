@@ -2,13 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use pontoon_model::{
-    AppName, BaseReason, Copies, Location, Repository, Timestamp, VolumeAction, VolumeSnapshot, VolumeTask,
-};
+use pontoon_model::{AppName, BaseReason, Copies, Repository, Timestamp, VolumeAction, VolumeSnapshot, VolumeTask};
 
 use super::archive::forget_unused_histories;
-use crate::command::DestroyApp;
-use crate::{Rejected, State, volumes};
+use crate::command::{DestroyApp, NoteDamaged};
+use crate::{Outcome, Rejected, Reply, State, volumes};
 
 const HOUR: u64 = 3600 * 1000;
 const DAY: u64 = 24 * HOUR;
@@ -76,13 +74,16 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn note_damaged(&mut self, app: &AppName, location: &Location, why: &str) {
+    pub(super) fn note_damaged(&mut self, NoteDamaged { app, location, why }: &NoteDamaged) -> Outcome {
+        let known = self.copies_of(app).and_then(|copies| copies.repository(location));
+        known.ok_or_else(|| Rejected::not_found(format!("{app} no longer has that repository")))?;
         self.change_copies(app, |copies| {
             copies.repositories.iter_mut().for_each(|one| one.damaged |= one.location == *location);
             for snapshot in copies.snapshots.iter_mut().filter(|snapshot| snapshot.location == *location) {
-                snapshot.unverified = Some(why.to_owned());
+                snapshot.unverified = Some(why.clone());
             }
         });
+        Ok(Reply::Done)
     }
 }
 

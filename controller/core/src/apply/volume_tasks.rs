@@ -170,7 +170,11 @@ impl State {
         let why = match self.host(&row.host).filter(|host| host.state == HostState::Up) {
             Some(host) if host.facts.privileged => return Ok(row),
             Some(_) => "whose agent cannot copy them; upgrade it, and run it as root".to_owned(),
-            None => format!("which is down; wait for it, or run `pontoon volume restore --app {app}`"),
+            None => {
+                let has_replica = replica::usable(self, app, Takeover::Forced, self.header.time).is_ok();
+                let command = if has_replica { "failover" } else { "restore" };
+                format!("which is down; wait for it, or run `pontoon volume {command} --app {app}`")
+            }
         };
         Err(Rejected::conflict(format!("the volumes of {app} are on {}, {why}", row.host)))
     }
@@ -237,7 +241,6 @@ impl State {
             TaskStep::Promoted => self.fail_over(app, &task)?,
             TaskStep::Fail(why) => self.end_volume_task(app, Some(why.clone())),
             TaskStep::Create(repository) => self.create_repository(app, repository)?,
-            TaskStep::Damaged(location, why) => self.note_damaged(app, location, why),
         }
         Ok(Reply::Done)
     }

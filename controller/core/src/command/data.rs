@@ -64,8 +64,15 @@ pub enum TaskStep {
     Fail(String),
     /// Adds the repository that the next snapshots go to.
     Create(Box<Repository>),
-    /// Says why this repository gets no more snapshots.
-    Damaged(Location, String),
+}
+
+/// Records why a repository gets no more snapshots. A snapshot has found that, or something that read one.
+#[wire(kind = 239, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteDamaged {
+    pub app: AppName,
+    pub location: Location,
+    pub why: String,
 }
 
 /// Records the leader's work on the replica of an app's volumes.

@@ -182,6 +182,7 @@ commands! {
     AdvanceReplica,
     BeginImport,
     NoteLatestBackup,
+    NoteDamaged,
     ReportMembers,
     NoteClone,
     #[cfg(feature = "next-level")]

@@ -27,6 +27,8 @@ use crate::output::{self, table};
 use crate::progress::{Progress, size};
 use crate::session::{Session, app_of};
 
+const ARCHIVES: [&str; 4] = [".tar", ".tar.gz", ".tgz", ".tar.zst"];
+
 #[derive(Debug, Args)]
 pub struct ImportArgs {
     /// A folder; a tar, tar.gz or tar.zst; - for standard input; or docker:NAME for a Docker volume of this machine
@@ -180,6 +182,12 @@ pub(super) async fn export(
     if is_stdout && io::stdout().is_terminal() {
         return Err(Usage("the archive is binary; name a file, or redirect the output".into()).into());
     }
+    let name = destination.to_string_lossy().to_lowercase();
+    if [".zip", ".7z", ".gz", ".bz2", ".xz", ".zst"].iter().any(|ending| name.ends_with(ending)) && !is_archive(&name) {
+        return Err(
+            Usage(format!("an export is a folder, or its name ends with one of {}", ARCHIVES.join(", "))).into()
+        );
+    }
     if !is_stdout {
         ensure!(
             fs::symlink_metadata(&destination).is_err(),
@@ -203,6 +211,11 @@ pub(super) async fn export(
     let (from, to) = (SyncIoBridge::new(StreamReader::new(stream.map_err(io::Error::other))), destination.clone());
     let written = tokio::task::spawn_blocking(move || write(zstd::Decoder::new(from)?, &to)).await?;
     drop(progress);
+    let written = match written {
+        Ok(()) => Ok(()),
+        // A response that has begun cannot say why it ends.
+        Err(error) => Err(damage(session, &app, query.snapshot).await.unwrap_or_else(|| error.into())),
+    };
     written.with_context(|| {
         format!("the export failed, so {}", if is_stdout { "the output is incomplete" } else { "nothing was written" })
     })?;
@@ -215,11 +228,21 @@ pub(super) async fn export(
     })?)
 }
 
+async fn damage(session: &Session, app: &AppName, number: u32) -> Option<anyhow::Error> {
+    let snapshots = session.client.send(call::show_data(app)).await.ok()?.snapshots;
+    let why = snapshots.into_iter().find(|snapshot| snapshot.number == number)?.unverified?;
+    Some(anyhow::anyhow!("the repository of snapshot {number} is damaged: {why}; try an older snapshot"))
+}
+
 async fn snapshot_now(session: &Session, app: &AppName) -> anyhow::Result<AppData> {
     if session.client.send(call::list_services()).await?.iter().any(|service| service.name == *app) {
         bail!("{app} is a service, whose snapshots are dumps; use `pontoon service export {app}`");
     }
     task::run(session, app, VolumeAction::Snapshot).await
+}
+
+fn is_archive(name: &str) -> bool {
+    ARCHIVES.iter().any(|ending| name.ends_with(ending))
 }
 
 /// The destination gets its name when it is complete.
@@ -228,7 +251,7 @@ fn write(mut tar: impl Read, destination: &Path) -> io::Result<()> {
     if name == "-" {
         return io::copy(&mut tar, &mut io::stdout()).and_then(|_| io::stdout().flush());
     }
-    if ![".tar", ".tar.gz", ".tgz", ".tar.zst"].iter().any(|ending| name.ends_with(ending)) {
+    if !is_archive(&name) {
         let partial = crate::tarball::unpack_beside(tar, destination)?;
         return fs::rename(partial.path(), destination);
     }

@@ -67,7 +67,10 @@ fn host_lost(state: &State, row: &App, VolumesRow { app, host, .. }: &VolumesRow
     };
     let problem =
         Problem::of_app(Critical, Kind::VolumeHostLost, app, format!("its volumes are on {host}, which is lost"));
-    Some(problem.next_step(format!("if the host does not return, {next}")))
+    Some(problem.next_step(match state.volume_task(app).map(|task| &task.action) {
+        Some(action @ (VolumeAction::UseReplica { .. } | VolumeAction::Restore { .. })) => format!("it is {action}"),
+        _ => format!("if the host does not return, {next}"),
+    }))
 }
 
 /// Why the volumes are still on a host that is being drained.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
-use pontoon_core::command::TaskStep;
+use pontoon_core::command::{NoteDamaged, TaskStep};
 use pontoon_core::{State, volumes};
 use pontoon_model::{AppName, HostName, Location, Place, Repository, SecretPlace, VolumeSnapshot, VolumesRow};
 use pontoon_proto::tunnels::STALL_TIMEOUT;
@@ -75,10 +75,23 @@ impl Copier {
                         timeout(STALL_TIMEOUT, output.send(part)).await?.map_err(|_| io::ErrorKind::BrokenPipe)?;
                     }
                 }
+                (RepositoryMessage::Damaged { why }, _) if !may_write => {
+                    // Later snapshots would share the damaged chunks.
+                    self.note_damaged(app, location, why.clone()).await?;
+                    return Err(io::Error::other(format!(
+                        "the snapshot is damaged: {why}; try an older one. The next snapshot is a full copy in a new repository"
+                    )));
+                }
                 (message, _) => last = Some(message),
             }
         }
         Ok(last)
+    }
+
+    async fn note_damaged(&self, app: &AppName, location: &Location, why: String) -> io::Result<()> {
+        tracing::error!(%app, place = %location.place, why, "a repository of snapshots is damaged");
+        let why = super::shortened(&io::Error::other(why));
+        self.commit(NoteDamaged { app: app.clone(), location: location.clone(), why }).await.map(drop)
     }
 
     async fn ask(
@@ -119,11 +132,7 @@ impl Attempt<'_> {
         if let Some(known) = volumes::open_repository(state, self.app, &place) {
             match self.back_up(row, known).await? {
                 Ok(stored) => return Ok(stored),
-                Err(why) => {
-                    tracing::error!(app = %self.app, %place, why, "a repository of snapshots is damaged; beginning a new one");
-                    self.step(TaskStep::Damaged(known.location.clone(), super::shortened(&io::Error::other(why))))
-                        .await?;
-                }
+                Err(why) => self.copier.note_damaged(self.app, &known.location, why).await?,
             }
         }
         let path = match place {
