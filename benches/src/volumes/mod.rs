@@ -226,7 +226,9 @@ pub fn failover() -> Result<()> {
             lab.machines.power_on(&[site])?;
             lab.until_hosts_up()?;
             until("a new replica", COPY_TIMEOUT, || {
-                journal.data()?.replica.and_then(|replica| replica.synced_at).context("there is none")
+                let data = journal.data()?;
+                ensure!(data.volumes[0].host.as_str() != site.to_string(), "the controller there has not caught up");
+                data.replica.and_then(|replica| replica.synced_at).context("there is none")
             })?;
         }
         figure::print("volume_failover_downtime", median_seconds(&down), "s");
