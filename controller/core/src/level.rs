@@ -56,3 +56,6 @@ pub const VOLUME_UPDATES: u32 = 5;
 
 /// From this level on a release says what the scripts of its service can do.
 pub const SERVICE_CAPABILITIES: u32 = 5;
+
+/// From this level on the state knows which snapshots nobody asked for.
+pub(crate) const SCHEDULED_SNAPSHOTS: u32 = 5;

@@ -30,12 +30,15 @@ pub fn schedule(state: &State, app: &AppName) -> SnapshotSchedule {
 /// Failovers wait for nothing.
 pub fn next_task(state: &State, now: Timestamp) -> Option<StartVolumeTask> {
     if let Some(row) = state.volumes().find(|row| fails_over(state, row, now)) {
-        return Some(StartVolumeTask { app: row.app.clone(), action: AUTOMATIC });
+        return Some(StartVolumeTask::new(row.app.clone(), AUTOMATIC));
     }
     let running: Vec<_> =
         state.copies().filter_map(|row| Some(discriminant(&row.copies.task.as_ref()?.action))).collect();
-    let all =
-        state.volumes().filter_map(|row| Some(StartVolumeTask { app: row.app.clone(), action: due(state, row, now)? }));
+    let all = state.volumes().filter_map(|row| {
+        let action = due(state, row, now)?;
+        let scheduled = action == VolumeAction::Snapshot && state.feature_level() >= level::SCHEDULED_SNAPSHOTS;
+        Some(StartVolumeTask { app: row.app.clone(), action, scheduled })
+    });
     let possible = all.filter(|task| !running.contains(&discriminant(&task.action)));
     possible.min_by_key(|task| Some(state.copies_of(&task.app)?.ended.last()?.id))
 }

@@ -72,7 +72,7 @@ fn append(world: &mut World, count: usize) {
 }
 
 fn start(world: &mut World, app: &str, action: VolumeAction) -> Outcome {
-    world.apply(StartVolumeTask { app: name(app), action })
+    world.apply(StartVolumeTask::new(name(app), action))
 }
 
 fn step(world: &mut World, step: TaskStep) {

@@ -34,7 +34,7 @@ fn service(world: &mut World, app: &str, host: &str) {
 }
 
 fn start(world: &mut World, action: VolumeAction) -> Outcome {
-    world.apply(StartVolumeTask { app: name("db"), action })
+    world.apply(StartVolumeTask::new(name("db"), action))
 }
 
 fn attempt(world: &World) -> u64 {
@@ -213,6 +213,35 @@ fn apps_take_turns_with_their_snapshots() {
     assert_eq!(next.app.as_str(), "other");
     world.apply(next).unwrap();
     assert_eq!(volumes::next_task(&world.state, later), None);
+}
+
+#[test]
+fn a_scheduled_snapshot_gives_way_to_commands_and_one_that_was_asked_for_does_not() {
+    let commands: [Command; 4] = [
+        StartVolumeTask::new(name("db"), VolumeAction::Snapshot).into(),
+        StartVolumeTask::new(name("db"), VolumeAction::Move { to: None }).into(),
+        StartVolumeTask::new(name("db"), VolumeAction::restore(1, None)).into(),
+        PruneVolumes { app: name("db"), snapshots: true }.into(),
+    ];
+    for command in commands {
+        let mut world = world();
+        snapshot(&mut world, None).unwrap();
+        let later = world.input().now.plus(Duration::from_secs(48 * 3600));
+        let scheduled = volumes::next_task(&world.state, later).unwrap();
+        world.apply(scheduled.clone()).unwrap();
+        refused(world.apply(scheduled), RejectedKind::Conflict, "busy taking a snapshot");
+        let (former, written) = (attempt(&world), Location::on(&name("c"), "db/half".into()));
+        step(&mut world, TaskStep::Reserve(vec![written.clone()])).unwrap();
+
+        world.apply(command.clone()).unwrap();
+        assert_ne!(attempt(&world), former);
+        assert!(copies(&world).leftovers.iter().any(|leftover| leftover.location == written));
+        assert_eq!(copies(&world).failures(&VolumeAction::Snapshot).count(), 0);
+
+        let _ = step(&mut world, TaskStep::Fail("cancelled".into()));
+        start(&mut world, VolumeAction::Snapshot).unwrap();
+        refused(world.apply(command), RejectedKind::Conflict, "busy taking a snapshot");
+    }
 }
 
 #[test]

@@ -357,7 +357,7 @@ fn commands() -> Vec<Command> {
         .into(),
         RemoveVolume { app: name("web"), volume: "data".into() }.into(),
         PlaceVolumes { app: name("web"), host: name("a") }.into(),
-        StartVolumeTask { app: name("web"), action: VolumeAction::restore(2, Some(name("a"))) }.into(),
+        StartVolumeTask::new(name("web"), VolumeAction::restore(2, Some(name("a")))).into(),
         AdvanceVolumeTask { app: name("web"), attempt: 7, step: TaskStep::Stored(snapshot().into()) }.into(),
         PruneVolumes { app: name("web"), snapshots: true }.into(),
         ForgetLeftover { app: name("web"), location: snapshot().location }.into(),
@@ -531,6 +531,7 @@ fn copies(at: Timestamp) -> Copies {
             halted: true,
             scratch: vec![location],
             loader: Some(ServoId(3)),
+            scheduled: false,
         }),
         ended: vec![EndedTask { id: 6, action: VolumeAction::Snapshot, at, error: Some("why".into()) }],
         ..Copies::default()
@@ -590,6 +591,7 @@ fn archived_copies(at: Timestamp) -> Copies {
     Copies {
         snapshots: vec![VolumeSnapshot { base: Some(base), ..snapshot() }],
         archive: WalArchive { histories: vec![history], error: Some("why".into()), first_base_task: Some(6) },
+        task: copies(at).task.map(|task| VolumeTask { scheduled: true, ..task }),
         ..Copies::default()
     }
 }
@@ -717,7 +719,7 @@ fn commands_with_later_fields() -> Vec<Command> {
         }
         .into(),
         DescribeHost { host: name("a"), incarnation: Incarnation(4), facts }.into(),
-        StartVolumeTask { app: app(), action: VolumeAction::Failover { lossless: true } }.into(),
+        StartVolumeTask::new(app(), VolumeAction::Failover { lossless: true }).into(),
         ApplyPlan { ops: replication_ops() }.into(),
         StartVolumeTask {
             app: app(),
@@ -727,6 +729,7 @@ fn commands_with_later_fields() -> Vec<Command> {
                 until: Some(RecoveryTarget::Time(Timestamp(5))),
                 from: Some(name("db")),
             },
+            scheduled: true,
         }
         .into(),
     ]

@@ -83,7 +83,7 @@ fn lose(world: &mut World, host: &str) {
 }
 
 fn start(world: &mut World, action: VolumeAction) -> Outcome {
-    world.apply(StartVolumeTask { app: app(), action })
+    world.apply(StartVolumeTask::new(app(), action))
 }
 
 fn step(world: &mut World, step: TaskStep) -> Outcome {

@@ -77,7 +77,7 @@ impl State {
         if self.volume_task(app).is_some_and(|task| task.action == VolumeAction::Snapshot) {
             self.end_volume_task(app, Some("another member was promoted by force".into()));
         }
-        self.check_no_task(app)?;
+        self.make_idle(app)?;
         self.use_volume_of(app, &row.members[member]);
         self.put_replication(ReplicationRow {
             term: Term { primary: *member, ..row.term },

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pontoon_model::{
-    AppName, Copies, Count, Desired, EndedTask, HostName, HostState, Location, ProcessName, RecoveryTarget, Scale,
+    AppName, Count, Desired, EndedTask, HostName, HostState, Location, ProcessName, RecoveryTarget, Scale,
     ServiceSettings, Servo, Takeover, Volume, VolumeAction, VolumeTask, VolumesRow,
 };
 
@@ -23,28 +23,39 @@ const IMPORT_TIMEOUT: Duration = Duration::from_secs(48 * 3600);
 const KEPT_TASKS: usize = 10;
 
 impl State {
-    pub(super) fn start_volume_task(&mut self, StartVolumeTask { app, action }: &StartVolumeTask) -> Outcome {
+    pub(super) fn start_volume_task(
+        &mut self,
+        StartVolumeTask { app, action, scheduled }: &StartVolumeTask,
+    ) -> Outcome {
         let is_urgent = matches!(action, VolumeAction::UseReplica { how, .. } if *how != Takeover::Planned);
-        let gives_way = is_urgent && self.volume_task(app).is_some_and(|task| task.action == VolumeAction::Snapshot);
-        if !gives_way {
-            self.check_no_task(app)?;
+        let gives_way = |task: &VolumeTask| match is_urgent {
+            true => task.action == VolumeAction::Snapshot,
+            false => task.scheduled && !scheduled,
+        };
+        if let Some(task) = self.volume_task(app).filter(|task| !gives_way(task)) {
+            return Err(busy(app, task));
         }
         let (id, started_at, action) = (self.header.index, self.header.time, self.checked_action(app, action)?);
-        // Of a first base backup or a snapshot, which is taken later instead.
         self.discard_attempt(app);
-        let task = VolumeTask { id, started_at, action, attempt: id, halted: false, scratch: Vec::new(), loader: None };
+        let (scratch, scheduled) = (Vec::new(), *scheduled);
+        let task = VolumeTask { id, started_at, action, attempt: id, halted: false, scratch, loader: None, scheduled };
         self.change_copies(app, |copies| (copies.task, copies.archive.first_base_task) = (Some(task), None));
         Ok(Reply::Done)
     }
 
-    pub(super) fn check_no_task(&self, app: &AppName) -> Result<(), Rejected> {
-        let gives_way = self.copies_of(app).is_some_and(Copies::is_taking_first_base);
-        self.volume_task(app).filter(|_| !gives_way).map_or(Ok(()), |task| {
-            Err(Rejected::conflict(format!(
-                "{app} is busy {}; wait, or run `pontoon volume cancel --app {app}`",
-                task.action
-            )))
-        })
+    /// A scheduled snapshot does not count.
+    fn check_no_task(&self, app: &AppName) -> Result<(), Rejected> {
+        self.volume_task(app).filter(|task| !task.scheduled).map_or(Ok(()), |task| Err(busy(app, task)))
+    }
+
+    /// Drops a scheduled snapshot, and is refused while another task runs. It writes, so it comes after all other checks.
+    pub(super) fn make_idle(&mut self, app: &AppName) -> Result<(), Rejected> {
+        self.check_no_task(app)?;
+        if self.volume_task(app).is_some() {
+            self.discard_attempt(app);
+            self.change_copies(app, |copies| copies.task = None);
+        }
+        Ok(())
     }
 
     /// The action with its host filled in, or why it is not possible now.
@@ -391,4 +402,8 @@ impl State {
             copies.ended.drain(..copies.ended.len().saturating_sub(KEPT_TASKS));
         });
     }
+}
+
+fn busy(app: &AppName, task: &VolumeTask) -> Rejected {
+    Rejected::conflict(format!("{app} is busy {}; wait, or run `pontoon volume cancel --app {app}`", task.action))
 }

@@ -69,7 +69,7 @@ impl State {
                 servo.id, servo.process
             )));
         }
-        self.check_no_task(app)?;
+        self.make_idle(app)?;
         self.dissolve_members(app, "it was removed");
         self.set_aside(app, |name| name == volume, "it was removed", None);
         self.begin_new_history(app);
@@ -110,7 +110,7 @@ impl State {
 
     pub(super) fn prune_volumes(&mut self, PruneVolumes { app, snapshots }: &PruneVolumes) -> Outcome {
         if *snapshots {
-            self.check_no_task(app)?;
+            self.make_idle(app)?;
             self.delete_snapshots(app, |_| true);
         }
         let now = self.header.time;

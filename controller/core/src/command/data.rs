@@ -31,6 +31,15 @@ pub struct StartVolumeTask {
     pub app: AppName,
     #[legacy_json]
     pub action: VolumeAction,
+    /// See [`pontoon_model::VolumeTask::scheduled`].
+    #[since(5)]
+    pub scheduled: bool,
+}
+
+impl StartVolumeTask {
+    pub fn new(app: AppName, action: VolumeAction) -> Self {
+        Self { app, action, scheduled: false }
+    }
 }
 
 /// Refused unless `attempt` is the current one of the app's task.

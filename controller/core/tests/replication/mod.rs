@@ -102,7 +102,7 @@ fn the_last_member_waits_until_it_is_forced() {
     let mut cluster = settled(&THREE_SITES);
     let (last, kept) = cluster.members().standbys().next().map(|(id, member)| (id, member.clone())).unwrap();
     let force = ForcePrimary { app: name("db"), member: last };
-    cluster.world.apply(StartVolumeTask { app: name("db"), action: VolumeAction::Snapshot }).unwrap();
+    cluster.world.apply(StartVolumeTask::new(name("db"), VolumeAction::Snapshot)).unwrap();
     refused(cluster.world.apply(force.clone()), RejectedKind::Conflict, "nothing to force");
     cluster.lose(&primary(&cluster));
     cluster.lose(&standbys(&cluster)[1]);

@@ -144,7 +144,7 @@ impl Copies {
         self.archive.open().filter(|history| self.first_needed_chunk(history.id).is_none())
     }
 
-    /// Whether the running task is the first base backup of a history. Nobody waits for that, so it gives way to other tasks.
+    /// Whether the running task is the first base backup of a history.
     pub fn is_taking_first_base(&self) -> bool {
         self.task.as_ref().is_some_and(|task| Some(task.id) == self.archive.first_base_task)
     }

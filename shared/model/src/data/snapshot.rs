@@ -240,6 +240,7 @@ impl fmt::Display for VolumeAction {
 }
 
 /// A task that the leader works on.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeTask {
     /// Raft index of its start.
@@ -256,6 +257,9 @@ pub struct VolumeTask {
     pub scratch: Vec<Location>,
     /// The one-off that loads a dump.
     pub loader: Option<ServoId>,
+    /// Whether it is a snapshot that nobody asked for. That gives way to any command, and is taken later instead.
+    #[since(5)]
+    pub scheduled: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

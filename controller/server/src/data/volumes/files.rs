@@ -81,7 +81,7 @@ async fn receive(
         return Err(ApiError::invalid(format!("cannot import the archive: {error}. The volume is unchanged")));
     }
     let action = VolumeAction::Import { volume, generation };
-    api.change(Key::none(), command::StartVolumeTask { app: app.clone(), action }).await
+    api.change(Key::none(), command::StartVolumeTask::new(app.clone(), action)).await
 }
 
 pub(crate) async fn list(

@@ -123,7 +123,7 @@ pub(crate) async fn start(
     {
         return Err(caller.forbidden(&format!("deploy:{source}")));
     }
-    api.change(key, command::StartVolumeTask { app, action }).await
+    api.change(key, command::StartVolumeTask::new(app, action)).await
 }
 
 pub(crate) async fn cancel(
