@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::Args;
 use pontoon_backup::seal::open_from;
-use pontoon_controller::data::backup::{Access, Bundles, Newest, Place, Restored, SUFFIX, Target, restore};
+use pontoon_controller::data::backup::{Access, Bundles, Found, Place, Restored, SUFFIX, Target, restore};
 use pontoon_kit::{Role, file};
 use pontoon_model::{ControllerName, SiteName};
 use serde_json::json;
@@ -62,7 +62,7 @@ pub fn run(args: &RestoreArgs, format: Format) -> anyhow::Result<()> {
         }
         Box::new(io::stdin().lock())
     } else if let Some(url) = args.file.to_str().filter(|url| url.starts_with("s3://") || args.file.is_dir()) {
-        let (folder, name, is_latest) = runtime.block_on(find_in_store(url, &args.access))?;
+        let Found { folder, name, is_latest } = runtime.block_on(find_in_store(url, &args.access))?;
         output::note(&format!("restoring {name}{}", if is_latest { ", the latest state" } else { "" }));
         latest = is_latest.then(|| folder.clone());
         Box::new(runtime.block_on(folder.read(&name)).map_err(anyhow::Error::msg)?)
@@ -91,8 +91,8 @@ pub fn run(args: &RestoreArgs, format: Format) -> anyhow::Result<()> {
     Ok(output::print(format, &made, |_| summary(&config, &own, &restored, &login))?)
 }
 
-/// The backup that `url` names, or the newest of that folder: where it is, its name, and whether it is the latest state.
-async fn find_in_store(url: &str, access: &AccessArgs) -> anyhow::Result<(Target, String, bool)> {
+/// The backup that `url` names, or the newest of that folder.
+async fn find_in_store(url: &str, access: &AccessArgs) -> anyhow::Result<Found> {
     let (folder, name) = match url.rsplit_once('/').filter(|(_, name)| name.ends_with(SUFFIX)) {
         Some((folder, name)) => (folder.to_owned(), Some(name.to_owned())),
         None if url.starts_with("s3://") => (url.to_owned(), None),
@@ -102,14 +102,10 @@ async fn find_in_store(url: &str, access: &AccessArgs) -> anyhow::Result<(Target
     let access =
         Access { endpoint, region, access_key, secret_key: access.secret_key()?, session_token: session_token() };
     let target = Target::open(&folder, &access).map_err(anyhow::Error::msg)?;
-    let newest = match name {
-        Some(name) => Newest::Scheduled { name },
-        None => target.newest().await.map_err(anyhow::Error::msg)?,
-    };
-    Ok(match newest {
-        Newest::Scheduled { name } => (target, name, false),
-        Newest::Latest { folder, name } => (folder, name, true),
-    })
+    match name {
+        Some(name) => Ok(Found { folder: target, name, is_latest: false }),
+        None => target.newest().await.map_err(anyhow::Error::msg),
+    }
 }
 
 /// The command to log in. With a single authority its fingerprint is enough, on any machine; after or during a rotation

@@ -380,6 +380,11 @@ impl State {
         self.builds.values().filter(|build| build.settings.service.is_some()).filter(is_live).map(|build| build.source)
     }
 
+    /// The digests of [`State::blobs`] and [`State::service_sources`]: all that controllers and backups keep.
+    pub fn kept_blobs<Digests: FromIterator<Digest>>(&self) -> Digests {
+        self.blobs().chain(self.service_sources()).map(|blob| blob.digest).collect()
+    }
+
     /// The last build of an app that ran and has ended.
     pub(crate) fn last_build(&self, app: &AppName) -> Option<&Arc<Build>> {
         let mut ended = self.unsettled.ended_builds(app).rev().filter_map(|id| self.build(id));

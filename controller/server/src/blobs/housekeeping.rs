@@ -107,7 +107,7 @@ pub async fn collect_garbage(
         if !connected {
             continue;
         }
-        let wanted = feed.look(|state| state.blobs().chain(state.service_sources()).map(|blob| blob.digest).collect());
+        let wanted = feed.look(|state| state.kept_blobs());
         let (store, mut before) = (store.clone(), std::mem::take(&mut referred));
         let collect =
             move || collect_once(&store, &wanted, &mut before, SystemTime::now()).map(|count| (count, before));

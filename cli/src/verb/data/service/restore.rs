@@ -63,7 +63,7 @@ pub(super) async fn restore(session: &Session, args: RestoreServiceArgs) -> anyh
     };
     match into {
         Some(new) => copy(session, &data, service.is_some(), source, &new, restore.to).await,
-        None => task::restore_from(session, &name, source, restore).await,
+        None => task::restore_from(session, &data, source, restore).await,
     }
 }
 

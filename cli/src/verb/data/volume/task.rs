@@ -91,19 +91,20 @@ impl Source {
 }
 
 pub(crate) async fn restore(session: &Session, app: &AppName, args: RestoreArgs) -> anyhow::Result<()> {
-    let source = Source::snapshot(&session.client.send(call::show_data(app)).await?, args.snapshot)?;
-    restore_from(session, app, source, args).await
+    let data = session.client.send(call::show_data(app)).await?;
+    restore_from(session, &data, Source::snapshot(&data, args.snapshot)?, args).await
 }
 
 pub(crate) async fn restore_from(
     session: &Session,
-    app: &AppName,
+    before: &AppData,
     source: Source,
     args: RestoreArgs,
 ) -> anyhow::Result<()> {
+    let app = &before.app;
     let (Source { snapshot, until, .. }, time) = (source, utc(source.time));
     let effect = format!("restores {app} to {time} ({}) and discards later writes", super::ago(Some(source.time)));
-    let replica = session.client.send(call::show_data(app)).await?.replica.filter(|replica| !replica.source_up);
+    let replica = before.replica.as_ref().filter(|replica| !replica.source_up);
     if let Some(at) = replica.and_then(|replica| replica.synced_at).filter(|at| *at > source.time) {
         output::note(&format!(
             "warning: the replica of {} is newer; `pontoon volume failover --app {app}` continues on that",

@@ -101,12 +101,11 @@ impl LatestKeeper {
     /// What is there stays until its replacement has been read back.
     async fn store(&self, state: &Arc<State>, row: &BackupsRow) -> Result<(), String> {
         let (maker, at) = (&self.0, self.0.feed.now());
-        let (target, passphrase) = maker.open(row)?;
+        let (target, passphrase) = Target::with_passphrase(&row.target, &maker.sealing)?;
         let source = Source::new(state.clone(), &maker.sealing, None, PATIENCE).map_err(|error| with_causes(&error))?;
         let latest = folder(&target, &source.cluster);
         let bundles = Arc::new(Bundles::list(&latest, passphrase.clone()).await?);
-        let blobs = state.blobs().chain(state.service_sources()).filter(|_| row.target.bundles);
-        let wanted: BTreeSet<_> = blobs.map(|blob| blob.digest).collect();
+        let wanted = if row.target.bundles { state.kept_blobs() } else { BTreeSet::new() };
         for digest in wanted.difference(&bundles.stored) {
             self.store_bundle(&bundles, *digest).await?;
         }

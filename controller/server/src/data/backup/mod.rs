@@ -29,7 +29,7 @@ pub use bucket::{Access, Deleted};
 pub use latest::Bundles;
 pub use restore::{Place, Restored, restore};
 pub(crate) use target::superfluous;
-pub use target::{Newest, SUFFIX, Target};
+pub use target::{Found, SUFFIX, Target};
 pub(crate) use write::{Source, SourceError, stream};
 
 /// Why a backup cannot be read or restored.

@@ -115,7 +115,7 @@ fn fill(
     drop(records);
     let mut bundles = end.bundles;
     if let Some(beside) = beside {
-        let wanted: BTreeSet<_> = state.blobs().chain(state.service_sources()).map(|blob| blob.digest).collect();
+        let wanted: BTreeSet<_> = state.kept_blobs();
         for digest in wanted.iter().filter(|digest| beside.has(digest)) {
             let stored = write_blob(store, digest, |file| beside.copy(digest, file).map_err(io::Error::other));
             stored.map_err(|error| BackupError::Bundle(error.to_string()))?;

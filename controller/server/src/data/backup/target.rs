@@ -50,19 +50,22 @@ pub struct Target {
     depth: usize,
 }
 
-/// The backup that a restore takes if none is named.
-pub enum Newest {
-    Scheduled {
-        name: String,
-    },
-    /// The latest state, whose [`Bundles`](super::Bundles) are beside it.
-    Latest {
-        folder: Target,
-        name: String,
-    },
+/// A backup in a target.
+pub struct Found {
+    pub folder: Target,
+    pub name: String,
+    /// Whether it is the latest state, whose [`Bundles`](super::Bundles) are beside it.
+    pub is_latest: bool,
 }
 
 impl Target {
+    /// The one of the cluster's settings, and its passphrase.
+    pub(crate) fn with_passphrase(target: &BackupTarget, keys: &SealingKeys) -> Result<(Self, SecretString), String> {
+        let opened = Self::of(target, keys).map_err(|error| with_causes(&error))??;
+        let passphrase = keys.open_one(&SecretPlace::Backups, &target.passphrase);
+        Ok((opened, passphrase.map_err(|error| with_causes(&error))?.into()))
+    }
+
     /// The one of the cluster's settings.
     pub(crate) fn of(target: &BackupTarget, sealing: &SealingKeys) -> Result<Result<Self, String>, SealError> {
         let secret_key =
@@ -141,7 +144,7 @@ impl Target {
     }
 
     /// The newest backup of the one cluster that has backups there.
-    pub async fn newest(&self) -> Result<Newest, String> {
+    pub async fn newest(&self) -> Result<Found, String> {
         let all = self.list(None).await?;
         let newest = all.last().ok_or_else(|| format!("there is no backup in {}", self.url))?;
         let clusters: BTreeSet<&str> = all.iter().filter_map(|backup| Some(parse_name(&backup.name)?.0)).collect();
@@ -157,11 +160,11 @@ impl Target {
         self.newest_since(cluster, newest.clone()).await
     }
 
-    async fn newest_since(&self, cluster: &str, scheduled: StoredBackup) -> Result<Newest, String> {
+    async fn newest_since(&self, cluster: &str, scheduled: StoredBackup) -> Result<Found, String> {
         let folder = latest::folder(self, cluster);
         Ok(match folder.list(Some(cluster)).await?.pop().filter(|latest| latest.at > scheduled.at) {
-            Some(latest) => Newest::Latest { folder, name: latest.name },
-            None => Newest::Scheduled { name: scheduled.name },
+            Some(latest) => Found { folder, name: latest.name, is_latest: true },
+            None => Found { folder: self.clone(), name: scheduled.name, is_latest: false },
         })
     }
 

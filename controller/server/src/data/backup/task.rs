@@ -6,7 +6,7 @@ use pontoon_backup::seal::SecretString;
 use pontoon_consensus::{Proposer, StateFeed};
 use pontoon_core::command::NoteBackup;
 use pontoon_kit::CancellationToken;
-use pontoon_model::{BackupsRow, SecretPlace, StoredBackup, Timestamp, Trouble};
+use pontoon_model::{BackupsRow, StoredBackup, Timestamp, Trouble};
 use tokio::time::sleep;
 
 use super::{Source, Target, stream, superfluous};
@@ -64,15 +64,8 @@ impl BackupMaker {
         }
     }
 
-    /// The target, and its passphrase.
-    pub(super) fn open(&self, row: &BackupsRow) -> Result<(Target, SecretString), String> {
-        let target = Target::of(&row.target, &self.sealing).map_err(|error| with_causes(&error))??;
-        let passphrase = self.sealing.open_one(&SecretPlace::Backups, &row.target.passphrase);
-        Ok((target, passphrase.map_err(|error| with_causes(&error))?.into()))
-    }
-
     async fn make(&self, row: &BackupsRow) -> Result<StoredBackup, String> {
-        let (target, passphrase) = self.open(row)?;
+        let (target, passphrase) = Target::with_passphrase(&row.target, &self.sealing)?;
         let (state, at) = (self.feed.snapshot(), self.feed.now());
         let bundles = row.target.bundles.then(|| (self.store.clone(), self.fetcher.clone()));
         let source = Source::new(state, &self.sealing, bundles, PATIENCE).map_err(|error| with_causes(&error))?;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use pontoon_backup::seal::SecretString;
 use pontoon_core::State;
-use pontoon_model::{AppName, Digest, Location, Place, SecretPlace, VolumeSnapshot};
+use pontoon_model::{AppName, Digest, Location, Place, VolumeSnapshot};
 use pontoon_proto::tunnels::STALL_TIMEOUT;
 use pontoon_proto::{Transfer, Tunnel, TunnelPart};
 use sha2::{Digest as _, Sha256};
@@ -83,10 +83,7 @@ impl Copier {
                     "{url} is no longer the backup target; set it again with `pontoon backups set`"
                 ))
             })?;
-        let target = Target::of(&row.target, &self.sealing).map_err(io::Error::other)?.map_err(io::Error::other)?;
-        let passphrase =
-            self.sealing.open_one(&SecretPlace::Backups, &row.target.passphrase).map_err(io::Error::other)?;
-        Ok((target, passphrase.into()))
+        Target::with_passphrase(&row.target, &self.sealing).map_err(io::Error::other)
     }
 }
 
