@@ -150,7 +150,7 @@ impl Volumes {
         reading: Reading,
         mut sink: impl FnMut(View) -> io::Result<()>,
     ) -> io::Result<()> {
-        let (capture, began) = (Capture { roots, scratch: &work.scratch }, Instant::now());
+        let began = Instant::now();
         while reading == Reading::Stopped && !self.running(app)?.is_empty() {
             if began.elapsed() > STOP_TIMEOUT {
                 return Err(io::Error::other(format!("servos of {app} are still running")));
@@ -158,9 +158,21 @@ impl Volumes {
             std::thread::sleep(POLL);
         }
         match reading {
-            Reading::Instant => capture.instant(&|work| self.while_paused(app, work), sink),
-            Reading::Rough | Reading::Stopped => sink(capture.rough()?),
+            Reading::Instant => self.read_instant(app, roots, work, None, sink),
+            Reading::Rough | Reading::Stopped => sink(Capture { roots, scratch: &work.scratch }.rough()?),
         }
+    }
+
+    /// See [`Capture::instant`].
+    pub(super) fn read_instant(
+        &self,
+        app: &AppName,
+        roots: &Roots,
+        work: &WorkFolder,
+        since: Option<i64>,
+        sink: impl FnMut(View) -> io::Result<()>,
+    ) -> io::Result<()> {
+        Capture { roots, scratch: &work.scratch }.instant(since, &|work| self.while_paused(app, work), sink)
     }
 
     fn running(&self, app: &AppName) -> io::Result<BTreeSet<ServoId>> {

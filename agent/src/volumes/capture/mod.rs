@@ -8,6 +8,7 @@ mod sqlite;
 mod staging;
 mod view;
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::fs::{File, Metadata};
 use std::io;
@@ -67,19 +68,36 @@ impl Capture<'_> {
     /// A view that is exact if nothing writes.
     pub(super) fn rough(&self) -> io::Result<View> {
         let flushed = Flushed::now(self.roots)?;
-        self.list(|item| Ok((flushed.stamp(&item.metadata), None)))
+        self.list(None, |item| Ok((flushed.stamp(&item.metadata), None)))
     }
 
-    /// Gives `sink` one or two views, the last of which shows one instant.
-    pub(super) fn instant(&self, pause: &Pause<'_>, mut sink: impl FnMut(View) -> io::Result<()>) -> io::Result<()> {
-        let (began, mut holds) = (Flushed::now(self.roots)?, Holds::default());
-        let rough = self.list(|item| Ok((holds.hold(item)?.or(began.stamp(&item.metadata)), None)))?;
+    /// Gives `sink` one or two views, the last of which shows one instant. With `since`, there are always two, and the first lacks
+    /// the files that have not changed from that second on.
+    pub(super) fn instant(
+        &self,
+        since: Option<i64>,
+        pause: &Pause<'_>,
+        mut sink: impl FnMut(View) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let (began, mut holds, is_idle) = (Flushed::now(self.roots)?, Holds::default(), Cell::new(true));
+        let noted = |stamp: Option<Stamp>| {
+            is_idle.set(is_idle.get() && stamp.is_some());
+            (stamp, None)
+        };
+        let rough = self.list(since, |item| Ok(noted(holds.hold(item)?.or(began.stamp(&item.metadata)))))?;
         let notes = rough.notes();
         sink(rough)?;
         let stamp = |item: &Item<'_>| holds.stamp(&item.metadata).or(began.stamp(&item.metadata));
+        if since.is_some() && is_idle.get() {
+            let whole = self.list(None, |item| Ok(noted(stamp(item))))?;
+            if is_idle.get() && whole.notes().is_exact() {
+                drop(holds);
+                return sink(whole.exact(None));
+            }
+        }
 
         let (mut staging, flushed) = (Staging::new(self.scratch)?, Flushed::now(self.roots)?);
-        let mut is_unchanged = notes.is_exact();
+        let mut is_unchanged = since.is_none() && notes.is_exact();
         for (name, folder) in self.roots {
             let is_whole = walk(folder, name, &mut |item| {
                 if stamp(&item).is_none() {
@@ -98,7 +116,7 @@ impl Capture<'_> {
         let mut list = || {
             let began = Instant::now();
             let deadline = Some(began + LONGEST_PAUSE);
-            instant = Some(self.list(|item| match stamp(item) {
+            instant = Some(self.list(None, |item| match stamp(item) {
                 Some(stamp) => staging::check(deadline).map(|()| (Some(stamp), None)),
                 None => Ok((None, staging.copy(item, flushed, deadline)?)),
             })?);
@@ -115,12 +133,17 @@ impl Capture<'_> {
         }
         drop(holds);
         let instant = instant.filter(|view| view.notes().is_exact());
-        sink(instant.ok_or_else(|| io::Error::other("something besides the app writes to its volumes"))?.exact(staging))
+        sink(
+            instant
+                .ok_or_else(|| io::Error::other("something besides the app writes to its volumes"))?
+                .exact(Some(staging)),
+        )
     }
 
     /// `prepare` returns the stamp of an item, and the number of its copy if it has one.
     fn list(
         &self,
+        since: Option<i64>,
         mut prepare: impl FnMut(&mut Item<'_>) -> io::Result<(Option<Stamp>, Option<u64>)>,
     ) -> io::Result<View> {
         let (mut entries, mut is_exact) = (Records::new(tempfile::tempfile_in(self.scratch)?), true);
@@ -129,6 +152,9 @@ impl Capture<'_> {
             let is_whole = walk(folder, name, &mut |mut item| {
                 let (stamp, copy) = prepare(&mut item)?;
                 let (found, path) = (&item.metadata, item.path);
+                if !found.is_dir() && stamp.is_some_and(|Stamp(_, changed, _)| Some(changed) < since) {
+                    return Ok(());
+                }
                 let Some(attributes) = item.attributes()? else {
                     is_exact = false;
                     // What is in a folder needs that folder.

@@ -73,19 +73,13 @@ impl View {
     }
 
     /// From now on, a file that has changed is an error.
-    pub(super) fn exact(self, staging: Staging) -> Self {
-        Self { content: Content { is_final: true, staging: Some(staging), ..self.content }, ..self }
+    pub(super) fn exact(self, staging: Option<Staging>) -> Self {
+        Self { content: Content { is_final: true, staging, ..self.content }, ..self }
     }
 
     /// Whether no other view of this capture can follow.
     pub(in crate::volumes) fn is_final(&self) -> bool {
         self.content.is_final
-    }
-
-    /// A rough view once more, as the final one. It may be opened once this one has been read, and no other has followed.
-    pub(in crate::volumes) fn spare(&self) -> io::Result<Self> {
-        let content = Content { roots: self.content.roots.clone(), is_final: true, staging: None, notes: self.notes() };
-        Ok(Self { entries: self.entries.try_clone()?, content })
     }
 
     pub(super) fn notes(&self) -> Notes {

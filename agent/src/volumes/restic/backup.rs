@@ -16,7 +16,7 @@ use rustic_core::{
 use super::remote::{Remote, digest, failed};
 use super::{brief, care, nodes, repository};
 use crate::volumes::Volumes;
-use crate::volumes::capture::{CHANGED, Content, Entry, Kind, Stamp, View};
+use crate::volumes::capture::{CHANGED, Content, Entry, Kind, View};
 
 /// Some file systems round times down by this much.
 const COARSE_SECONDS: i64 = 2;
@@ -36,8 +36,6 @@ pub(super) fn run(
         key => Credentials::Masterkey(key?),
     };
     let mut passes = Passes { job, remote, cache: &cache, key, began: Zoned::now(), drafts: Vec::new(), added: 0 };
-    let read =
-        |reading, sink: &mut dyn FnMut(View) -> io::Result<()>| volumes.read(&job.app, &roots, &work, reading, sink);
     let stored_until = match job.parent {
         Some((id, _)) => match passes.time_of(id) {
             Err(error) if !remote.has_failed() => return Ok(RepositoryMessage::Damaged { why: error.to_string() }),
@@ -45,25 +43,21 @@ pub(super) fn run(
         },
         None => {
             // The first one takes long, and the files that change meanwhile would all need room on this host.
-            read(Reading::Rough, &mut |view| passes.draft(view, None))?;
+            volumes.read(&job.app, &roots, &work, Reading::Rough, |view| passes.draft(view))?;
             passes.began.timestamp()
         }
     };
     let mut capture = |since| {
-        let mut last = None;
-        read(Reading::Instant, &mut |view| {
-            if view.is_final() {
-                last = Some(view);
-                return Ok(());
-            }
-            last = Some(view.spare()?);
-            passes.draft(view, since)
+        let mut stored = None;
+        volumes.read_instant(&job.app, &roots, &work, Some(since), |view| match view.is_final() {
+            true => passes.store(view).map(|snapshot| stored = Some(snapshot)),
+            false => passes.draft(view),
         })?;
-        passes.store(last.ok_or_else(|| io::Error::other("nothing was read"))?, None, true)
+        stored.ok_or_else(|| io::Error::other("nothing was read"))
     };
-    let stored = match capture(Some(stored_until)) {
+    let stored = match capture(stored_until.as_second() - COARSE_SECONDS) {
         // The files of a renamed folder keep their times, so the draft lacked them.
-        Err(error) if error.kind() == CHANGED => capture(None),
+        Err(error) if error.kind() == CHANGED => capture(i64::MIN),
         stored => stored,
     }?;
     passes.drafts.iter().try_for_each(|draft| passes.remove(*draft))?;
@@ -98,15 +92,14 @@ impl Passes<'_> {
         self.remote.ask(StoreRequest::Remove(RepositoryFile { kind: FileKind::Snapshot, id }), &[]).map(drop)
     }
 
-    fn draft(&mut self, view: View, since: Option<Timestamp>) -> io::Result<()> {
-        let stored = self.store(view, since, false)?;
+    fn draft(&mut self, view: View) -> io::Result<()> {
+        let stored = self.store(view)?;
         self.drafts.push(digest(&stored.id));
         Ok(())
     }
 
-    /// With `since`, only the files that have changed from then on: each entry costs the library much time.
-    fn store(&mut self, view: View, since: Option<Timestamp>, is_final: bool) -> io::Result<SnapshotFile> {
-        let mut options = BackupOptions::default().no_scan(true);
+    fn store(&mut self, view: View) -> io::Result<SnapshotFile> {
+        let (mut options, is_final) = (BackupOptions::default().no_scan(true), view.is_final());
         let parents = self.drafts.iter().rev().copied().chain(self.job.parent.map(|(id, _)| id));
         options.parent_opts.parents = parents.map(|id| id.to_string()).collect();
         options.parent_opts.force = options.parent_opts.parents.is_empty();
@@ -118,10 +111,7 @@ impl Passes<'_> {
             ..SnapshotFile::default()
         };
         let (entries, content) = view.open();
-        let entries: Entries = match since {
-            Some(since) => Box::new(changed_since(entries, since.as_second() - COARSE_SECONDS)),
-            None => Box::new(entries),
-        };
+        let entries: Entries = if is_final { Box::new(entries) } else { Box::new(only_files(entries)) };
         let (remote, failure, files) = (Arc::clone(self.remote), OnceLock::new(), AtomicU64::new(0));
         let shared = Arc::new(Shared { content, remote, failure, files });
         let source = Source { entries: Mutex::new(Some(entries)), shared: Arc::clone(&shared) };
@@ -140,21 +130,16 @@ impl Passes<'_> {
     }
 }
 
-/// The files that may have changed since this second, with the folders that they are in.
-fn changed_since(
-    entries: impl Iterator<Item = io::Result<Entry>>,
-    second: i64,
-) -> impl Iterator<Item = io::Result<Entry>> {
+/// The files, with the folders that they are in. Each entry costs the library much time.
+fn only_files(entries: impl Iterator<Item = io::Result<Entry>>) -> impl Iterator<Item = io::Result<Entry>> {
     let mut folders: Vec<Entry> = Vec::new();
     entries.flat_map(move |entry| {
         let Ok(entry) = entry else { return vec![entry] };
         while folders.pop_if(|folder| !entry.path.path().starts_with(folder.path.path())).is_some() {}
         match entry.kind {
             Kind::Folder => folders.push(entry),
-            Kind::File { .. } if entry.stamp.is_none_or(|Stamp(_, changed, _)| changed >= second) => {
-                return folders.drain(..).chain([entry]).map(Ok).collect();
-            }
-            Kind::File { .. } | Kind::Symlink(_) => {}
+            Kind::File { .. } => return folders.drain(..).chain([entry]).map(Ok).collect(),
+            Kind::Symlink(_) => {}
         }
         Vec::new()
     })
@@ -244,18 +229,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_draft_has_the_changed_files_and_only_their_folders() {
-        let entry = |(path, changed): (&str, Option<i64>)| {
+    fn a_draft_has_only_the_folders_of_its_files() {
+        let entry = |path: &str| {
             let file = Kind::File { size: 0, links: 1, first: None, copy: None };
             let kind = if path.ends_with('/') { Kind::Folder } else { file };
             let attributes = Attributes { mode: 0, uid: 0, gid: 0, modified: (0, 0), extended: Vec::new() };
-            let stamp = changed.map(|second| Stamp(1, second, 0));
-            Ok(Entry { path: Path::new(path).into(), kind, attributes, inode: 1, stamp })
+            Ok(Entry { path: Path::new(path).into(), kind, attributes, inode: 1, stamp: None })
         };
-        let (old, new) = (Some(9), Some(10));
-        let all = [("v/", new), ("v/a/", new), ("v/a/1", old), ("v/b/", old), ("v/b/c/", old), ("v/b/c/2", new)];
-        let all = all.into_iter().chain([("v/b/d/", old), ("v/b/e", None), ("v/f", old)]);
-        let kept: Vec<_> = changed_since(all.map(entry), 10).map(|entry| entry.unwrap().path.0).collect();
+        let all = ["v/", "v/a/", "v/b/", "v/b/c/", "v/b/c/2", "v/b/d/", "v/b/e", "v/f/"];
+        let kept: Vec<_> = only_files(all.into_iter().map(entry)).map(|entry| entry.unwrap().path.0).collect();
         assert_eq!(kept, ["v/", "v/b/", "v/b/c/", "v/b/c/2", "v/b/e"]);
     }
 }

@@ -26,7 +26,7 @@ fn captured(host: &Host, mut during: impl FnMut(), after: impl Fn()) -> (TempDir
         }
         Ok(())
     };
-    Capture { roots: &roots, scratch: host.folder.path() }.instant(&pause, sink).unwrap();
+    Capture { roots: &roots, scratch: host.folder.path() }.instant(None, &pause, sink).unwrap();
     unpack(zstd::Decoder::new(&archive[..]).unwrap(), [("data".to_owned(), copied.path().to_owned())].into()).unwrap();
     assert_eq!(listing(copied.path()), expected.take().unwrap_or_else(|| listing(&host.volume(1))));
     (copied, aside.take())
@@ -38,6 +38,23 @@ fn the_result_is_the_state_during_the_pause_and_an_idle_app_is_not_paused() {
     captured(&host, || {}, || panic!("nothing has changed"));
     let during = || drop(host.sh("echo more >>random; rm b; mv shared moved; echo new >new"));
     captured(&host, during, || drop(host.sh("rm -r random new private a; echo late >>sparse")));
+}
+
+#[test]
+fn a_first_view_can_lack_old_files_and_a_whole_one_follows() {
+    for (during, pauses, last) in [("true", 0, 2), ("echo 2 >new", 1, 3)] {
+        let (host, paused, mut sizes) = (Host::with("echo 1 >old"), Cell::new(0), Vec::new());
+        settle();
+        let roots = [("data".to_owned(), host.volume(1))].into();
+        let pause = |work: &mut dyn FnMut() -> io::Result<()>| work().map(|()| paused.set(paused.get() + 1));
+        let sink = |view: View| {
+            sizes.push((view.is_final(), view.open().0.count()));
+            host.sh(during);
+            Ok(())
+        };
+        Capture { roots: &roots, scratch: host.folder.path() }.instant(Some(i64::MAX), &pause, sink).unwrap();
+        assert_eq!((sizes, paused.get()), (vec![(false, 1), (true, last)], pauses));
+    }
 }
 
 #[test]
@@ -74,7 +91,7 @@ fn a_pause_is_repeated_if_a_servo_has_started_meanwhile() {
         host.sh("touch .");
         Ok(())
     };
-    Capture { roots: &roots, scratch: host.folder.path() }.instant(&pause, sink).unwrap();
+    Capture { roots: &roots, scratch: host.folder.path() }.instant(None, &pause, sink).unwrap();
     assert_eq!((sizes, pauses.get()), (vec![2, 3], 2));
 }
 
