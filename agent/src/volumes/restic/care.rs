@@ -32,6 +32,8 @@ const LITTLE_WORK: u8 = 10;
 const UNUSED_HOURS: i64 = 1;
 /// How much of the repository may be unused before packs are rewritten, in percent.
 const MOST_UNUSED: u64 = 20;
+/// A prune reads the lists of all snapshots, so it waits until one has expired for each this many that are kept.
+const KEPT_FOR_EACH_PRUNED: usize = 4;
 
 /// Returns its key. Unless the remote has failed, an error means that the repository is damaged.
 pub(super) fn prepare(remote: &Arc<Remote>, password: &str, job: &Backup, cache: &Path) -> io::Result<MasterKey> {
@@ -123,7 +125,7 @@ fn is_due(id: Digest, since: Timestamp, now: Timestamp) -> bool {
 fn prune(open: &Repository<OpenStatus>, remote: &Remote, job: &Backup) -> io::Result<()> {
     let mut unwanted = remote.files(FileKind::Snapshot)?;
     unwanted.retain(|(id, _)| !job.keep.contains(id));
-    if unwanted.is_empty() {
+    if unwanted.is_empty() || unwanted.len() * KEPT_FOR_EACH_PRUNED < job.keep.len() {
         return Ok(());
     }
     for (id, _) in unwanted {

@@ -118,6 +118,18 @@ async fn random_changes_are_all_seen_and_pruning_harms_no_snapshot_that_is_kept(
 }
 
 #[tokio::test]
+async fn a_prune_waits_until_a_fifth_of_the_snapshots_have_expired() {
+    let mut scene = Scene::new("echo 1 >file");
+    let mut stored = Vec::new();
+    for _ in 0..9 {
+        scene.back_up().await.unwrap().unwrap();
+        scene.snapshots.drain(..scene.snapshots.len().saturating_sub(5));
+        stored.push(sh(&scene.repository(), "ls snapshots | wc -l").trim().to_owned());
+    }
+    assert_eq!(stored, ["1", "2", "3", "4", "5", "6", "7", "6", "7"]);
+}
+
+#[tokio::test]
 async fn files_with_equal_sizes_and_times_are_told_apart_when_their_folders_are_swapped() {
     let mut scene = Scene::new("mkdir a b; for n in $(seq 20); do echo 1 >a/$n; echo 2 >b/$n; done");
     scene.back_up().await.unwrap().unwrap();
