@@ -71,7 +71,7 @@ impl Scene {
         let mut scene = Self { cluster, kind, folder, volume: PathBuf::new() };
         fs::create_dir(scene.path("ours"))?;
         scene.cluster.run(&["backups", "set", &scene.path("ours").to_string_lossy()])?.ok()?;
-        scene.deploy(1)?;
+        scene.deploy(1, 100)?;
         let shown = scene.cluster.json(&["volume", "show", "--app", kind])?;
         let path =
             |data: PathBuf| Some(data.join(shown["volumes"][0]["folder"].as_str()?)).filter(|path| path.exists());
@@ -87,10 +87,10 @@ impl Scene {
         self.folder.path().join(name)
     }
 
-    fn deploy(&self, replicas: u8) -> Result<()> {
+    fn deploy(&self, replicas: u8, keep: u8) -> Result<()> {
         let manifest = format!(
             "name = \"{0}\"\n[processes]\nworker = \"python3 writer.py /data {0} serve\"\n[scale]\nworker = {{ count = 1 }}\n\
-             [snapshots]\nevery = 0\nkeep = 100\n[volumes]\nreplicas = {replicas}\ndata = {{ path = \"/data\" }}\n",
+             [snapshots]\nevery = 0\nkeep = {keep}\n[volumes]\nreplicas = {replicas}\ndata = {{ path = \"/data\" }}\n",
             self.kind
         );
         let files = [("requirements.txt", ""), ("writer.py", WRITER), ("pontoon.toml", &manifest)];
@@ -156,9 +156,19 @@ impl Scene {
         Ok(())
     }
 
+    fn with_memory(&self, step: &str, work: impl FnOnce() -> Result<()>) -> Result<()> {
+        let peaks = [("agent", &self.cluster.agents), ("controller", &self.cluster.controllers)]
+            .map(|(role, processes)| (role, PeakMemory::watch(processes)));
+        work()?;
+        for (role, peak) in peaks {
+            figure::print(&format!("snapshot_{}_{step}_{role}_memory", self.kind), peak.megabytes(), "MB");
+        }
+        Ok(())
+    }
+
     /// The pause of the first update after the first copy.
     fn measure_update(&self) -> Result<()> {
-        self.deploy(2)?;
+        self.deploy(2, 100)?;
         let synced_after = |known: Option<u64>| {
             until("an update of the replica", COPY_TIMEOUT, || {
                 sleep(Duration::from_secs(1));
@@ -180,24 +190,21 @@ impl Scene {
     }
 }
 
-fn with_memory(kind: &'static str, work: impl FnOnce(&Scene) -> Result<()>) -> Result<()> {
-    let scene = Scene::start(kind)?;
-    let (agents, controllers) =
-        (PeakMemory::watch(&scene.cluster.agents), PeakMemory::watch(&scene.cluster.controllers));
-    work(&scene)?;
-    figure::print(&format!("snapshot_{kind}_agent_memory"), agents.megabytes(), "MB");
-    figure::print(&format!("snapshot_{kind}_controller_memory"), controllers.megabytes(), "MB");
-    Ok(())
-}
-
 fn snapshots(kind: &'static str, steps: &[(&str, usize)]) -> Result<()> {
-    with_memory(kind, |scene| match std::env::var_os("PONTOON_VOLUME_SCALE") {
-        None => {
-            steps.iter().try_for_each(|(step, runs)| scene.measure(step, *runs)).and_then(|()| scene.measure_update())
-        }
-        // Only for the memory. With restic and a replica, it would need four times its size on the disk.
-        Some(_) => scene.take_snapshot().and_then(|()| scene.change("change")).and_then(|()| scene.take_snapshot()),
-    })
+    let scene = Scene::start(kind)?;
+    // With restic and a replica, larger data would need four times its size on the disk.
+    let only_memory = std::env::var_os("PONTOON_VOLUME_SCALE").is_some();
+    for (step, runs) in &steps[..if only_memory { 2 } else { steps.len() }] {
+        scene.with_memory(step, || match (only_memory, *step) {
+            (true, "first") => scene.take_snapshot(),
+            (true, _) => scene.change(step).and_then(|()| scene.take_snapshot()),
+            (false, _) => scene.measure(step, *runs),
+        })?;
+    }
+    scene.deploy(1, 1)?;
+    scene.take_snapshot()?;
+    scene.with_memory("prune", || scene.take_snapshot())?;
+    if only_memory { Ok(()) } else { scene.with_memory("update", || scene.measure_update()) }
 }
 
 pub fn sqlite() -> Result<()> {
