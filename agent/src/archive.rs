@@ -43,7 +43,7 @@ pub fn rewrite_source(from: impl Read, to: impl Write) -> Result<(), ArchiveErro
     copy(from, to, None, APP_FOLDER, LIMITS, clock::unix_millis() / 1000)
 }
 
-/// Like [`rewrite_source`], but not below a folder: as `docker build` expects it.
+/// Like [`rewrite_source`], but owned by root and not below a folder: as `docker build` expects it.
 pub fn rewrite_context(from: impl Read, to: impl Write) -> Result<(), ArchiveError> {
     copy(from, to, None, "", LIMITS, clock::unix_millis() / 1000)
 }
@@ -54,7 +54,7 @@ pub fn rewrite(from: impl Read, to: impl Write, strip: Option<&str>, limits: Lim
     copy(from, to, strip, APP_FOLDER, limits, 0)
 }
 
-/// Puts all entries below the folder `below`, if it has a name. `undated` is the date of files without one, in Unix seconds.
+/// If `below` is a name, puts all entries below that folder, for the app's user. `undated` is the date of files without one, in Unix seconds.
 fn copy(
     from: impl Read,
     to: impl Write,
@@ -66,6 +66,7 @@ fn copy(
     let mut archive = Archive::new(from);
     let mut builder = Builder::new(to);
     let mut budget = Budget::new(limits);
+    let owner = if below.is_empty() { 0 } else { APP_ID };
     if !below.is_empty() {
         folder_entry(&mut builder)?;
     }
@@ -75,8 +76,8 @@ fn copy(
         let path = Path::new(below).join(&name);
         budget.spend(entry.size())?;
         let mut header = Header::new_gnu();
-        header.set_uid(APP_ID);
-        header.set_gid(APP_ID);
+        header.set_uid(owner);
+        header.set_gid(owner);
         // Without setuid and sticky bits.
         header.set_mode(entry.header().mode()? & 0o777);
         let date = entry.header().mtime().unwrap_or(0);

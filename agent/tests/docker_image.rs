@@ -23,7 +23,7 @@ while (my $client = $listener->accept) {
     print $client "HTTP/1.1 200 OK\r\nContent-Length: ", length $text, "\r\n\r\n$text";
 }
 "#;
-const DOCKERFILE: &str = r#"# syntax=docker/dockerfile:1
+const DOCKERFILE: &str = r#"
 FROM --platform=$BUILDPLATFORM pontoon/base:bookworm
 ARG BUILD_NAME
 ARG TARGETOS
@@ -148,6 +148,58 @@ async fn mounts_exist_during_their_instruction_and_in_no_layer_of_the_image() {
     assert!(reason.contains("code: 3") && last_lines.contains(&"why".to_owned()), "{reason} {last_lines:?}");
 }
 
+const WITH_NEWER_SYNTAX: &str = r#"
+FROM pontoon/base:bookworm AS unused
+RUN false
+FROM pontoon/base:bookworm
+COPY <<'EOF' /files/
+it's $HOME
+EOF
+COPY --chmod=750 tool /files/
+COPY . /context/
+RUN --mount=type=secret,id=npm-token --mount=type=secret,id=absent <<EOF
+set -e
+wc -c </run/secrets/npm-token >/length
+test ! -s /run/secrets/absent
+EOF
+CMD cat /files/EOF /length; stat -c '%a %u' /files/*; ls -A /context | xargs
+"#;
+
+#[tokio::test]
+async fn heredocs_modes_and_secrets_work_as_with_docker_build() {
+    const TOKEN: &str = "not-for-the-image";
+    let Some(scene) = Scene::new("22460-22469").await else { return };
+    let dockerfile = WITH_NEWER_SYNTAX.replace("absent", &scene.host.config.cluster).replace('\n', "\r\n");
+    let source = scene.controller.put(bundle::source(&[("Dockerfile", &*dockerfile), ("tool", "")]));
+    let mut spec = image_build(1, source, "dockerfile");
+    spec.env.insert("NPM_TOKEN".into(), TOKEN.into());
+    let bundle = built(&scene, spec).await;
+    scene.controller.want_log(1, LogSource::Build(BuildId(1)), false, None);
+    let (log, _) = scene.controller.until_log_end(1).await;
+    assert!(log.iter().any(|line| line.contains("is missing, because the build has no variable")), "{log:?}");
+    scene.controller.assign(vec![one_off(1, bundle, "")], vec![]);
+    assert_eq!(exited(&scene, 1).await.last_lines, ["it's $HOME", "17", "644 0", "750 0", "Dockerfile tool"]);
+    let script = format!("set -o pipefail; docker save pontoon/bundle:{} | {{ ! grep -ac {TOKEN}; }}", bundle.digest.short());
+    assert!(Command::new("bash").args(["-c", &script]).status().unwrap().success(), "a layer has the token");
+}
+
+#[tokio::test]
+async fn a_build_has_its_memory_limit_also_above_two_gigabytes() {
+    let Some(scene) = Scene::new("22470-22479").await else { return };
+    let build = |id, limit, used| {
+        let dockerfile = format!(
+            "FROM pontoon/base:bookworm\nRUN dd if=/dev/zero of=/dev/null bs={used}M count=1 iflag=fullblock # {}\n",
+            scene.host.config.cluster
+        );
+        let spec = image_build(id, scene.controller.put(bundle::source(&[("Dockerfile", dockerfile)])), "dockerfile");
+        BuildSpec { size: Size { memory: MemoryBytes::mib(limit), ..spec.size }, ..spec }
+    };
+    scene.controller.assign(vec![], vec![build(1, 64, 200)]);
+    let BuildOutcome::Failed { reason, .. } = scene.controller.until_build(1).await else { panic!("built") };
+    assert!(reason.contains("because builds have 64M of memory"), "{reason}");
+    built(&scene, build(2, 3072, 2200)).await;
+}
+
 #[tokio::test]
 async fn only_changed_layers_are_sent_and_only_missing_ones_are_fetched() {
     let Some(scene) = Scene::new("22440-22449").await else { return };
@@ -222,10 +274,11 @@ fn empty_registry() -> u16 {
 async fn failed_and_cancelled_dockerfiles_are_explained_and_leave_nothing() {
     let Some(scene) = Scene::new("22430-22439").await else { return };
     let missing = format!("FROM 127.0.0.1:{}/none:1\n", empty_registry());
-    let sleep = "FROM pontoon/base:bookworm\nRUN sleep 1000\n";
+    let seconds = (100_000 + std::process::id()).to_string();
+    let sleep = &*format!("FROM pontoon/base:bookworm\nRUN [\"sleep\", \"{seconds}\"]\n");
     let cases = [
         (1, missing.as_str(), "or let Pontoon build the app without its Dockerfile"),
-        (2, "FROM pontoon/base:bookworm\nRUN echo why; exit 3\n", "non-zero code: 3"),
+        (2, "FROM pontoon/base:bookworm\nRUN echo why; exit 3\n", "code: 3"),
         (3, "FROM pontoon/base:bookworm\nCOPY dist /\n", "`pontoon deploy -v`"),
         (4, sleep, "longer than 3 s"),
     ];
@@ -240,12 +293,15 @@ async fn failed_and_cancelled_dockerfiles_are_explained_and_leave_nothing() {
         let BuildOutcome::Failed { reason, .. } = scene.controller.until_build(id).await else { panic!("{id}") };
         assert!(reason.contains(part), "{reason}");
     }
-    let sleeping = || {
-        docker(&["ps", "--quiet", "--no-trunc", "--filter", &format!("network=pontoon-{}", scene.host.config.cluster)])
+    let sleeps = |wanted: bool| {
+        let processes = std::fs::read_dir("/proc").unwrap().flatten();
+        let mut commands = processes.filter_map(|process| std::fs::read(process.path().join("cmdline")).ok());
+        let is_there = commands.any(|command| command == format!("sleep\0{seconds}\0").as_bytes());
+        if is_there == wanted { Ok(()) } else { Err(format!("its process is there: {is_there}")) }
     };
-    until("it is stopped", || if sleeping().is_empty() { Ok(()) } else { Err(sleeping()) }).await;
+    until("it is stopped", || sleeps(false)).await;
     scene.controller.assign(vec![], vec![again]);
-    until("it runs", || if sleeping().is_empty() { Err("no container".into()) } else { Ok(()) }).await;
+    until("it runs", || sleeps(true)).await;
     scene.controller.assign(vec![], vec![]);
-    until("it is cancelled", || if sleeping().is_empty() { Ok(()) } else { Err(sleeping()) }).await;
+    until("it is cancelled", || sleeps(false)).await;
 }

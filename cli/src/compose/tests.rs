@@ -101,22 +101,6 @@ fn a_build_has_its_stage_and_arguments() {
 }
 
 #[test]
-fn stages_that_nothing_uses_are_not_built() {
-    let built = |from: &str| {
-        let text =
-            format!("FROM x AS base\nFROM base AS Build\nFROM build AS tools\nFROM y\nCOPY --from={from} /a /a\n");
-        with_files("services: { a: { build: . } }", &[("Dockerfile", &text)])
-            .unwrap()
-            .services
-            .remove(0)
-            .image
-            .dockerfile
-    };
-    assert_eq!(built("build"), "FROM x AS base\nFROM base AS Build\n\nFROM y\nCOPY --from=build /a /a\n");
-    assert!(built("2").contains("tools"));
-}
-
-#[test]
 fn a_folder_that_can_be_written_is_always_a_volume() {
     let yaml =
         "services:\n  a:\n    image: a\n    volumes: [db_data:/db, ./new:/new, ./old:/old, ./conf:/conf:ro, /tmp/x]";

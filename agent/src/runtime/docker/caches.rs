@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use bollard::Docker;
-use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
+use bollard::query_parameters::{ListVolumesOptionsBuilder, PruneBuildOptionsBuilder, RemoveVolumeOptions};
 use pontoon_model::{AppName, BuildSpec};
 
 use super::{DockerSettings, RuntimeError, status, unreachable};
@@ -17,6 +17,9 @@ use super::{DockerSettings, RuntimeError, status, unreachable};
 const UNUSED_FOR: Duration = Duration::from_secs(10 * 24 * 3600);
 /// The same if the disk is nearly full: long enough for the next attempt after a failed build.
 const UNUSED_WHEN_LOW: Duration = Duration::from_secs(3600);
+
+/// The file that says that this agent has used BuildKit. All users of a Docker engine share its cache, so no other agent prunes that.
+const BUILDKIT: &str = "buildkit";
 
 /// The name of a build's cache volume: `PREFIX-APP.ID`, or without the id for an app from before ids were sent.
 pub(super) fn name_of(settings: &DockerSettings, spec: &BuildSpec) -> String {
@@ -54,6 +57,13 @@ pub(super) fn note_use(settings: &DockerSettings, spec: &BuildSpec) {
     }
 }
 
+/// Records that BuildKit has a cache.
+pub(super) fn note_buildkit(settings: &DockerSettings) {
+    if let Err(error) = touch(&settings.caches, BUILDKIT) {
+        tracing::warn!(%error, "cannot record the use of BuildKit; its cache may not be pruned");
+    }
+}
+
 fn touch(folder: &Path, volume: &str) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     File::create(folder.join(volume)).map(drop)
@@ -80,6 +90,11 @@ pub(super) async fn collect_garbage(
             // It belongs to another agent on this machine or to an earlier version: count from now.
             Err(_) => drop(touch(&settings.caches, &volume)),
         }
+    }
+    if settings.caches.join(BUILDKIT).exists() {
+        let filters = HashMap::from([("until", vec![format!("{}s", unused_for.as_secs())])]);
+        let options = PruneBuildOptionsBuilder::default().all(true).filters(&filters).build();
+        engine.prune_build(Some(options)).await.map_err(unreachable)?;
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 mod build;
 mod buildkit;
 pub(crate) mod caches;
+mod classic;
 mod dockerfile;
 mod events;
 mod files;
@@ -10,6 +11,7 @@ mod image;
 mod image_builder;
 mod labels;
 mod log_gaps;
+mod logins;
 mod logs;
 #[cfg(test)]
 mod mock;
@@ -21,6 +23,7 @@ mod pulled;
 pub(crate) mod saved_image;
 mod servo;
 mod session;
+mod socket;
 mod usage;
 mod volumes;
 
@@ -56,6 +59,10 @@ const INSIDE_PORT: u16 = 8080;
 const USER: &str = "10001:10001";
 /// The number of that user and of its group.
 pub(crate) const UID: u32 = 10_001;
+/// The period of CPU limits in microseconds: Docker's default.
+const CPU_PERIOD: u32 = 100_000;
+/// A quarter of the default, since servos have priority.
+const BUILD_CPU_SHARES: u32 = 256;
 
 /// Settings of the Docker runtime.
 #[derive(Debug, Clone)]

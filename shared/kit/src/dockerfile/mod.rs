@@ -1,0 +1,157 @@
+//! Reads Dockerfiles, to refuse early what no host would build, and to write them for Docker 20.10.
+
+mod lines;
+mod old_engine;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use lines::{Heredoc, split, words};
+pub use old_engine::ForOldEngine;
+
+const INSTRUCTIONS: &str = "ADD ARG CMD COPY ENTRYPOINT ENV EXPOSE FROM HEALTHCHECK LABEL MAINTAINER ONBUILD RUN SHELL STOPSIGNAL USER VOLUME WORKDIR";
+/// Any other frontend could leave the limits of a build, and read the caches of other apps.
+const FRONTENDS: [&str; 2] = ["docker/dockerfile", "docker/dockerfile-upstream"];
+
+/// Its text form means the same as the file, and keeps the line numbers, as Docker's errors name them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Dockerfile {
+    /// The first lines, such as `# syntax=…`, by their names.
+    directives: Vec<(String, String)>,
+    instructions: Vec<Instruction>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Instruction {
+    /// The number of its first line.
+    line: usize,
+    /// In capitals.
+    name: String,
+    flags: Vec<String>,
+    /// In one line.
+    rest: String,
+    heredocs: Vec<Heredoc>,
+}
+
+impl Dockerfile {
+    /// The error begins with the number of the line.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        check_frontend(text)?;
+        let directives = text.lines().map_while(lines::directive).collect();
+        let mut parsed = Self { directives, instructions: Vec::new() };
+        parsed.instructions = lines::instructions(text, parsed.escape());
+        for instruction in &parsed.instructions {
+            instruction.check().map_err(|why| format!("line {}: {why}", instruction.line))?;
+        }
+        if parsed.instructions.iter().all(|instruction| instruction.name != "FROM") {
+            return Err("line 1: there is no FROM instruction, which names the base image".into());
+        }
+        Ok(parsed)
+    }
+
+    /// The character that continues a line and escapes others.
+    pub fn escape(&self) -> char {
+        if self.directives.iter().any(|(name, value)| name == "escape" && value == "`") { '`' } else { '\\' }
+    }
+
+    /// The names in its `ARG` instructions.
+    pub fn arguments(&self) -> BTreeSet<&str> {
+        self.instructions.iter().flat_map(Instruction::arguments).collect()
+    }
+
+    /// Gives the arguments of this name another default, which is written as in a Dockerfile. Of two defaults, the last counts.
+    pub fn set_default(&mut self, name: &str, value: &str) {
+        for instruction in &mut self.instructions {
+            if instruction.arguments().any(|declared| declared == name) {
+                instruction.rest.extend([" ", name, "=", value]);
+            }
+        }
+    }
+
+    /// Drops the stages after this one. Returns whether there is such a stage.
+    pub fn end_at(&mut self, stage: &str) -> bool {
+        let is_meant = |from: &Instruction| from.stage().is_some_and(|name| name.eq_ignore_ascii_case(stage));
+        let Some(start) = self.instructions.iter().position(is_meant) else { return false };
+        let length = self.instructions[start + 1..].iter().take_while(|later| later.name != "FROM").count();
+        self.instructions.truncate(start + 1 + length);
+        true
+    }
+}
+
+impl Instruction {
+    fn arguments(&self) -> impl Iterator<Item = &str> {
+        let declared = if self.name == "ARG" { words(&self.rest) } else { Vec::new() };
+        declared.into_iter().filter_map(|word| word.split('=').next())
+    }
+
+    /// The name that a `FROM` gives to its stage.
+    fn stage(&self) -> Option<&str> {
+        self.rest.split_whitespace().nth(2).filter(|_| self.name == "FROM")
+    }
+
+    /// Each with its value, which may be empty.
+    fn flags(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.flags.iter().map(|flag| flag.split_once('=').unwrap_or((flag, "")))
+    }
+
+    fn check(&self) -> Result<(), String> {
+        if !INSTRUCTIONS.split(' ').any(|known| known == self.name) {
+            let name: String = self.name.chars().take(40).collect();
+            return Err(format!("{name:?} is not an instruction; end the line before it with \\ if it continues that"));
+        }
+        for (flag, value) in self.flags().filter(|_| self.name == "RUN") {
+            match (flag, value) {
+                ("--network", "host") | ("--security", "insecure") | ("--device", _) => {
+                    return Err(format!(
+                        "`RUN {flag}={value}` is not allowed: builds have their own network and no privileges; leave it out"
+                    ));
+                }
+                ("--mount", _) if mount_option(value, "type") == Some("ssh") => {
+                    return Err(
+                        "`RUN --mount=type=ssh` is not supported, because hosts have no SSH agent; mount the key with type=secret"
+                            .into(),
+                    );
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+fn mount_option<'a>(mount: &'a str, name: &str) -> Option<&'a str> {
+    mount.split(',').find_map(|option| option.strip_prefix(name)?.strip_prefix('='))
+}
+
+/// BuildKit also finds the directive after a line with `#!`.
+fn check_frontend(text: &str) -> Result<(), String> {
+    let comments = text.lines().take_while(|line| line.trim_start().starts_with('#'));
+    for (index, comment) in comments.enumerate() {
+        let Some((_, image)) = lines::directive(comment).filter(|(name, _)| name == "syntax") else { continue };
+        let name = split(&image).0.trim_start_matches("docker.io/").split([':', '@']).next().unwrap_or_default();
+        if !FRONTENDS.contains(&name) {
+            return Err(format!(
+                "line {}: the syntax {image:?} is not supported; use docker/dockerfile:1, or remove the line",
+                index + 1
+            ));
+        }
+    }
+    Ok(())
+}
+
+impl fmt::Display for Dockerfile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.directives.iter().try_for_each(|(name, value)| writeln!(f, "# {name}={value}"))?;
+        let mut next_line = self.directives.len() + 1;
+        for Instruction { line, name, flags, rest, heredocs } in &self.instructions {
+            f.write_str(&"\n".repeat(line.saturating_sub(next_line)))?;
+            let flags: String = flags.iter().flat_map(|flag| [flag, " "]).collect();
+            let texts: String = heredocs.iter().flat_map(|heredoc| [&heredoc.body, &heredoc.name, "\n"]).collect();
+            write!(f, "{name} {flags}{rest}\n{texts}")?;
+            next_line = next_line.max(*line) + 1 + texts.lines().count();
+        }
+        Ok(())
+    }
+}
