@@ -43,7 +43,7 @@ async fn a_trusted_proxy_reports_the_client_and_its_use_of_https() {
     assert_eq!((answer.status(), answer.header("strict-transport-security")), (200, Some("max-age=60")));
     let seen = servo.seen.requests().pop().unwrap();
     assert_eq!(seen.all("x-forwarded-for"), ["203.0.113.9"]);
-    assert_eq!((seen.header("x-forwarded-proto"), seen.header("x-real-ip")), (Some("https"), None));
+    assert_eq!((seen.header("x-forwarded-proto"), seen.header("x-real-ip")), (Some("https"), Some("203.0.113.9")));
     // Each of its clients has its own rate limit, although they share a connection.
     let other = |last: u8| request().replace("6.6.6.6, 203.0.113.9", &format!("203.0.113.{last}"));
     for last in 10..20 {
@@ -61,7 +61,8 @@ async fn claims_of_untrusted_proxies_about_the_client_are_ignored() {
     let seen = servo.seen.requests().pop().unwrap();
     assert_eq!(seen.all("x-forwarded-for"), ["127.0.0.1"]);
     assert_eq!((seen.header("x-forwarded-proto"), seen.header("x-forwarded-ssl")), (Some("http"), None));
-    assert_eq!((seen.header("x-real-ip"), seen.header("forwarded").unwrap().contains("203.0.113.9")), (None, false));
+    assert_eq!(seen.all("x-real-ip"), ["127.0.0.1"]);
+    assert!(!seen.header("forwarded").unwrap().contains("203.0.113.9"));
 }
 
 #[tokio::test]

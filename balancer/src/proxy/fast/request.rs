@@ -186,6 +186,8 @@ const PLAIN: [bool; 256] = {
 fn describe_client(to: &mut Vec<u8>, client: &Client, host: &[u8], summary: &HeaderSummary<'_>) {
     to.extend_from_slice(b"x-forwarded-for: ");
     to.extend_from_slice(client.address_text().as_bytes());
+    to.extend_from_slice(b"\r\nx-real-ip: ");
+    to.extend_from_slice(client.address_text().as_bytes());
     to.extend_from_slice(b"\r\nx-forwarded-proto: ");
     to.extend_from_slice(client.scheme().as_bytes());
     to.extend_from_slice(b"\r\nx-forwarded-host: ");
@@ -259,7 +261,7 @@ mod tests {
         assert_eq!(
             servo,
             "GET /a/b?c=d HTTP/1.1\r\nHost: A.example:80\r\nAccept: */*\r\nX-Request-Id: mine\r\n\
-             x-forwarded-for: 10.0.0.9\r\nx-forwarded-proto: http\r\nx-forwarded-host: A.example:80\r\n\
+             x-forwarded-for: 10.0.0.9\r\nx-real-ip: 10.0.0.9\r\nx-forwarded-proto: http\r\nx-forwarded-host: A.example:80\r\n\
              forwarded: for=10.0.0.9;host=\"A.example:80\";proto=http\r\n\r\n"
         );
     }

@@ -12,6 +12,8 @@ const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const X_FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+/// Vaultwarden and Nextcloud read only this one.
+const X_REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 /// Identifies a request in the logs of everything that handles it.
 pub(crate) const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
@@ -87,7 +89,8 @@ pub(crate) fn describe_client(headers: &mut HeaderMap, client: &Client) {
         headers.remove(name);
     }
     let address = HeaderValue::from_str(client.address_text()).unwrap_or_else(|_| HeaderValue::from_static("unknown"));
-    headers.insert(X_FORWARDED_FOR, address);
+    headers.insert(X_FORWARDED_FOR, address.clone());
+    headers.insert(X_REAL_IP, address);
     headers.insert(X_FORWARDED_PROTO, HeaderValue::from_static(client.scheme()));
     if let Some(host) = headers.get(header::HOST).cloned() {
         headers.insert(header::FORWARDED, forwarded(client, &host));
@@ -213,7 +216,8 @@ mod tests {
         assert_eq!(headers["x-forwarded-proto"], "http");
         assert_eq!(headers["x-forwarded-host"], "a:80");
         assert_eq!(headers["forwarded"], "for=10.0.0.9;host=\"a:80\";proto=http");
-        assert!(!headers.contains_key("x-forwarded-ssl") && !headers.contains_key("x-real-ip"));
+        assert_eq!(headers["x-real-ip"], "10.0.0.9");
+        assert!(!headers.contains_key("x-forwarded-ssl"));
         assert_eq!(headers["x-request-id"].len(), 32);
         assert!(!headers.contains_key("expect"));
     }

@@ -31,7 +31,7 @@ async fn requests_go_through_the_balancer_of_the_servos_site_and_the_app_learns_
     let seen = servo.seen.requests()[0].clone();
     assert_eq!(seen.first_line(), "GET /x?y=z HTTP/1.1");
     assert_eq!(seen.all("host"), ["A.example:80"]);
-    assert_eq!(seen.all("x-forwarded-for"), ["127.0.0.1"]);
+    assert_eq!([seen.all("x-forwarded-for"), seen.all("x-real-ip")], [["127.0.0.1"]; 2]);
     assert_eq!(seen.all("x-forwarded-proto"), ["http"]);
     assert_eq!(seen.all("x-forwarded-host"), ["A.example:80"]);
     assert_eq!(seen.all("forwarded"), ["for=127.0.0.1;host=\"A.example:80\";proto=http"]);
