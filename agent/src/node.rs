@@ -408,6 +408,7 @@ async fn open_runtime(config: &Config, folders: &Folders, in_docker: bool) -> Re
         listen_ip: config.listen_ip,
         temporary: folders.temporary.clone(),
         volumes: folders.volumes(),
+        mounts: config.data_dir.join("mounts"),
         caches: folders.caches(),
         init: folders.write_init()?,
         ca_bundle: config.ca_bundle_path(),

@@ -179,7 +179,8 @@ async fn heredocs_modes_and_secrets_work_as_with_docker_build() {
     assert!(log.iter().any(|line| line.contains("is missing, because the build has no variable")), "{log:?}");
     scene.controller.assign(vec![one_off(1, bundle, "")], vec![]);
     assert_eq!(exited(&scene, 1).await.last_lines, ["it's $HOME", "17", "644 0", "750 0", "Dockerfile tool"]);
-    let script = format!("set -o pipefail; docker save pontoon/bundle:{} | {{ ! grep -ac {TOKEN}; }}", bundle.digest.short());
+    let script =
+        format!("set -o pipefail; docker save pontoon/bundle:{} | {{ ! grep -ac {TOKEN}; }}", bundle.digest.short());
     assert!(Command::new("bash").args(["-c", &script]).status().unwrap().success(), "a layer has the token");
 }
 
@@ -198,6 +199,47 @@ async fn a_build_has_its_memory_limit_also_above_two_gigabytes() {
     let BuildOutcome::Failed { reason, .. } = scene.controller.until_build(1).await else { panic!("built") };
     assert!(reason.contains("because builds have 64M of memory"), "{reason}");
     built(&scene, build(2, 3072, 2200)).await;
+}
+
+#[tokio::test]
+async fn a_container_has_its_options_and_mounts_and_an_init_system_is_pid_1() {
+    let Some(scene) = Scene::new("22480-22489").await else { return };
+    let dockerfile = "FROM pontoon/base:bookworm\nENV PORT=3000\nEXPOSE 80\n\
+        RUN mkdir -p /package/admin/s6-overlay /conf /.pontoon-mounts/0 && cd /.pontoon-mounts && touch /conf/old 0/new && ln -s / 1\n";
+    let source = scene.controller.put(bundle::source(&[("Dockerfile", dockerfile)]));
+    let bundle = built(&scene, image_build(1, source, "dockerfile")).await;
+    let mount = |source| [("/conf".to_owned(), ImageMount { source, read_only: true })].into();
+    let container = ContainerSettings {
+        hostname: Some("queue".into()),
+        read_only: true,
+        shm_size: Some(MemoryBytes::mib(96)),
+        tmpfs: [("/scratch".into(), "size=1m".into())].into(),
+        ulimits: [("nofile".into(), (500, 600))].into(),
+        extra_hosts: vec!["nas:192.0.2.5".into()],
+        mounts: mount(0),
+        has_no_memory_limit: true,
+        ..Default::default()
+    };
+    let look = "echo $$ $PORT $(uname -n) $(ulimit -Sn) $(ls /conf) $(getent hosts nas) $(df -BM --output=size /dev/shm /scratch); \
+                for folder in / /conf /scratch; do touch $folder/x 2>/dev/null && echo $folder; done; \
+                dd if=/dev/zero of=/dev/null bs=400M count=1 iflag=fullblock status=none";
+    let with = |id, container, command: &str| ServoSpec { container, ..one_off(id, bundle, command) };
+    let servos = vec![
+        with(1, container, look),
+        with(2, ContainerSettings { init: Some(true), ..Default::default() }, "test $$ != 1 && echo child"),
+        with(3, ContainerSettings { mounts: mount(1), ..Default::default() }, "ls /conf"),
+    ];
+    scene.controller.assign(servos, vec![]);
+    let exit = exited(&scene, 1).await;
+    assert_eq!(exit.last_lines, ["1 3000 queue 500 new 192.0.2.5 nas 1M-blocks 96M 1M", "/scratch"]);
+    assert_eq!(exit.code, 0);
+    assert_eq!(exited(&scene, 2).await.last_lines, ["child"]);
+    assert!(exited(&scene, 3).await.reason.contains("has no file or folder"), "a link would lead to the host");
+
+    scene.controller.assign(vec![], vec![]);
+    let copy = scene.host.config.data_dir.join("mounts").join(ServoId(1).to_string());
+    assert!(copy.parent().unwrap().exists());
+    until("its copy is removed", || if copy.exists() { Err("it is there".into()) } else { Ok(()) }).await;
 }
 
 #[tokio::test]

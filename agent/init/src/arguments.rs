@@ -7,7 +7,7 @@ use std::time::Duration;
 use pontoon_terminal::Size;
 
 /// The usage lines for errors.
-pub const USAGE: &str = "usage: pontoon-init [--lease FILE] [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
+pub const USAGE: &str = "usage: pontoon-init [--lease FILE] [--pid-1 command|detect] [--raise-open-files] [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
        pontoon-init --session [--terminal COLUMNSxROWS] [--ends-servo] [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
        pontoon-init --await-session [COMMAND...]";
 
@@ -27,6 +27,17 @@ pub struct Arguments {
     pub grace: Duration,
     /// The command only runs until the time in this file.
     pub lease: Option<PathBuf>,
+    pub pid_1: Pid1,
+    pub raises_open_files: bool,
+}
+
+/// Who stays PID 1 of a servo.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pid1 {
+    Init,
+    Command,
+    /// The command, if the image has an init system that needs this.
+    Detect,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,11 +62,14 @@ impl Arguments {
     pub fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Self, String> {
         let mut rest = arguments.peekable();
         let (mut mode, mut grace, mut lease) = (Mode::Servo, GRACE_DEFAULT, None);
+        let (mut pid_1, mut raises_open_files) = (Pid1::Init, false);
         while let Some(option) = rest.next_if(|word| word.as_encoded_bytes().starts_with(b"-")) {
             match (option.to_str(), &mut mode) {
                 (Some("--"), _) => break,
                 (Some("--grace"), _) => grace = parse_grace(rest.next())?,
                 (Some("--lease"), Mode::Servo) => lease = Some(rest.next().ok_or("--lease needs a file")?.into()),
+                (Some("--pid-1"), Mode::Servo) => pid_1 = parse_pid_1(rest.next())?,
+                (Some("--raise-open-files"), Mode::Servo) => raises_open_files = true,
                 (Some("--session"), Mode::Servo) => mode = Mode::Session { terminal: None, ends_servo: false },
                 (Some("--terminal"), Mode::Session { terminal, .. }) => *terminal = Some(parse_size(rest.next())?),
                 (Some("--ends-servo"), Mode::Session { ends_servo, .. }) => *ends_servo = true,
@@ -69,7 +83,15 @@ impl Arguments {
             (None, Mode::AwaitSession) => OsString::new(),
             (None, _) => return Err("no command given".to_owned()),
         };
-        Ok(Self { mode, command, command_arguments: rest.collect(), grace, lease })
+        Ok(Self { mode, command, command_arguments: rest.collect(), grace, lease, pid_1, raises_open_files })
+    }
+}
+
+fn parse_pid_1(value: Option<OsString>) -> Result<Pid1, String> {
+    match value.as_ref().and_then(|value| value.to_str()) {
+        Some("command") => Ok(Pid1::Command),
+        Some("detect") => Ok(Pid1::Detect),
+        _ => Err("--pid-1 needs command or detect".into()),
     }
 }
 

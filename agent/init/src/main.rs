@@ -2,7 +2,7 @@
 //! exits with its exit code.
 //!
 //! ```text
-//! pontoon-init [--lease FILE] [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
+//! pontoon-init [--lease FILE] [--pid-1 command|detect] [--raise-open-files] [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
 //! pontoon-init --session [--terminal COLUMNSxROWS] [--ends-servo] [--grace SECONDS] [--] COMMAND [ARGUMENTS...]
 //! pontoon-init --await-session [COMMAND...]
 //! ```
@@ -19,6 +19,7 @@ mod app;
 mod arguments;
 mod lease;
 mod leftovers;
+mod prepare;
 mod session;
 mod supervise;
 

@@ -16,7 +16,7 @@ use crate::EXIT_OWN_FAILURE;
 use crate::app::{App, StartError};
 use crate::arguments::Arguments;
 use crate::lease::Lease;
-use crate::leftovers;
+use crate::{leftovers, prepare};
 
 /// The signals that are forwarded to the app. SIGWINCH stops Apache, and images of it name it as their stop signal.
 const FORWARDED: [i32; 7] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2, SIGWINCH];
@@ -29,6 +29,10 @@ const LEASE_POLL: Duration = Duration::from_millis(50);
 
 /// Runs the command until it exits, stops the processes it has left behind, and returns the exit code for this program.
 pub fn run(arguments: &Arguments) -> Result<u8, SuperviseError> {
+    if arguments.raises_open_files {
+        prepare::raise_open_files();
+    }
+    prepare::hand_over(arguments).map_err(|source| SuperviseError::Start { source })?;
     // Do this before the start, so that signals that arrive in the meantime are forwarded.
     let mut signals =
         Signals::new(FORWARDED.iter().chain([&SIGCHLD])).map_err(|source| SuperviseError::Signals { source })?;

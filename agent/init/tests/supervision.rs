@@ -22,6 +22,22 @@ fn arguments_environment_and_output_are_unchanged() {
 }
 
 #[test]
+fn the_command_can_take_the_place_of_init() {
+    let parent = |options: &[&str]| Init::start(&[options, &["sh", "-c", "echo $PPID"]].concat()).end().stdout;
+    let own = format!("{}\n", std::process::id());
+    assert_eq!(parent(&["--pid-1", "command"]), own);
+    assert_ne!(parent(&["--pid-1", "detect"]), own);
+    assert_eq!(Init::start(&["--pid-1", "command", "no-such-program"]).end().code, 127);
+}
+
+#[test]
+fn the_soft_limit_of_open_files_is_raised_to_the_hard_one() {
+    let inner = format!("{} --raise-open-files sh -c 'ulimit -Sn'", env!("CARGO_BIN_EXE_pontoon-init"));
+    let script = format!("ulimit -n 900; ulimit -Sn 100; {inner}");
+    assert_eq!(Init::start(&["sh", "-c", &script]).end().stdout, "900\n");
+}
+
+#[test]
 fn a_command_that_cannot_start_is_reported() {
     for (command, code) in [("/no/such/program", 127), ("no-such-program", 127), ("/etc/passwd", 126), ("/etc", 126)] {
         let ended = Init::start(&[command]).end();

@@ -60,6 +60,10 @@ impl<'a> RunsOn<'a> {
         matches!(self, Self::Release(release) | Self::Rebuilt(release) if crate::replica::is_automatic(release))
     }
 
+    fn has_container_options(&self) -> bool {
+        matches!(self, Self::Release(release) | Self::Rebuilt(release) if release.settings.container != Default::default())
+    }
+
     /// Whether the servo needs volumes, which are on one host.
     pub(crate) fn has_volumes(&self) -> bool {
         matches!(self, Self::Release(release) | Self::Rebuilt(release) if !release.settings.volumes.is_empty())
@@ -104,7 +108,7 @@ pub enum Refusal {
     Volumeless,
     /// The volumes of the app are being moved or replaced.
     Halted,
-    /// Its agent can neither copy volumes nor carry internal connections.
+    /// Its agent cannot copy volumes, carry internal connections or apply `[container]`.
     Unprivileged,
     /// It will be given back, so it keeps no data.
     Rented,
@@ -314,7 +318,9 @@ pub fn refusal(state: &State, host: &Host, want: &Want<'_>) -> Option<Refusal> {
     if want.runs_on.has_volumes() && (is_unfenced || !has_place_for_volumes(state, host, want.app)) {
         return Some(Refusal::Volumeless);
     }
-    if !host.facts.privileged && uses_links(state, want) {
+    // An agent of an earlier version would ignore them.
+    let lacks_options = host.facts.instance.is_none() || host.runtime == RuntimeKind::Process;
+    if (!host.facts.privileged && uses_links(state, want)) || (lacks_options && want.runs_on.has_container_options()) {
         return Some(Refusal::Unprivileged);
     }
     let free = free(state, host);

@@ -133,6 +133,7 @@ fn servo_spec<E>(
         container_suffix: Some(format!("{}.{}", servo.app, servo.process)),
         member: replication::orders(state, servo, open)?,
         leased: crate::replica::is_leased(state, servo),
+        container: release.settings.container.clone(),
     };
     if let Some(orders) = spec.member.as_ref().filter(|orders| !orders.standalone) {
         spec.env.insert(ReplicationRow::MEMBER_VARIABLE.to_owned(), orders.member.to_string());

@@ -701,6 +701,7 @@ fn commands_with_later_fields() -> Vec<Command> {
         autoscale: [(web(), autoscale_rules())].into(),
         build_without_variables: true,
         replica: Some(Failover::Auto),
+        container: ContainerSettings { hostname: Some("queue".into()), ..Default::default() },
         snapshots: Some(SnapshotSchedule { keep_days: Some(9), ..Default::default() }),
         ..settings()
     };

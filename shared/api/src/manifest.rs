@@ -1,5 +1,6 @@
 //! The manifest `pontoon.toml` in the source folder.
 
+mod container;
 mod scale;
 mod secrets;
 mod volumes;
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use pontoon_model::labels::check_name;
 use pontoon_model::{
-    AppName, AutoscaleRules, HealthCheck, Job, MemoryBytes, PlacementRules, ProcessName, ReleaseSettings,
+    AppName, AutoscaleRules, Failover, HealthCheck, Job, MemoryBytes, PlacementRules, ProcessName, ReleaseSettings,
     ServiceSettings, SnapshotSchedule,
 };
 use serde::Deserialize;
@@ -56,6 +57,7 @@ pub struct Manifest {
     #[serde(rename = "static")]
     pub site: StaticSection,
     pub limits: Limits,
+    pub container: container::ContainerSection,
     /// What process types get to end, if that is not SIGTERM.
     pub stop_signals: BTreeMap<ProcessName, String>,
     /// Which hosts its servos use.
@@ -270,6 +272,7 @@ impl Manifest {
             placement: self.placement.clone(),
             files: self.files.clone(),
             max_tasks: self.limits.tasks,
+            container: self.container.settings().unwrap_or_default(),
             max_disk: self.limits.disk.as_ref().and_then(|size| size.parse().ok()),
             jobs: self.cron.iter().map(|(name, section)| (name.to_string(), job(section))).collect(),
             ..ReleaseSettings::default()
@@ -292,6 +295,14 @@ impl Manifest {
             return Err("[snapshots] keep_days must be from 0 to 3650".into());
         }
         self.volumes.check().map_err(|why| format!("[volumes] {why}"))?;
+        let container = self.container.settings().map_err(|why| format!("[container] {why}"))?;
+        if container.init == Some(false) && self.volumes.replica() == Some(Failover::Auto) {
+            return Err(
+                "[container] init = false rules out automatic failover, which needs Pontoon's init to stop the app; \
+                        remove one of them"
+                    .into(),
+            );
+        }
         if !self.volumes.all.is_empty() && self.deploy.strategy == Some(Strategy::Rolling) {
             return Err("[deploy] strategy = \"rolling\" starts new servos beside the old ones, which cannot share \
                         [volumes]; remove one of them"

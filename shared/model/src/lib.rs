@@ -22,6 +22,7 @@ pub use access::sealed::{BrokenSeal, Sealed, SealingKey, SealingKeyId, SecretPla
 pub use access::token::{ApiToken, Scope};
 pub use access::trust::{AuthorityRow, Founding, JoinToken, Machine, MachineRole, RevokedKey, Secret};
 pub use apps::app::{App, Count, Live, Scale, Size};
+pub use apps::container::{ContainerSettings, ImageMount};
 pub use apps::deployment::{Deployment, Phase};
 pub use apps::job::{Job, JobRun, JobsRow};
 pub use apps::release::{HealthCheck, Language, Process, Release, ReleaseReason, check_version_name};

@@ -207,6 +207,21 @@ fn servo() -> ServoSpec {
     }
 }
 
+fn container() -> ContainerSettings {
+    ContainerSettings {
+        hostname: Some("queue".into()),
+        init: Some(false),
+        leaves_port: true,
+        has_no_memory_limit: true,
+        read_only: true,
+        shm_size: Some(MemoryBytes(9)),
+        tmpfs: [("/run".into(), "exec".into())].into(),
+        ulimits: [("nofile".into(), (1, -1))].into(),
+        extra_hosts: vec!["nas:10.0.0.1".into()],
+        mounts: [("/etc/a".into(), ImageMount { source: 0, read_only: true })].into(),
+    }
+}
+
 fn build_spec() -> BuildSpec {
     BuildSpec::new(BuildId(5), name("web"), blob(), Language::Node, Duration::from_secs(900))
 }
@@ -245,7 +260,11 @@ fn replicated_services(text: &mut String) {
     let term = Term { epoch: 7, stage: Stage::Protected, primary, timeline: 3, fork: Some(position), revision: 4 };
     let (standbys, password) = ([member].into(), "secret".into());
     let orders = MemberOrders { member, term, votes: true, standalone: true, standbys, password };
-    let assignment = assignment(ServoSpec { member: Some(orders), leased: true, ..servo() }, build_spec(), 5);
+    let assignment = assignment(
+        ServoSpec { member: Some(orders), leased: true, container: container(), ..servo() },
+        build_spec(),
+        5,
+    );
     message(text, "AgentDirective::Assignment", &AgentDirective::Assignment(assignment));
     let state = MemberState::Detached { position, newest_timeline: 3 };
     let report = MemberReport { epoch: 7, state, unreachable: [name("b")].into() };

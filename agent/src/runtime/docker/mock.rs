@@ -28,6 +28,7 @@ pub(super) fn settings() -> DockerSettings {
         listen_ip: [127, 0, 0, 1].into(),
         temporary: "/tmp".into(),
         volumes: "/tmp".into(),
+        mounts: "/tmp".into(),
         caches: "/tmp".into(),
         init: "/init".into(),
         ca_bundle: None,

@@ -15,8 +15,10 @@ mod logins;
 mod logs;
 #[cfg(test)]
 mod mock;
+mod mounts;
 mod names;
 mod network;
+mod options;
 mod own_image;
 mod pause;
 mod pulled;
@@ -76,6 +78,8 @@ pub struct DockerSettings {
     pub temporary: PathBuf,
     /// The folder with the volumes of apps.
     pub volumes: PathBuf,
+    /// The folder with the files that servos get as mounts.
+    pub mounts: PathBuf,
     /// The folder that records when each build cache was last used.
     pub caches: PathBuf,
     /// The path of `pontoon-init` on this machine.
@@ -368,6 +372,7 @@ impl Runtime for DockerRuntime {
     fn collect_garbage(&self, keep: Vec<Digest>, is_low: bool) -> BoxFuture<'_, Result<(), RuntimeError>> {
         Box::pin(async move {
             image::collect_garbage(&self.engine, keep, is_low).await?;
+            self.collect_mounts().await?;
             caches::collect_garbage(&self.engine, &self.settings, SystemTime::now(), is_low).await?;
             pulled::collect_garbage(&self.engine, &self.settings, SystemTime::now(), is_low).await
         })

@@ -197,18 +197,14 @@ fn without_names(from: impl Read, to: impl Write) -> io::Result<()> {
 
 /// What a servo runs: as `docker run IMAGE`, or `docker run IMAGE COMMAND`.
 fn program(image: &ImageConfig, spec: &ServoSpec) -> Result<Program, String> {
-    let port = port(image);
+    let (port, image_sets_port) = (port(image), variable(image, "PORT").is_some());
     let mut words = image.entrypoint.clone().unwrap_or_default();
     match spec.command.trim() {
         "" => words.extend(image.cmd.clone().unwrap_or_default()),
         line => {
-            let in_image = |name: &str| {
-                let own = image.env.iter().flatten().filter_map(|variable| variable.split_once('='));
-                own.rev().find(|(known, _)| *known == name).map(|(_, value)| value.to_owned())
-            };
             let value = |name: &str| match name {
-                "PORT" => Some(port.to_string()),
-                _ => spec.env.get(name).cloned().or_else(|| in_image(name)),
+                "PORT" if spec.listens || !image_sets_port => Some(port.to_string()),
+                _ => spec.env.get(name).cloned().or_else(|| variable(image, name).map(str::to_owned)),
             };
             let needs_shell = |command: &[String]| words.is_empty() && shell::is_shell_word(&command[0]);
             // A shell would end with `exec`, too, and an entrypoint would look for a program of this name.
@@ -222,19 +218,24 @@ fn program(image: &ImageConfig, spec: &ServoSpec) -> Result<Program, String> {
             Err("the image has no command: add CMD to its Dockerfile, or a Procfile with a line for this process"
                 .into())
         }
-        false => Ok(Program { words, port, own_image: true }),
+        false => Ok(Program { words, port, own_image: true, image_sets_port }),
     }
 }
 
-/// The port that a servo listens on: that of the label `pontoon.port`, the exposed one, or the likeliest of several.
+fn variable<'a>(image: &'a ImageConfig, name: &str) -> Option<&'a str> {
+    image.env.iter().flatten().rev().find_map(|variable| variable.strip_prefix(name)?.strip_prefix('='))
+}
+
+/// The port that a servo listens on: that of the label `pontoon.port`, the exposed one, the image's `PORT`, or the likeliest of several.
 fn port(image: &ImageConfig) -> u16 {
     if let Some(port) = image.labels.as_ref().and_then(|labels| labels.get("pontoon.port")?.parse().ok()) {
         return port;
     }
     let number = |port: &String| port.strip_suffix("/tcp").unwrap_or(port).parse().ok();
     let exposed: Vec<u16> = image.exposed_ports.iter().flatten().filter_map(number).collect();
-    match exposed[..] {
-        [port] => port,
+    let own = variable(image, "PORT").and_then(|port| port.parse().ok());
+    match (&exposed[..], own.filter(|own| *own > 0 && (exposed.is_empty() || exposed.contains(own)))) {
+        (&[port], _) | (_, Some(port)) => port,
         _ if exposed.contains(&80) && !exposed.contains(&INSIDE_PORT) => 80,
         _ => INSIDE_PORT,
     }
@@ -277,6 +278,7 @@ mod tests {
             let exposed_ports = Some(exposed.iter().map(|port| (*port).to_owned()).collect());
             assert_eq!(port(&ImageConfig { exposed_ports, ..Default::default() }), expected, "{exposed:?}");
         }
+        assert_eq!(port(&ImageConfig { env: Some(vec!["PORT=3000".into()]), ..Default::default() }), 3000);
     }
 
     #[test]

@@ -18,6 +18,7 @@ use bollard::query_parameters::{
 use pontoon_model::{CpuMillis, MemoryBytes, ServoId, ServoSpec, Size};
 use pontoon_terminal::{AWAIT, awaited_command};
 
+use super::options::{init_options, with_options};
 use super::volumes::lease_option;
 use super::{DockerRuntime, INSIDE_PORT, SupportedLimits, USER, describe, files, labels, network, status, unreachable};
 use crate::internal::AddressBlock;
@@ -40,6 +41,8 @@ pub(super) struct Program {
     pub(super) port: u16,
     /// Whether the image is the app's own: it then says which user runs the program and in which folder.
     pub(super) own_image: bool,
+    /// Whether the image has the variable `PORT`.
+    pub(super) image_sets_port: bool,
 }
 
 impl DockerRuntime {
@@ -167,7 +170,7 @@ impl DockerRuntime {
         // As on Heroku, whose Procfiles say `source` and `[[`.
         let words = ["/bin/bash", "-c", &shell::script(&spec.command)].map(String::from).to_vec();
         let image = self.images.ensure(&self.engine, &self.settings, &self.image_builder, launch).await?;
-        Ok((image, Program { words, port: INSIDE_PORT, own_image: false }))
+        Ok((image, Program { words, port: INSIDE_PORT, own_image: false, image_sets_port: false }))
     }
 
     async fn create(&self, launch: &Launch) -> Result<Result<(), EngineError>, RuntimeError> {
@@ -182,7 +185,8 @@ impl DockerRuntime {
         };
         let options = CreateContainerOptionsBuilder::default().name(&self.names.choose(spec)).build();
         let volumes = self.provide_volumes(spec, &image, program.own_image).await?;
-        let mounts = [self.provide_files(spec)?, self.provide_lease(spec)?, volumes].concat();
+        let of_image = self.provide_mounts(spec, &image).await?;
+        let mounts = [self.provide_files(spec)?, self.provide_lease(spec)?, volumes, of_image].concat();
         let mut body = self.body(launch, image, program);
         body.host_config.get_or_insert_default().mounts = Some(mounts);
         Ok(self.engine.create_container(Some(options), body).await.map(|_| ()))
@@ -240,16 +244,21 @@ impl DockerRuntime {
                 PortBinding { host_ip: Some(self.settings.listen_ip.to_string()), host_port: Some(port.to_string()) };
             HashMap::from([(inside.clone(), Some(vec![binding]))])
         });
-        let limits = limits(spec.size, self.limits);
+        let limits = with_options(limits(spec.size, self.limits), &spec.container);
         let labels = labels::of_servo(&self.settings, spec);
-        let hosts = AddressBlock::of(&self.settings.host).hosts(&labels::names(&labels));
+        let container = &spec.container;
+        let mut hosts = AddressBlock::of(&self.settings.host).hosts(&labels::names(&labels));
+        // Docker gives the host name the container's own address.
+        let own = container.hostname.as_deref().unwrap_or_default();
+        hosts.retain(|entry| entry.split(':').next().is_none_or(|name| !name.eq_ignore_ascii_case(own)));
         ContainerCreateBody {
+            hostname: container.hostname.clone(),
             image: Some(image),
             user: (!program.own_image).then(|| USER.into()),
             env: Some(environment(spec, &program)),
             working_dir: (!program.own_image).then(|| "/app".into()),
             entrypoint: Some(vec![INIT_INSIDE.into()]),
-            cmd: Some([lease_option(spec), vec!["--".into()], program.words].concat()),
+            cmd: Some([lease_option(spec), init_options(container, program.own_image), program.words].concat()),
             labels: Some(labels),
             exposed_ports: launch.port.map(|_| vec![inside]),
             stop_signal: spec.stop_signal.clone(),
@@ -257,7 +266,7 @@ impl DockerRuntime {
             host_config: Some(HostConfig {
                 binds: Some(vec![format!("{}:{INIT_INSIDE}:ro", self.settings.init.display())]),
                 port_bindings: bindings,
-                extra_hosts: Some(hosts),
+                extra_hosts: Some([container.extra_hosts.clone(), hosts].concat()),
                 network_mode: Some(self.network()),
                 log_config: Some(log_config(if spec.one_off { ONE_OFF_LOG_FILE } else { LOG_FILE })),
                 // The agent itself restarts servos, with increasing delays.
@@ -287,6 +296,7 @@ impl DockerRuntime {
             .await
             .map_err(|error| RuntimeError::Stop { servo, why: describe(&error) })?;
         files::remove(&self.settings, servo);
+        self.remove_mounts(servo).await;
         self.names.forget(servo);
         Ok(())
     }
@@ -351,7 +361,8 @@ fn environment(spec: &ServoSpec, program: &Program) -> Vec<String> {
     let runtime = spec.runtime.as_ref().map(ToString::to_string);
     env.extend(runtime.as_deref().map(|runtime| (RUNTIME_VARIABLE, runtime)));
     let inside = program.port.to_string();
-    env.insert("PORT", &inside);
+    let has_own_port = spec.container.leaves_port || program.image_sets_port && !spec.listens;
+    env.extend((!has_own_port).then_some(("PORT", &*inside)));
     if !program.own_image {
         env.entry("HOME").or_insert("/app");
     }

@@ -87,7 +87,7 @@ impl DockerRuntime {
 
     /// Images expect a new volume to have the files and the owner that they have at its path. Docker copies these when it creates a
     /// container with an empty volume of its own.
-    async fn populate(&self, folder: &Path, image: &str, inside: &str) -> io::Result<()> {
+    pub(super) async fn populate(&self, folder: &Path, image: &str, inside: &str) -> io::Result<()> {
         let device = folder.display().to_string();
         let options =
             [("type", "none"), ("o", "bind"), ("device", &device)].map(|(key, value)| (key.into(), value.into()));

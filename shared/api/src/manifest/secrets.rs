@@ -42,7 +42,7 @@ fn is_variable(name: &str) -> bool {
         && name.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'_')
 }
 
-fn is_free_path(path: &str) -> bool {
+pub(super) fn is_free_path(path: &str) -> bool {
     let has_names =
         path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(|part| !matches!(part, "" | "." | "..")));
     let is_reserved = RESERVED

@@ -1,6 +1,7 @@
 //! Apps, their releases and deployments, and the servos that run them.
 
 pub mod app;
+pub mod container;
 pub mod deployment;
 pub mod job;
 pub mod release;

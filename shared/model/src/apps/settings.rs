@@ -73,6 +73,9 @@ pub struct ReleaseSettings {
     /// `[limits] disk`: how much a servo may write into its container.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_disk: Option<MemoryBytes>,
+    /// `[container]`
+    #[since(5)]
+    pub container: crate::ContainerSettings,
     /// What its servos run in. Without it, the language says.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runtime: Option<Runtime>,

@@ -117,6 +117,8 @@ pub struct ServoSpec {
     /// It only runs while its host has the lease for the app's volumes.
     #[since(5)]
     pub leased: bool,
+    #[since(5)]
+    pub container: crate::ContainerSettings,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,6 +165,7 @@ impl ServoSpec {
             container_suffix: None,
             member: None,
             leased: false,
+            container: crate::ContainerSettings::default(),
         }
     }
 

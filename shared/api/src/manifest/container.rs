@@ -1,0 +1,109 @@
+//! `[container]`
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use pontoon_model::{ContainerSettings, ImageMount};
+use serde::Deserialize;
+
+use super::secrets::is_free_path;
+
+/// Of each list. All are part of every assignment.
+const MOST: usize = 100;
+/// Not those for priorities, with which a servo could starve its host.
+const ULIMITS: &str = "core cpu data fsize locks memlock msgqueue nofile nproc rss sigpending stack";
+const TMPFS_OPTIONS: &str = "size mode uid gid nr_inodes rw ro exec noexec nosuid nodev noatime";
+/// Docker replaces it with the address of the host.
+const HOST_GATEWAY: &str = "host-gateway";
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct ContainerSection {
+    hostname: Option<String>,
+    init: Option<bool>,
+    port_variable: Option<bool>,
+    memory_limit: Option<bool>,
+    read_only: bool,
+    shm_size: Option<String>,
+    tmpfs: BTreeMap<String, String>,
+    ulimits: BTreeMap<String, (i64, i64)>,
+    extra_hosts: Vec<String>,
+    mounts: BTreeMap<String, ImageMount>,
+}
+
+impl ContainerSection {
+    /// The error follows the name of the section.
+    pub(super) fn settings(&self) -> Result<ContainerSettings, String> {
+        if [self.tmpfs.len(), self.ulimits.len(), self.extra_hosts.len(), self.mounts.len()].iter().any(|n| *n > MOST) {
+            return Err(format!("has a list of more than {MOST}"));
+        }
+        if let Some(name) = self.hostname.as_ref().filter(|name| name.len() > 64 || !is_host_name(name)) {
+            return Err(format!("hostname is {name:?}; use up to 64 letters, digits and . _ -"));
+        }
+        let tmpfs_paths = self.tmpfs.keys().filter(|path| *path != "/dev/shm");
+        if let Some(path) = tmpfs_paths.chain(self.mounts.keys()).find(|path| !is_free_path(path)) {
+            return Err(format!("cannot mount at {path:?}; use an absolute path outside /proc, /sys and /dev"));
+        }
+        let is_among = |name: &str, all: &str| all.split(' ').any(|known| known == name);
+        let mut options = self.tmpfs.values().flat_map(|options| options.split_terminator(','));
+        if let Some(option) = options.find(|one| !is_among(one.split('=').next().unwrap_or_default(), TMPFS_OPTIONS)) {
+            return Err(format!("tmpfs has the option {option:?}; these are allowed: {TMPFS_OPTIONS}"));
+        }
+        for (name, (soft, hard)) in &self.ulimits {
+            if !is_among(name, ULIMITS) {
+                return Err(format!("ulimits has {name:?}; these are allowed: {ULIMITS}"));
+            }
+            if *soft < -1 || *hard < -1 || soft.cast_unsigned() > hard.cast_unsigned() {
+                return Err(format!(
+                    "ulimits {name} must be a soft and a hard limit that is not lower; -1 is no limit"
+                ));
+            }
+        }
+        let is_entry =
+            |(name, to): (&str, &str)| is_host_name(name) && (to == HOST_GATEWAY || to.parse::<IpAddr>().is_ok());
+        if let Some(entry) = self.extra_hosts.iter().find(|entry| !entry.split_once(':').is_some_and(is_entry)) {
+            return Err(format!("extra_hosts has {entry:?}; write a name and an address, as in \"nas:192.168.1.5\""));
+        }
+        Ok(ContainerSettings {
+            hostname: self.hostname.clone(),
+            init: self.init,
+            leaves_port: self.port_variable == Some(false),
+            has_no_memory_limit: self.memory_limit == Some(false),
+            read_only: self.read_only,
+            shm_size: self.shm_size.as_deref().map(str::parse).transpose().map_err(|why| format!("shm_size: {why}"))?,
+            tmpfs: self.tmpfs.clone(),
+            ulimits: self.ulimits.clone(),
+            extra_hosts: self.extra_hosts.clone(),
+            mounts: self.mounts.clone(),
+        })
+    }
+}
+
+fn is_host_name(name: &str) -> bool {
+    (1..=253).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::manifest::Manifest;
+
+    #[test]
+    fn options_that_are_wrong_or_reach_the_host_are_refused() {
+        for (line, why) in [
+            ("hostname = 'a b'", "up to 64 letters"),
+            ("tmpfs = { '/run' = 'size=1m,rbind' }", "\"rbind\""),
+            ("tmpfs = { '/proc/sys' = '' }", "cannot mount"),
+            ("mounts = { '/.pontoon/init' = { source = 0 } }", "cannot mount"),
+            ("ulimits = { rtprio = [99, 99] }", "these are allowed"),
+            ("ulimits = { nofile = [-1, 10] }", "not lower"),
+            ("extra_hosts = ['nas:a b']", "a name and an address"),
+            ("shm_size = 'large'", "shm_size: "),
+            ("init = false\n[volumes]\nreplicas = 2\nfailover = 'auto'\nd = { path = '/d' }", "automatic failover"),
+        ] {
+            let error = Manifest::parse(&format!("[container]\n{line}")).unwrap_err();
+            assert!(error.contains("[container] ") && error.contains(why), "{line}: {error}");
+        }
+        let good = "[container]\nulimits = { memlock = [-1, -1] }\ntmpfs = { '/run' = '' }\nextra_hosts = ['a:::1']";
+        assert_eq!(Manifest::parse(good).unwrap().settings().container.ulimits["memlock"], (-1, -1));
+    }
+}
