@@ -50,6 +50,8 @@ impl Process {
         let child = Command::new(binary)
             .args(&self.args)
             .env("PONTOON_LOG", "info")
+            // As in its systemd unit.
+            .envs(self.args.first().filter(|role| *role == "agent").map(|_| ("MIMALLOC_PURGE_DELAY", "10")))
             .envs(self.variables.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
             .stdout(open()?)
