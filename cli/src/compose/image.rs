@@ -5,14 +5,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use pontoon_kit::dockerfile::Dockerfile;
+use pontoon_model::ImageMount;
 
 use super::{Node, Shared, read};
 
 #[derive(Default)]
 pub(crate) struct Image {
     pub(crate) dockerfile: String,
-    /// Whether the Dockerfile has an `ARG`.
-    pub has_arguments: bool,
     /// The folder that it is built from.
     pub(crate) context: Option<PathBuf>,
     /// Further files and folders of this machine, by their names in the source.
@@ -28,6 +27,11 @@ impl Image {
             return Ok(Self { dockerfile: format!("FROM {name}\n"), ..Self::default() });
         }
         let context = build.take_or_self("context").text()?.unwrap_or_default();
+        ensure!(
+            !is_url(&context),
+            "{}: a repository or URL is not supported as the context; clone it into the project, and name that folder",
+            build.path
+        );
         let context = shared
             .folder
             .join(&context)
@@ -46,12 +50,7 @@ impl Image {
             }
         }
         notes.extend(build.ignored());
-        Ok(Self {
-            dockerfile: parsed.to_string(),
-            has_arguments: !parsed.arguments().is_empty(),
-            context: Some(context),
-            ..Self::default()
-        })
+        Ok(Self { dockerfile: parsed.to_string(), context: Some(context), ..Self::default() })
     }
 
     /// `instruction` ends with the space or `=` before its value.
@@ -62,6 +61,13 @@ impl Image {
 
     pub(super) fn set_words(&mut self, instruction: &str, words: &[String]) {
         self.dockerfile.push_str(&format!("{instruction} {}\n", serde_json::json!(words)));
+    }
+
+    /// Returns its number for `[container] mounts`.
+    pub(super) fn add_mount_source(&mut self, from: &Path) -> usize {
+        let number = self.copies.len();
+        self.copy(from, &format!("{}/{number}", ImageMount::FOLDER));
+        number
     }
 
     /// Copies a file or folder of this machine into the image, with the owner that a bind mount would show.
@@ -77,6 +83,10 @@ impl Image {
         self.set_words(&format!("COPY --chown={user}:{group}"), &[name.clone(), escaped(to, "\\\"$'")]);
         self.copies.insert(name, from.to_owned());
     }
+}
+
+pub(super) fn is_url(context: &str) -> bool {
+    context.contains("://") || context.starts_with("git@") || context.starts_with("github.com/")
 }
 
 fn quoted(instruction: &str, value: &str) -> anyhow::Result<String> {

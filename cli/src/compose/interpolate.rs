@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use anyhow::{Context, bail, ensure};
 
@@ -14,18 +15,19 @@ pub(super) type Values = BTreeMap<String, String>;
 
 pub(super) struct Variables {
     values: Values,
-    missing: RefCell<BTreeSet<String>>,
-    total: Cell<usize>,
+    missing: Rc<RefCell<BTreeSet<String>>>,
+    total: Rc<Cell<usize>>,
 }
 
 impl Variables {
     pub(super) fn new(values: Values) -> Self {
-        Self { values, missing: RefCell::default(), total: Cell::new(0) }
+        Self { values, missing: Rc::default(), total: Rc::default() }
     }
 
-    pub(super) fn add_defaults(&mut self, mut defaults: Values) {
-        defaults.append(&mut self.values);
-        self.values = defaults;
+    /// Both count what is missing and expanded together.
+    pub(super) fn with_defaults(&self, mut values: Values) -> Self {
+        values.extend(self.values.clone());
+        Self { values, missing: Rc::clone(&self.missing), total: Rc::clone(&self.total) }
     }
 
     pub(super) fn get(&self, name: &str) -> Option<String> {

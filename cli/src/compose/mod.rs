@@ -1,9 +1,12 @@
 //! Translates a compose file into apps: one for each service, with a generated Dockerfile and `pontoon.toml`, and linked to all others
 //! under their service names. Nothing here talks to the cluster, so a file is refused before anything has changed.
 
+mod container;
 mod env_file;
+mod files;
 mod image;
 mod interpolate;
+mod merge;
 mod mounts;
 mod node;
 mod ports;
@@ -42,6 +45,7 @@ struct Shared {
     folder: PathBuf,
     variables: Variables,
     secrets: Node,
+    configs: Node,
     /// Services whose end others wait for.
     one_shots: BTreeSet<String>,
 }
@@ -61,13 +65,14 @@ pub(crate) fn load(
     name: Option<AppName>,
     environment: BTreeMap<String, String>,
 ) -> anyhow::Result<Project> {
-    let text = read(path)?;
-    let folder = std::path::absolute(path)?.parent().context("it is not a file")?.canonicalize()?;
+    let folder = std::path::absolute(path)?.parent().context("it is not a file")?.canonicalize();
+    let folder = folder.with_context(|| format!("cannot read {}", path.display()))?;
     let mut variables = Variables::new(environment);
     if folder.join(".env").is_file() {
-        variables.add_defaults(env_file::expanded(&folder.join(".env"), &variables, Values::new())?);
+        variables = variables.with_defaults(env_file::expanded(&folder.join(".env"), &variables, Values::new())?);
     }
-    let mut top = Node::parse(&text, &variables)?;
+    let mut reader = files::Reader::new(&folder);
+    let (mut top, mut notes) = (reader.project(path, &variables)?, reader.notes);
     let own_name = variables.get("COMPOSE_PROJECT_NAME").or(top.take("name").text()?);
     let own_name = own_name.unwrap_or_else(|| folder.file_name().unwrap_or_default().to_string_lossy().into_owned());
     // Systems encode accents in different ways, which would give other apps, with empty volumes.
@@ -77,19 +82,14 @@ pub(crate) fn load(
     );
     let project =
         name.map_or_else(|| slug(&own_name).parse(), Ok).context("choose a name for the project with --app NAME")?;
-    top.refuse("include", "write the merged file with `docker compose config`, and deploy that")?;
-
-    let mut notes = Vec::new();
     let mut nodes = top.take("services").entries()?;
-    nodes.retain_mut(|(name, node)| {
-        let is_active = node.take("profiles").items().is_empty();
-        notes.extend((!is_active).then(|| format!("{name} is left out because it has profiles")));
-        is_active
-    });
+    share_builds(&mut nodes);
+    let nodes = active(nodes, &variables, &mut notes)?;
     ensure!(!nodes.is_empty(), "it has no services; list them under `services:`");
     ensure!(nodes.len() <= Link::MOST, "it has {} services, and the limit is {}; split it", nodes.len(), Link::MOST);
     let one_shots = nodes.iter().flat_map(|(_, node)| service::awaited(node)).collect();
-    let shared = Shared { project, folder, variables, secrets: top.take("secrets"), one_shots };
+    let (secrets, configs) = (top.take("secrets"), top.take("configs"));
+    let shared = Shared { project, folder, variables, secrets, configs, one_shots };
     let (mut services, mut errors) = (Vec::new(), Vec::new());
     for (name, node) in nodes {
         match Service::translate(&name, node, &shared, &mut notes) {
@@ -99,11 +99,47 @@ pub(crate) fn load(
     }
     ensure!(errors.is_empty(), "{}", errors.join("\n"));
     mounts::check_unshared(&services)?;
-    notes.extend(other_notes(top, path, &shared.variables)?);
+    notes.extend(other_notes(top, &shared.variables)?);
+    if !services.iter().any(Service::is_web) {
+        notes.push("no service gets an address; list an HTTP port under `ports` to give it one".into());
+    }
     Ok(Project { name: shared.project, links: links(&services)?, services: ordered(services)?, notes })
 }
 
-fn other_notes(mut top: Node, path: &Path, variables: &Variables) -> anyhow::Result<Vec<String>> {
+/// The services without profiles, and those with one of `COMPOSE_PROFILES`.
+fn active(
+    all: Vec<(String, Node)>,
+    variables: &Variables,
+    notes: &mut Vec<String>,
+) -> anyhow::Result<Vec<(String, Node)>> {
+    let (chosen, mut active) = (variables.get("COMPOSE_PROFILES").unwrap_or_default(), Vec::new());
+    let is_chosen = |profile: &String| chosen.split(',').map(str::trim).any(|one| one == profile || one == "*");
+    let mut left_out = Vec::new();
+    for (name, mut node) in all {
+        match node.take("profiles").texts()? {
+            profiles if profiles.is_empty() || profiles.iter().any(is_chosen) => active.push((name, node)),
+            profiles => left_out.push(format!("{name} is left out; set COMPOSE_PROFILES={} to deploy it", profiles[0])),
+        }
+    }
+    ensure!(!active.is_empty() || left_out.is_empty(), "{}", left_out.join("\n"));
+    notes.extend(left_out);
+    Ok(active)
+}
+
+/// A service that names the image of another one gets its build. Otherwise its host would pull that name from a registry.
+fn share_builds(services: &mut [(String, Node)]) {
+    let image = |service: &Node| Some(service.value["image"].as_str()?.trim_end_matches(":latest").to_owned());
+    let built = services.iter().map(|(_, service)| service).filter(|service| !service.value["build"].is_null());
+    let builds: BTreeMap<_, _> =
+        built.filter_map(|service| Some((image(service)?, service.value["build"].clone()))).collect();
+    for (_, service) in services.iter_mut().filter(|(_, service)| service.value["build"].is_null()) {
+        if let Some(build) = image(service).and_then(|name| builds.get(&name)) {
+            service.value["build"] = build.clone();
+        }
+    }
+}
+
+fn other_notes(mut top: Node, variables: &Variables) -> anyhow::Result<Vec<String>> {
     let mut notes: Vec<String> =
         variables.missing().iter().map(|name| format!("the variable {name} is not set, so it is empty")).collect();
     for (_, volume) in top.take("volumes").entries()? {
@@ -114,9 +150,6 @@ fn other_notes(mut top: Node, path: &Path, variables: &Variables) -> anyhow::Res
     }
     top.take("version");
     notes.extend(top.ignored());
-    let overrides =
-        ["override.yaml", "override.yml"].map(|end| path.with_extension(end)).into_iter().filter(|path| path.exists());
-    notes.extend(overrides.map(|path| format!("{} is ignored; `docker compose config` merges it", path.display())));
     Ok(notes)
 }
 

@@ -1,9 +1,10 @@
-//! `volumes` of a service. A servo cannot mount files of its host or of the machine that deploys it, so these are copied or refused.
+//! `volumes` of a service. A servo cannot mount files of its host or of the machine that deploys it, so it gets copies or they are refused.
 
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use pontoon_model::VolumeSettings;
+use pontoon_model::{MemoryBytes, VolumeSettings};
+use serde_json::json;
 
 use super::{Node, Service, Shared, slug};
 
@@ -25,13 +26,13 @@ struct Mount {
 }
 
 impl Mount {
-    /// `None` for a tmpfs.
-    fn parse(item: &mut Node) -> anyhow::Result<Option<Self>> {
+    fn parse(item: &mut Node) -> anyhow::Result<Self> {
         if item.value.is_object() {
             let kind = item.take("type").text()?.unwrap_or_default();
             let (source, target) = (item.take("source").text()?, item.take("target").required()?);
             let read_only = item.take("read_only").parsed()?.unwrap_or(false);
-            return Ok((kind != "tmpfs").then(|| Self { source, target, is_bind: kind == "bind", read_only }));
+            ensure!(matches!(&*kind, "" | "bind" | "volume"), "{}: the type {kind} is not supported", item.path);
+            return Ok(Self { source, target, is_bind: kind == "bind", read_only });
         }
         let text = item.required()?;
         // From the right, because a path of Windows has a colon, too.
@@ -43,25 +44,37 @@ impl Mount {
             item.path
         );
         let is_bind = source.is_some_and(|source| source.starts_with(['.', '~']) || source.contains(['/', '\\']));
-        Ok(Some(Self {
+        Ok(Self {
             source: source.map(str::to_owned),
             target: target.to_owned(),
             is_bind,
             read_only: mode.split(',').any(|word| word == "ro"),
-        }))
+        })
     }
 }
 
 impl Service {
     pub(super) fn add_mounts(&mut self, mounts: Node, shared: &Shared, notes: &mut Vec<String>) -> anyhow::Result<()> {
         for mut item in mounts.items() {
-            let note = match Mount::parse(&mut item)? {
-                Some(mount) => self.add_mount(&mount, shared).with_context(|| item.path.clone())?,
-                None => Some("a tmpfs is ignored".into()),
+            let note = match item.value["type"] == "tmpfs" {
+                true => self.add_tmpfs(&mut item)?,
+                false => self.add_mount(&Mount::parse(&mut item)?, shared).with_context(|| item.path.clone())?,
             };
             notes.extend(note.map(|note| format!("{}: {note}", item.path)).into_iter().chain(item.ignored()));
         }
         Ok(())
+    }
+
+    fn add_tmpfs(&mut self, item: &mut Node) -> anyhow::Result<Option<String>> {
+        let (_, target, mut options) = (item.take("type"), item.take("target").required()?, item.take("tmpfs"));
+        let size = options.take("size").parsed()?.map(|MemoryBytes(bytes)| format!("size={bytes}"));
+        self.container["tmpfs"][target.trim_end_matches('/')] = size.unwrap_or_default().into();
+        Ok(options.ignored())
+    }
+
+    pub(super) fn mount_copy(&mut self, local: &Path, target: &str, read_only: bool) {
+        let source = self.image.add_mount_source(local);
+        self.container["mounts"][target.trim_end_matches('/')] = json!({ "source": source, "read_only": read_only });
     }
 
     /// Returns a note if the mount works differently than in Docker Compose.
@@ -93,9 +106,10 @@ impl Service {
         );
         if local.is_file() || mount.read_only {
             ensure!(local.exists(), "{source} does not exist; create it, or remove the mount");
-            self.image.copy(&local, target);
-            return Ok((!mount.read_only)
-                .then(|| format!("{source} is copied into the image; changes that the app makes to it are not kept")));
+            self.mount_copy(&local, target, mount.read_only);
+            return Ok((!mount.read_only).then(|| {
+                format!("each servo gets a copy of {source}; changes that the app makes to it are not kept")
+            }));
         }
         // Docker would make a folder of it, too, which is never what was meant.
         let is_missing_file = !local.exists()
@@ -103,7 +117,7 @@ impl Service {
         ensure!(!is_missing_file, "{source} does not exist; create it as a file or a folder, or remove the mount");
         ensure!(
             !VolumeSettings::RESERVED.contains(&target.trim_end_matches('/')),
-            "{target} cannot be a volume; add :ro to copy {source} there with each deploy"
+            "{target} cannot be a volume; add :ro to mount a copy of {source} with each deploy"
         );
         // The same in every checkout of the project.
         self.add_volume(Some(Path::new(".").join(local.strip_prefix(&shared.folder)?)), target)?;
@@ -128,7 +142,7 @@ impl Service {
 }
 
 /// Without links and `..`, also if its last parts do not exist.
-fn resolved(path: &Path) -> PathBuf {
+pub(super) fn resolved(path: &Path) -> PathBuf {
     path.components().fold(PathBuf::new(), |mut done, part| {
         match part {
             Component::ParentDir => drop(done.pop()),

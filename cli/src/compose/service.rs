@@ -1,6 +1,7 @@
 //! One service of a compose file as an app.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use pontoon_api::SetScale;
@@ -9,14 +10,14 @@ use pontoon_model::{AppName, MemoryBytes, ProcessName, Runtime};
 use serde_json::{Value, json};
 
 use super::image::Image;
-use super::mounts::Volume;
-use super::{Node, Shared, env_file, ports, read, slug};
+use super::mounts::{Volume, resolved};
+use super::{Node, Shared, container, env_file, ports, read, slug};
 use crate::pack::{self, PackError, Packed};
 use crate::shell::quoted;
 
 const DOCKERFILE: &str = Runtime::COMPOSE_DOCKERFILE;
 /// Keys that ask for what servos do anyway.
-const IMPLIED: [&str; 3] = ["restart", "expose", "init"];
+const IMPLIED: [&str; 2] = ["restart", "expose"];
 
 pub(crate) struct Service {
     pub(crate) name: String,
@@ -29,6 +30,9 @@ pub(crate) struct Service {
     /// By name.
     pub(crate) volumes: BTreeMap<String, Volume>,
     pub(crate) manifest: String,
+    pub(crate) has_memory_limit: bool,
+    /// `[container]` of its manifest.
+    pub(super) container: Value,
     pub(super) aliases: Vec<String>,
     pub(super) needs: Vec<String>,
 }
@@ -40,7 +44,7 @@ pub(super) fn awaited(service: &Node) -> impl Iterator<Item = String> {
 }
 
 impl Service {
-    /// Images are made for Docker's default, which is no limit, so they get more than other apps.
+    /// What is reserved for a service that says nothing about its memory.
     pub(crate) const MEMORY: MemoryBytes = MemoryBytes::mib(512);
 
     pub(super) fn translate(
@@ -61,26 +65,31 @@ impl Service {
         let mut image = Image::of(&mut node, shared, notes)?;
         let public = ports::public(node.take("ports"), &app, notes)?;
         let mut env = environment(&mut node, shared, &mut image, notes)?;
-        // Pontoon sets PORT itself, to the port of this label.
-        if let Some(port) = public.as_ref().map(|(_, port)| port.to_string()).or(env.remove("PORT")) {
-            image.set("LABEL pontoon.port=", &port)?;
+        if let Some((_, port)) = &public {
+            image.set("LABEL pontoon.port=", &port.to_string())?;
         }
+        // No app can have a variable of this name.
+        env.remove("PORT").map_or(Ok(()), |port| image.set("ENV PORT=", &port))?;
+        let (scale, has_memory_limit) = scale(&mut node, notes)?;
         let process = public.map_or_else(|| "server".parse(), |(process, _)| Ok(process))?;
         let required = node.take("depends_on").entries()?.into_iter().filter(|(_, how)| how.value["required"] != false);
         let mut service = Self {
             name: name.to_owned(),
             app,
-            scale: SetScale { process: Some(process.clone()), ..scale(&mut node, notes)? },
+            scale: SetScale { process: Some(process.clone()), ..scale },
             process,
             env,
             image,
             volumes: BTreeMap::new(),
             manifest: String::new(),
+            has_memory_limit,
+            container: json!({ "port_variable": false, "memory_limit": has_memory_limit }),
             aliases: aliases(&mut node)?,
             needs: required.map(|(name, _)| name).collect(),
         };
         service.add_mounts(node.take("volumes"), shared, notes)?;
-        let command = service.override_program(&mut node)?;
+        container::add_options(&mut node, &mut service.container)?;
+        let command = service.override_program(&mut node, shared.one_shots.contains(name))?;
         service.manifest = toml::to_string(&service.settings(&mut node, command, shared, notes)?)?;
         Manifest::parse(&service.manifest).map_err(|why| anyhow!("{}: the generated {why}", node.path))?;
         IMPLIED.iter().for_each(|key| drop(node.take(key)));
@@ -98,12 +107,15 @@ impl Service {
         pack::pack_generated(self.image.context.as_deref(), &texts, &self.image.copies)
     }
 
-    /// Returns its `command`.
-    fn override_program(&mut self, node: &mut Node) -> anyhow::Result<Option<Vec<String>>> {
+    /// Returns its `command`. For one that `runs_once`, that begins with its `entrypoint`.
+    fn override_program(&mut self, node: &mut Node, runs_once: bool) -> anyhow::Result<Option<Vec<String>>> {
         for (key, instruction) in [("working_dir", "WORKDIR "), ("user", "USER "), ("stop_signal", "STOPSIGNAL ")] {
             node.take(key).text()?.map_or(Ok(()), |value| self.image.set(instruction, &value))?;
         }
-        let (entrypoint, command) = (node.take("entrypoint").words()?, node.take("command").words()?);
+        let (mut entrypoint, mut command) = (node.take("entrypoint").words()?, node.take("command").words()?);
+        if let Some(words) = entrypoint.as_mut().filter(|words| runs_once && !words.is_empty()) {
+            command = Some([std::mem::take(words), command.unwrap_or_default()].concat());
+        }
         if let Some(words) = &entrypoint {
             self.image.set_words("ENTRYPOINT", words);
         }
@@ -125,15 +137,12 @@ impl Service {
         let volumes: BTreeMap<_, _> =
             self.volumes.iter().map(|(name, volume)| (name, json!({ "path": volume.path }))).collect();
         let mut settings = json!({
-            "build": { "runtime": "dockerfile", "dockerfile": DOCKERFILE, "process": self.process },
+            // Otherwise an ARG or a secret mount would get the variable of its name from `environment`.
+            "build": { "runtime": "dockerfile", "dockerfile": DOCKERFILE, "process": self.process, "variables": false },
             // Many images install themselves at their first start.
             "health": { "type": "tcp", "timeout": "5m" },
             "volumes": volumes,
         });
-        // Otherwise an ARG would get the variable of its name from `environment`.
-        if self.image.has_arguments {
-            settings["build"]["variables"] = false.into();
-        }
         let mut check = node.take("healthcheck");
         if let Some(command) = health_command(&mut check)? {
             settings["health"]["command"] = command.into();
@@ -141,18 +150,27 @@ impl Service {
         notes.extend(check.ignored());
         if shared.one_shots.contains(&self.name) {
             let command = command.with_context(|| {
-                format!("other services wait for {} to complete, so it needs a `command`", node.path)
+                format!("other services wait for {} to complete, so it needs a `command` or an `entrypoint`", node.path)
             })?;
             (settings["deploy"]["release"], self.scale.count) = (shell_line(&command).into(), Some(0));
         }
-        for mut secret in node.take("secrets").items() {
-            let name = secret.take_or_self("source").required()?;
-            let target = secret.take("target").text()?.unwrap_or_else(|| name.clone());
-            let path = if target.starts_with('/') { target } else { format!("/run/secrets/{target}") };
-            let variable = format!("COMPOSE_SECRET_{}", slug(&name).replace('-', "_").to_ascii_uppercase());
-            self.env.insert(variable.clone(), secret_value(&name, shared)?);
-            settings["files"][path] = variable.into();
+        for (kind, all, folder) in [("secret", &shared.secrets, "/run/secrets"), ("config", &shared.configs, "")] {
+            for mut item in node.take(&format!("{kind}s")).items() {
+                let name = item.take_or_self("source").required()?;
+                let target = item.take("target").text()?.unwrap_or_else(|| name.clone());
+                let path = if target.starts_with('/') { target } else { format!("{folder}/{target}") };
+                let mut definition = all.clone().take(&name);
+                notes.extend(item.ignored());
+                if kind == "config" && definition.value["file"].is_string() {
+                    self.mount_copy(&config_file(&definition.take("file"), shared)?, &path, true);
+                    continue;
+                }
+                let variable = format!("compose_{kind}_{}", slug(&name).replace('-', "_")).to_ascii_uppercase();
+                self.env.insert(variable.clone(), content(definition, shared)?);
+                settings["files"][path] = variable.into();
+            }
         }
+        settings["container"] = self.container.take();
         Ok(settings)
     }
 }
@@ -182,32 +200,44 @@ fn environment(
     Ok(env)
 }
 
-fn secret_value(name: &str, shared: &Shared) -> anyhow::Result<String> {
-    let mut secret = shared.secrets.clone().take(name);
-    if let Some(file) = secret.take("file").text()? {
-        return read(&shared.folder.join(file));
-    }
-    let value = secret.take("environment").text()?.and_then(|variable| shared.variables.get(&variable));
-    value.with_context(|| format!("{} needs a `file`, or an `environment` variable that is set", secret.path))
+fn config_file(file: &Node, shared: &Shared) -> anyhow::Result<PathBuf> {
+    let (name, folder) = (file.required()?, &shared.folder);
+    let found = Some(resolved(&folder.join(&name))).filter(|path| path.starts_with(folder) && path.exists());
+    found.with_context(|| format!("{}: {name} does not exist in the project's folder", file.path))
 }
 
-fn scale(node: &mut Node, notes: &mut Vec<String>) -> anyhow::Result<SetScale> {
+/// Of a secret or a config.
+fn content(mut definition: Node, shared: &Shared) -> anyhow::Result<String> {
+    if let Some(file) = definition.take("file").text()? {
+        return read(&shared.folder.join(file));
+    }
+    let of_variable = definition.take("environment").text()?.and_then(|variable| shared.variables.get(&variable));
+    let value = definition.take("content").text()?.or(of_variable);
+    value.with_context(|| format!("{} needs a `file`, or an `environment` variable that is set", definition.path))
+}
+
+/// Also returns whether its memory is limited, and not only reserved.
+fn scale(node: &mut Node, notes: &mut Vec<String>) -> anyhow::Result<(SetScale, bool)> {
     let mut deploy = node.take("deploy");
     let mut resources = deploy.take("resources");
-    let mut limits = resources.take("limits");
+    let (mut limits, mut reservations) = (resources.take("limits"), resources.take("reservations"));
+    let mut memory = |of: &mut Node, key| -> anyhow::Result<_> {
+        Ok(of.take("memory").parsed()?.or(node.take(key).parsed()?).filter(|bytes| *bytes != MemoryBytes(0)))
+    };
+    let (limit, reserved) = (memory(&mut limits, "mem_limit")?, memory(&mut reservations, "mem_reservation")?);
     let scale = SetScale {
         count: deploy.take("replicas").parsed()?.or(node.take("scale").parsed()?),
-        memory: limits.take("memory").parsed()?.or(node.take("mem_limit").parsed()?),
+        memory: limit.or(reserved),
         cpu: limits.take("cpus").parsed()?.or(node.take("cpus").parsed()?),
         ..SetScale::default()
     };
-    notes.extend([deploy, resources, limits].iter().filter_map(Node::ignored));
-    Ok(scale)
+    notes.extend([deploy, resources, limits, reservations].iter().filter_map(Node::ignored));
+    Ok((scale, limit.is_some()))
 }
 
 /// The other names at which Docker would let other services find it.
 fn aliases(node: &mut Node) -> anyhow::Result<Vec<String>> {
-    let mut names = [node.take("container_name").texts()?, node.take("hostname").texts()?].concat();
+    let mut names = [node.take("container_name").texts()?, node.clone().take("hostname").texts()?].concat();
     for (_, mut network) in node.take("networks").entries()? {
         names.extend(network.take("aliases").texts()?);
     }

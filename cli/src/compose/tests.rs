@@ -30,7 +30,10 @@ fn variables_are_substituted_as_in_docker_compose() {
     ] {
         assert_eq!(with_keys(&format!("environment: ['V={text}']")).unwrap().services[0].env["V"], value);
     }
-    assert_eq!(with_keys("environment: [V=$NO]").unwrap().notes, ["the variable NO is not set, so it is empty"]);
+    assert_eq!(
+        with_keys("ports: [80], environment: [V=$NO]").unwrap().notes,
+        ["the variable NO is not set, so it is empty"]
+    );
 }
 
 #[test]
@@ -129,20 +132,91 @@ fn lines_of_an_env_file_may_end_in_cr() {
 
 #[test]
 fn ignored_keys_of_a_health_check_are_named() {
-    let notes = with_keys("healthcheck: { test: 'true', start_period: 20m }").unwrap().notes;
+    let notes = with_keys("ports: [80], healthcheck: { test: 'true', start_period: 20m }").unwrap().notes;
     assert_eq!(notes, ["ignored in services.a.healthcheck: start_period"]);
 }
 
 #[test]
 fn services_start_in_order_and_other_keys_are_named() {
-    let yaml = "configs: {}\nservices:\n  a: { image: a, ports: [80], privileged: true, restart: always }\n  b: { image: b, depends_on: [shop] }\n  shop: { image: c, container_name: My_DB }";
+    let yaml = "models: {}\nservices:\n  a: { image: a, ports: [80], privileged: true, restart: always }\n  b: { image: b, depends_on: [shop] }\n  shop: { image: c, container_name: My_DB }";
     let project = with_files(yaml, &[]).unwrap();
     assert_eq!(
         project.services.iter().map(|service| service.app.as_str()).collect::<Vec<_>>(),
         ["shop", "shop-b", "shop-a"]
     );
     assert_eq!(project.links["my_db"].app.as_str(), "shop");
-    assert_eq!(project.notes, ["ignored in services.a: privileged", "ignored in the top level: configs"]);
+    assert_eq!(project.notes, ["ignored in services.a: privileged", "ignored in the top level: models"]);
+}
+
+fn container(service: &Service) -> pontoon_model::ContainerSettings {
+    pontoon_api::manifest::Manifest::parse(&service.manifest).unwrap().settings().container
+}
+
+#[test]
+fn options_of_a_container_are_passed_on_and_only_a_stated_limit_is_one() {
+    let keys = "ports: [80], hostname: queue, shm_size: 1gb, tmpfs: '/run/:size=1m', mem_reservation: 2g, environment: [PORT=1], \
+                ulimits: { core: 0, nofile: { soft: 10, hard: 20 } }, extra_hosts: ['a:10.0.0.1', 'b=[::1]'], \
+                volumes: [{ type: tmpfs, target: /t, tmpfs: { size: 1k } }]";
+    let project = with_keys(keys).unwrap();
+    let (service, found) = (&project.services[0], container(&project.services[0]));
+    assert_eq!(project.notes, [""; 0]);
+    assert_eq!((found.hostname.as_deref(), found.shm_size), (Some("queue"), "1G".parse().ok()));
+    assert_eq!(found.tmpfs, [("/run".into(), "size=1m".into()), ("/t".into(), "size=1024".into())].into());
+    assert_eq!(found.ulimits, [("core".into(), (0, 0)), ("nofile".into(), (10, 20))].into());
+    assert_eq!(found.extra_hosts, ["a:10.0.0.1", "b:::1"]);
+    assert!(found.leaves_port && service.image.dockerfile.ends_with("ENV PORT=\"1\"\n"));
+    assert_eq!((found.has_no_memory_limit, service.scale.memory), (true, "2G".parse().ok()));
+    assert!(!container(&with_keys("mem_limit: 1g").unwrap().services[0]).has_no_memory_limit);
+}
+
+#[test]
+fn configs_and_files_are_mounted() {
+    let yaml = "services:\n  a: { image: a, volumes: ['./f:/data/f'], configs: [one, { source: two, target: /etc/two }] }\n\
+                configs: { one: { content: $SET }, two: { file: f } }";
+    let service = with_files(yaml, &[("f", "")]).unwrap().services.remove(0);
+    let mounts: Vec<_> =
+        container(&service).mounts.into_iter().map(|(path, to)| (path, to.source, to.read_only)).collect();
+    assert_eq!(mounts, [("/data/f".into(), 0, false), ("/etc/two".into(), 1, true)]);
+    assert!(
+        service.manifest.contains("\"/one\" = \"COMPOSE_CONFIG_ONE\"") && service.env["COMPOSE_CONFIG_ONE"] == "shell"
+    );
+}
+
+#[test]
+fn profiles_choose_services_and_one_can_run_the_image_of_another() {
+    let yaml =
+        "services:\n  a: { image: shop, profiles: [web] }\n  b: { image: 'shop:latest', build: ., profiles: [tools] }";
+    let project = with_files(yaml, &[(".env", "COMPOSE_PROFILES=x, web"), ("Dockerfile", "FROM own")]).unwrap();
+    assert_eq!(project.services.iter().map(|service| &*service.image.dockerfile).collect::<Vec<_>>(), ["FROM own\n"]);
+    assert!(
+        project.notes[0].contains("COMPOSE_PROFILES=tools") && project.notes[1].contains("no service gets an address")
+    );
+}
+
+/// The results are those of `docker compose config` 5.5.
+#[test]
+fn overrides_extended_and_included_files_are_merged_with_their_own_paths() {
+    let yaml = "include: [db/compose.yaml]\nservices:\n  a:\n    extends: { file: base/common.yaml, service: app }\n    \
+                environment: [B=own]\n    command: [one]\n    volumes: ['first:/data', 'kept:/kept']\nvolumes: { first: , second: , kept: }";
+    let files = [
+        (
+            "compose.override.yaml",
+            "services: { a: { environment: { C: later }, command: two, volumes: ['second:/data'] } }",
+        ),
+        (
+            "base/common.yaml",
+            "services:\n  root: { build: ., env_file: e }\n  app: { extends: root, environment: { B: base, C: base } }",
+        ),
+        ("base/Dockerfile", "FROM base"),
+        ("base/e", "A=file"),
+        ("db/compose.yaml", "services: { db: { image: 'db:$TAG-$SET', volumes: ['./store:/store'] } }"),
+        ("db/.env", "TAG=17\nSET=lost"),
+    ];
+    let [a, db] = &with_files(yaml, &files).unwrap().services[..] else { panic!("not two") };
+    assert_eq!(a.env.values().collect::<Vec<_>>(), ["file", "own", "later"]);
+    assert_eq!(a.image.dockerfile, "FROM base\nCMD [\"two\"]\n");
+    assert_eq!(a.volumes.keys().chain(db.volumes.keys()).collect::<Vec<_>>(), ["kept", "second", "db-store"]);
+    assert_eq!(db.image.dockerfile, "FROM db:17-shell\n");
 }
 
 #[test]
@@ -166,6 +240,14 @@ fn what_cannot_work_is_refused_with_its_reason() {
         ("user: '${NO:?choose one}'", "services.a.user: set the variable NO, in .env or in your shell: choose one"),
         ("user: '${SET/a/b}'", "not a valid substitution"),
         ("network_mode: host", "services.a.network_mode is not supported"),
+        ("extends: a", "services.a.extends: it is part of a cycle"),
+        ("extends: b", "has no service b"),
+        ("user: a }\ninclude: [compose.yaml]\nx: {", "include each other"),
+        ("user: a }\n  b:\n    ports: !reset []\nx: {", "!reset is not supported"),
+        ("profiles: [web]", "set COMPOSE_PROFILES=web"),
+        ("build: 'https://git.invalid/a.git#main'", "not supported as the context"),
+        ("ulimits: { rtprio: 99 }", "these are allowed"),
+        ("configs: [c] }\nconfigs: { c: { file: /etc/passwd }", "does not exist in the project's folder"),
         ("[", "not valid YAML"),
     ] {
         let error = with_keys(keys).err().unwrap_or_default();

@@ -23,8 +23,8 @@ use crate::wait;
 const PROJECT: &str = "compose.project";
 /// The label with the release that was deployed last, and the digest of its source.
 const DEPLOYED: &str = "compose.deployed";
-/// The feature level of `[build] variables = false`.
-const ISOLATED_BUILDS: u32 = 5;
+/// The feature level of `[container]` and `[build] variables = false`.
+const NEEDED_LEVEL: u32 = 5;
 /// A new cluster reaches its feature level within this time.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -46,7 +46,7 @@ fn load(args: DeployArgs) -> anyhow::Result<(Project, Vec<Packed>)> {
 pub(super) async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<()> {
     let (project, sources) = load(args)?;
     let deploying = async {
-        check_level(&session.client, &project).await?;
+        check_level(&session.client).await?;
         create_apps(&session.client, &project).await?;
         let mut apps = Vec::new();
         for (service, source) in project.services.iter().zip(&sources) {
@@ -79,7 +79,8 @@ pub(super) fn dry_run(format: Format, args: DeployArgs) -> anyhow::Result<()> {
     let row = |service: &Service| {
         let volumes: Vec<String> =
             service.volumes.iter().map(|(name, volume)| format!("{name}:{}", volume.path)).collect();
-        let memory = service.scale.memory.unwrap_or(Service::MEMORY).to_string();
+        let memory = service.scale.memory.unwrap_or(Service::MEMORY);
+        let memory = if service.has_memory_limit { memory.to_string() } else { format!("{memory} or more") };
         [service.name.clone(), service.app.to_string(), service.process.to_string(), memory, volumes.join(" ")]
     };
     let text = table(["SERVICE", "APP", "PROCESS", "MEMORY", "VOLUMES"], project.services.iter().map(row));
@@ -87,16 +88,14 @@ pub(super) fn dry_run(format: Format, args: DeployArgs) -> anyhow::Result<()> {
 }
 
 /// Refuses early what the cluster would refuse only after the project's apps were created.
-async fn check_level(client: &Client, project: &Project) -> anyhow::Result<()> {
-    let Some(service) = project.services.iter().find(|service| service.image.has_arguments) else { return Ok(()) };
+async fn check_level(client: &Client) -> anyhow::Result<()> {
     let deadline = Instant::now() + LEVEL_TIMEOUT;
     // If the token may not read the status, the deploy itself finds out.
-    while let Ok(Status { feature_level: now @ ..ISOLATED_BUILDS, .. }) = client.send(call::show_status()).await {
+    while let Ok(Status { feature_level: now @ ..NEEDED_LEVEL, .. }) = client.send(call::show_status()).await {
         ensure!(
             Instant::now() < deadline,
-            "nothing was changed: the Dockerfile of {} has an ARG, and keeping `environment` out of its build needs feature level \
-             {ISOLATED_BUILDS}, but the cluster is at {now}. Upgrade all controllers first; `pontoon upgrade --check` lists them",
-            service.name
+            "nothing was changed: a compose file needs feature level {NEEDED_LEVEL}, but the cluster is at {now}. Upgrade all \
+             controllers first; `pontoon upgrade --check` lists them"
         );
         tokio::time::sleep(LEVEL_TIMEOUT / 10).await;
     }

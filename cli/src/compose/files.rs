@@ -1,0 +1,163 @@
+//! Makes one document of a compose file, its override file, and the files that it includes or extends.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail, ensure};
+use serde_json::Value;
+
+use super::{FILES, Node, Values, Variables, env_file, merge, read};
+
+/// Of all files that are read. It also ends a cycle of `include`.
+const MOST_FILES: usize = 50;
+/// Of services that extend each other.
+const MOST_EXTENDED: usize = 16;
+/// What an included file adds to the project.
+const RESOURCES: [&str; 5] = ["services", "volumes", "networks", "secrets", "configs"];
+
+pub(super) struct Reader<'a> {
+    /// That of the project.
+    folder: &'a Path,
+    files_read: usize,
+    pub(super) notes: Vec<String>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(folder: &'a Path) -> Self {
+        Self { folder, files_read: 0, notes: Vec::new() }
+    }
+
+    /// As `docker compose up`, only a file with a usual name has an override file.
+    pub(super) fn project(&mut self, path: &Path, variables: &Variables) -> anyhow::Result<Node> {
+        let is_usual = FILES.iter().any(|name| path.file_name() == Some(name.as_ref()));
+        let overrides = ["override.yml", "override.yaml"].map(|end| path.with_extension(end));
+        let found = overrides.into_iter().find(|path| is_usual && path.is_file());
+        self.notes.extend(found.iter().map(|path| format!("{} is merged into it", path.display())));
+        let paths: Vec<_> = [path.to_owned()].into_iter().chain(found).collect();
+        Ok(Node { path: String::new(), value: self.merged(&paths, self.folder, variables)? })
+    }
+
+    /// Relative paths in all of them begin at `folder`.
+    fn merged(&mut self, paths: &[PathBuf], folder: &Path, variables: &Variables) -> anyhow::Result<Value> {
+        let mut all = Value::Null;
+        for path in paths {
+            let is_first = self.files_read == 0;
+            let whole = self.whole(path, folder, variables);
+            merge::files(&mut all, if is_first { whole? } else { whole.with_context(|| path.display().to_string())? });
+        }
+        Ok(all)
+    }
+
+    fn whole(&mut self, path: &Path, folder: &Path, variables: &Variables) -> anyhow::Result<Value> {
+        let mut top = self.parsed(path, folder, variables)?;
+        for include in top.take("include").items() {
+            self.include(&mut top.value, include, folder, variables)?;
+        }
+        let mut known = BTreeMap::from([(path.to_owned(), top.value["services"].clone())]);
+        for (name, service) in top.value.get_mut("services").and_then(Value::as_object_mut).into_iter().flatten() {
+            let extended = self.extended(service.take(), path, &mut known, variables);
+            *service = extended.with_context(|| format!("services.{name}.extends"))?;
+        }
+        Ok(top.value)
+    }
+
+    fn parsed(&mut self, path: &Path, folder: &Path, variables: &Variables) -> anyhow::Result<Node> {
+        self.files_read += 1;
+        ensure!(self.files_read <= MOST_FILES, "it needs more than {MOST_FILES} files; do they include each other?");
+        let mut top = Node::parse(&read(path)?, variables)?;
+        ensure!(top.value.is_object(), "it has no services; list them under `services:`");
+        if folder != self.folder {
+            rebase(&mut top.value, folder);
+        }
+        Ok(top)
+    }
+
+    /// An included file has a folder and an `.env` of its own.
+    fn include(&mut self, top: &mut Value, mut item: Node, folder: &Path, outer: &Variables) -> anyhow::Result<()> {
+        let in_folder = |node: Node| node.texts().map(|names| names.iter().map(|name| folder.join(name)).collect());
+        let paths: Vec<PathBuf> = in_folder(item.take_or_self("path"))?;
+        let first = paths.first().context("include needs a path")?;
+        let own = item.take("project_directory").text()?.map(|name| folder.join(name));
+        let own = own.unwrap_or_else(|| first.parent().unwrap_or(folder).to_owned());
+        let mut env_files: Vec<PathBuf> = in_folder(item.take("env_file"))?;
+        env_files.extend(Some(own.join(".env")).filter(|path| env_files.is_empty() && path.is_file()));
+        let defaults = env_files.iter().try_fold(Values::new(), |all, path| env_file::expanded(path, outer, all))?;
+        let mut included = self.merged(&paths, &own, &outer.with_defaults(defaults))?;
+        for kind in RESOURCES {
+            let Value::Object(resources) = included[kind].take() else { continue };
+            for (name, definition) in resources {
+                ensure!(top[kind].is_null() || top[kind].is_object(), "{kind} must be a mapping");
+                if top[kind].get(&name).is_some_and(|known| *known != definition) {
+                    bail!("{kind}.{name} is also defined in {}; rename one of them", first.display());
+                }
+                top[kind][name] = definition;
+            }
+        }
+        Ok(())
+    }
+
+    /// `known` has the services of the files that have been read for this.
+    fn extended(
+        &mut self,
+        mut service: Value,
+        path: &Path,
+        known: &mut BTreeMap<PathBuf, Value>,
+        variables: &Variables,
+    ) -> anyhow::Result<Value> {
+        let mut path = path.to_owned();
+        for _ in 0..MOST_EXTENDED {
+            let Some(value) = service.as_object_mut().and_then(|keys| keys.remove("extends")) else {
+                return Ok(service);
+            };
+            let mut extends = Node { path: "it".into(), value };
+            let name = extends.take_or_self("service").required()?;
+            if let Some(file) = extends.take("file").text()? {
+                path = path.with_file_name(file);
+            }
+            if !known.contains_key(&path) {
+                let folder = std::path::absolute(&path)?.parent().context("it is not a file")?.to_owned();
+                let services = self.parsed(&path, &folder, variables)?.take("services").value;
+                known.insert(path.clone(), services);
+            }
+            let base = known[&path].get(&name).filter(|base| base.is_object());
+            let mut base = base.with_context(|| format!("{} has no service {name}", path.display()))?.clone();
+            merge::service(&mut base, service);
+            service = base;
+        }
+        bail!("it is part of a cycle, or of a chain of more than {MOST_EXTENDED} services")
+    }
+}
+
+/// Makes the relative paths of a file begin at `folder`.
+fn rebase(top: &mut Value, folder: &Path) {
+    let rebased = |value: Option<&mut Value>| {
+        if let Some(Value::String(path)) = value.filter(|path| !path.as_str().is_some_and(super::image::is_url)) {
+            *path = folder.join(&*path).to_string_lossy().into_owned();
+        }
+    };
+    let or_key = |value: &mut Value, key| rebased(if value.is_object() { value.get_mut(key) } else { Some(value) });
+    for kind in ["secrets", "configs"] {
+        members(top, kind).for_each(|definition| rebased(definition.get_mut("file")));
+    }
+    for service in members(top, "services") {
+        if let Some(build) = service.get_mut("build") {
+            build.as_object_mut().map(|keys| keys.entry("context").or_insert(".".into()));
+            or_key(build, "context");
+        }
+        rebased(service.get_mut("env_file"));
+        members(service, "env_file").for_each(|file| or_key(file, "path"));
+        let is_bind =
+            |mount: &&mut Value| mount["type"] == "bind" || mount.as_str().is_some_and(|text| text.starts_with('.'));
+        members(service, "volumes").filter(is_bind).for_each(|mount| or_key(mount, "source"));
+    }
+}
+
+/// The values of the mapping or list at `key`.
+fn members<'a>(value: &'a mut Value, key: &str) -> impl Iterator<Item = &'a mut Value> {
+    let all: Vec<_> = match value.get_mut(key) {
+        Some(Value::Object(entries)) => entries.values_mut().collect(),
+        Some(Value::Array(items)) => items.iter_mut().collect(),
+        _ => Vec::new(),
+    };
+    all.into_iter()
+}
