@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # `pontoon dev` on another version of Docker than this machine's: the engine of a release of Debian, in a container that stands for
-# a user's machine. Deploys examples/guestbook, kills everything, starts again, deploys an image, ends.
+# a user's machine. Deploys examples/guestbook, kills everything, starts again, deploys an image, ends. Then it runs
+# the agent's tests of Dockerfiles there, since that engine builds them in another way.
 #
 # usage: hack/test-engines.sh [--containerd-store] [SUITE]
 #
@@ -145,6 +146,18 @@ ends_clean() {
     say "ended in $((SECONDS - from)) s, and nothing is left"
 }
 
+builds_dockerfiles() {
+    local tests
+    tests=$(cargo test --locked --workspace --no-run --message-format json 2>"$work/last.log" |
+        grep -F '/agent/tests/main.rs"' | grep -o '"executable":"[^"]*' | cut -d'"' -f4) || fail "the agent's tests do not compile"
+    docker cp "$tests" "$machine:/usr/local/bin/agent-tests" >/dev/null
+    docker save pontoon/base:bookworm pontoon/run-base:1 pontoon/build-base:1 | docker exec -i "$machine" docker load --quiet >/dev/null
+    # Its /tmp cannot have programs.
+    on env TMPDIR=/var/tmp PONTOON_REQUIRE_DOCKER=1 timeout $image_seconds agent-tests --test-threads 2 docker_image:: >"$work/last.log" 2>&1 ||
+        fail "Dockerfiles are not built as they should be"
+    say "Dockerfiles: $(grep 'test result: ok. [1-9]' "$work/last.log")"
+}
+
 main() {
     while [ $# -gt 0 ]; do
         case $1 in
@@ -172,6 +185,7 @@ main() {
     until_serves "a start after a kill"
     serves_image
     ends_clean
+    builds_dockerfiles
 }
 
 [ "${BASH_SOURCE[0]}" != "$0" ] || main "$@"
