@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use pontoon_model::*;
@@ -297,29 +299,48 @@ async fn an_image_needs_no_shell() {
     assert_eq!((exited(&scene, 1).await.code, exited(&scene, 2).await.code), (125, 127));
 }
 
-/// A registry without any image.
-fn empty_registry() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
+/// A registry without any image, which says so only to the user `me` with the password `secret`. Counts the requests of that user.
+fn empty_registry() -> (u16, Arc<AtomicU32>) {
+    let (listener, logins) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::<AtomicU32>::default());
+    let found = (listener.local_addr().unwrap().port(), Arc::clone(&logins));
     std::thread::spawn(move || {
         for mut client in listener.incoming().flatten() {
-            let _ = client.read(&mut [0; 4096]);
+            let mut request = [0; 4096];
+            let _ = client.read(&mut request);
+            let is_known = String::from_utf8_lossy(&request).contains("Basic bWU6c2VjcmV0");
+            logins.fetch_add(is_known.into(), Ordering::Relaxed);
+            let status =
+                if is_known { "404 Not Found" } else { "401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"r\"" };
             let body = r#"{"errors":[{"code":"MANIFEST_UNKNOWN","message":"manifest unknown"}]}"#;
-            let head = "HTTP/1.1 404 Not Found\r\nContent-Type: application/json\r\nConnection: close";
+            let head = format!("HTTP/1.1 {status}\r\nContent-Type: application/json\r\nConnection: close");
             let _ = write!(client, "{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
         }
     });
-    port
+    found
+}
+
+#[tokio::test]
+async fn both_builders_log_in_to_a_registry_and_explain_a_missing_image() {
+    let Some(scene) = Scene::new("22490-22499").await else { return };
+    for (id, rest) in [(1, ""), (2, "RUN --mount=type=tmpfs,target=/t true")] {
+        let (port, logins) = empty_registry();
+        let source = bundle::source(&[("Dockerfile", format!("FROM 127.0.0.1:{port}/none:1\n{rest}"))]);
+        let mut spec = image_build(id, scene.controller.put(source), "dockerfile");
+        let config = format!(r#"{{"auths":{{"127.0.0.1:{port}":{{"auth":"bWU6c2VjcmV0"}}}}}}"#);
+        spec.env.insert(BuildSpec::REGISTRY_LOGINS.into(), config);
+        scene.controller.assign(vec![], vec![spec]);
+        let BuildOutcome::Failed { reason, .. } = scene.controller.until_build(id).await else { panic!("{id}") };
+        assert!(reason.contains("or let Pontoon build the app without its Dockerfile"), "{reason}");
+        assert!(logins.load(Ordering::Relaxed) > 0, "{reason}");
+    }
 }
 
 #[tokio::test]
 async fn failed_and_cancelled_dockerfiles_are_explained_and_leave_nothing() {
     let Some(scene) = Scene::new("22430-22439").await else { return };
-    let missing = format!("FROM 127.0.0.1:{}/none:1\n", empty_registry());
     let seconds = (100_000 + std::process::id()).to_string();
     let sleep = &*format!("FROM pontoon/base:bookworm\nRUN [\"sleep\", \"{seconds}\"]\n");
     let cases = [
-        (1, missing.as_str(), "or let Pontoon build the app without its Dockerfile"),
         (2, "FROM pontoon/base:bookworm\nRUN echo why; exit 3\n", "code: 3"),
         (3, "FROM pontoon/base:bookworm\nCOPY dist /\n", "`pontoon deploy -v`"),
         (4, sleep, "longer than 3 s"),
@@ -329,7 +350,7 @@ async fn failed_and_cancelled_dockerfiles_are_explained_and_leave_nothing() {
         let timeout = Duration::from_secs(if id == 4 { 3 } else { 60 });
         BuildSpec { timeout, ..image_build(id, source, "dockerfile") }
     });
-    let again = BuildSpec { id: BuildId(5), timeout: Duration::from_secs(600), ..sources[3].clone() };
+    let again = BuildSpec { id: BuildId(5), timeout: Duration::from_secs(600), ..sources[2].clone() };
     scene.controller.assign(vec![], sources.to_vec());
     for (id, _, part) in cases {
         let BuildOutcome::Failed { reason, .. } = scene.controller.until_build(id).await else { panic!("{id}") };

@@ -52,7 +52,7 @@ impl DockerRuntime {
             exporters: vec![Named { name: EXPORTER.into() }],
             session: id.clone(),
             frontend: "dockerfile.v0".into(),
-            options: self.options(&recipe, spec, group.is_ok()),
+            options: self.options(&id, &recipe, spec, group.is_ok()),
             cache: Some(()),
         };
         let Recipe { context, logins, .. } = recipe;
@@ -83,9 +83,9 @@ impl DockerRuntime {
             .map_err(|error| format!("the agent cannot create a control group, for which it needs root: {error}"))
     }
 
-    fn options(&self, recipe: &Recipe<'_>, spec: &BuildSpec, is_limited: bool) -> BTreeMap<String, String> {
+    fn options(&self, id: &str, recipe: &Recipe<'_>, spec: &BuildSpec, is_limited: bool) -> BTreeMap<String, String> {
         let own = [
-            ("context", session::CONTEXT_URL.to_owned()),
+            ("context", session::context_url(id)),
             ("filename", recipe.path.to_owned()),
             ("image-resolve-mode", if spec.runtime().refresh().is_some() { "pull" } else { "default" }.to_owned()),
             // Otherwise all apps of this host would share the cache of a path.

@@ -27,9 +27,12 @@ const HEALTH: &str = "/grpc.health.v1.Health/Check";
 const UPLOAD: &str = "/moby.upload.v1.Upload/Pull";
 const SECRET: &str = "/moby.buildkit.secrets.v1.Secrets/GetSecret";
 const CREDENTIALS: &str = "/moby.filesync.v1.Auth/Credentials";
-/// BuildKit gets a URL with this host through [`UPLOAD`].
-pub(super) const CONTEXT_URL: &str = "http://buildkit-session/context";
 const PART_BYTES: usize = 256 * 1024;
+
+/// BuildKit gets a URL with this host through [`UPLOAD`]. Builds that run at the same time would share the context of an equal one.
+pub(super) fn context_url(session: &str) -> String {
+    format!("http://buildkit-session/{session}")
+}
 
 pub(super) struct Session {
     pub(super) context: NamedTempFile,
