@@ -1,7 +1,7 @@
 //! Images as `docker save` writes them, in parts: each large file of the archive, which mostly is a layer, is a blob of its own. So images
 //! share the blobs of their common layers. The bundle is the rest of the archive, with a list of the parts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Component, Path, PathBuf};
@@ -17,6 +17,7 @@ use crate::hashing::Hashing;
 const PART_MIN: u64 = 64 * 1024;
 /// The last file of a bundle. No file of an image has this name.
 const LIST: &str = "pontoon-parts.json";
+const MANIFEST: &str = "manifest.json";
 const CHUNK: u64 = 256 * 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,12 +34,17 @@ struct Part {
 /// is larger than `limit`.
 pub(super) fn split(image: impl Read, bundle: &Path, folder: &Path, limit: MemoryBytes) -> io::Result<Option<Digest>> {
     let mut rest = Builder::new(zstd::Encoder::new(Hashing::new(File::create(bundle)?), ZSTD_LEVEL)?);
-    let (mut parts, mut left) = (Vec::new(), limit.0);
+    let (mut parts, mut left, mut paths, mut manifest) = (Vec::new(), limit.0, BTreeSet::new(), Vec::new());
     for entry in Archive::new(image).entries()? {
         let mut entry = entry?;
         let (path, mut header) = (clean(&entry.path()?), entry.header().clone());
+        paths.insert(path.clone());
         match entry.link_name()?.map(|target| target.into_owned()) {
             Some(target) => rest.append_link(&mut header, path, target)?,
+            None if path == Path::new(MANIFEST) => {
+                entry.read_to_end(&mut manifest)?;
+                rest.append_data(&mut header, path, &manifest[..])?;
+            }
             None if entry.size() >= PART_MIN => {
                 let size = entry.size();
                 let Some(blob) = compress(&mut entry, folder, left)? else { return Ok(None) };
@@ -48,6 +54,7 @@ pub(super) fn split(image: impl Read, bundle: &Path, folder: &Path, limit: Memor
             None => rest.append_data(&mut header, path, &mut entry)?,
         }
     }
+    check_whole(&manifest, &paths)?;
     let list = serde_json::to_vec(&parts)?;
     let mut header = Header::new_gnu();
     header.set_mode(0o644);
@@ -56,6 +63,18 @@ pub(super) fn split(image: impl Read, bundle: &Path, folder: &Path, limit: Memor
     let (file, digest, size) = rest.into_inner()?.finish()?.finish()?;
     file.sync_all()?;
     Ok((size <= left).then_some(digest))
+}
+
+/// With containerd's image store, a pull skips a layer that Docker has in another compression, and `docker save` then leaves it out
+/// (moby issue 49473).
+fn check_whole(manifest: &[u8], paths: &BTreeSet<PathBuf>) -> io::Result<()> {
+    let images: Vec<Manifest> = serde_json::from_slice(manifest)?;
+    match images.iter().flat_map(|image| &image.layers).find(|layer| !paths.contains(&clean(layer.as_ref()))) {
+        None => Ok(()),
+        Some(layer) => Err(io::Error::other(format!(
+            "Docker has left out its layer {layer}, so no other host could run it; upgrade Docker on this host"
+        ))),
+    }
 }
 
 /// Compresses a part into a file that is named after its digest; `None` if that has more than `limit` bytes.
@@ -98,7 +117,7 @@ impl SavedImage {
         }
         let file = |name: &str| small.get(name).ok_or_else(|| io::Error::other(format!("the bundle has no {name}")));
         let parts = serde_json::from_slice(file(LIST)?)?;
-        let manifest: Vec<Manifest> = serde_json::from_slice(file("manifest.json")?)?;
+        let manifest: Vec<Manifest> = serde_json::from_slice(file(MANIFEST)?)?;
         let manifest = manifest.into_iter().next().ok_or_else(|| io::Error::other("the bundle has no image"))?;
         // The configuration of an image with a long history is a part. Then all layers are loaded.
         let config = small.get(&manifest.config).map(|bytes| serde_json::from_slice::<Config>(bytes)).transpose()?;
@@ -177,8 +196,6 @@ pub(crate) fn parts_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     fn saved(layers: &[&[u8]]) -> Vec<u8> {
@@ -243,6 +260,15 @@ mod tests {
         one.write(&mut partly, &[(above.digest, one_parts[&above.digest].clone())].into()).unwrap();
         let partly = files(&partly);
         assert_eq!((partly["0/layer.tar"].len(), partly["1/layer.tar"].len()), (0, 80_000));
+    }
+
+    #[test]
+    fn an_image_that_lacks_a_layer_is_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        // Without the header and the one block of the first layer.
+        let image = &saved(&[b"lost", b"kept"])[1024..];
+        let error = split(image, &folder.path().join("bundle"), folder.path(), MemoryBytes::mib(1)).unwrap_err();
+        assert!(error.to_string().contains("left out its layer 0/layer.tar"), "{error}");
     }
 
     #[test]
