@@ -3,7 +3,7 @@ name: nextcloud
 
 services:
   nextcloud:
-    image: nextcloud:32-apache
+    image: nextcloud:33-apache
     ports: ["8080:80"]
     environment:
       NEXTCLOUD_TRUSTED_DOMAINS: ${DOMAIN:?the public host name, as in cloud.example.org}
