@@ -11,13 +11,15 @@ pub(super) struct Heredoc {
     pub(super) word: String,
     pub(super) name: String,
     pub(super) body: String,
+    pub(super) has_end: bool,
 }
 
 impl Heredoc {
     fn begun_by(word: &str) -> Option<Self> {
         let name = word.trim_start_matches(|c: char| c.is_ascii_digit()).strip_prefix("<<")?;
         let name = name.strip_prefix('-').unwrap_or(name).trim_start().replace(['"', '\''], "");
-        (!name.is_empty() && !name.contains('<')).then(|| Self { word: word.to_owned(), name, body: String::new() })
+        let is_name = !name.is_empty() && !name.contains('<');
+        is_name.then(|| Self { word: word.to_owned(), name, body: String::new(), has_end: false })
     }
 
     fn unindented<'a>(&self, line: &'a str) -> &'a str {
@@ -43,7 +45,7 @@ pub(super) fn directive(line: &str) -> Option<(String, String)> {
 
 /// Joins continued lines, and drops comments and empty lines, also between those.
 pub(super) fn instructions(text: &str, escape: char) -> Vec<Instruction> {
-    let last_lines: BTreeMap<&str, usize> = text.lines().map(|line| line.trim_start_matches('\t')).zip(1..).collect();
+    let last_lines: BTreeMap<&str, usize> = text.lines().map(str::trim).zip(1..).collect();
     let is_code = |(line, _): &(&str, usize)| !line.trim().is_empty() && !line.trim_start().starts_with('#');
     let (mut lines, mut instructions) = (text.lines().zip(1..), Vec::new());
     while let Some((mut line, first)) = lines.find(is_code) {
@@ -56,8 +58,13 @@ pub(super) fn instructions(text: &str, escape: char) -> Vec<Instruction> {
         // Otherwise it is probably a shift, as in `$((1 <<2))`.
         instruction.heredocs.retain(|heredoc| last_lines.get(&*heredoc.name).is_some_and(|end| *end > last));
         for heredoc in &mut instruction.heredocs {
-            let body = lines.by_ref().take_while(|(line, _)| heredoc.unindented(line) != heredoc.name);
-            heredoc.body = body.flat_map(|(line, _)| [line, "\n"]).collect();
+            for (line, _) in lines.by_ref() {
+                heredoc.has_end = heredoc.unindented(line) == heredoc.name;
+                if heredoc.has_end {
+                    break;
+                }
+                heredoc.body.extend([line, "\n"]);
+            }
         }
         instructions.push(instruction);
     }

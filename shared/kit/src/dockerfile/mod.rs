@@ -38,6 +38,9 @@ struct Instruction {
 impl Dockerfile {
     /// The error begins with the number of the line.
     pub fn parse(text: &str) -> Result<Self, String> {
+        if text.contains('\r') && !text.contains('\n') {
+            return Err("line 1: its lines end in CR; save it with LF or CRLF".into());
+        }
         check_frontend(text)?;
         let directives = text.lines().map_while(lines::directive).collect();
         let mut parsed = Self { directives, instructions: Vec::new() };
@@ -100,6 +103,9 @@ impl Instruction {
         if !INSTRUCTIONS.split(' ').any(|known| known == self.name) {
             let name: String = self.name.chars().take(40).collect();
             return Err(format!("{name:?} is not an instruction; end the line before it with \\ if it continues that"));
+        }
+        if let Some(Heredoc { name, .. }) = self.heredocs.iter().find(|heredoc| !heredoc.has_end) {
+            return Err(format!("its heredoc does not end; remove the spaces around {name:?} in its last line"));
         }
         for (flag, value) in self.flags().filter(|_| self.name == "RUN") {
             match (flag, value) {

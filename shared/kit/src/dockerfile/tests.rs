@@ -41,6 +41,8 @@ fn what_no_host_builds_is_refused_with_its_line() {
         ("FROM a\nRUN a\n  && b", 3, "\"&&\" is not an instruction"),
         ("#!/bin/x\n# syntax=other/frontend\nFROM a", 2, "use docker/dockerfile:1"),
         ("// syntax=other/frontend\nFROM a", 1, "not an instruction"),
+        ("FROM a\nRUN <<EOF\nx\nEOF \n", 2, "remove the spaces"),
+        ("# a\rFROM a\r", 1, "end in CR"),
         ("# soon\n", 1, "no FROM"),
     ] {
         let error = Dockerfile::parse(text).unwrap_err();
