@@ -65,7 +65,8 @@ impl<'a> Reader<'a> {
         self.files_read += 1;
         ensure!(self.files_read <= MOST_FILES, "it needs more than {MOST_FILES} files; do they include each other?");
         let mut top = Node::parse(&read(path)?, variables)?;
-        ensure!(top.value.is_object(), "it has no services; list them under `services:`");
+        // An override file may have only comments.
+        ensure!(top.value.is_object() || !top.is_set(), "it has no services; list them under `services:`");
         if folder != self.folder {
             rebase(&mut top.value, folder);
         }

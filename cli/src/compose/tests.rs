@@ -220,6 +220,13 @@ fn overrides_extended_and_included_files_are_merged_with_their_own_paths() {
 }
 
 #[test]
+fn an_override_file_may_be_empty_and_its_errors_name_it() {
+    let with_override = |text| with_files("services: { a: { image: a } }", &[("compose.override.yml", text)]);
+    assert_eq!(with_override("# later").unwrap().services.len(), 1);
+    assert!(with_override("[").err().unwrap().contains("compose.override.yml: it is not valid YAML"));
+}
+
+#[test]
 fn what_cannot_work_is_refused_with_its_reason() {
     let outside = "apps cannot mount files of their host";
     for (keys, reason) in [
