@@ -117,7 +117,10 @@ fn cause(error: &str) -> Option<Cause> {
     } else if has(&["failed to compute cache key", "failed to calculate checksum"]) {
         Some(Cause::MissingFile)
     } else {
-        has(&["source metadata", "pull access denied", "manifest", "failed to do request"]).then_some(Cause::BaseImage)
+        // Docker 20.10 says only that the image was not found.
+        let is_image = has(&["source metadata", "pull access denied", "manifest", "failed to do request"])
+            || (has(&["LLB definition"]) && error.ends_with(": not found"));
+        is_image.then_some(Cause::BaseImage)
     }
 }
 
