@@ -13,8 +13,9 @@ export PGOPTIONS='-c statement_timeout=0 -c transaction_timeout=0 -c idle_sessio
 base() {
     local rules rule='local replication postgres trust'
     rules=$(sql -c 'SHOW hba_file')
-    if ! grep -qxF "$rule" "$rules"; then
-        printf '\n%s\n' "$rule" >>"$rules"
+    # The server is asked, since an interrupted backup may have written the rule without the reload.
+    if ! psql --no-psqlrc --no-password --dbname replication=true -c IDENTIFY_SYSTEM >/dev/null 2>&1; then
+        grep -qxF "$rule" "$rules" || printf '\n%s\n' "$rule" >>"$rules"
         sql --output /dev/null -c 'SELECT pg_reload_conf()'
     fi
     sql <<'SQL'
