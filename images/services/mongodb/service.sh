@@ -6,10 +6,6 @@
 # Not /data/db: the image declares that as a volume of Docker, which would hide ours.
 readonly data=/data/mongodb account=(--username app "--password=$SERVICE_PASSWORD" --authenticationDatabase admin)
 
-# The image's own entrypoint would say so. 132 is the exit code for an illegal instruction.
-mongod --version >/dev/null 2>&1 || [ $? -ne 132 ] ||
-    fail "this host's processor cannot run MongoDB, which needs AVX, or ARMv8.2 as in a Raspberry Pi 5; use another host"
-
 ping() { mongosh --quiet --eval 'db.runCommand({ ping: 1 })' "$@"; }
 
 # Without access control, so not on the port that is checked and attached.
@@ -26,6 +22,9 @@ stop() {
 
 case $1 in
     serve)
+        # The image's own entrypoint would say so. 132 is the exit code for an illegal instruction.
+        mongod --version >/dev/null 2>&1 || [ $? -ne 132 ] ||
+            fail "this host's processor cannot run MongoDB, which needs AVX, or ARMv8.2 as in a Raspberry Pi 5; use another host"
         lock_volume
         # Restored data may come from a service with another password.
         mark=$(printf %s "$SERVICE_PASSWORD" | sha256sum)
