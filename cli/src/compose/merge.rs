@@ -2,6 +2,8 @@
 
 use serde_json::{Map, Value, json};
 
+use super::node;
+
 /// Keys whose later list replaces the earlier one.
 const REPLACED: [&str; 3] = ["command", "entrypoint", "test"];
 /// Keys that take a mapping, or a list of `KEY` and `KEY=VALUE`.
@@ -57,10 +59,7 @@ fn merge(key: &str, base: &mut Value, later: Value, in_service: bool) {
 }
 
 fn long_form(key: &str, value: Value) -> Value {
-    let pair = |item: Value| {
-        let text = item.as_str().map_or_else(|| item.to_string(), str::to_owned);
-        text.split_once('=').map_or((text.clone(), Value::Null), |(name, value)| (name.into(), value.into()))
-    };
+    let pair = |item: Value| node::pair(item.as_str().map_or_else(|| item.to_string(), str::to_owned));
     match value {
         Value::Array(items) if MAPPINGS.contains(&key) => items.into_iter().map(pair).collect::<Map<_, _>>().into(),
         Value::String(_) if LISTS.contains(&key) => json!([value]),

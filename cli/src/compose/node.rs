@@ -101,9 +101,6 @@ impl Node {
 
     /// A mapping, or a list of `KEY` and `KEY=VALUE`.
     pub(super) fn entries(mut self) -> anyhow::Result<Vec<(String, Self)>> {
-        let pair = |text: String| {
-            text.split_once('=').map_or((text.clone(), Value::Null), |(key, value)| (key.into(), value.into()))
-        };
         let pairs: Vec<(String, Value)> = match self.value.as_object_mut() {
             Some(map) => std::mem::take(map).into_iter().collect(),
             None => self.clone().texts()?.into_iter().map(pair).collect(),
@@ -133,6 +130,11 @@ impl Node {
             _ => self.texts().map(Some),
         }
     }
+}
+
+/// An item of a list that stands for a mapping: `KEY` or `KEY=VALUE`.
+pub(super) fn pair(text: String) -> (String, Value) {
+    text.split_once('=').map_or((text.clone(), Value::Null), |(key, value)| (key.into(), value.into()))
 }
 
 fn expand(value: &mut Value, path: &str, variables: &Variables) -> anyhow::Result<()> {
