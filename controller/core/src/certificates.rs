@@ -136,6 +136,13 @@ pub fn hosts(state: &State, now: Timestamp, by_dns: bool) -> Vec<HostCertificate
     hosts
 }
 
+/// Whether `host` has a certificate, or gets one once it is added. Default host names are never added.
+pub fn is_expected(state: &State, host: &str) -> bool {
+    let is_default = host.split_once('.').is_some_and(|(_, parent)| parent == state.settings().base_domain);
+    let is_ordered = !is_default && state.acme().row().is_some_and(|row| !row.settings.except.contains(host));
+    is_ordered || CertificatesByName::of(state).best(host).is_some()
+}
+
 fn of_host(
     state: &State,
     shown: &CertificatesByName<'_>,

@@ -33,6 +33,7 @@ pub fn violations(state: &State) -> Vec<String> {
     builds(state, &mut found);
     tokens(state, &mut found);
     replication(state, &mut found);
+    projects(state, &mut found);
     found
 }
 
@@ -183,6 +184,34 @@ fn replication(state: &State, found: &mut Vec<String>) {
         let primary = row.members.get(&row.term.primary).filter(|member| member.standing == Standing::Voter);
         if !row.members.is_empty() && !primary.is_some_and(has_volumes) {
             found.push(format!("{}: its primary is no voter, or is not where its volumes are", row.app));
+        }
+    }
+}
+
+fn projects(state: &State, found: &mut Vec<String>) {
+    for app in state.apps() {
+        let listed: Vec<_> =
+            state.projects().filter(|row| row.service_of(&app.name).is_some()).map(|row| &row.name).collect();
+        if !listed.into_iter().eq(&app.project) {
+            found.push(format!("{}: it and the projects disagree on where it belongs", app.name));
+        }
+    }
+    for project in state.projects() {
+        if project.apps().any(|app| state.app(app).is_none()) {
+            found.push(format!("project {}: one of its apps is not there", project.name));
+        }
+        if let Some(group) = &project.group
+            && state.volumes_of(&group.name).is_some_and(|row| Some(&row.host) != group.host.as_ref())
+        {
+            found.push(format!("project {}: its group is not where its volumes are", project.name));
+        }
+    }
+    for servo in state.servos().filter(|servo| servo.desired.is_run()) {
+        if state
+            .release(&servo.app, servo.release)
+            .is_some_and(|row| !crate::groups::is_granted(state, row, &servo.host))
+        {
+            found.push(format!("{}: it uses its host without a grant", servo.id));
         }
     }
 }

@@ -59,3 +59,6 @@ pub const SERVICE_CAPABILITIES: u32 = 5;
 
 /// From this level on the state knows which snapshots nobody asked for.
 pub(crate) const SCHEDULED_SNAPSHOTS: u32 = 5;
+
+/// From this level on there are projects.
+pub const PROJECTS: u32 = 5;

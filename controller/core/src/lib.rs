@@ -17,6 +17,7 @@ pub mod certificates;
 pub mod check;
 pub mod command;
 pub mod entry;
+pub mod groups;
 pub mod internal;
 pub mod level;
 pub mod observed;

@@ -10,7 +10,7 @@ use pontoon_model::{
     PoolRow, ProcessName, Release, RuntimeKind, Servo, SiteName, Size,
 };
 
-use crate::State;
+use crate::{State, groups};
 
 /// A servo or build that needs a host.
 #[derive(Debug, Clone, Copy)]
@@ -46,27 +46,38 @@ pub enum RunsOn<'a> {
     Release(&'a Release),
     /// Any, if the release were built for it; with its other rules.
     Rebuilt(&'a Release),
+    /// As `Release`, if its volumes and its group moved there.
+    Moved(&'a Release),
 }
 
 impl<'a> RunsOn<'a> {
-    fn rules(&self) -> Option<&'a PlacementRules> {
+    fn release(&self) -> Option<&'a Release> {
         match self {
-            Self::Release(release) | Self::Rebuilt(release) => Some(&release.settings.placement),
+            Self::Release(release) | Self::Rebuilt(release) | Self::Moved(release) => Some(release),
             Self::Any | Self::Only(_) => None,
         }
     }
 
+    /// The release, if its volumes and its group say where it can run.
+    fn placed_release(&self) -> Option<&'a Release> {
+        self.release().filter(|_| !matches!(self, Self::Moved(_)))
+    }
+
+    fn rules(&self) -> Option<&'a PlacementRules> {
+        self.release().map(|release| &release.settings.placement)
+    }
+
     fn needs_lease(&self) -> bool {
-        matches!(self, Self::Release(release) | Self::Rebuilt(release) if crate::replica::is_automatic(release))
+        self.release().is_some_and(crate::replica::is_automatic)
     }
 
     fn has_container_options(&self) -> bool {
-        matches!(self, Self::Release(release) | Self::Rebuilt(release) if release.settings.container != Default::default())
+        self.release().is_some_and(|release| release.settings.container != Default::default())
     }
 
     /// Whether the servo needs volumes, which are on one host.
     pub(crate) fn has_volumes(&self) -> bool {
-        matches!(self, Self::Release(release) | Self::Rebuilt(release) if !release.settings.volumes.is_empty())
+        self.placed_release().is_some_and(|release| !release.settings.volumes.is_empty())
     }
 
     fn wants_label_that_lacks(&self, host: &Host) -> bool {
@@ -80,7 +91,7 @@ impl<'a> RunsOn<'a> {
         match self {
             Self::Any | Self::Rebuilt(_) => true,
             Self::Only(only) => architecture == Some(only),
-            Self::Release(release) => release.bundle_for(architecture).is_some(),
+            Self::Release(release) | Self::Moved(release) => release.bundle_for(architecture).is_some(),
         }
     }
 }
@@ -108,6 +119,10 @@ pub enum Refusal {
     Volumeless,
     /// The volumes of the app are being moved or replaced.
     Halted,
+    /// The app's group is on another host.
+    Away,
+    /// It has no grant for what the release needs of its host.
+    Ungranted,
     /// Its agent cannot copy volumes, carry internal connections or apply `[container]`.
     Unprivileged,
     /// It will be given back, so it keeps no data.
@@ -132,6 +147,8 @@ pub struct NoFit {
     unlabelled: u32,
     volumeless: u32,
     halted: u32,
+    away: u32,
+    ungranted: u32,
     unprivileged: u32,
     rented: u32,
     building: u32,
@@ -266,6 +283,12 @@ impl fmt::Display for NoFit {
         if self.volumeless > 0 {
             reasons.push(format!("{} {} its volumes", self.volumeless, lack(self.volumeless)));
         }
+        if self.away > 0 {
+            reasons.push(format!("{} {} not the host of its group", self.away, is(self.away)));
+        }
+        if self.ungranted > 0 {
+            reasons.push(format!("{} {} the grant that it needs", self.ungranted, lack(self.ungranted)));
+        }
         if self.unprivileged > 0 {
             let needed = "Docker or an up-to-date agent that runs as root";
             reasons.push(format!("{} {} {needed}", self.unprivileged, lack(self.unprivileged)));
@@ -286,7 +309,10 @@ impl fmt::Display for NoFit {
 
 /// Why `host` does not fit; `None` if it does.
 pub fn refusal(state: &State, host: &Host, want: &Want<'_>) -> Option<Refusal> {
-    if want.runs_on.has_volumes() && state.volume_task(want.app).is_some_and(|task| task.halted) {
+    let placed = want.runs_on.placed_release();
+    let follows_volumes = want.runs_on.has_volumes() || placed.is_some() && state.group_of(want.app).is_some();
+    let owner = || state.data_owner(want.app);
+    if follows_volumes && state.volume_task(owner()).is_some_and(|task| task.halted) {
         return Some(Refusal::Halted);
     }
     if want.site.is_some_and(|site| *site != host.site) {
@@ -296,8 +322,7 @@ pub fn refusal(state: &State, host: &Host, want: &Want<'_>) -> Option<Refusal> {
         return Some(Refusal::Down);
     }
     // Until its volumes have moved, an app can run nowhere else.
-    let has_its_volumes =
-        || want.runs_on.has_volumes() && state.volumes_of(want.app).is_some_and(|row| row.host == host.name);
+    let has_its_volumes = || follows_volumes && state.volumes_of(owner()).is_some_and(|row| row.host == host.name);
     if host.is_left() && !has_its_volumes() {
         return Some(Refusal::Drained);
     }
@@ -307,6 +332,13 @@ pub fn refusal(state: &State, host: &Host, want: &Want<'_>) -> Option<Refusal> {
     if host.is_low_on_disk() {
         return Some(Refusal::LowDisk);
     }
+    let of_project = match want.runs_on {
+        RunsOn::Moved(release) => (!groups::is_granted(state, release, &host.name)).then_some(Refusal::Ungranted),
+        _ => placed.and_then(|release| groups::refusal(state, host, want, release)),
+    };
+    if of_project.is_some() {
+        return of_project;
+    }
     if !want.runs_on.includes(host) {
         return Some(Refusal::Foreign);
     }
@@ -315,11 +347,11 @@ pub fn refusal(state: &State, host: &Host, want: &Want<'_>) -> Option<Refusal> {
     }
     // An agent of an earlier version would run it without a lease.
     let is_unfenced = want.runs_on.needs_lease() && host.facts.instance.is_none();
-    if want.runs_on.has_volumes() && (is_unfenced || !has_place_for_volumes(state, host, want.app)) {
+    if want.runs_on.has_volumes() && (is_unfenced || !has_place_for_volumes(state, host, owner())) {
         return Some(Refusal::Volumeless);
     }
     // An agent of an earlier version would ignore them.
-    let lacks_options = host.facts.instance.is_none() || host.runtime == RuntimeKind::Process;
+    let lacks_options = !groups::runs_groups(host);
     if (!host.facts.privileged && uses_links(state, want)) || (lacks_options && want.runs_on.has_container_options()) {
         return Some(Refusal::Unprivileged);
     }
@@ -328,7 +360,7 @@ pub fn refusal(state: &State, host: &Host, want: &Want<'_>) -> Option<Refusal> {
 }
 
 fn uses_links(state: &State, want: &Want<'_>) -> bool {
-    let (RunsOn::Release(release) | RunsOn::Rebuilt(release)) = want.runs_on else { return false };
+    let Some(release) = want.runs_on.release() else { return false };
     release.settings.service.is_some()
         || state.links_of(want.app).next().is_some()
         || state.links_to(want.app).next().is_some()
@@ -430,7 +462,12 @@ pub(crate) fn choose_builder(
     busy: &BTreeSet<HostName>,
     last: Option<&HostName>,
 ) -> Result<Arc<Host>, NoFit> {
-    let fitting = fitting(state, want, |host| busy.contains(&host.name).then_some(Refusal::Building))?;
+    // An agent of an earlier version does not report what an image declares.
+    let is_unfit = |host: &Host| state.project_of(want.app).is_some() && !groups::runs_groups(host);
+    let fitting = fitting(state, want, |host| match is_unfit(host) {
+        true => Some(Refusal::Unprivileged),
+        false => busy.contains(&host.name).then_some(Refusal::Building),
+    })?;
     let best =
         fitting.into_iter().min_by_key(|host| (Some(&host.name) != last, Reverse(free(state, host)), &host.name));
     best.cloned().ok_or_else(NoFit::default)
@@ -485,8 +522,9 @@ pub(crate) fn fitting_among<'a>(
     want: &Want<'_>,
     other: impl Fn(&Host) -> Option<Refusal>,
 ) -> Result<Vec<&'a Arc<Host>>, NoFit> {
-    let is_particular =
-        want.runs_on.has_volumes() || want.runs_on.rules().is_some_and(|rules| !rules.labels.is_empty());
+    let is_particular = want.runs_on.has_volumes()
+        || groups::is_bound(state, want)
+        || want.runs_on.rules().is_some_and(|rules| !rules.labels.is_empty());
     let mut no_fit = NoFit { memory: want.size.memory, site: want.site.cloned(), is_particular, ..NoFit::default() };
     let mut fitting = Vec::new();
     for host in hosts {
@@ -503,6 +541,8 @@ pub(crate) fn fitting_among<'a>(
             Some(Refusal::Unlabelled) => no_fit.unlabelled += 1,
             Some(Refusal::Volumeless) => no_fit.volumeless += 1,
             Some(Refusal::Halted) => no_fit.halted += 1,
+            Some(Refusal::Away) => no_fit.away += 1,
+            Some(Refusal::Ungranted) => no_fit.ungranted += 1,
             Some(Refusal::Unprivileged) => no_fit.unprivileged += 1,
             Some(Refusal::Rented) => no_fit.rented += 1,
             Some(Refusal::Building) => no_fit.building += 1,

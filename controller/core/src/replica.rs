@@ -18,7 +18,10 @@ const MOST_LOST: Duration = Duration::from_secs(10 * 60);
 
 /// `None` if the app is to have no replica. A replicated PostgreSQL service has its members instead.
 pub fn wanted(state: &State, app: &AppName) -> Option<Failover> {
-    state.live_release(app).filter(|_| state.replication_of(app).is_none())?.settings.replica
+    state
+        .releases_with_volumes(app)
+        .find_map(|release| release.settings.replica)
+        .filter(|_| state.replication_of(app).is_none())
 }
 
 pub(crate) fn is_automatic(release: &Release) -> bool {
@@ -34,7 +37,7 @@ pub fn is_leased(state: &State, servo: &Servo) -> bool {
 pub fn lease_holder<'a>(state: &'a State, app: &AppName) -> Option<&'a HostName> {
     let is_fenced =
         |action: &VolumeAction| matches!(action, VolumeAction::UseReplica { how, .. } if *how != Takeover::Planned);
-    let is_needed = state.servos_of(app).any(|servo| is_leased(state, servo));
+    let is_needed = state.volume_users(app).any(|servo| is_leased(state, servo));
     let row = state
         .volumes_of(app)
         .filter(|_| is_needed && !state.volume_task(app).is_some_and(|task| is_fenced(&task.action)));

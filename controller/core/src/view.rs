@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use pontoon_model::{
     App, AppName, Assignment, Build, BuildSpec, CpuMillis, Digest, EdgeEntry, EdgeKey, EdgeTable, HealthCheck, Host,
-    HostName, HostState, Location, MemoryBytes, Phase, PortRow, ProcessName, Release, ReleaseNumber, ReplicationRow,
-    Route, RouteServo, RouteTable, Runtime, Secret, SecretPlace, ServiceSettings, Servo, ServoId, ServoSpec,
-    SideRelease, Size, VolumeMount, VolumesRow, side_release,
+    HostName, HostState, Location, MemoryBytes, Overrides, Phase, PortRow, ProcessName, Release, ReleaseNumber,
+    ReplicationRow, Route, RouteServo, RouteTable, Runtime, Secret, SecretPlace, ServiceSettings, Servo, ServoId,
+    ServoSpec, SideRelease, Size, VolumeMount, VolumesRow, side_release,
 };
 
 use crate::level::{self, CAREFUL_DEPLOYS};
-use crate::{State, internal, replication};
+use crate::{State, groups, internal, replication};
 
 /// Time between SIGTERM and SIGKILL, as in Heroku and Kubernetes.
 pub const STOP_GRACE: Duration = Duration::from_secs(30);
@@ -84,6 +84,13 @@ fn servo_spec<E>(
     };
     let mut env = opened(&servo.app, &release.env, &mut open)?;
     let files = move_to_files(&mut env, &release.settings.files);
+    env.retain(|name, _| !release.settings.build_secrets.values().any(|secret| secret == name));
+    let mut overrides = Overrides::default();
+    if state.project_of(&servo.app).is_some() {
+        // It stays in the app if another source is deployed there.
+        overrides = Some(Overrides::take_from(&mut env)).filter(|_| release.is_compose_service()).unwrap_or_default();
+    }
+    env.extend(overrides.env);
     for (key, value) in [
         ("PONTOON_APP", servo.app.to_string()),
         ("PONTOON_RELEASE", servo.release.to_string()),
@@ -118,10 +125,13 @@ fn servo_spec<E>(
         listens: servo.one_off.is_none() && (tcp || servo.process == ProcessName::web()),
         one_off: servo.one_off.is_some(),
         desired: servo.desired,
-        grace: STOP_GRACE,
+        grace: release.settings.container.stop_grace_secs.map_or(STOP_GRACE, |secs| Duration::from_secs(secs.into())),
         runtime: release.settings.runtime.clone(),
         check_host: domain.filter(|_| servo.process == ProcessName::web()),
-        health_command: release.settings.health_command.clone().filter(|_| is_main),
+        health_command: overrides
+            .health_command
+            .or_else(|| release.settings.health_command.clone())
+            .filter(|_| is_main),
         min_uptime: (is_unchecked && state.feature_level() >= level::MIN_UPTIME).then_some(MIN_UPTIME),
         stop_signal: release.settings.stop_signals.get(servo.process.as_str()).cloned(),
         replaces: replaced_by(state, servo),
@@ -134,6 +144,9 @@ fn servo_spec<E>(
         member: replication::orders(state, servo, open)?,
         leased: crate::replica::is_leased(state, servo),
         container: release.settings.container.clone(),
+        group: groups::spec(state, servo),
+        entrypoint: overrides.entrypoint,
+        arguments: overrides.command,
     };
     if let Some(orders) = spec.member.as_ref().filter(|orders| !orders.standalone) {
         spec.env.insert(ReplicationRow::MEMBER_VARIABLE.to_owned(), orders.member.to_string());
@@ -163,25 +176,27 @@ fn replaced_by(state: &State, servo: &Servo) -> Option<ServoId> {
 /// A servo gets the volumes of its app, or new folders and the dump if it loads one.
 fn add_volumes(state: &State, release: &Release, servo: &Servo, spec: &mut ServoSpec) {
     const DUMP_INSIDE: &str = "/.pontoon/dump";
+    let volumes = state.volumes_of(state.data_owner(&servo.app));
     let folder = |name: &str| match State::is_loader(servo) {
         true => {
             let task = state.volume_task(&servo.app).filter(|task| task.loader == Some(servo.id))?;
             Some(VolumesRow::folder_of(&servo.app, name, task.attempt))
         }
         false => {
-            let folder = state.volumes_of(&servo.app)?.folder(name)?;
+            let folder = volumes?.folder(name)?;
             let member = state.replicated(&servo.app).and_then(|row| row.member_with(servo.id));
             Some(member.map_or(folder, |(_, member)| VolumesRow::folder_of(&servo.app, name, member.generation)))
         }
     };
     let has_files = |folder: &String| {
-        state.volumes_of(&servo.app).is_some_and(|row| {
+        volumes.is_some_and(|row| {
             row.volumes.iter().any(|(name, volume)| volume.has_files && row.folder(name).as_ref() == Some(folder))
         })
     };
     let mount = |name: &str| folder(name).map(|folder| VolumeMount { must_exist: has_files(&folder), folder });
-    let volumes = release.settings.volumes.iter();
-    spec.volumes = volumes.filter_map(|(name, volume)| Some((volume.path.clone(), mount(name)?))).collect();
+    let first = release.settings.volumes.iter().map(|(name, volume)| (&volume.path, name));
+    let further = release.settings.container.volume_mounts.iter().map(|(path, used)| (path, &used.volume));
+    spec.volumes = first.chain(further).filter_map(|(path, name)| Some((path.clone(), mount(name)?))).collect();
     if let Some(dump) = mount(Location::DUMP) {
         spec.volumes.insert(DUMP_INSIDE.to_owned(), dump);
         spec.env.insert(ServiceSettings::DUMP.to_owned(), format!("{DUMP_INSIDE}/{}", Location::FILE));
@@ -194,15 +209,18 @@ fn build_spec<E>(
     build: &Build,
     open: impl FnMut(&SecretPlace, &Secret) -> Result<String, E>,
 ) -> Result<BuildSpec, E> {
-    let mut sealed = state.app(&build.app).map(|app| app.env.clone()).unwrap_or_default();
+    let is_of_step = state.step_of(&build.app).is_some_and(|(_, step)| step.build == Some(build.id));
+    let of_app = |app: &Arc<App>| if is_of_step { state.env_after_step(app) } else { app.env.clone() };
+    let (mut sealed, secrets) = (state.app(&build.app).map(of_app).unwrap_or_default(), &build.settings.build_secrets);
     sealed.extend(build.settings.preview.iter().flat_map(|plan| plan.env.clone()));
     if build.settings.build_without_variables {
-        sealed.retain(|name, _| name == BuildSpec::REGISTRY_LOGINS);
+        sealed.retain(|name, _| name == BuildSpec::REGISTRY_LOGINS || secrets.values().any(|secret| secret == name));
     }
     let mut env = opened(&build.app, &sealed, open)?;
+    let by_id = move_to_files(&mut env, secrets);
     // What is kept out of the environment of servos must not end up in an image either.
     env.retain(|name, _| !build.settings.files.values().any(|secret| secret == name));
-    env.extend(build.settings.build_env.clone());
+    env.extend(by_id.into_iter().chain(build.settings.build_env.clone()));
     let dockerfile = env.remove(Runtime::DOCKERFILE);
     Ok(BuildSpec {
         id: build.id,

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_model::{
-    AppName, DeploymentId, Host, HostName, HostState, MemoryBytes, Place, ProcessName, Release, Repository, Size,
+    AppName, DeploymentId, Host, HostName, HostState, MemoryBytes, Place, ProcessName, Repository, Size,
     SnapshotSchedule, Takeover, Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
 };
 
 use crate::command::StartVolumeTask;
 use crate::placement::{self, Refusal, RunsOn, Want};
-use crate::{Rejected, State, archive, level, replica};
+use crate::plan::rollout;
+use crate::{Rejected, State, archive, groups, level, replica};
 
 /// The first snapshot comes early, so that new data is not without a copy for a whole day.
 const FIRST_SNAPSHOT: Duration = Duration::from_secs(5 * 60);
@@ -22,7 +23,8 @@ const FAILOVER_RETRY: Duration = Duration::from_secs(30);
 const PLACED_WITHIN: Duration = Duration::from_secs(3);
 
 pub fn schedule(state: &State, app: &AppName) -> SnapshotSchedule {
-    state.live_release(app).and_then(|release| release.settings.snapshots).unwrap_or_default()
+    let mut live = state.apps_of_owner(app).into_iter().filter_map(|app| state.live_release(app));
+    live.find_map(|release| release.settings.snapshots).unwrap_or_default()
 }
 
 /// The task that the cluster should start by itself. It runs one snapshot and one move at a time: more would share the bandwidth, and
@@ -64,7 +66,7 @@ fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> 
         None => row.volumes.values().map(|volume| volume.created_at).min()?.plus(every.min(FIRST_SNAPSHOT)),
     };
     // Also for an app that sleeps or only runs jobs. A standby has the data of its primary.
-    let is_used = state.live_release(app).is_some_and(|release| !release.settings.volumes.is_empty());
+    let is_used = state.releases_with_volumes(app).next().is_some();
     let needs_snapshot = is_used
         && !every.is_zero()
         && now >= next_snapshot
@@ -88,7 +90,7 @@ fn is_snapshot_misplaced(state: &State, row: &VolumesRow, snapshot: &VolumeSnaps
 pub(crate) fn has_settled(state: &State, app: &AppName, now: Timestamp) -> bool {
     let last = state.copies_of(app).and_then(|copies| copies.ended.last());
     last.is_none_or(|task| now.since(task.at) >= PLACED_WITHIN)
-        && state.volume_users(app).all(|servo| servo.one_off.is_some() || servo.status.is_up())
+        && state.volume_users(app).all(|servo| servo.one_off.is_some() || rollout::has_started(state, servo))
 }
 
 /// Whether the cluster could restore a snapshot in `place` after the host of the volumes is lost.
@@ -166,7 +168,11 @@ pub(crate) fn loader_size(state: &State, app: &AppName) -> Size {
     state.app(app).zip(process).map(|(app, process)| app.scale_of(process).size).unwrap_or_default()
 }
 
-pub(crate) fn total_memory(state: &State, app: &AppName) -> MemoryBytes {
+pub(crate) fn total_memory(state: &State, owner: &AppName) -> MemoryBytes {
+    state.apps_of_owner(owner).into_iter().map(|app| memory_of(state, app)).sum()
+}
+
+fn memory_of(state: &State, app: &AppName) -> MemoryBytes {
     let Some((app, release)) = state.app(app).zip(state.live_release(app)) else { return MemoryBytes(0) };
     let scales = release.processes.keys().map(|process| app.scale_of(process));
     MemoryBytes(scales.map(|scale| scale.size.memory.0 * u64::from(scale.count.total())).sum())
@@ -177,7 +183,7 @@ fn best(state: &State, mut hosts: Vec<&Arc<Host>>, is_worse: impl Fn(&Host) -> b
     hosts[0].name.clone()
 }
 
-/// The hosts that could run the app if they had its volumes; at least one.
+/// The hosts that could run the app or group if they had its volumes; at least one.
 pub(crate) fn hosts_for<'a>(
     state: &'a State,
     app: &AppName,
@@ -185,11 +191,19 @@ pub(crate) fn hosts_for<'a>(
     only: Option<&HostName>,
     except: Option<&HostName>,
 ) -> Result<Vec<&'a Arc<Host>>, Rejected> {
-    let mut release = state.live_release(app).map(|release| Release::clone(release));
-    release.iter_mut().for_each(|release| release.settings.volumes.clear());
     let (process, size) = (ProcessName::web(), Size { memory, ..Size::default() });
-    let runs_on = release.as_ref().map_or(RunsOn::Any, RunsOn::Release);
-    let want = Want { app, process: &process, deployment: DeploymentId(0), size, site: None, runs_on };
+    let any = Want { app, process: &process, deployment: DeploymentId(0), size, site: None, runs_on: RunsOn::Any };
+    let live = state.apps_of_owner(app).into_iter().filter_map(|app| state.live_release(app));
+    let wants: Vec<_> =
+        live.map(|release| Want { app: &release.app, runs_on: RunsOn::Moved(release), ..any }).collect();
+    let group = state.group_named(app);
+    let unfit = |host: &Host| {
+        let is_pinned = group.and_then(|project| project.pinned_to()).is_some_and(|pinned| *pinned != host.name);
+        (wants.iter().skip(1).find_map(|want| placement::refusal(state, host, want)))
+            .or(is_pinned.then_some(Refusal::Ungranted))
+            .or((group.is_some() && !groups::runs_groups(host)).then_some(Refusal::Unprivileged))
+            .or_else(|| unfit_for_data(state, host))
+    };
     let is_candidate = |host: &&Arc<Host>| only.is_none_or(|only| *only == host.name) && Some(&host.name) != except;
     let candidates: Vec<_> = state.hosts_that_belong().filter(is_candidate).collect();
     if candidates.is_empty() {
@@ -199,7 +213,7 @@ pub(crate) fn hosts_for<'a>(
             None => format!("there is no other host for the data of {app}; add one"),
         }));
     }
-    placement::fitting_among(state, candidates, &want, |host| unfit_for_data(state, host))
+    placement::fitting_among(state, candidates, wants.first().unwrap_or(&any), unfit)
         .map_err(|no_fit| Rejected::conflict(format!("there is no place for the data of {app}: {no_fit}")))
 }
 

@@ -378,9 +378,106 @@ fn commands() -> Vec<Command> {
         NoteDamaged { app: name("web"), location: Location::on(&name("a"), "p".into()), why: "why".into() }.into(),
         ReportMembers { host: name("a"), incarnation: Incarnation(4), reports: member_reports() }.into(),
         NoteClone { host: name("a"), address: Some([10, 0, 0, 1].into()) }.into(),
+        deploy_project().into(),
+        CancelProjectDeploy { project: name("shop") }.into(),
+        ChangeProject {
+            project: name("shop"),
+            variables: [("A".into(), Some("b".into())), ("B".into(), None)].into(),
+            grant: project().grants,
+            revoke: ["db".into()].into(),
+        }
+        .into(),
+        DestroyProject { project: name("shop"), volumes: true }.into(),
+        SetTemplateSource { name: "all".into(), url: Some("https://example.org/meta.json".into()) }.into(),
         #[cfg(feature = "next-level")]
         NextLevelProbe { app, note: "n".into() }.into(),
     ]
+}
+
+fn service_change() -> ServiceChange {
+    let (fingerprint, bundle) = (Digest([1; 32]), Some(Digest([2; 32])));
+    ServiceChange {
+        needs: [("db".into(), Condition::Ready), ("queue".into(), Condition::Started)].into(),
+        env: [("A".into(), "b".into())].into(),
+        process: ProcessName::web(),
+        scale: Scale::default_of(&ProcessName::web()),
+        deployed: Deployed { image: "nginx".into(), variables: ["A".into()].into(), fingerprint, bundle },
+    }
+}
+
+fn project() -> Project {
+    use StepState::*;
+    let privileges = "path:/a path:/b:ro device:/dev/dri gpu cap:NET_ADMIN udp:1 udp:2-3 host-network host-pid unconfined:label privileged";
+    let grant =
+        Grant { host: name("a"), privileges: privileges.split(' ').map(|text| text.parse().unwrap()).collect() };
+    let (app, deployed) = (name("shop-web"), Some(service_change().deployed));
+    let step = |state| Step {
+        app: name("shop-web"),
+        state,
+        change: None,
+        build: Some(BuildId(5)),
+        deployment: Some(DeploymentId(6)),
+    };
+    let others = [Built(ReleaseNumber(2)), Starting, Done, Unchanged, Failed("why".into()), Skipped].map(step);
+    let steps = [Step { change: Some(service_change()), ..step(Building) }].into_iter().chain(others);
+    let deploy = ProjectDeploy {
+        id: 7,
+        started_at: Timestamp(9),
+        steps: ('a'..).map(String::from).zip(steps).collect(),
+        links: [("db".into(), link())].into(),
+        copies: CopySettings { replica: Some(Failover::Auto), snapshots: Some(SnapshotSchedule::default()) },
+    };
+    Project {
+        services: [("web".into(), ProjectService { app, aliases: ["web".into()].into(), is_managed: false, deployed })]
+            .into(),
+        variables: [("A".into(), "b".into())].into(),
+        grants: [("web".into(), grant)].into(),
+        group: Some(Group { name: name("shop"), host: Some(name("a")), left_behind: [ServoId(3)].into() }),
+        template: Some(TemplateOrigin {
+            source: "all".into(),
+            name: "shop".into(),
+            domains: [("web".into(), "a.org".into())].into(),
+        }),
+        deploy: Some(deploy),
+        ..Project::new(name("shop"), Timestamp(8))
+    }
+}
+
+fn deploy_project() -> DeployProject {
+    let (app, language) = (name::<AppName>("shop-web"), Language::Node);
+    let settings =
+        Box::new(ReleaseSettings { start_retries: 6, build_secrets: [("id".into(), "A".into())].into(), ..settings() });
+    let source = BuildSource {
+        app: app.clone(),
+        source: blob(),
+        language,
+        processes: processes(),
+        health: health(),
+        settings,
+        beside: None,
+    };
+    let actions =
+        [ServiceAction::Keep, ServiceAction::Managed, ServiceAction::Deploy(Box::new((source, service_change())))];
+    let plans = actions.map(|action| ServicePlan {
+        app: app.clone(),
+        aliases: ["web".into()].into(),
+        domains: vec![domain()],
+        action,
+    });
+    let Project { name, variables, template, .. } = project();
+    let services = ('a'..).map(String::from).zip(plans).collect();
+    DeployProject { project: name, is_group: true, services, variables, copies: CopySettings::default(), template }
+}
+
+fn project_ops() -> Vec<Op> {
+    use pontoon_core::plan::ProjectChange::*;
+    let (deploy, service) = (7, || "web".to_owned());
+    let changes = [
+        Place { host: name("a") },
+        Start { deploy, service: service() },
+        End { deploy, service: service(), failure: Some("why".into()) },
+    ];
+    changes.map(|change| Op::ChangeProject { project: name("shop"), change }).into()
 }
 
 fn backup_target() -> BackupTarget {
@@ -722,6 +819,7 @@ fn commands_with_later_fields() -> Vec<Command> {
         DescribeHost { host: name("a"), incarnation: Incarnation(4), facts }.into(),
         StartVolumeTask::new(app(), VolumeAction::Failover { lossless: true }).into(),
         ApplyPlan { ops: replication_ops() }.into(),
+        ApplyPlan { ops: project_ops() }.into(),
         StartVolumeTask {
             app: app(),
             action: VolumeAction::Restore {
@@ -1005,6 +1103,13 @@ fn golden_bytes_of_every_row() {
     let beside = |what, count| SideRelease { what, share: 10, count, since: at };
     let all = vec![beside(SideReleaseOrigin::Build(BuildId(5)), None), beside(release, Some(2))];
     row(&mut text, "SideReleasesRow", &SideReleasesRow { app: app.clone(), version: 2, all });
+    row(&mut text, "Project", &project());
+    row(&mut text, "App.project", &App { project: Some(name("shop")), ..App::new(name("web"), at) });
+    row(
+        &mut text,
+        "TemplateSources",
+        &TemplateSources { urls: [("all".into(), "https://example.org/meta.json".into())].into() },
+    );
     row(&mut text, "FirstIdRow", &pontoon_core::FirstIdRow { app: name("web"), id: 7 });
     expect_file!["golden/rows.txt"].assert_eq(&text.lowest);
     expect_file!["golden/rows-json.txt"].assert_eq(&text.json);

@@ -10,6 +10,7 @@ mod firewall;
 mod golden;
 mod pools;
 mod ports;
+mod projects;
 mod properties;
 mod replica;
 mod replication;

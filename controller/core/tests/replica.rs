@@ -13,7 +13,7 @@ use crate::common::{World, assignment, refused};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
+pub fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
     text.parse().unwrap()
 }
 
@@ -21,8 +21,8 @@ fn app() -> AppName {
     name("notes")
 }
 
-/// Each host is `NAME/SITE`. The app is on `a`.
-fn world(hosts: &[&str]) -> World {
+/// Each host is `NAME/SITE`.
+pub fn cluster(hosts: &[&str]) -> World {
     let mut world = World::new();
     (2..=level::NEWEST).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
     for (host, site) in hosts.iter().map(|host| host.split_once('/').unwrap()) {
@@ -32,6 +32,12 @@ fn world(hosts: &[&str]) -> World {
         let facts = HostFacts { architecture: Some(name("amd64")), privileged: true, instance, ..HostFacts::default() };
         world.apply(DescribeHost { host: name(host), incarnation, facts }).unwrap();
     }
+    world
+}
+
+/// The app is on `a`.
+fn world(hosts: &[&str]) -> World {
+    let mut world = cluster(hosts);
     world.apply(CreateApp { name: app() }).unwrap();
     world.apply(PlaceVolumes { app: app(), host: name("a") }).unwrap();
     world
@@ -70,14 +76,14 @@ fn replicated(failover: Failover) -> World {
     world
 }
 
-fn pass(world: &mut World, time: Duration) {
+pub fn pass(world: &mut World, time: Duration) {
     for _ in 0..3 {
         world.tick(time / 3);
         world.converge();
     }
 }
 
-fn lose(world: &mut World, host: &str) {
+pub fn lose(world: &mut World, host: &str) {
     world.silent.push(name(host));
     pass(world, Duration::from_secs(15));
 }

@@ -42,6 +42,7 @@ fn op_text(op: &Op) -> String {
         Op::EndWatch { deployment, .. } => format!("end the watch of {deployment}"),
         Op::BringBack { deployment, reason, .. } => format!("bring back what was before {deployment}: {reason}"),
         Op::Rebuild { app, release, architecture } => format!("build {release} of {app} for {architecture}"),
+        Op::ChangeProject { project, change } => format!("project {project}: {change:?}"),
         Op::Replicate { app, change, .. } => format!("replication of {app}: {change:?}"),
         Op::GiveUpServo { servo, reason, .. } => format!("give up {servo}: {reason}"),
     }

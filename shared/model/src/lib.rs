@@ -14,6 +14,7 @@ mod data;
 pub mod legacy;
 mod machines;
 mod observability;
+mod projects;
 mod scaling;
 mod traffic;
 pub mod wire;
@@ -22,7 +23,7 @@ pub use access::sealed::{BrokenSeal, Sealed, SealingKey, SealingKeyId, SecretPla
 pub use access::token::{ApiToken, Scope};
 pub use access::trust::{AuthorityRow, Founding, JoinToken, Machine, MachineRole, RevokedKey, Secret};
 pub use apps::app::{App, Count, Live, Scale, Size};
-pub use apps::container::{ContainerSettings, ImageMount};
+pub use apps::container::{Completion, ContainerSettings, ImageMount, VolumeUse};
 pub use apps::deployment::{Deployment, Phase};
 pub use apps::job::{Job, JobRun, JobsRow};
 pub use apps::release::{HealthCheck, Language, Process, Release, ReleaseReason, check_version_name};
@@ -36,10 +37,12 @@ pub use base::ids::{
     BuildId, ControllerId, DeploymentId, IdempotencyKey, Incarnation, MemberId, ReleaseNumber, RouteVersion, ServoId,
     TokenId,
 };
-pub use base::names::{AppName, BalancerName, ControllerName, HostName, InvalidName, ProcessName, SiteName};
+pub use base::names::{
+    AppName, BalancerName, ControllerName, HostName, InvalidName, ProcessName, ProjectName, SiteName,
+};
 pub use base::time::Timestamp;
 pub use base::units::{CpuMillis, MemoryBytes};
-pub use builds::build::{Build, BuildFacts, BuildOutcome, BuildState};
+pub use builds::build::{Build, BuildFacts, BuildOutcome, BuildState, ImageFacts};
 pub use builds::runtime::Runtime;
 pub use data::archive::{
     ArchivePosition, BaseBackup, BaseReason, ChunkHeader, ChunkSeries, RecoveryTarget, RestorableRange, WalArchive,
@@ -65,6 +68,10 @@ pub use machines::timing::ChosenTiming;
 pub use observability::log_drain::{LogDrain, LogDrainsRow};
 pub use observability::webhook::{Notice, Webhook, WebhooksRow};
 pub use pontoon_macros::wire;
+pub use projects::deploy::{Condition, CopySettings, ProjectDeploy, ServiceChange, Step, StepState};
+pub use projects::grant::{Confinement, Grant, HostAccess, HostMount, Privilege, UdpPorts};
+pub use projects::overrides::Overrides;
+pub use projects::project::{Deployed, Group, GroupSpec, Project, ProjectService, TemplateOrigin, TemplateSources};
 pub use scaling::autoscale::{AutoscaleRow, AutoscaleRules, ForecastMode, Reported, ScaleDecision};
 pub use scaling::pool::{
     MachineStage, MachineTemplate, PoolChange, PoolEvent, PoolMachine, PoolRow, PoolSettings, Provider,

@@ -208,6 +208,7 @@ fn servo() -> ServoSpec {
 }
 
 fn container() -> ContainerSettings {
+    use pontoon_model::{Completion, Confinement, HostAccess, HostMount, UdpPorts, VolumeUse};
     ContainerSettings {
         hostname: Some("queue".into()),
         init: Some(false),
@@ -219,6 +220,29 @@ fn container() -> ContainerSettings {
         ulimits: [("nofile".into(), (1, -1))].into(),
         extra_hosts: vec!["nas:10.0.0.1".into()],
         mounts: [("/etc/a".into(), ImageMount { source: 0, read_only: true })].into(),
+        volume_mounts: [("/b".into(), VolumeUse { volume: "data".into(), read_only: true })].into(),
+        has_no_cpu_limit: true,
+        allows_new_privileges: true,
+        keeps_stdin_open: true,
+        cap_drop: ["ALL".into()].into(),
+        sysctls: [("net.core.somaxconn".into(), "9".into())].into(),
+        dns: vec!["10.0.0.2".into()],
+        group_add: vec!["video".into()],
+        stop_grace_secs: Some(9),
+        completion: Completion::Early,
+        uses_image_volumes: true,
+        uses_image_health_check: true,
+        host: HostAccess {
+            mounts: [("/m".into(), HostMount { source: "/srv".into(), read_only: true })].into(),
+            devices: [("/dev/dri".into(), "/dev/dri".into())].into(),
+            gpus: true,
+            capabilities: ["NET_ADMIN".into()].into(),
+            udp: vec![UdpPorts { first: 1, last: 2, inside: 3 }],
+            network: true,
+            pid: true,
+            unconfined: [Confinement::Seccomp].into(),
+            privileged: true,
+        },
     }
 }
 
@@ -260,8 +284,22 @@ fn replicated_services(text: &mut String) {
     let term = Term { epoch: 7, stage: Stage::Protected, primary, timeline: 3, fork: Some(position), revision: 4 };
     let (standbys, password) = ([member].into(), "secret".into());
     let orders = MemberOrders { member, term, votes: true, standalone: true, standbys, password };
+    let group = Some(pontoon_model::GroupSpec {
+        name: name("shop"),
+        aliases: ["a".into()].into(),
+        local_names: ["b".into()].into(),
+    });
+    let (entrypoint, arguments) = (Some(vec!["run".into()]), Some(vec!["now".into()]));
     let assignment = assignment(
-        ServoSpec { member: Some(orders), leased: true, container: container(), ..servo() },
+        ServoSpec {
+            member: Some(orders),
+            leased: true,
+            container: container(),
+            group,
+            entrypoint,
+            arguments,
+            ..servo()
+        },
         build_spec(),
         5,
     );

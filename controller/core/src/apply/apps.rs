@@ -41,19 +41,32 @@ impl State {
         if self.apps.contains_key(&command.name) {
             return Err(Rejected::conflict(format!("app {} exists already; choose another name", command.name)));
         }
-        self.check_labels(&command.name)?;
-        self.check_default_host(&command.name)?;
-        self.put_app(App::new(command.name.clone(), self.header.time));
-        self.record_first_id(&command.name);
+        if let Some(project) = self.group_named(&command.name) {
+            return Err(Rejected::conflict(format!(
+                "the project {0} uses the name {1}; choose another name, or run `pontoon project destroy {0} --volumes` first",
+                project.name, command.name
+            )));
+        }
+        self.add_app(&command.name).map(|()| Reply::Done)
+    }
+
+    pub(super) fn add_app(&mut self, name: &AppName) -> Result<(), Rejected> {
+        self.check_labels(name)?;
+        self.check_default_host(name)?;
+        self.put_app(App::new(name.clone(), self.header.time));
+        self.record_first_id(name);
         // An app that was destroyed at an older feature level has left them.
-        self.remove_webhooks_of(&command.name);
-        Ok(Reply::Done)
+        self.remove_webhooks_of(name);
+        Ok(())
     }
 
     pub(super) fn destroy_app(&mut self, command: &DestroyApp) -> Outcome {
         let app = self.app_or_reject(&command.name)?;
         self.check_detached(&app.name)?;
-        self.release_volumes(&app.name);
+        if self.group_of(&app.name).is_none() {
+            self.release_volumes(&app.name);
+        }
+        self.leave_project(&app.name);
         self.links.remove(&app.name);
         self.redirect_links(&app.name, None);
         // Its servos are no longer assigned, so the agents stop them. Balancers answer 404 from this route version on.
@@ -185,6 +198,7 @@ impl State {
 
     pub(super) fn change_env(&mut self, command: &ChangeEnv) -> Outcome {
         let ChangeEnv { app, set, unset } = command;
+        self.check_overrides(app, set.keys().chain(unset))?;
         let is_changed = self.set_env(app, set, unset)?;
         self.deploy_env(app, set.keys().chain(unset).cloned().collect(), is_changed)
     }
@@ -209,6 +223,7 @@ impl State {
 
     /// The values stay, even if a deployment that has set the same ones fails.
     pub(super) fn stage_env(&mut self, StageEnv { app, set, unset }: &StageEnv) -> Outcome {
+        self.check_overrides(app, set.keys().chain(unset))?;
         self.set_env(app, set, unset)?;
         let env = set.keys().chain(unset).map(|key| (key.clone(), None)).collect();
         self.make_final(app, &Undo { env, ..Undo::default() });
@@ -275,7 +290,7 @@ fn unfit_value(name: &str) -> Rejected {
     ))
 }
 
-fn check_scale(scale: &Scale) -> Result<(), Rejected> {
+pub(super) fn check_scale(scale: &Scale) -> Result<(), Rejected> {
     if scale.count.total() > MAX_SERVOS {
         return Err(Rejected::invalid(format!(
             "{} servos are wanted; at most {MAX_SERVOS} are allowed",

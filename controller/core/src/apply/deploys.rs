@@ -17,6 +17,10 @@ use crate::{Op, Outcome, Rejected, Reply, State};
 
 impl State {
     pub(super) fn build_source(&mut self, command: &BuildSource) -> Outcome {
+        self.queue_build(command).map(Reply::Build)
+    }
+
+    pub(super) fn queue_build(&mut self, command: &BuildSource) -> Result<BuildId, Rejected> {
         let app = self.app_or_reject(&command.app)?;
         if let Some(wanted) = command.beside {
             self.check_side_build(&app, wanted, command)?;
@@ -40,6 +44,7 @@ impl State {
         if command.settings.replica.is_some() && crate::replica::wanted(self, &app.name).is_none() {
             crate::replica::check_sites(self, &app.name)?;
         }
+        self.check_grant(&app.name, &command.settings)?;
         check_rules(&command.settings.autoscale)?;
         self.check_initial_scale(&app, &command.settings.initial_scale)?;
         let id = BuildId(self.next_id());
@@ -59,7 +64,7 @@ impl State {
         if let Some(wanted) = command.beside {
             self.expect_side_release(&app.name, id, wanted);
         }
-        Ok(Reply::Build(id))
+        Ok(id)
     }
 
     pub(super) fn cancel_build(&mut self, command: &CancelBuild) -> Outcome {
@@ -140,6 +145,10 @@ impl State {
                 ..build.settings.clone()
             },
         };
+        if self.step_of(&app.name).is_some_and(|(_, step)| step.build == Some(build.id)) {
+            self.hold_release(app, release, command.facts.image.as_ref());
+            return Ok(Reply::Done);
+        }
         let runs_beside =
             self.edge.beside_of(&app.name).iter().any(|beside| beside.what == SideReleaseOrigin::Build(build.id));
         Ok(self.with_undo(&build.app, |state| match runs_beside {

@@ -39,6 +39,7 @@ impl State {
             links.values().filter_map(|link| link.variable.clone()).collect()
         };
         let dropped: Vec<String> = variables(&before).difference(&variables(&links)).cloned().collect();
+        self.check_overrides(name, env.keys())?;
         let has_new_values = self.set_env(name, env, &dropped)?;
         let has_new_names = links.keys().any(|name| !before.contains_key(name));
         self.edit_links(name, |all| *all = links);
@@ -51,7 +52,7 @@ impl State {
         }
     }
 
-    fn check_link(&self, from: &AppName, name: &str, link: &Link) -> Result<(), Rejected> {
+    pub(super) fn check_link(&self, from: &AppName, name: &str, link: &Link) -> Result<(), Rejected> {
         Link::check_name(name).map_err(Rejected::invalid)?;
         let target = self.app_or_reject(&link.app)?;
         link.process.iter().try_for_each(|process| self.check_process(&target, process))?;

@@ -20,6 +20,8 @@ mod one_offs;
 pub(crate) mod ops;
 mod pools;
 pub mod ports;
+mod project_deploys;
+mod projects;
 mod replica;
 mod replication;
 mod sealing;
@@ -125,6 +127,11 @@ impl State {
             Command::SetReplicated(command) => self.set_replicated(command),
             Command::ForcePrimary(command) => self.force_primary(command),
             Command::ReportMembers(command) => self.report_members(command),
+            Command::DeployProject(command) => self.as_a_whole(|state| state.deploy_project(command)),
+            Command::CancelProjectDeploy(command) => self.cancel_project_deploy(command),
+            Command::ChangeProject(command) => self.as_a_whole(|state| state.change_project_settings(command)),
+            Command::DestroyProject(command) => self.as_a_whole(|state| state.destroy_project(command)),
+            Command::SetTemplateSource(command) => self.set_template_source(command),
             Command::StageEnv(command) => self.stage_env(command),
             Command::BuildSource(command) => self.build_source(command),
             Command::StartBuild(command) => {

@@ -143,6 +143,7 @@ impl State {
                 over
             }
             Op::Replicate { app, version, change } => self.change_replication(app, *version, change).is_some(),
+            Op::ChangeProject { project, change } => self.advance_project(project, change).is_some(),
             Op::ForgetBalancer { name, version } => {
                 let fits = self.balancers.get(name).is_some_and(|row| row.version == *version);
                 if fits {
@@ -263,6 +264,11 @@ impl State {
         let desired = Desired::Drain { since_version, since: self.header.time };
         self.put_servo(Servo { desired, ..Servo::clone(&old) });
         Some(())
+    }
+
+    /// Without a drain.
+    pub(super) fn stop_servo_now(&mut self, servo: &Servo) {
+        self.put_servo(Servo { desired: Desired::Stop, ..servo.clone() });
     }
 
     fn change_servo(&mut self, id: ServoId, version: u64, change: impl FnOnce(&mut Servo)) -> bool {

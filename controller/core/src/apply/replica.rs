@@ -38,7 +38,7 @@ impl State {
             ReplicaStep::Synced { generation, at } => {
                 let known = of(generation)?;
                 let took = known.synced_at.map_or(0, |_| now.since(*at).as_secs());
-                let fenced = self.live_release(app).is_some_and(|release| replica::is_automatic(release))
+                let fenced = replica::wanted(self, app) == Some(pontoon_model::Failover::Auto)
                     && self.volume_users(app).all(|servo| replica::is_leased(self, servo));
                 Replica {
                     synced_at: Some(*at),

@@ -72,6 +72,14 @@ impl State {
                     Arc::make_mut(&mut row).undo.env.insert(variable.clone(), Some(to.clone()));
                     self.undo.insert(row.deployment, row);
                 }
+                if let Some(project) = self.project_of(name).map(|project| project.name.clone()) {
+                    self.change_project(&project, |project| {
+                        let steps = project.deploy.iter_mut().flat_map(|deploy| deploy.steps.values_mut());
+                        let changes = steps.filter(|step| step.app == *name).filter_map(|step| step.change.as_mut());
+                        let values = changes.filter_map(|change| change.env.get_mut(variable));
+                        values.filter(|value| *value == from).for_each(|value| *value = to.clone());
+                    });
+                }
                 // Releases hold copies of the value.
                 let with_value: Vec<_> =
                     self.releases(name).filter(|release| release.env.get(variable) == Some(from)).cloned().collect();
@@ -139,6 +147,10 @@ impl State {
             SecretPlace::Repository { app } => self.change_copies(app, |copies| {
                 let passwords = copies.repositories.iter_mut().map(|repository| &mut repository.password);
                 passwords.filter(|password| *password == from).for_each(|password| *password = to.clone());
+            }),
+            SecretPlace::Project { project, name } => self.change_project(project, |project| {
+                let value = project.variables.get_mut(name).filter(|value| *value == from);
+                value.into_iter().for_each(|value| *value = to.clone());
             }),
             SecretPlace::AcmeAccount { url } => {
                 let Some(row) = self.acme.row.clone() else { return };

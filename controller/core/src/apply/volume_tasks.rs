@@ -13,7 +13,7 @@ use super::deploys::nothing_live;
 use crate::command::{AdvanceVolumeTask, BeginImport, StartVolumeTask, TaskStep};
 use crate::level::LOSSLESS_FAILOVER;
 use crate::placement::{self, RunsOn, Want};
-use crate::{Outcome, Rejected, Reply, State, archive, replica, volumes};
+use crate::{Outcome, Rejected, Reply, State, archive, groups, replica, volumes};
 
 /// How long the old host keeps volumes that have moved: long enough to notice that something is wrong.
 const KEPT_AFTER_MOVE: Duration = Duration::from_secs(24 * 3600);
@@ -62,6 +62,11 @@ impl State {
     pub fn checked_action(&self, app: &AppName, action: &VolumeAction) -> Result<VolumeAction, Rejected> {
         match action {
             VolumeAction::Snapshot => drop(self.readable_volumes(app)?),
+            VolumeAction::Destroy if self.group_named(app).is_some() => {
+                return Err(Rejected::conflict(format!(
+                    "the volumes of {app} belong to a project; take a snapshot, and run `pontoon project destroy`"
+                )));
+            }
             VolumeAction::Destroy => {
                 self.app_or_reject(app)?;
                 self.check_detached(app)?;
@@ -77,7 +82,9 @@ impl State {
                 if to.as_ref() == Some(from) {
                     return Err(Rejected::conflict(format!("the volumes of {app} are already on {from}")));
                 }
-                if self.app(app).is_some_and(|app| app.deployment.is_some()) {
+                let is_deployed =
+                    |app| self.app(app).is_some_and(|app| app.deployment.is_some()) || self.step_of(app).is_some();
+                if self.apps_of_owner(app).into_iter().any(is_deployed) {
                     return Err(Rejected::conflict(format!(
                         "{app} is being deployed; its volumes can move after that"
                     )));
@@ -122,7 +129,7 @@ impl State {
     pub(super) fn begin_import(&mut self, BeginImport { app, volume }: &BeginImport) -> Outcome {
         self.check_no_task(app)?;
         let host = self.readable_volumes(app)?.host.clone();
-        let refusal = if !self.live_release(app).is_some_and(|release| release.settings.volumes.contains_key(volume)) {
+        let refusal = if !self.mounts_volume(app, volume) {
             format!("{app} has no volume {volume}; add it to [volumes] in its pontoon.toml, and deploy that first")
         } else if self.replication_of(app).is_some() || self.primary_of(app).is_some() {
             format!("{app} replicates its data; use `pontoon service import`")
@@ -139,6 +146,10 @@ impl State {
             return Ok(Reply::Done);
         };
         Err(Rejected::conflict(refusal))
+    }
+
+    fn mounts_volume(&self, owner: &AppName, name: &str) -> bool {
+        self.releases_with_volumes(owner).any(|release| release.settings.volumes.contains_key(name))
     }
 
     /// Where an upload is, if that is beside the volumes and nobody is deleting it.
@@ -203,9 +214,11 @@ impl State {
             ))
         })?;
         if source != app {
-            self.app_or_reject(app)?;
-            let uses = |name| self.live_release(app).is_none_or(|release| release.settings.volumes.contains_key(name));
-            if let Some(name) = snapshot.volumes.iter().find(|name| snapshot.dump_of.is_none() && !uses(*name)) {
+            let apps = self.apps_of_owner(app);
+            apps.iter().try_for_each(|app| self.app_or_reject(app).map(drop))?;
+            let is_new = apps.iter().all(|app| self.live_release(app).is_none());
+            let uses = |name: &String| is_new || self.mounts_volume(app, name);
+            if let Some(name) = snapshot.volumes.iter().find(|name| snapshot.dump_of.is_none() && !uses(name)) {
                 return Err(Rejected::conflict(format!(
                     "the snapshot has the volume {name}, which {app} does not use; add it to [volumes] in its pontoon.toml"
                 )));
@@ -268,10 +281,13 @@ impl State {
         self.change_task(app, |task| task.halted = true);
         let fails_over =
             self.volume_task(app).is_some_and(|task| matches!(task.action, VolumeAction::UseReplica { .. }));
-        for servo in self.volume_users(app).cloned().collect::<Vec<_>>() {
+        // A group stops as one.
+        let servos = self.apps_of_owner(app).into_iter().flat_map(|app| self.servos_of(app));
+        let stopping = servos.filter(|servo| self.uses_volumes(servo) || groups::is_at_home(self, servo));
+        for servo in stopping.cloned().collect::<Vec<_>>() {
             // A drain would wait a minute for the balancer of the lost site.
             match servo.one_off.is_some() || fails_over && self.host_is(&servo.host, HostState::Lost) {
-                true => self.put_servo(Servo { desired: Desired::Stop, ..Servo::clone(&servo) }),
+                true => self.stop_servo_now(&servo),
                 false => drop(self.drain_servo(servo.id, servo.version)),
             }
         }
@@ -360,6 +376,9 @@ impl State {
         let row = VolumesRow { app: app.clone(), host: to.clone(), volumes };
         let used: Vec<Location> = row.folders().into_values().map(|folder| Location::on(to, folder)).collect();
         self.put_volumes(app, Some(row));
+        if let Some(project) = self.group_named(app).map(|project| project.name.clone()) {
+            self.move_group(&project, to);
+        }
         // A cluster that is restored from an older backup would use the old folders. Fails only if there is no backup target.
         let _ = self.ask_backup();
         self.change_task(app, |task| task.scratch.retain(|location| !used.contains(location)));

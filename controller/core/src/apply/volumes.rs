@@ -1,4 +1,4 @@
-//! Volumes. Each app has all of its volumes on one host: that of the first servo that uses one.
+//! Volumes. Each app or group has all of its volumes on one host: that of the first servo that uses one.
 
 use pontoon_model::{
     AppName, HostName, HostState, Leftover, Location, ReleaseNumber, ReleaseSettings, Servo, Timestamp, Volume,
@@ -14,6 +14,7 @@ impl State {
         let Some(release) = self.release(app, release).filter(|row| !row.settings.volumes.is_empty()).cloned() else {
             return;
         };
+        let app = &self.data_owner(app).clone();
         if !crate::replica::is_automatic(&release) {
             self.unfence(app);
         }
@@ -30,15 +31,13 @@ impl State {
 
     /// Records that the volumes of a running servo exist.
     pub(super) fn note_mounted(&mut self, servo: &Servo) {
-        let Some(row) = self.volumes_of(&servo.app).filter(|row| row.host == servo.host && !Self::is_loader(servo))
-        else {
-            return;
-        };
+        let row = self.volumes_of(self.data_owner(&servo.app));
+        let Some(row) = row.filter(|row| row.host == servo.host && !Self::is_loader(servo)) else { return };
         let (mut row, release) = (VolumesRow::clone(row), self.release(&servo.app, servo.release));
         for (name, volume) in &mut row.volumes {
             volume.has_files |= release.is_some_and(|release| release.settings.volumes.contains_key(name));
         }
-        self.volumes.insert(servo.app.clone(), row.into());
+        self.volumes.insert(row.app.clone(), row.into());
     }
 
     pub(super) fn place_volumes(&mut self, PlaceVolumes { app, host }: &PlaceVolumes) -> Outcome {
@@ -59,14 +58,14 @@ impl State {
             Rejected::not_found(format!("{app} has no volume {volume}; `pontoon volume list` lists the volumes"))
         })?;
         let uses = |settings: &ReleaseSettings| settings.volumes.contains_key(volume);
-        let user = self.servos_of(app).find(|servo| {
-            let release = self.release(app, servo.release);
+        let user = self.volume_users(app).find(|servo| {
+            let release = self.release(&servo.app, servo.release);
             release.is_some_and(|row| uses(&row.settings)) && !self.host_is(&servo.host, HostState::Lost)
         });
         if let Some(servo) = user {
             return Err(Rejected::conflict(format!(
-                "servo {} uses {volume}; scale {} of {app} to 0 first, or deploy a release without the volume",
-                servo.id, servo.process
+                "servo {} uses {volume}; scale {} of {} to 0 first, or deploy a release without the volume",
+                servo.id, servo.process, servo.app
             )));
         }
         self.make_idle(app)?;
@@ -126,8 +125,13 @@ impl State {
     }
 }
 
-/// Two releases must not write to the same files.
+/// Two releases must not write to the same files, and a side release inherits no grant.
 pub(super) fn refuse_beside(app: &AppName, settings: &ReleaseSettings) -> Result<(), Rejected> {
+    if let Some(privilege) = settings.container.host.privileges().next() {
+        return Err(Rejected::conflict(format!(
+            "this release of {app} needs {privilege} of its host, and previews and canaries get no grants; deploy it as the live release"
+        )));
+    }
     match settings.volumes.is_empty() {
         true => Ok(()),
         false => Err(Rejected::conflict(format!(

@@ -8,6 +8,7 @@ mod data;
 mod legacy;
 mod machines;
 mod observability;
+mod projects;
 mod scaling;
 mod traffic;
 
@@ -21,6 +22,7 @@ pub use data::*;
 pub use legacy::*;
 pub use machines::*;
 pub use observability::*;
+pub use projects::*;
 pub use scaling::*;
 pub use traffic::*;
 
@@ -185,6 +187,11 @@ commands! {
     NoteDamaged,
     ReportMembers,
     NoteClone,
+    DeployProject,
+    CancelProjectDeploy,
+    ChangeProject,
+    DestroyProject,
+    SetTemplateSource,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

@@ -12,6 +12,7 @@ mod in_place;
 mod liveness;
 pub mod op;
 pub mod overdue;
+mod projects;
 mod replication;
 pub mod rollout;
 pub mod storage;
@@ -29,7 +30,7 @@ use crate::{Observed, State};
 
 pub(crate) use gc::{KEPT_PER_APP, surplus_releases};
 pub use liveness::HostsSeen;
-pub use op::{Op, ReplicationChange};
+pub use op::{Op, ProjectChange, ReplicationChange};
 
 /// Limit of one command. An op takes about 100 bytes, so this is far below the 512 KiB of a log entry.
 const OPS_PER_COMMAND: usize = 1_000;
@@ -140,8 +141,9 @@ impl Draft<'_> {
         self.memory_is_short |= ranked.as_ref().is_err_and(NoFit::is_for_memory);
         let mut ranking = ranked?;
         let host = ranking.take(want).and_then(|name| self.state.host(&name)).cloned().ok_or_else(NoFit::default)?;
-        // The first servo decides where the volumes are, and so all others.
-        self.ranking = Some((kind, ops + 1, ranking)).filter(|_| !want.runs_on.has_volumes());
+        // The first servo decides where the volumes are, and so all others. In a group, only the first must be on its host.
+        let is_alike = !want.runs_on.has_volumes() && !crate::groups::is_bound(&self.state, want);
+        self.ranking = Some((kind, ops + 1, ranking)).filter(|_| is_alike);
         Ok(host)
     }
 
@@ -202,6 +204,7 @@ fn pass(state: &State, observed: &Observed, input: &PlanInput, seen: &mut Option
     builds::step(&mut draft);
     overdue::step(&mut draft);
     replication::step(&mut draft);
+    projects::step(&mut draft);
     rollout::step(&mut draft);
     drain::step(&mut draft);
     gc::step(&mut draft);

@@ -2,7 +2,7 @@
 
 use pontoon_model::{
     AppName, Architecture, BalancerName, BuildId, DeploymentId, HostName, HostState, MemberId, ProcessName,
-    ReleaseNumber, ServoId, Size, WalPosition,
+    ProjectName, ReleaseNumber, ServoId, Size, WalPosition,
 };
 use serde::{Deserialize, Serialize};
 
@@ -70,10 +70,29 @@ pub enum Op {
     /// Creates a servo of a deployment that starts when `old`, a live one on the same host, has ended. `apply` checks again that the
     /// host has the memory then.
     ReplaceServo { deployment: DeploymentId, version: u64, old: ServoId },
-    // The ops below are only written for replicated services, which need feature level 5.
+    // The ops below are only written for replicated services and projects, which need feature level 5.
     /// Changes the members or the primary of a replicated service. Every report changes the row's version, so the decision is
     /// only applied to the reports that it was made from.
     Replicate { app: AppName, version: u64, change: ReplicationChange },
+    /// Moves the group of a project, or advances its deploy.
+    ChangeProject { project: ProjectName, change: ProjectChange },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProjectChange {
+    Place {
+        host: HostName,
+    },
+    /// Begins the deployment of a service that is built.
+    Start {
+        deploy: u64,
+        service: String,
+    },
+    End {
+        deploy: u64,
+        service: String,
+        failure: Option<String>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_model::{
-    App, AppName, Deployment, DeploymentId, Exit, HostState, Phase, ProcessName, Release, ReleaseNumber, Scale, Servo,
-    ServoStatus, SideRelease, SiteName,
+    App, AppName, Completion, Deployment, DeploymentId, Exit, HostState, Phase, ProcessName, Release, ReleaseNumber,
+    Scale, Servo, ServoStatus, SideRelease, SiteName, StepState,
 };
 
 use super::{Draft, Op, architectures, drain, hooks, in_place, watch};
 use crate::placement::{NoFit, RunsOn, Want};
-use crate::{State, level};
+use crate::{State, groups, level};
 
 /// How long a deployment waits for room before it fails: long enough for stopping servos to end.
 pub const PATIENCE: Duration = Duration::from_secs(40);
@@ -341,7 +341,7 @@ fn drain_surplus(draft: &mut Draft<'_>, app: &App, process: &ProcessName, deploy
         let replaced = to_replace(&draft.state, app, deployment).map(|servo| servo.id);
         let is_lost =
             |servo: &Servo| draft.state.must_leave(servo) || servo.could_not_start() || Some(servo.id) == replaced;
-        let is_ready = |servo: &Servo| servo.status.is_up() && !is_lost(servo);
+        let is_ready = |servo: &Servo| has_started(&draft.state, servo) && !is_lost(servo);
         let on_kept_hosts = all.iter().filter(|servo| !is_lost(servo)).count();
         let ready = all.iter().filter(|servo| is_ready(servo)).count();
         // How many servos the site has beyond those that the scale demands there.
@@ -349,11 +349,14 @@ fn drain_surplus(draft: &mut Draft<'_>, app: &App, process: &ProcessName, deploy
             let here = all.iter().filter(|other| other.site == servo.site && !is_lost(other)).count() as i64;
             here - i64::from(scale.count.in_site.get(&servo.site).copied().unwrap_or(0))
         };
+        let is_at_home = |servo: &Servo| groups::is_at_home(&draft.state, servo);
+        let is_only_at_home =
+            |servo: &Servo| is_at_home(servo) && all.iter().filter(|one| is_at_home(one)).count() == 1;
         let victim = all
             .iter()
             .filter(|servo| if is_lost(servo) { ready >= wanted } else { on_kept_hosts > wanted && beyond(servo) > 0 })
-            .filter(|servo| !is_ready(servo) || ready > wanted)
-            .max_by_key(|servo| (is_lost(servo), !is_ready(servo), beyond(servo), servo.id));
+            .filter(|servo| (!is_ready(servo) || ready > wanted) && !groups::is_still_needed(&draft.state, servo))
+            .max_by_key(|servo| (is_lost(servo), !is_only_at_home(servo), !is_ready(servo), beyond(servo), servo.id));
         let Some(victim) = victim else { return };
         if !draft.decide(Op::DrainServo { servo: victim.id, version: victim.version }) {
             return;
@@ -397,21 +400,41 @@ fn first_failure(state: &State, deployment: &Deployment) -> Option<Servo> {
     let app = state.app(&deployment.app)?;
     servos_of_deployment(state, app, deployment.id)
         .filter(|servo| !state.host_is(&servo.host, HostState::Lost) && !servo.could_not_start())
-        .find(|servo| matches!(servo.status, ServoStatus::Exited(_)) && !has_completed(state, servo))
+        .filter(|servo| matches!(servo.status, ServoStatus::Exited(_)) && !has_completed(state, servo))
+        .find(|servo| !may_retry(state, servo))
+}
+
+/// Whether a servo has crashed in a way that may end once the services that start together with it are there.
+fn may_retry(state: &State, servo: &Servo) -> bool {
+    // From 126 on: a command that cannot be run, or a signal.
+    matches!(&servo.status, ServoStatus::Exited(exit) if (0..126).contains(&exit.code))
+        && state
+            .release(&servo.app, servo.release)
+            .is_some_and(|release| servo.restarts < release.settings.start_retries)
 }
 
 /// Whether a servo is a one-shot service of a compose file that has exited with code 0, which is a success in Docker Compose.
 pub fn has_completed(state: &State, servo: &Servo) -> bool {
-    let may_complete =
-        |release: &Arc<Release>| release.is_compose_service() && !release.has_health_check(&servo.process);
-    // Not its status, as its agent starts it again.
+    let may_complete = |release: &Arc<Release>| {
+        release.settings.container.completion != Completion::Never
+            || release.is_compose_service() && !release.has_health_check(&servo.process)
+    };
+    // Not its status, as its agent may start it again.
     servo.last_exit.as_ref().is_some_and(|exit| exit.code == 0)
         && state.feature_level() >= level::MIN_UPTIME
         && state.release(&servo.app, servo.release).is_some_and(may_complete)
 }
 
+/// Like [`has_completed`], and its agent does not start it again.
+pub fn is_finished_job(state: &State, servo: &Servo) -> bool {
+    matches!(&servo.status, ServoStatus::Exited(exit) if exit.code == 0)
+        && state
+            .release(&servo.app, servo.release)
+            .is_some_and(|row| row.settings.container.completion != Completion::Never)
+}
+
 /// Whether a deployment need not wait for this servo any more.
-pub(super) fn has_started(state: &State, servo: &Servo) -> bool {
+pub(crate) fn has_started(state: &State, servo: &Servo) -> bool {
     servo.status.is_up() || has_completed(state, servo)
 }
 
@@ -451,5 +474,6 @@ pub(super) fn is_in_use(state: &State, app: &AppName, number: ReleaseNumber) -> 
     let under_way = row.deployment.and_then(|id| state.deployment(id)).is_some_and(|row| row.release == number);
     let runs = state.servos_of(app).any(|servo| servo.release == number);
     let beside = state.edge().beside_of(app).iter().any(|beside| beside.release() == Some(number));
-    live || under_way || beside || runs
+    let waits = state.step_of(app).is_some_and(|(_, step)| step.state == StepState::Built(number));
+    live || under_way || beside || runs || waits
 }

@@ -9,6 +9,7 @@ use pontoon_model::{
 };
 
 use super::State;
+use crate::groups;
 
 impl State {
     /// The volumes of all apps.
@@ -20,17 +21,20 @@ impl State {
         self.volumes.get(app)
     }
 
-    /// The servos that have mounted volumes of the app, or will.
-    pub fn volume_users<'a>(&'a self, app: &'a AppName) -> impl Iterator<Item = &'a Arc<Servo>> {
-        self.servos_of(app).filter(|servo| self.uses_volumes(servo))
+    /// The servos that have mounted volumes of this app or group, or will.
+    pub fn volume_users<'a>(&'a self, owner: &'a AppName) -> impl Iterator<Item = &'a Arc<Servo>> {
+        let servos = self.apps_of_owner(owner).into_iter().flat_map(|app| self.servos_of(app));
+        servos.filter(|servo| self.uses_volumes(servo))
     }
 
-    /// Whether the servo is to be replaced on another host. One with volumes stays on a drained host until these have moved.
+    /// Whether the servo is to be replaced on another host. It stays on a drained host until its volumes or its group's have moved.
     pub(crate) fn must_leave(&self, servo: &Servo) -> bool {
-        self.is_left(&servo.host) && (self.host_is(&servo.host, HostState::Lost) || !self.uses_volumes(servo))
+        let stays = || self.uses_volumes(servo) || groups::has_volumes_on(self, &servo.app, &servo.host);
+        groups::is_left_behind(self, servo)
+            || self.is_left(&servo.host) && (self.host_is(&servo.host, HostState::Lost) || !stays())
     }
 
-    fn uses_volumes(&self, servo: &Servo) -> bool {
+    pub(crate) fn uses_volumes(&self, servo: &Servo) -> bool {
         !Self::is_loader(servo)
             && self.release(&servo.app, servo.release).is_some_and(|row| !row.settings.volumes.is_empty())
     }

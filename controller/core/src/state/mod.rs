@@ -10,6 +10,7 @@ mod firewall;
 mod first_ids;
 mod interner;
 mod next_epoch;
+mod projects;
 mod read;
 mod recent;
 mod records;
@@ -22,8 +23,8 @@ use imbl::{OrdMap, OrdSet};
 use pontoon_model::{
     ApiToken, App, AppName, AutoscaleRow, BackupsRow, Balancer, BalancerName, Build, BuildId, ChosenTiming, Controller,
     ControllerId, CopiesRow, Deployment, DeploymentId, Digest, Host, HostName, JobsRow, LinksRow, LogDrainsRow,
-    PoolRow, Release, ReleaseNumber, ReplicationRow, RouteVersion, Servo, ServoId, Timestamp, TokenId, UndoRow,
-    VolumesRow, WebhooksRow, wire,
+    PoolRow, Project, ProjectName, Release, ReleaseNumber, ReplicationRow, RouteVersion, Servo, ServoId,
+    TemplateSources, Timestamp, TokenId, UndoRow, VolumesRow, WebhooksRow, wire,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -70,6 +71,9 @@ pub struct State {
     pub(crate) first_ids: OrdMap<AppName, Arc<FirstIdRow>>,
     pub(crate) links: OrdMap<AppName, Arc<LinksRow>>,
     pub(crate) undo: OrdMap<DeploymentId, Arc<UndoRow>>,
+    pub(crate) projects: OrdMap<ProjectName, Arc<Project>>,
+    /// `None` without any.
+    pub(crate) template_sources: Option<Arc<TemplateSources>>,
     /// `None` without log drains.
     pub(crate) log_drains: Option<Arc<LogDrainsRow>>,
     /// `None` if the cluster makes no backups.

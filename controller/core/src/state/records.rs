@@ -6,9 +6,9 @@ use pontoon_model::wire::{self, Envelope, Wire, WireError, decode_envelope};
 use pontoon_model::{
     AccessRow, AcmeRow, ApiToken, App, AuthorityRow, AutoscaleRow, BackupsRow, Balancer, Build, Certificate, Challenge,
     ChosenTiming, Controller, CopiesRow, Deployment, DomainRow, EdgeKeys, EdgeStamp, Founding, Host, JobsRow,
-    JoinToken, LinksRow, LogDrainsRow, Machine, OpenPortsRow, OrderRow, PeerRow, PoolRow, PortRow, Release,
-    ReplicationRow, RevokedKey, RouteVersion, SealingKey, Servo, SideReleasesRow, SourcesRow, TrafficRow, UndoRow,
-    VolumesRow, WebhooksRow,
+    JoinToken, LinksRow, LogDrainsRow, Machine, OpenPortsRow, OrderRow, PeerRow, PoolRow, PortRow, Project, Release,
+    ReplicationRow, RevokedKey, RouteVersion, SealingKey, Servo, SideReleasesRow, SourcesRow, TemplateSources,
+    TrafficRow, UndoRow, VolumesRow, WebhooksRow,
 };
 
 use super::answers::AnsweredRow;
@@ -71,6 +71,8 @@ impl State {
             .chain(rows(self.undo.values().cloned(), level))
             .chain(rows(self.replication.values().cloned(), level))
             .chain(rows(self.first_ids.values().cloned(), level))
+            .chain(rows(self.projects.values().cloned(), level))
+            .chain(rows(self.template_sources.iter().cloned(), level))
             .chain(self.edge_stamp().iter().map(wire::encode).collect::<Vec<_>>())
             .chain(self.answers.rows().map(|row| wire::encode(&row)))
     }
@@ -240,6 +242,13 @@ impl State {
             FirstIdRow::KIND => {
                 let row = decode_envelope::<FirstIdRow>(&envelope)?;
                 self.first_ids.insert(row.app.clone(), row.into());
+            }
+            Project::KIND => {
+                let row = decode_envelope::<Project>(&envelope)?;
+                self.projects.insert(row.name.clone(), row.into());
+            }
+            TemplateSources::KIND => {
+                self.template_sources = Some(decode_envelope::<TemplateSources>(&envelope)?.into())
             }
             LinksRow::KIND => {
                 let row = decode_envelope::<LinksRow>(&envelope)?;

@@ -14,7 +14,9 @@ impl State {
         let releases = self.releases.values().map(|release| (&release.app, &release.env));
         let previews =
             self.builds.values().filter_map(|build| Some((&build.app, &build.settings.preview.as_ref()?.env)));
-        let environments = apps.chain(releases).chain(previews).flat_map(|(app, env)| {
+        let steps = self.projects.values().flat_map(|row| &row.deploy).flat_map(|deploy| deploy.steps.values());
+        let steps = steps.filter_map(|step| Some((&step.app, &step.change.as_ref()?.env)));
+        let environments = apps.chain(releases).chain(previews).chain(steps).flat_map(|(app, env)| {
             env.iter().map(|(name, value)| (SecretPlace::Env { app: app.clone(), name: name.clone() }, value))
         });
         let previous = self.undo.values().flat_map(|row| {
@@ -44,7 +46,12 @@ impl State {
         let repositories = self.copies().flat_map(|row| {
             row.copies.repositories.iter().map(|one| (SecretPlace::Repository { app: row.app.clone() }, &one.password))
         });
+        let of_projects = self.projects.values().flat_map(|row| {
+            let place = |name: &String| SecretPlace::Project { project: row.name.clone(), name: name.clone() };
+            row.variables.iter().map(move |(name, value)| (place(name), value))
+        });
         environments
+            .chain(of_projects)
             .chain(repositories)
             .chain(previous)
             .chain(pools)

@@ -253,7 +253,7 @@ impl State {
         names.iter().for_each(|name| self.reconsider(name));
     }
 
-    fn reconsider(&mut self, name: &AppName) {
+    pub(super) fn reconsider(&mut self, name: &AppName) {
         if self.is_unsettled(name) {
             self.unsettled.apps.insert(name.clone());
         } else {
@@ -271,6 +271,7 @@ impl State {
             || self.unsettled.ended_builds(name).count() > KEPT_PER_APP
             || self.unsettled.over_deployments(name).count() > KEPT_PER_APP
             || !self.has_wanted_servos(app)
+            || crate::groups::has_left_behind(self, name)
     }
 
     /// Whether exactly the wanted servos of the live deployment should run, all on hosts that are not lost.

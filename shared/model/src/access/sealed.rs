@@ -139,6 +139,8 @@ pub enum SecretPlace {
     Pool { name: String },
     /// The password of a repository with an app's snapshots.
     Repository { app: AppName },
+    /// A variable of a project.
+    Project { project: crate::ProjectName, name: String },
 }
 
 impl SecretPlace {
@@ -156,6 +158,7 @@ impl SecretPlace {
             Self::LogDrain { name } => format!("log drain\0{name}"),
             Self::Pool { name } => format!("pool\0{name}"),
             Self::Repository { app } => format!("repository\0{app}"),
+            Self::Project { project, name } => format!("project\0{project}\0{name}"),
         }
         .into_bytes()
     }
@@ -175,6 +178,7 @@ impl fmt::Display for SecretPlace {
             Self::LogDrain { name } => write!(f, "the URL of the log drain {name}"),
             Self::Pool { name } => write!(f, "the secret of the pool {name}"),
             Self::Repository { app } => write!(f, "the password of the snapshots of {app}"),
+            Self::Project { project, name } => write!(f, "the variable {name} of the project {project}"),
         }
     }
 }

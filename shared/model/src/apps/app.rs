@@ -33,6 +33,9 @@ pub struct App {
     /// Notes of users and programs. Pontoon itself does not use them.
     #[since(2)]
     pub labels: Labels,
+    /// `None` in the project `default`.
+    #[since(5)]
+    pub project: Option<crate::ProjectName>,
     /// Stands in for a field of a later Pontoon version; exists only in test builds.
     #[cfg(feature = "next-level")]
     #[since(6)]
@@ -53,6 +56,7 @@ impl App {
             live: None,
             deployment: None,
             labels: Labels::default(),
+            project: None,
             #[cfg(feature = "next-level")]
             note: String::new(),
         }

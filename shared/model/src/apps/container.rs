@@ -1,10 +1,11 @@
-//! `[container]`: options of `docker run` that give a servo no access to its host.
+//! `[container]`: options of `docker run`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::MemoryBytes;
+use crate::{HostAccess, MemoryBytes};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -26,6 +27,54 @@ pub struct ContainerSettings {
     pub extra_hosts: Vec<String>,
     /// By the path inside the servo.
     pub mounts: BTreeMap<String, ImageMount>,
+    /// By the path inside the servo: mounts of volumes that are read-only, or at a second path.
+    pub volume_mounts: BTreeMap<String, VolumeUse>,
+    /// The CPU of its size is no limit.
+    pub has_no_cpu_limit: bool,
+    /// Programs such as `sudo` work.
+    pub allows_new_privileges: bool,
+    pub keeps_stdin_open: bool,
+    pub cap_drop: BTreeSet<String>,
+    pub sysctls: BTreeMap<String, String>,
+    pub dns: Vec<String>,
+    pub group_add: Vec<String>,
+    /// Between the stop signal and SIGKILL.
+    pub stop_grace_secs: Option<u32>,
+    pub completion: Completion,
+    /// Each `VOLUME` of the image that has no mount becomes a volume.
+    pub uses_image_volumes: bool,
+    /// The image's `HEALTHCHECK` is the health command.
+    pub uses_image_health_check: bool,
+    /// Needs a grant.
+    pub host: HostAccess,
+}
+
+/// When an exit with code 0 means that a servo has done its job, and is not started again.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Completion {
+    #[default]
+    Never,
+    /// Soon after its start. A server also exits with 0 when its machine shuts down.
+    Early,
+    Always,
+}
+
+impl Completion {
+    const EARLY: Duration = Duration::from_secs(10 * 60);
+
+    /// `ran` is `None` if it has exited while the agent was not running.
+    pub fn applies(self, ran: Option<Duration>) -> bool {
+        self == Self::Always || (self == Self::Early && ran.is_some_and(|ran| ran < Self::EARLY))
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct VolumeUse {
+    pub volume: String,
+    #[serde(default)]
+    pub read_only: bool,
 }
 
 /// Mounts a copy of a file or folder of the image. Unlike the original, it hides what is at its path, also within a volume.

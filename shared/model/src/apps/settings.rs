@@ -88,6 +88,12 @@ pub struct ReleaseSettings {
     /// `[build] variables = false`: its build does not get the app's variables.
     #[since(5)]
     pub build_without_variables: bool,
+    /// `[build] secrets`: variables that only its build gets, by the id of the secret mount.
+    #[since(5)]
+    pub build_secrets: BTreeMap<String, String>,
+    /// How often a new servo may crash before its deployment fails, since it may need a service that starts together with it.
+    #[since(5)]
+    pub start_retries: u32,
     /// `[cron]`: commands that run on a schedule, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub jobs: BTreeMap<String, Job>,

@@ -120,6 +120,8 @@ names! {
     /// Name of a process type of an app, such as `web` or `worker`. `Celery_Worker`, as other platforms allow it, becomes
     /// `celery-worker`.
     ProcessName, "process name", 30, false, "use 1 to 30 of a-z, 0-9 and -, with a letter or digit first and last", hyphenated;
+    /// Name of a project; it begins the names of its apps.
+    ProjectName, "project name", 40, false, "use 1 to 40 of a-z, 0-9 and -, with a letter or digit first and last";
     /// Name of a site: a place whose machines tend to fail together, such as `aws.us-east-1a` or `home.attic`.
     SiteName, "site name", 60, true, "use 1 to 60 of a-z, 0-9, - and ., as in aws.us-east-1a";
     /// Name of a machine with an agent; unique in the cluster.
@@ -128,6 +130,25 @@ names! {
     ControllerName, "controller name", 60, true, "use 1 to 60 of a-z, 0-9, - and ., with a letter or digit first and last";
     /// Name of a balancer; unique in the cluster.
     BalancerName, "balancer name", 60, true, "use 1 to 60 of a-z, 0-9, - and ., with a letter or digit first and last";
+}
+
+impl ProjectName {
+    /// The project of all apps that were not deployed as part of another one.
+    pub fn of_other_apps() -> Self {
+        Self("default".into())
+    }
+}
+
+impl From<&AppName> for ProjectName {
+    fn from(name: &AppName) -> Self {
+        Self(name.0.clone())
+    }
+}
+
+impl From<&ProjectName> for AppName {
+    fn from(name: &ProjectName) -> Self {
+        Self(name.0.clone())
+    }
 }
 
 impl ProcessName {

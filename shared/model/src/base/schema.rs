@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 
 use crate::labels::Labels;
-use crate::{AppName, BalancerName, ControllerName, Digest, HostName, ProcessName, Scope, SiteName};
+use crate::{AppName, BalancerName, ControllerName, Digest, HostName, ProcessName, ProjectName, Scope, SiteName};
 
 macro_rules! texts {
     ($($name:ident: $schema:tt;)*) => {$(
@@ -24,6 +24,7 @@ macro_rules! texts {
 texts! {
     AppName: { "type": "string", "pattern": "^[a-z0-9]([a-z0-9-]*[a-z0-9])?$", "maxLength": AppName::MAX_LEN };
     ProcessName: { "type": "string", "pattern": "^[a-z0-9]([a-z0-9-]*[a-z0-9])?$", "maxLength": ProcessName::MAX_LEN };
+    ProjectName: { "type": "string", "pattern": "^[a-z0-9]([a-z0-9-]*[a-z0-9])?$", "maxLength": ProjectName::MAX_LEN };
     HostName: { "type": "string", "pattern": "^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$", "maxLength": HostName::MAX_LEN };
     SiteName: { "type": "string", "pattern": "^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$", "maxLength": SiteName::MAX_LEN };
     BalancerName: { "type": "string", "pattern": "^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$", "maxLength": BalancerName::MAX_LEN };

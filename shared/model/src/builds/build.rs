@@ -93,4 +93,15 @@ pub struct BuildFacts {
     /// The parts of an image, without which its bundle is useless. They are stored like the bundle.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<BlobRef>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image: Option<ImageFacts>,
+}
+
+/// What an image declares.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageFacts {
+    /// The paths of `VOLUME`.
+    pub volumes: Vec<String>,
+    /// `HEALTHCHECK`, as a command line.
+    pub health_command: Option<String>,
 }

@@ -25,6 +25,13 @@ impl VolumeSettings {
     pub const RESERVED: [&str; 10] =
         ["/app", "/bin", "/dev", "/etc", "/lib", "/pontoon", "/proc", "/sbin", "/sys", "/usr"];
 
+    /// A name of a volume for any text. The end of a long path says the most.
+    pub fn name_for(text: &str) -> String {
+        let words = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+        let name = words.collect::<Vec<_>>().join("-").to_ascii_lowercase();
+        name[name.len().saturating_sub(40)..].to_owned()
+    }
+
     pub fn size(&self) -> Option<MemoryBytes> {
         self.size.as_ref()?.parse().ok()
     }
@@ -70,7 +77,7 @@ pub struct Volume {
     pub has_files: bool,
 }
 
-/// The volumes of an app, all on one host. They are kept when the app is destroyed.
+/// The volumes of an app or a [group](crate::Group), all on one host. They are kept when the app is destroyed.
 #[wire(kind = 73, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumesRow {

@@ -119,6 +119,14 @@ pub struct ServoSpec {
     pub leased: bool,
     #[since(5)]
     pub container: crate::ContainerSettings,
+    #[since(5)]
+    pub group: Option<crate::GroupSpec>,
+    /// Replaces that of its image, and drops the image's command.
+    #[since(5)]
+    pub entrypoint: Option<Vec<String>>,
+    /// Replace the command of its image.
+    #[since(5)]
+    pub arguments: Option<Vec<String>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -166,7 +174,15 @@ impl ServoSpec {
             member: None,
             leased: false,
             container: crate::ContainerSettings::default(),
+            group: None,
+            entrypoint: None,
+            arguments: None,
         }
+    }
+
+    /// Its app or its group: whose volumes it mounts, and whose lease it needs.
+    pub fn data_owner(&self) -> &AppName {
+        self.group.as_ref().filter(|_| !self.volumes.is_empty()).map_or(&self.app, |group| &group.name)
     }
 
     /// What it runs in.

@@ -1,0 +1,163 @@
+//! Decisions about groups: which host they run on, and which servos must be there (docs/decisions/0042).
+//!
+//! Each service of a group has a servo on the group's host, so that the others find it in Docker's DNS. Only further servos of a service
+//! without volumes or grants may run elsewhere.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use pontoon_model::{
+    AppName, DeploymentId, Grant, GroupSpec, Host, HostName, MemoryBytes, ProcessName, Project, ProjectName, Release,
+    RuntimeKind, Servo, Size, StepState,
+};
+
+use crate::State;
+use crate::placement::{self, Refusal, RunsOn, Want};
+use crate::plan::rollout;
+
+/// Whether a project with these apps is a group. Apps that have volumes of their own keep them, and their hosts.
+pub fn would_be_group<'a>(state: &State, name: &ProjectName, apps: impl IntoIterator<Item = &'a AppName>) -> bool {
+    match state.project(name) {
+        Some(project) if project.group.is_some() => true,
+        Some(project) if project.members().next().is_some() => false,
+        _ => apps.into_iter().all(|app| state.volumes_of(app).is_none()),
+    }
+}
+
+/// Why a servo of `release` cannot be on `host`, as far as its project says.
+pub(crate) fn refusal(state: &State, host: &Host, want: &Want<'_>, release: &Release) -> Option<Refusal> {
+    if !is_granted(state, release, &host.name) {
+        return Some(Refusal::Ungranted);
+    }
+    let (_, group) = state.group_of(want.app)?;
+    if !runs_groups(host) {
+        return Some(Refusal::Unprivileged);
+    }
+    (group.host.as_ref() != Some(&host.name) && is_bound(state, want)).then_some(Refusal::Away)
+}
+
+pub(crate) fn is_granted(state: &State, release: &Release, host: &HostName) -> bool {
+    let grant = || state.project_of(&release.app)?.grant_of(&release.app).filter(|grant| grant.host == *host);
+    let access = &release.settings.container.host;
+    access.is_empty() || Grant::lacking(grant(), access).is_empty()
+}
+
+/// Agents of earlier versions report no instance.
+pub(crate) fn runs_groups(host: &Host) -> bool {
+    host.facts.instance.is_some() && host.runtime != RuntimeKind::Process
+}
+
+/// Whether the next servo must be on the host of its group.
+pub(crate) fn is_bound(state: &State, want: &Want<'_>) -> bool {
+    let is_alike = |servo: &&Arc<Servo>| {
+        servo.deployment == want.deployment && servo.process == *want.process && servo.one_off.is_none()
+    };
+    let is_lost = |servo: &Servo| state.host_is(&servo.host, pontoon_model::HostState::Lost);
+    let stays = |servo: &Arc<Servo>| servo.desired.is_run() && is_at_home(state, servo) && !is_lost(servo);
+    state.group_of(want.app).is_some() && !state.servos_of(want.app).filter(is_alike).any(stays)
+}
+
+/// Whether the servo is a member of a group, and on its host.
+pub(crate) fn is_at_home(state: &State, servo: &Servo) -> bool {
+    let group = state.group_of(&servo.app).map(|(_, group)| group);
+    group.is_some_and(|group| group.host.as_ref() == Some(&servo.host) && !group.left_behind.contains(&servo.id))
+}
+
+pub(crate) fn has_volumes_on(state: &State, app: &AppName, host: &HostName) -> bool {
+    state.group_of(app).and_then(|(_, group)| state.volumes_of(&group.name)).is_some_and(|row| row.host == *host)
+}
+
+pub(crate) fn is_left_behind(state: &State, servo: &Servo) -> bool {
+    state.group_of(&servo.app).is_some_and(|(_, group)| group.left_behind.contains(&servo.id))
+}
+
+/// Whether the app has a running servo that [`is_left_behind`].
+pub(crate) fn has_left_behind(state: &State, app: &AppName) -> bool {
+    let ids = state.group_of(app).into_iter().flat_map(|(_, group)| &group.left_behind);
+    ids.filter_map(|id| state.servo(*id)).any(|servo| servo.app == *app && servo.desired.is_run())
+}
+
+/// Whether the servo was left behind and must go on, because others there that may need it have no successor yet.
+pub(crate) fn is_still_needed(state: &State, servo: &Servo) -> bool {
+    let Some((_, group)) = state.group_of(&servo.app).filter(|_| is_left_behind(state, servo)) else { return false };
+    let has_successor = |old: &Arc<Servo>| {
+        state.servos_of(&old.app).any(|new| is_at_home(state, new) && rollout::has_started(state, new))
+    };
+    let old = group.left_behind.iter().filter_map(|id| state.servo(*id));
+    let mut serving = old.filter(|old| old.one_off.is_none() && old.desired.is_run() && old.status.is_up());
+    !state.host_is(&servo.host, pontoon_model::HostState::Lost) && !serving.all(has_successor)
+}
+
+/// The host that a group should go to now. One with volumes only moves with them.
+pub(crate) fn next_host(state: &State, project: &Project) -> Option<HostName> {
+    let group = project.group.as_ref()?;
+    let wanted = match (state.volumes_of(&group.name), project.pinned_to()) {
+        (Some(row), _) => row.host.clone(),
+        (None, Some(host)) => host.clone(),
+        (None, None) if group.host.as_ref().is_some_and(|host| !state.is_left(host)) => return None,
+        (None, None) => best_host(state, project)?,
+    };
+    Some(wanted).filter(|wanted| group.host.as_ref() != Some(wanted))
+}
+
+/// If none has room for all services, the deployments of those that are left say so.
+fn best_host(state: &State, project: &Project) -> Option<HostName> {
+    let steps = project.running_deploy().into_iter().flat_map(|deploy| deploy.steps.values());
+    if steps.into_iter().any(|step| step.state == StepState::Building) {
+        return None;
+    }
+    let releases: Vec<_> = project.members().filter_map(|app| next_release(state, app)).collect();
+    let (app, process) = (&releases.first()?.app, ProcessName::web());
+    let size = Size { memory: MemoryBytes(0), ..Size::default() };
+    let want = Want { app, process: &process, deployment: DeploymentId(0), size, site: None, runs_on: RunsOn::Any };
+    let has_volumes = releases.iter().any(|release| !release.settings.volumes.is_empty());
+    let fits = |host: &&Arc<Host>| {
+        placement::refusal(state, host, &want).is_none()
+            && runs_groups(host)
+            && (host.facts.privileged || project.services.len() == 1)
+            && !(has_volumes && placement::is_rented(state, host))
+    };
+    let memory: MemoryBytes = project.members().map(|app| memory_of(state, app)).sum();
+    let rank = |host: &&Arc<Host>| {
+        let (free, architecture) = (placement::free(state, host), host.facts.architecture.as_ref());
+        let is_foreign = releases.iter().any(|release| release.bundle_for(architecture).is_none());
+        let servos = project.members().flat_map(|app| state.servos_of(app));
+        let own = servos.filter(|servo| servo.host == host.name).count();
+        (free < memory, placement::is_rented(state, host), is_foreign, Reverse(own), Reverse(free))
+    };
+    state.hosts_that_belong().filter(fits).min_by_key(rank).map(|host| host.name.clone())
+}
+
+/// The release that is about to start, or else the live one.
+fn next_release<'a>(state: &'a State, app: &AppName) -> Option<&'a Arc<Release>> {
+    match state.step_of(app).map(|(_, step)| &step.state) {
+        Some(StepState::Built(number)) => state.release(app, *number),
+        _ => {
+            let deployment = state.app(app)?.deployment.and_then(|id| state.deployment(id));
+            deployment.and_then(|row| state.release(app, row.release)).or_else(|| state.live_release(app))
+        }
+    }
+}
+
+/// Of one servo of each process type.
+fn memory_of(state: &State, app: &AppName) -> MemoryBytes {
+    let change = state.step_of(app).and_then(|(_, step)| step.change.as_ref());
+    let scales = state.app(app).into_iter().flat_map(|app| app.scale.values());
+    let now = || scales.filter(|scale| scale.count.total() > 0).map(|scale| scale.size.memory).sum();
+    change.map_or_else(now, |change| change.scale.size.memory)
+}
+
+/// Previews and one-offs get no connections from the other services.
+pub(crate) fn spec(state: &State, servo: &Servo) -> Option<GroupSpec> {
+    let (project, group) = state.group_of(&servo.app)?;
+    let is_reached = servo.one_off.is_none() && state.beside(&servo.app, servo.deployment).is_none();
+    let own = project.service_of(&servo.app).filter(|_| is_reached);
+    let aliases = own.map(|(_, service)| service.aliases.clone()).unwrap_or_default();
+    let members = project.services.values().filter(|service| !service.is_managed);
+    let local_names: BTreeSet<String> = match group.host.as_ref() == Some(&servo.host) {
+        true => members.flat_map(|service| service.aliases.iter().cloned()).collect(),
+        false => aliases.clone(),
+    };
+    Some(GroupSpec { name: group.name.clone(), aliases, local_names })
+}

@@ -1,0 +1,74 @@
+//! Projects and their groups in the state.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pontoon_model::{AppName, Group, Project, ProjectName, Release, Step};
+
+use super::State;
+
+impl State {
+    /// Without `default`.
+    pub fn projects(&self) -> impl Iterator<Item = &Arc<Project>> {
+        self.projects.values()
+    }
+
+    pub fn project(&self, name: &ProjectName) -> Option<&Arc<Project>> {
+        self.projects.get(name)
+    }
+
+    pub fn project_of(&self, app: &AppName) -> Option<&Arc<Project>> {
+        // Placement asks this for every host and servo.
+        if self.projects.is_empty() {
+            return None;
+        }
+        self.project(self.app(app)?.project.as_ref()?)
+    }
+
+    /// The group that the app is a member of.
+    pub fn group_of(&self, app: &AppName) -> Option<(&Project, &Group)> {
+        let project = self.project_of(app)?;
+        let is_member = project.service_of(app).is_some_and(|(_, service)| !service.is_managed);
+        Some((&**project, project.group.as_ref().filter(|_| is_member)?))
+    }
+
+    /// The project whose group has this name.
+    pub fn group_named(&self, name: &AppName) -> Option<&Arc<Project>> {
+        self.projects().find(|project| project.group.as_ref().is_some_and(|group| group.name == *name))
+    }
+
+    /// The name under which the volumes of an app are kept: its own, or that of its group.
+    pub fn data_owner<'a>(&'a self, app: &'a AppName) -> &'a AppName {
+        self.group_of(app).map_or(app, |(_, group)| &group.name)
+    }
+
+    /// The reverse of [`State::data_owner`].
+    pub fn apps_of_owner<'a>(&'a self, owner: &'a AppName) -> Vec<&'a AppName> {
+        self.group_named(owner).map_or_else(|| vec![owner], |project| project.members().collect())
+    }
+
+    /// The live releases that mount volumes of `owner`.
+    pub fn releases_with_volumes<'a>(&'a self, owner: &'a AppName) -> impl Iterator<Item = &'a Arc<Release>> {
+        let live = self.apps_of_owner(owner).into_iter().filter_map(|app| self.live_release(app));
+        live.filter(|release| !release.settings.volumes.is_empty())
+    }
+
+    /// What the running deploy of its project does for an app.
+    pub fn step_of(&self, app: &AppName) -> Option<(&String, &Step)> {
+        self.project_of(app)?.running_deploy()?.steps.iter().find(|(_, step)| step.app == *app)
+    }
+
+    /// The URLs of catalogues, by name.
+    pub fn template_sources(&self) -> BTreeMap<String, String> {
+        self.template_sources.as_ref().map(|row| row.urls.clone()).unwrap_or_default()
+    }
+
+    /// Does nothing if there is no such project.
+    pub(crate) fn change_project(&mut self, name: &ProjectName, change: impl FnOnce(&mut Project)) {
+        let Some(project) = self.projects.get_mut(name) else { return };
+        change(Arc::make_mut(project));
+        let apps: Vec<AppName> = project.apps().cloned().collect();
+        apps.iter().for_each(|app| self.reconsider(app));
+        self.touch_plan();
+    }
+}

@@ -1,0 +1,267 @@
+//! Projects: their deploys, their groups and their grants.
+
+use std::collections::BTreeSet;
+
+use pontoon_core::command::*;
+use pontoon_core::{Outcome, RejectedKind, groups};
+use pontoon_model::*;
+
+use crate::common::{World, assignment, refused};
+use crate::replica::{cluster, lose, name};
+
+/// A service that is deployed.
+#[derive(Clone)]
+struct Service {
+    name: &'static str,
+    count: u32,
+    needs: Option<&'static str>,
+    settings: ReleaseSettings,
+}
+
+fn service(name: &'static str) -> Service {
+    Service { name, count: 1, needs: None, settings: ReleaseSettings { watch_secs: Some(0), ..Default::default() } }
+}
+
+impl Service {
+    fn after(self, other: &'static str) -> Self {
+        Self { needs: Some(other), ..self }
+    }
+
+    fn with_volume(mut self) -> Self {
+        self.settings.volumes.insert("files".into(), VolumeSettings { path: "/files".into(), size: None });
+        self
+    }
+
+    fn with_gpus(mut self) -> Self {
+        self.settings.container.host.gpus = true;
+        self
+    }
+
+    fn plan(&self, value: &str) -> ServicePlan {
+        let (app, process) = (app(self.name), name::<ProcessName>("server"));
+        let source = BuildSource {
+            app: app.clone(),
+            source: BlobRef { digest: Digest([7; 32]), size: MemoryBytes(1000) },
+            language: Language::Python,
+            processes: [(process.clone(), Process { command: "serve".into() })].into(),
+            health: HealthCheck::default(),
+            settings: self.settings.clone().into(),
+            beside: None,
+        };
+        let change = ServiceChange {
+            needs: self.needs.iter().map(|need| ((*need).into(), Condition::Ready)).collect(),
+            env: [("V".into(), value.into())].into(),
+            process,
+            scale: Scale { count: Count::anywhere(self.count), size: Size::default() },
+            deployed: Deployed {
+                image: "a".into(),
+                variables: ["V".into()].into(),
+                fingerprint: Digest([1; 32]),
+                bundle: None,
+            },
+        };
+        let action = ServiceAction::Deploy(Box::new((source, change)));
+        ServicePlan { app, aliases: [self.name.into()].into(), domains: Vec::new(), action }
+    }
+}
+
+fn app(service: &str) -> AppName {
+    name(&format!("shop-{service}"))
+}
+
+fn world() -> World {
+    cluster(&["a/east", "b/west", "c/north"])
+}
+
+fn project(world: &World) -> Project {
+    Project::clone(world.state.project(&name("shop")).unwrap())
+}
+
+/// Each service gets the variable `V` with `value`.
+fn begin(world: &mut World, services: &[Service], value: &str) -> Outcome {
+    let services: std::collections::BTreeMap<_, _> =
+        services.iter().map(|one| (one.name.to_owned(), one.plan(value))).collect();
+    let is_group = groups::would_be_group(&world.state, &name("shop"), services.values().map(|plan| &plan.app));
+    let (variables, copies, template) = Default::default();
+    world.apply(DeployProject { project: name("shop"), is_group, services, variables, copies, template })
+}
+
+fn finish_builds(world: &mut World, failing: &str) {
+    loop {
+        world.settle();
+        let running = world.state.builds().filter(|build| matches!(build.state, BuildState::Running { .. }));
+        let Some(build) = running.min_by_key(|build| build.app == app(failing)).cloned() else { return };
+        let outcome = match build.app == app(failing) {
+            true => BuildOutcome::Failed { reason: "why".into(), last_lines: Vec::new() },
+            false => BuildOutcome::Succeeded { bundle: build.source },
+        };
+        world.apply(ReportBuild { host: build.host.clone().unwrap(), build: build.id, outcome }).unwrap();
+    }
+}
+
+fn deploy(world: &mut World, services: &[Service], value: &str) {
+    begin(world, services, value).unwrap();
+    finish_builds(world, "none");
+    world.converge();
+    assert!(states(world).iter().all(|state| *state == StepState::Done), "{:?}", states(world));
+}
+
+fn states(world: &World) -> Vec<StepState> {
+    project(world).deploy.unwrap().steps.into_values().map(|step| step.state).collect()
+}
+
+fn hosts(world: &World, service: &str) -> BTreeSet<HostName> {
+    let app = app(service);
+    let servos =
+        world.state.servos_of(&app).filter(|servo| servo.desired.is_run() && !world.silent.contains(&servo.host));
+    servos.map(|servo| servo.host.clone()).collect()
+}
+
+fn home(world: &World) -> HostName {
+    project(world).group.unwrap().host.unwrap()
+}
+
+fn value(world: &World, service: &str) -> String {
+    world.state.app(&app(service)).unwrap().env["V"].0.to_string()
+}
+
+fn grant(world: &mut World, service: &str, host: &str) -> Outcome {
+    let grant = [(service.into(), Grant { host: name(host), privileges: [Privilege::Gpu].into() })].into();
+    world.apply(ChangeProject { project: name("shop"), variables: [].into(), grant, revoke: [].into() })
+}
+
+#[test]
+fn services_start_together_unless_one_needs_another() {
+    let mut world = world();
+    begin(&mut world, &[service("a"), service("b"), service("c").after("a")], "1").unwrap();
+    refused(begin(&mut world, &[service("a")], "1"), RejectedKind::Conflict, "is being deployed");
+    finish_builds(&mut world, "none");
+    assert_eq!(states(&world), [StepState::Starting, StepState::Starting, StepState::Built(ReleaseNumber(1))]);
+    world.converge();
+    assert_eq!(["a", "b", "c"].map(|service| hosts(&world, service)), [0; 3].map(|_| [home(&world)].into()));
+}
+
+#[test]
+fn a_failed_build_changes_nothing() {
+    let (mut world, all) = (world(), [service("a"), service("b"), service("c")]);
+    deploy(&mut world, &all, "1");
+    begin(&mut world, &all, "2").unwrap();
+    finish_builds(&mut world, "c");
+    world.converge();
+    assert_eq!(
+        states(&world),
+        [StepState::Skipped, StepState::Skipped, StepState::Failed("its build failed: why".into())]
+    );
+    assert_eq!(["a", "b", "c"].map(|service| value(&world, service)), ["1"; 3]);
+}
+
+#[test]
+fn a_service_that_fails_keeps_its_variables_and_stops_those_after_it() {
+    let (mut world, all) = (world(), [service("a"), service("b").after("a"), service("c").after("b")]);
+    deploy(&mut world, &all, "1");
+    begin(&mut world, &all, "2").unwrap();
+    finish_builds(&mut world, "none");
+    while states(&world)[1] != StepState::Starting {
+        world.obey();
+        world.hear();
+        world.settle();
+    }
+    let new = world.state.servos_of(&app("b")).map(|servo| servo.id).max().unwrap();
+    world.report(
+        new,
+        ServoStatus::exited(Exit { code: 1, reason: "exited with code 1".into(), last_lines: Vec::new() }),
+    );
+    world.converge();
+    assert!(
+        matches!(&states(&world)[..], [StepState::Done, StepState::Failed(_), StepState::Skipped]),
+        "{:?}",
+        states(&world)
+    );
+    assert_eq!(["a", "b", "c"].map(|service| value(&world, service)), ["2", "1", "1"]);
+}
+
+#[test]
+fn only_further_servos_leave_the_host_and_a_group_without_volumes_moves_as_one() {
+    let mut world = world();
+    deploy(&mut world, &[service("a"), Service { count: 3, ..service("b") }], "1");
+    let first = home(&world);
+    assert_eq!((hosts(&world, "a"), hosts(&world, "b").len()), ([first.clone()].into(), 3));
+    lose(&mut world, first.as_str());
+    assert_ne!(home(&world), first);
+    assert_eq!(hosts(&world, "a"), [home(&world)].into());
+    assert!(hosts(&world, "b").contains(&home(&world)));
+}
+
+#[test]
+fn a_shared_volume_is_one_folder_that_moves_with_all_services_and_outlives_them() {
+    let (mut world, all) = (world(), [service("a").with_volume(), service("b").with_volume(), service("c")]);
+    deploy(&mut world, &all, "1");
+    let folders = |world: &World| -> BTreeSet<_> {
+        let servos = assignment(&world.state, &home(world)).servos;
+        servos.iter().flat_map(|spec| spec.volumes.values()).map(|mount| mount.folder.clone()).collect()
+    };
+    assert_eq!(folders(&world).len(), 1);
+
+    let (owner, to) = (name::<AppName>("shop"), name::<HostName>(if home(&world) == name("a") { "b" } else { "a" }));
+    world.apply(StartVolumeTask::new(owner.clone(), VolumeAction::Move { to: Some(to.clone()) })).unwrap();
+    for step in [TaskStep::Halt, TaskStep::Copied(["files".into()].into())] {
+        let attempt = world.state.volume_task(&owner).unwrap().attempt;
+        world.apply(AdvanceVolumeTask { app: owner.clone(), attempt, step }).unwrap();
+        world.converge();
+    }
+    assert_eq!(["a", "b", "c"].map(|service| hosts(&world, service)), [0; 3].map(|_| [to.clone()].into()));
+
+    let before = folders(&world);
+    world.apply(DestroyProject { project: name("shop"), volumes: false }).unwrap();
+    world.converge();
+    refused(world.apply(CreateApp { name: owner }), RejectedKind::Conflict, "shop");
+    deploy(&mut world, &all, "1");
+    assert_eq!(folders(&world), before);
+}
+
+#[test]
+fn apps_with_volumes_of_their_own_keep_them_and_their_hosts() {
+    let (mut world, all) = (world(), [service("a").with_volume(), service("b").with_volume()]);
+    for (service, host) in [("a", "a"), ("b", "b")] {
+        world.apply(CreateApp { name: app(service) }).unwrap();
+        world.apply(PlaceVolumes { app: app(service), host: name(host) }).unwrap();
+    }
+    deploy(&mut world, &all, "1");
+    assert_eq!(
+        (project(&world).group, hosts(&world, "a"), hosts(&world, "b")),
+        (None, [name("a")].into(), [name("b")].into())
+    );
+    assert_eq!(world.state.links_of(&app("a")).count(), 2);
+}
+
+#[test]
+fn a_grant_is_for_one_service_on_one_host_until_it_is_revoked() {
+    let (mut world, all) = (world(), [service("a").with_gpus(), service("b")]);
+    refused(begin(&mut world, &all, "1"), RejectedKind::Conflict, "needs gpu");
+    assert_eq!(world.state.apps().count(), 0, "a refused deploy leaves nothing");
+    grant(&mut world, "a", "c").unwrap();
+    refused(grant(&mut world, "b", "a"), RejectedKind::Conflict, "has grants for c");
+    refused(begin(&mut world, &[service("b").with_gpus()], "1"), RejectedKind::Conflict, "needs gpu");
+    deploy(&mut world, &all, "1");
+    assert_eq!([hosts(&world, "a"), hosts(&world, "b")], [0; 2].map(|_| [name("c")].into()));
+
+    world
+        .apply(ChangeProject {
+            project: name("shop"),
+            variables: [].into(),
+            grant: [].into(),
+            revoke: ["a".into()].into(),
+        })
+        .unwrap();
+    world.converge();
+    assert_eq!((hosts(&world, "a").len(), hosts(&world, "b").len()), (0, 1));
+}
+
+#[test]
+fn a_group_with_a_grant_waits_for_its_host() {
+    let mut world = world();
+    grant(&mut world, "a", "c").unwrap();
+    deploy(&mut world, &[service("a").with_gpus(), service("b")], "1");
+    lose(&mut world, "c");
+    assert_eq!((home(&world), hosts(&world, "a").len(), hosts(&world, "b").len()), (name("c"), 0, 0));
+}

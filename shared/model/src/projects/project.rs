@@ -1,0 +1,130 @@
+//! A project and its group.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{AppName, Digest, Grant, HostName, ProjectDeploy, ProjectName, Secret, ServoId, Timestamp, wire};
+
+/// It outlives its apps for as long as its volumes are kept, since these need its passwords.
+#[wire(kind = 81, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Project {
+    pub name: ProjectName,
+    pub created_at: Timestamp,
+    /// By their names in the compose file.
+    pub services: BTreeMap<String, ProjectService>,
+    /// The values of `${NAME}` in its compose file.
+    pub variables: BTreeMap<String, Secret>,
+    /// By service.
+    pub grants: BTreeMap<String, Grant>,
+    /// `None` before its first deploy, and if its apps had volumes of their own by then.
+    pub group: Option<Group>,
+    pub template: Option<TemplateOrigin>,
+    /// The current or the last one.
+    pub deploy: Option<ProjectDeploy>,
+}
+
+impl Project {
+    /// Each of its apps has this label, with its name.
+    pub const LABEL: &str = "compose.project";
+
+    pub fn new(name: ProjectName, created_at: Timestamp) -> Self {
+        let (services, variables, grants) = Default::default();
+        Self { name, created_at, services, variables, grants, group: None, template: None, deploy: None }
+    }
+
+    pub fn apps(&self) -> impl Iterator<Item = &AppName> {
+        self.services.values().map(|service| &service.app)
+    }
+
+    /// The apps that belong to its group, if it has one.
+    pub fn members(&self) -> impl Iterator<Item = &AppName> {
+        self.services.values().filter(|service| !service.is_managed).map(|service| &service.app)
+    }
+
+    pub fn service_of(&self, app: &AppName) -> Option<(&String, &ProjectService)> {
+        self.services.iter().find(|(_, service)| service.app == *app)
+    }
+
+    pub fn grant_of(&self, app: &AppName) -> Option<&Grant> {
+        self.grants.get(self.service_of(app)?.0)
+    }
+
+    /// The host to which a grant ties its group.
+    pub fn pinned_to(&self) -> Option<&HostName> {
+        self.grants.values().next().map(|grant| &grant.host)
+    }
+
+    /// Whether a grant amounts to root on a host. Its other services can use that through their network and volumes.
+    pub fn needs_admin(&self) -> bool {
+        self.grants.values().flat_map(|grant| &grant.privileges).any(crate::Privilege::is_root)
+    }
+
+    pub fn running_deploy(&self) -> Option<&ProjectDeploy> {
+        self.deploy.as_ref().filter(|deploy| !deploy.is_over())
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProjectService {
+    pub app: AppName,
+    /// The names at which the other services find it, in lower case.
+    pub aliases: BTreeSet<String>,
+    /// It is one of Pontoon's own services, which runs outside the group.
+    pub is_managed: bool,
+    /// `None` until a deploy of the project has succeeded for it.
+    pub deployed: Option<Deployed>,
+}
+
+/// What the next deploy of a service is compared with.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deployed {
+    /// Its image, or what it is built from.
+    pub image: String,
+    /// The variables that the file has set. Others were set by hand, and deploys keep them.
+    pub variables: BTreeSet<String>,
+    /// Of its source, and of all else that needs a new release, except its variables and its scale.
+    pub fingerprint: Digest,
+    /// `None` until it is built.
+    pub bundle: Option<Digest>,
+}
+
+/// The services of a project run on one host, where they share a Docker network and volumes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Group {
+    /// Takes the place of an app's name for its volumes, snapshots and lease. No app outside the project can have it.
+    pub name: AppName,
+    /// `None` until the planner has chosen one.
+    pub host: Option<HostName>,
+    /// The servos that it has left on its previous host. They look for the other services there, so they are replaced.
+    pub left_behind: BTreeSet<ServoId>,
+}
+
+/// What a servo of a group needs to know of it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupSpec {
+    /// [`Group::name`]
+    pub name: AppName,
+    /// The servo's names in Docker's DNS.
+    pub aliases: BTreeSet<String>,
+    /// Those of its links' names that Docker's DNS answers on this host.
+    pub local_names: BTreeSet<String>,
+}
+
+/// The template that a project was made from.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TemplateOrigin {
+    pub source: String,
+    pub name: String,
+    /// The host names that were chosen instead of the default ones, by service.
+    pub domains: BTreeMap<String, String>,
+}
+
+/// The URLs of catalogues of templates, by name.
+#[wire(kind = 82, level = 5)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TemplateSources {
+    pub urls: BTreeMap<String, String>,
+}
