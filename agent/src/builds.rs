@@ -162,6 +162,9 @@ impl Builds {
             facts.parts.push(self.store(part, &cancel).await?.0);
         }
         let (blob, path) = self.store(bundle.to_path_buf(), &cancel).await?;
+        if is_image {
+            facts.image = self.runtime.image_facts(blob.digest).await.map_err(|error| error.to_string())?;
+        }
         let checking = tokio::task::spawn_blocking(move || !is_image && archive::is_portable(&path).unwrap_or(false));
         facts.portable = checking.await.unwrap_or(false);
         Ok((blob, facts))

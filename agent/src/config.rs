@@ -1,13 +1,16 @@
 //! The agent's configuration file.
 
+use std::fmt;
 use std::fs;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use pontoon_kit::Network;
 use pontoon_model::{HostName, MemoryBytes, SiteName};
 use serde::Deserialize;
+
+use crate::runtime::docker::GROUP_PREFIX;
 
 /// Where Linux distributions have the certificates that programs trust.
 const SYSTEM_CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
@@ -41,6 +44,9 @@ pub struct Config {
     /// Networks that may connect to servos, in addition to the cluster's balancers.
     #[serde(default)]
     pub allow_from: Vec<Network>,
+    /// The range from which each group gets its network.
+    #[serde(default)]
+    pub group_networks: Subnet,
     /// Whether servos and builds may use the metadata service of the cloud, which has the credentials of the machine.
     #[serde(default)]
     pub allow_metadata: bool,
@@ -111,6 +117,48 @@ impl TryFrom<String> for PortRange {
     }
 }
 
+/// An IPv4 network. Text form: `10.213.0.0/16`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Subnet {
+    pub(crate) first: Ipv4Addr,
+    pub(crate) prefix: u8,
+}
+
+impl Subnet {
+    pub(crate) fn overlaps(self, other: Self) -> bool {
+        (self.first.to_bits() ^ other.first.to_bits()).leading_zeros() >= self.prefix.min(other.prefix).into()
+    }
+}
+
+impl Default for Subnet {
+    /// Private, as apps that trust their proxy expect, and apart from the ranges of Docker and of the usual routers and clouds.
+    fn default() -> Self {
+        Self { first: Ipv4Addr::new(10, 213, 0, 0), prefix: 16 }
+    }
+}
+
+impl TryFrom<String> for Subnet {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let parts = text.split_once('/').and_then(|(first, prefix)| Some((first.parse().ok()?, prefix.parse().ok()?)));
+        let is_network = |(first, prefix): &(Ipv4Addr, u8)| {
+            *prefix <= 32 && first.to_bits().trailing_zeros() + u32::from(*prefix) >= 32
+        };
+        let (first, prefix) = parts
+            .filter(is_network)
+            .ok_or_else(|| format!("{text:?} is not an IPv4 network; write for example \"10.213.0.0/16\""))?;
+        Ok(Self { first, prefix })
+    }
+}
+
+impl fmt::Display for Subnet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.first, self.prefix)
+    }
+}
+
 /// Why a configuration cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
@@ -158,6 +206,9 @@ impl Config {
                 "neighbour_port {} is one of the `ports` for servos, which only balancers can connect to; choose another",
                 self.neighbour_port
             ));
+        }
+        if !(8..=GROUP_PREFIX).contains(&self.group_networks.prefix) {
+            return invalid(format!("group_networks {} must be from /8 to /{GROUP_PREFIX}", self.group_networks));
         }
         match &self.ca_bundle {
             Some(path) if !path.is_file() => invalid(format!("ca_bundle {} is not a file", path.display())),

@@ -21,11 +21,14 @@ pub struct Origin {
     pub release: ReleaseNumber,
     pub deployment: DeploymentId,
     pub bundle: Digest,
+    /// [`ServoSpec::data_owner`]
+    pub data_owner: AppName,
 }
 
 impl Origin {
     pub fn of(spec: &ServoSpec) -> Self {
-        Self { app: spec.app.clone(), release: spec.release, deployment: spec.deployment, bundle: spec.bundle.digest }
+        let (app, data_owner) = (spec.app.clone(), spec.data_owner().clone());
+        Self { app, release: spec.release, deployment: spec.deployment, bundle: spec.bundle.digest, data_owner }
     }
 }
 
@@ -51,7 +54,7 @@ pub enum State {
     Failed {
         retry_at: Timestamp,
     },
-    /// A one-off that has run, and whose container is gone. It never runs twice.
+    /// A one-off that has run and whose container is gone, or a job that has completed. It never runs twice.
     Spent,
     /// It can start as soon as the servo that it replaces has ended.
     Prepared,

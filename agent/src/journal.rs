@@ -24,6 +24,7 @@ pub struct Memory {
     pub ports: Ports,
     /// One-off servos that were started, so that they never run again, and how they ended. Their containers may be
     /// removed earlier.
+    /// Also the jobs that have completed.
     pub begun: BTreeMap<ServoId, Option<Exit>>,
     /// Builds that ended and are still assigned.
     pub ended_builds: BTreeMap<BuildId, BuildOutcome>,

@@ -413,6 +413,7 @@ async fn open_runtime(config: &Config, folders: &Folders, in_docker: bool) -> Re
         init: folders.write_init()?,
         ca_bundle: config.ca_bundle_path(),
         image_builder: config.image_builder.clone(),
+        group_networks: config.group_networks,
         blocks_metadata: crate::firewall::blocks_metadata(config),
     })
     .await?;

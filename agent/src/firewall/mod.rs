@@ -60,13 +60,17 @@ impl Firewall {
         Self { runtime: Some(runtime), ..self }
     }
 
-    fn bridge(&self) -> Option<(&Metadata, String)> {
-        Some((self.metadata.as_ref()?, self.runtime.as_ref()?.bridge()?))
+    fn bridges(&self) -> Option<(&Metadata, Vec<String>)> {
+        let runtime = self.runtime.as_ref()?;
+        Some((self.metadata.as_ref()?, runtime.bridge().into_iter().chain(runtime.group_bridges()).collect()))
     }
 
     async fn protect_metadata(&self, has_warned: &mut bool) {
-        let Some((metadata, bridge)) = self.bridge() else { return };
-        let blocked = metadata.block(&bridge).await;
+        let Some((metadata, bridges)) = self.bridges() else { return };
+        let mut blocked = Ok(());
+        for bridge in bridges {
+            blocked = blocked.and(metadata.block(&bridge).await);
+        }
         if let Err(why) = blocked.as_ref().map_err(String::as_str)
             && !*has_warned
         {
@@ -139,8 +143,10 @@ impl Firewall {
     /// Removes the rules, for a host that no longer runs servos.
     pub(crate) async fn remove(&self) {
         redirect::clean_up().await;
-        if let Some((metadata, bridge)) = self.bridge() {
-            metadata.unblock(&bridge).await;
+        if let Some((metadata, bridges)) = self.bridges() {
+            for bridge in bridges {
+                metadata.unblock(&bridge).await;
+            }
         }
         if let Some(chain) = &self.chain
             && let Err(why) = chain.remove().await

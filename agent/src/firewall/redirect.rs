@@ -75,6 +75,8 @@ pub(crate) struct Forwarding {
 /// The rules of one agent.
 pub(crate) struct Redirect {
     pub(crate) bridge: String,
+    /// A pattern for the bridges of groups, whose connections always go to the listener.
+    pub(crate) group_bridges: Option<String>,
     /// The virtual addresses.
     pub(crate) block: String,
     pub(crate) listener: SocketAddr,
@@ -87,9 +89,12 @@ impl Redirect {
 
     /// Adds the jumps that all connections need, if they are missing.
     pub(crate) async fn hook(&self) -> Result<(), String> {
-        let Self { bridge, block, .. } = self;
-        self.jump(INPUT, &format!("-i {bridge} -p tcp -m conntrack --ctstate DNAT --ctorigdst {block}")).await?;
-        self.jump(NAT, &format!("-d {block} -i {bridge} -p tcp")).await
+        let block = &self.block;
+        for bridge in [&self.bridge].into_iter().chain(&self.group_bridges) {
+            self.jump(INPUT, &format!("-i {bridge} -p tcp -m conntrack --ctstate DNAT --ctorigdst {block}")).await?;
+            self.jump(NAT, &format!("-d {block} -i {bridge} -p tcp")).await?;
+        }
+        Ok(())
     }
 
     /// Adds the jump that forwarding needs, or says why the kernel cannot forward.
@@ -114,7 +119,8 @@ impl Redirect {
     async fn jump(&self, hook: Hook, matching: &str) -> Result<(), String> {
         let (Hook { table, chain, .. }, ours) = (hook, self.chain(hook));
         let wanted = format!("{matching} {MARK} -j {ours}");
-        let is_outdated = |rule: &str| rule != wanted && rule.contains(&self.bridge) && rule.contains(&self.block);
+        let is_outdated =
+            |rule: &str| rule != wanted && value(rule, "-i") == value(matching, "-i") && rule.contains(&self.block);
         if !remove_stale(hook, is_outdated).await?.contains(&wanted) {
             // Fails if it exists.
             let _ = iptables(&format!("-t {table} -N {ours}")).await;
@@ -209,9 +215,14 @@ pub(super) async fn clean_up() {
 async fn remove_stale(hook: Hook, is_outdated: impl Fn(&str) -> bool) -> Result<Vec<String>, String> {
     let Hook { table, chain, prefix } = hook;
     let (listed, mut kept) = (iptables(&format!("-t {table} -S {chain}")).await?, Vec::new());
-    for line in listed.lines() {
-        let Some(rule) = line.splitn(3, ' ').nth(2).filter(|rule| rule.contains(MARK)) else { continue };
-        if !is_outdated(rule) && Path::new("/sys/class/net").join(value(rule, "-i").unwrap_or_default()).exists() {
+    let rules = listed.lines().filter_map(|line| line.splitn(3, ' ').nth(2)).filter(|rule| rule.contains(MARK));
+    let has_bridge = |rule: &str| Path::new("/sys/class/net").join(value(rule, "-i").unwrap_or_default()).exists();
+    for rule in rules.clone() {
+        // The rule for groups stays for as long as that for the bridge does, which leads to the same chain.
+        let is_used = rules.clone().any(|other| has_bridge(other) && value(other, "-j") == value(rule, "-j"));
+        if !is_outdated(rule)
+            && (has_bridge(rule) || is_used && value(rule, "-i").is_some_and(|name| name.ends_with('+')))
+        {
             kept.push(rule.to_owned());
             continue;
         }

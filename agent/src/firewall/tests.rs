@@ -205,7 +205,7 @@ async fn iptables_takes_the_rules_for_links_and_gives_their_pairs_back() {
     let route = Route { client: port(2), address, servers: vec![port(3), port(4), port(5)], except: vec![5433] };
     let forwarding = Forwarding { pairs: route.pairs().collect(), routes: vec![route], known: Some(vec![port(2).ip]) };
     let listener = format!("{HOST}:4000").parse().unwrap();
-    let redirect = Redirect { bridge: "lo".into(), block: "198.18.0.0/26".into(), listener };
+    let redirect = Redirect { bridge: "lo".into(), block: "198.18.0.0/26".into(), listener, group_bridges: None };
     redirect.hook().await.unwrap();
     redirect.apply(&forwarding).await.unwrap();
     // It must recognize its own jumps, or it would replace them and lose the rules.

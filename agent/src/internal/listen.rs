@@ -36,8 +36,8 @@ impl Internal {
         let found = self.runtime.bridge().zip(self.runtime.gateway().await);
         let (bridge, gateway) = found.ok_or_else(|| io::Error::other("Docker reports no address for the bridge"))?;
         let listener = TcpListener::bind((gateway, 0)).await?;
-        let redirect =
-            Redirect { bridge, block: AddressBlock::of(&self.host).to_string(), listener: listener.local_addr()? };
+        let (group_bridges, block) = (self.runtime.group_bridges(), AddressBlock::of(&self.host).to_string());
+        let redirect = Redirect { bridge, group_bridges, block, listener: listener.local_addr()? };
         tokio::select! {
             () = Rules::new(self, redirect).await.keep() => Ok(()),
             () = self.accept(&listener) => Ok(()),

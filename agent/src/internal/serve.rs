@@ -102,7 +102,13 @@ mod tests {
     #[test]
     fn only_hosts_of_linked_apps_reach_a_servo_and_only_while_it_is_ready() {
         let (linked, other): (HostName, HostName) = ("a".parse().unwrap(), "b".parse().unwrap());
-        let to = Endpoint { servo: ServoId(1), app: "db".parse().unwrap(), ip: [127, 0, 0, 1].into(), names: vec![] };
+        let to = Endpoint {
+            servo: ServoId(1),
+            app: "db".parse().unwrap(),
+            ip: [127, 0, 0, 1].into(),
+            names: vec![],
+            is_in_group: false,
+        };
         let table = |rank| {
             let target =
                 InternalTarget { servo: to.servo, host: linked.clone(), agent: None, rank, port: None, member: None };

@@ -112,7 +112,13 @@ impl Scene {
             }
         });
         let runtime = FakeRuntime::new(echo_at.ip());
-        runtime.set_endpoints(vec![Endpoint { servo: SERVO, app: app(), ip: echo_at.ip(), names: vec![] }]);
+        runtime.set_endpoints(vec![Endpoint {
+            servo: SERVO,
+            app: app(),
+            ip: echo_at.ip(),
+            names: vec![],
+            is_in_group: false,
+        }]);
         let runtime: Arc<dyn Runtime> = Arc::new(runtime);
         let [a, b] = ["a", "b"].map(|name| {
             let text = format!(

@@ -17,6 +17,8 @@ pub(super) struct Track {
     /// Grows with every start, so that notes about an earlier start are ignored.
     pub(super) attempt: u64,
     pub(super) crashes: u32,
+    /// It is a job that has ended with code 0.
+    pub(super) has_completed: bool,
     pub(super) running_since: Timestamp,
     pub(super) report: ServoReport,
     /// Stops the health checks when dropped.
@@ -51,6 +53,7 @@ impl Track {
             settled: 0,
             attempt: 0,
             crashes: 0,
+            has_completed: false,
             running_since: Timestamp(0),
             report,
             probe: None,
@@ -63,6 +66,7 @@ impl Track {
             Phase::Absent => return None,
             Phase::Busy => State::Busy,
             Phase::Running => State::Running,
+            Phase::Ended { .. } if self.has_completed => State::Spent,
             Phase::Ended { retry_at } => State::Ended { retry_at },
             Phase::Failed { retry_at } => State::Failed { retry_at },
             Phase::Spent => State::Spent,
@@ -116,6 +120,9 @@ pub(super) fn exit(state: FoundState, ran: Option<Duration>, spec: Option<&Servo
     };
     let after = ran.map_or_else(String::new, |ran| format!(" after {:.1} s", ran.as_secs_f64()));
     let reason = match code {
+        _ if out_of_memory && spec.is_some_and(|spec| spec.container.has_no_memory_limit) => {
+            format!("was killed{after}, because its host ran out of memory")
+        }
         _ if out_of_memory => {
             let limit = spec.map_or_else(String::new, |spec| format!(" of {}", spec.size.memory));
             format!("used more than its memory limit{limit} and was killed{after}")

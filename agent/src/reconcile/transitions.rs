@@ -247,6 +247,10 @@ impl Reconciler {
         let ran = Some(now().since(track.running_since)).filter(|_| track.running_since != Timestamp(0));
         let retry_at = track.crashed(now());
         track.phase = Phase::Ended { retry_at };
+        let completion = spec.as_ref().filter(|spec| !spec.one_off).map(|spec| spec.container.completion);
+        let is_success = matches!(state, FoundState::Ended { code: Some(0), .. });
+        track.has_completed =
+            completion.is_some_and(|completion| kept.is_some() || is_success && completion.applies(ran));
         if let Some(exit) = kept {
             // An earlier run of the agent has already reported its exit.
             track.report.status = ServoStatus::exited(exit);
@@ -259,6 +263,10 @@ impl Reconciler {
             track.report.status = ServoStatus::exited(exit.clone());
         }
         let attempt = track.attempt;
+        if track.has_completed {
+            // So that it does not run again after a restart of the agent.
+            self.journal(|memory| memory.begun.extend([(servo, Some(exit.clone()))]));
+        }
         self.tasks.report_exit(servo, attempt, exit);
     }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use pontoon_model::{AppName, BuildSpec, Digest, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp};
+use pontoon_model::{AppName, BuildSpec, Digest, ImageFacts, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp};
 use pontoon_proto::{ClientTerminal, LogLine};
 use tokio::io::AsyncWrite;
 use tokio::sync::{mpsc, watch};
@@ -40,7 +40,7 @@ pub struct Found {
     pub limits_enforced: bool,
 }
 
-/// A running servo on the bridge network.
+/// A running servo with an address of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     pub servo: ServoId,
@@ -48,6 +48,8 @@ pub struct Endpoint {
     pub ip: IpAddr,
     /// The internal names in its `/etc/hosts`, in the order of their addresses.
     pub names: Vec<String>,
+    /// It is on the network of its group, not on the bridge.
+    pub is_in_group: bool,
 }
 
 /// The state of a found servo.
@@ -230,9 +232,19 @@ pub trait Runtime: Send + Sync + 'static {
         Box::pin(std::future::ready(Vec::new()))
     }
 
-    /// The network interface of this machine that all containers are connected to.
+    /// The network interface of this machine that all containers outside groups are connected to.
     fn bridge(&self) -> Option<String> {
         None
+    }
+
+    /// The pattern with which iptables matches the interfaces of all groups.
+    fn group_bridges(&self) -> Option<String> {
+        None
+    }
+
+    /// What the image declares that was just built as this bundle.
+    fn image_facts(&self, _bundle: Digest) -> BoxFuture<'_, Result<Option<ImageFacts>, RuntimeError>> {
+        Box::pin(std::future::ready(Ok(None)))
     }
 
     /// The address of this machine on the bridge.

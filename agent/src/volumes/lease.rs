@@ -96,7 +96,7 @@ impl Volumes {
                     && let Ok(Ok(found)) = timeout(RENEWAL, self.runtime.list()).await
                 {
                     let found = found.into_iter().filter(|found| found.state == FoundState::Running);
-                    running = found.filter_map(|found| Some(found.origin?.app)).collect();
+                    running = found.filter_map(|found| Some(found.origin?.data_owner)).collect();
                 }
                 leased.retain(|app| running.contains(app));
                 let renewals = leased.iter().map(async |app| {

@@ -177,7 +177,7 @@ impl Volumes {
 
     fn running(&self, app: &AppName) -> io::Result<BTreeSet<ServoId>> {
         let found = self.waiter().wait(async { self.runtime.list().await.map_err(io::Error::other) })?;
-        let of_app = found.iter().filter(|found| found.origin.as_ref().is_some_and(|origin| origin.app == *app));
+        let of_app = found.iter().filter(|found| found.origin.as_ref().is_some_and(|origin| origin.data_owner == *app));
         Ok(of_app.filter(|found| found.state == FoundState::Running).map(|found| found.servo).collect())
     }
 

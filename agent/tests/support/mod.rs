@@ -56,6 +56,7 @@ impl Host {
         let tls_dir = folder.path().join("tls");
         authority.issue(Role::Agent, "h1").unwrap().save(&tls_dir).unwrap();
         let config = Config {
+            group_networks: Default::default(),
             name: HostName::new("h1").unwrap(),
             site: SiteName::new("test.site").unwrap(),
             cluster: format!("test-{:08x}", rand::random::<u32>()),

@@ -57,7 +57,8 @@ fn write(path: &Path, content: &str, own_image: bool) -> io::Result<()> {
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o400).open(&temporary)?;
     file.write_all(content.as_bytes())?;
     if own_image || chown(&temporary, Some(UID), Some(UID)).is_err() {
-        fs::set_permissions(&temporary, std::os::unix::fs::PermissionsExt::from_mode(0o444))?;
+        let mode = if content.starts_with("#!") { 0o555 } else { 0o444 };
+        fs::set_permissions(&temporary, std::os::unix::fs::PermissionsExt::from_mode(mode))?;
     }
     fs::rename(&temporary, path)
 }

@@ -12,6 +12,11 @@ pub(super) const HOST: &str = "pontoon.host";
 pub(super) const SERVO: &str = "pontoon.servo";
 pub(super) const BUILD: &str = "pontoon.build";
 pub(super) const BUNDLE: &str = "pontoon.bundle";
+pub(super) const GROUP: &str = "pontoon.group";
+/// Only if that is not its app.
+const DATA_OWNER: &str = "pontoon.data-owner";
+/// Set if it replaces that of the image, as JSON.
+const ENTRYPOINT: &str = "pontoon.entrypoint";
 const NAMES: &str = "pontoon.names";
 const APP: &str = "pontoon.app";
 const RELEASE: &str = "pontoon.release";
@@ -34,7 +39,14 @@ pub(super) fn of_servo(settings: &DockerSettings, spec: &ServoSpec) -> HashMap<S
         (BUNDLE.into(), spec.bundle.digest.to_string()),
     ]);
     labels.extend((!spec.names.is_empty()).then(|| (NAMES.into(), spec.names.join(","))));
+    labels.extend(spec.group.as_ref().map(|group| (GROUP.into(), group.name.to_string())));
+    labels.extend((*spec.data_owner() != spec.app).then(|| (DATA_OWNER.into(), spec.data_owner().to_string())));
+    labels.extend(spec.entrypoint.as_ref().map(|words| (ENTRYPOINT.into(), serde_json::json!(words).to_string())));
     labels
+}
+
+pub(super) fn entrypoint(labels: &HashMap<String, String>) -> Option<Vec<String>> {
+    serde_json::from_str(labels.get(ENTRYPOINT)?).ok()
 }
 
 /// The internal names that a container was created with. Its spec may have others by now.
@@ -56,6 +68,7 @@ pub(super) fn servo(labels: &HashMap<String, String>) -> Option<ServoId> {
 /// What the servo in a container with these labels was created from.
 pub(super) fn origin(labels: &HashMap<String, String>) -> Option<Origin> {
     Some(Origin {
+        data_owner: AppName::new(labels.get(DATA_OWNER).or(labels.get(APP))?).ok()?,
         app: AppName::new(labels.get(APP)?).ok()?,
         release: labels.get(RELEASE)?.parse().ok()?,
         deployment: labels.get(GENERATION)?.parse().ok()?,

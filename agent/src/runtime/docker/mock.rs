@@ -23,6 +23,7 @@ const TIMEOUT_SECS: u64 = 10;
 /// Settings of the agent `h1` in the cluster `dev`.
 pub(super) fn settings() -> DockerSettings {
     DockerSettings {
+        group_networks: Default::default(),
         cluster: "dev".into(),
         host: HostName::new("h1").unwrap(),
         listen_ip: [127, 0, 0, 1].into(),

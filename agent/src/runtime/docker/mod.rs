@@ -7,6 +7,8 @@ mod classic;
 mod dockerfile;
 mod events;
 mod files;
+mod group_networks;
+mod host_access;
 mod image;
 mod image_builder;
 mod labels;
@@ -40,10 +42,12 @@ use bollard::models::SystemInfo;
 use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt};
-use pontoon_model::{Digest, HostName, MEMORY_CGROUP_OFF, MemoryBytes, RuntimeKind, ServoId, Timestamp};
+use pontoon_model::{Digest, HostName, ImageFacts, MEMORY_CGROUP_OFF, MemoryBytes, RuntimeKind, ServoId, Timestamp};
 use pontoon_proto::LogLine;
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, watch};
+
+pub(crate) use group_networks::GROUP_PREFIX;
 
 use super::{BuildJob, Endpoint, Entered, Entry, Found, Launch, Runtime, RuntimeError, RuntimeEvent, Used};
 
@@ -88,6 +92,8 @@ pub struct DockerSettings {
     pub ca_bundle: Option<PathBuf>,
     /// The `pontoon` program, which builds missing images.
     pub image_builder: Option<PathBuf>,
+    /// The range from which each group gets its network.
+    pub group_networks: crate::config::Subnet,
     /// Whether builds must not reach the metadata service of the cloud.
     pub blocks_metadata: bool,
 }
@@ -100,6 +106,8 @@ pub struct DockerRuntime {
     image_builder: image_builder::ImageBuilder,
     /// The id of the network, which changes if somebody removes it and it is created again.
     network: Mutex<String>,
+    /// Held from the search for a group's network to the creation of the container that uses it.
+    group_networks: tokio::sync::Mutex<()>,
     just_ended: events::JustEnded,
     endpoints: watch::Sender<Arc<[Endpoint]>>,
     pauses: watch::Sender<pause::Pauses>,
@@ -142,6 +150,7 @@ impl DockerRuntime {
             images: image::Images::default(),
             image_builder,
             network: Mutex::new(network),
+            group_networks: tokio::sync::Mutex::default(),
             just_ended: events::JustEnded::default(),
             endpoints: watch::Sender::default(),
             pauses: watch::Sender::default(),
@@ -337,6 +346,14 @@ impl Runtime for DockerRuntime {
         self.network().get(..12).map(|id| format!("br-{id}"))
     }
 
+    fn group_bridges(&self) -> Option<String> {
+        Some(group_networks::bridge_pattern(&self.settings))
+    }
+
+    fn image_facts(&self, bundle: Digest) -> BoxFuture<'_, Result<Option<ImageFacts>, RuntimeError>> {
+        Box::pin(async move { self.facts_of(bundle).await.map(Some) })
+    }
+
     fn gateway(&self) -> BoxFuture<'_, Option<std::net::IpAddr>> {
         Box::pin(async { network::gateway(&self.engine, &self.network()).await })
     }
@@ -373,6 +390,9 @@ impl Runtime for DockerRuntime {
         Box::pin(async move {
             image::collect_garbage(&self.engine, keep, is_low).await?;
             self.collect_mounts().await?;
+            self.remove_unused_group_networks().await?;
+            // Links need it, and `docker network prune` removes it while only groups run here.
+            self.renew_network().await?;
             caches::collect_garbage(&self.engine, &self.settings, SystemTime::now(), is_low).await?;
             pulled::collect_garbage(&self.engine, &self.settings, SystemTime::now(), is_low).await
         })
@@ -380,6 +400,7 @@ impl Runtime for DockerRuntime {
 
     fn leave(&self, caches: bool) -> BoxFuture<'_, Result<(), RuntimeError>> {
         Box::pin(async move {
+            self.remove_unused_group_networks().await?;
             network::leave(&self.engine, &self.settings).await?;
             if caches { caches::remove_all(&self.engine, &self.settings).await } else { Ok(()) }
         })

@@ -99,7 +99,7 @@ pub(super) async fn start(engine: &Docker, settings: &DockerSettings, container:
 }
 
 /// Removes a network unless it is in use. Returns whether it is gone.
-async fn remove(engine: &Docker, id: &str) -> Result<bool, RuntimeError> {
+pub(super) async fn remove(engine: &Docker, id: &str) -> Result<bool, RuntimeError> {
     match engine.remove_network(id).await {
         Ok(()) => Ok(true),
         Err(error) if status(&error) == Some(404) => Ok(true),

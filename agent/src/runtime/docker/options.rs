@@ -19,6 +19,11 @@ pub(super) fn with_options(mut config: HostConfig, container: &ContainerSettings
         hard: Some(*hard),
     };
     HostConfig {
+        nano_cpus: config.nano_cpus.filter(|_| !container.has_no_cpu_limit),
+        security_opt: config.security_opt.filter(|_| !container.allows_new_privileges),
+        sysctls: Some(container.sysctls.clone().into_iter().collect()),
+        dns: Some(container.dns.clone()),
+        group_add: Some(container.group_add.clone()),
         readonly_rootfs: Some(container.read_only),
         shm_size: container.shm_size.and_then(|size| size.0.try_into().ok()),
         tmpfs: Some(container.tmpfs.clone().into_iter().collect()),

@@ -12,7 +12,7 @@ use bollard::query_parameters::{ImportImageOptions, ListImagesOptions, TagImageO
 use bollard::{Docker, body_try_stream};
 use flate2::read::GzDecoder;
 use futures_util::{StreamExt, TryStreamExt};
-use pontoon_model::{BlobRef, Digest, MemoryBytes, ServoSpec};
+use pontoon_model::{BlobRef, Digest, ImageFacts, MemoryBytes, ServoSpec, VolumeSettings};
 use serde_json::Value;
 use tar::{Archive, Builder};
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
@@ -55,6 +55,10 @@ impl DockerRuntime {
         Ok(port(&image.config.unwrap_or_default()))
     }
 
+    pub(super) async fn facts_of(&self, bundle: Digest) -> Result<ImageFacts, RuntimeError> {
+        Ok(facts(self.engine.inspect_image(&name_of(bundle)).await.map_err(unreachable)?.config.unwrap_or_default()))
+    }
+
     /// The image of the servo's bundle, loaded if it is missing, and what runs in it.
     pub(super) async fn own_program(&self, launch: &Launch) -> Result<(String, Program), RuntimeError> {
         let bundle = launch.spec.bundle.digest;
@@ -74,6 +78,22 @@ impl DockerRuntime {
             .map_err(|why| RuntimeError::Start { servo: launch.spec.id, why })?;
         Ok((image, program))
     }
+}
+
+fn facts(image: ImageConfig) -> ImageFacts {
+    /// In bytes; the facts are part of the cluster's state.
+    const LONGEST: usize = 8 * 1024;
+    let test = image.healthcheck.and_then(|check| check.test).unwrap_or_default();
+    let health_command = match test.split_first().map(|(kind, words)| (kind.as_str(), words)) {
+        Some(("CMD-SHELL", [line, ..])) => Some(format!("/bin/sh -c {}", pontoon_kit::shell::quoted(line))),
+        Some(("CMD", words @ [_, ..])) => Some(pontoon_kit::shell::line(words)),
+        _ => None,
+    };
+    let mut volumes = image.volumes.unwrap_or_default();
+    volumes.retain(|path| path.len() < LONGEST);
+    volumes.sort();
+    volumes.truncate(2 * VolumeSettings::MOST);
+    ImageFacts { volumes, health_command: health_command.filter(|line| line.len() < LONGEST) }
 }
 
 fn name_of(bundle: Digest) -> String {
@@ -197,13 +217,15 @@ fn without_names(from: impl Read, to: impl Write) -> io::Result<()> {
 
 /// What a servo runs: as `docker run IMAGE`, or `docker run IMAGE COMMAND`.
 fn program(image: &ImageConfig, spec: &ServoSpec) -> Result<Program, String> {
-    let (port, image_sets_port) = (port(image), variable(image, "PORT").is_some());
-    let mut words = image.entrypoint.clone().unwrap_or_default();
+    let port = port(image);
+    let has_own_port = spec.container.leaves_port || variable(image, "PORT").is_some() && !spec.listens;
+    let mut words = spec.entrypoint.clone().or_else(|| image.entrypoint.clone()).unwrap_or_default();
+    let own_command = || image.cmd.clone().filter(|_| spec.entrypoint.is_none());
     match spec.command.trim() {
-        "" => words.extend(image.cmd.clone().unwrap_or_default()),
+        "" => words.extend(spec.arguments.clone().or_else(own_command).unwrap_or_default()),
         line => {
             let value = |name: &str| match name {
-                "PORT" if spec.listens || !image_sets_port => Some(port.to_string()),
+                "PORT" if !has_own_port => Some(port.to_string()),
                 _ => spec.env.get(name).cloned().or_else(|| variable(image, name).map(str::to_owned)),
             };
             let needs_shell = |command: &[String]| words.is_empty() && shell::is_shell_word(&command[0]);
@@ -218,7 +240,7 @@ fn program(image: &ImageConfig, spec: &ServoSpec) -> Result<Program, String> {
             Err("the image has no command: add CMD to its Dockerfile, or a Procfile with a line for this process"
                 .into())
         }
-        false => Ok(Program { words, port, own_image: true, image_sets_port }),
+        false => Ok(Program { words, port, own_image: true, has_own_port }),
     }
 }
 

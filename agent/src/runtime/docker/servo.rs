@@ -1,7 +1,7 @@
 //! The containers of servos.
 
 use std::collections::{BTreeMap, HashMap};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,15 +9,17 @@ use std::time::Duration;
 use bollard::errors::Error as EngineError;
 use bollard::models::{
     ContainerCreateBody, ContainerInspectResponse, ContainerState, ContainerSummaryStateEnum, EndpointSettings,
-    HostConfig, HostConfigLogConfig, Mount, PortBinding, PortSummary, RestartPolicy, RestartPolicyNameEnum,
+    HostConfig, HostConfigLogConfig, Mount, NetworkingConfig, PortBinding, PortSummary, PortSummaryTypeEnum,
+    RestartPolicy, RestartPolicyNameEnum,
 };
 use bollard::query_parameters::{
     CreateContainerOptionsBuilder, InspectContainerOptions, ListContainersOptionsBuilder,
     RemoveContainerOptionsBuilder, StopContainerOptionsBuilder,
 };
-use pontoon_model::{CpuMillis, MemoryBytes, ServoId, ServoSpec, Size};
+use pontoon_model::{CpuMillis, GroupSpec, MemoryBytes, ServoId, ServoSpec, Size};
 use pontoon_terminal::{AWAIT, awaited_command};
 
+use super::host_access::{self, HOST_NETWORK};
 use super::options::{init_options, with_options};
 use super::volumes::lease_option;
 use super::{DockerRuntime, INSIDE_PORT, SupportedLimits, USER, describe, files, labels, network, status, unreachable};
@@ -41,8 +43,8 @@ pub(super) struct Program {
     pub(super) port: u16,
     /// Whether the image is the app's own: it then says which user runs the program and in which folder.
     pub(super) own_image: bool,
-    /// Whether the image has the variable `PORT`.
-    pub(super) image_sets_port: bool,
+    /// Whether Pontoon leaves the variable `PORT` as it is.
+    pub(super) has_own_port: bool,
 }
 
 impl DockerRuntime {
@@ -63,7 +65,11 @@ impl DockerRuntime {
             if container.state == Some(ContainerSummaryStateEnum::PAUSED) && !self.is_paused_on_purpose(servo) {
                 self.resume_found(servo).await;
             }
-            let port = container.ports.iter().flatten().find(|port| port.public_port.is_some());
+            let port = container
+                .ports
+                .iter()
+                .flatten()
+                .find(|port| port.public_port.is_some() && port.typ != Some(PortSummaryTypeEnum::UDP));
             let inside = port.map_or(INSIDE_PORT, |port| port.private_port);
             let state = match container.state {
                 Some(ContainerSummaryStateEnum::REMOVING) => continue,
@@ -80,12 +86,15 @@ impl DockerRuntime {
             };
             let origin = labels::origin(&labels);
             let probe = address(container.network_settings.and_then(|settings| settings.networks), inside);
-            if let (Some(origin), Some(probe), FoundState::Running) = (&origin, probe, state) {
+            if let (Some(origin), Some(probe), FoundState::Running) = (&origin, probe, state)
+                && !probe.ip().is_loopback()
+            {
                 endpoints.push(Endpoint {
                     servo,
                     app: origin.app.clone(),
                     ip: probe.ip(),
                     names: labels::names(&labels),
+                    is_in_group: labels.contains_key(labels::GROUP),
                 });
             }
             let published = port.and_then(|port| published(port, self.settings.listen_ip));
@@ -170,7 +179,7 @@ impl DockerRuntime {
         // As on Heroku, whose Procfiles say `source` and `[[`.
         let words = ["/bin/bash", "-c", &shell::script(&spec.command)].map(String::from).to_vec();
         let image = self.images.ensure(&self.engine, &self.settings, &self.image_builder, launch).await?;
-        Ok((image, Program { words, port: INSIDE_PORT, own_image: false, image_sets_port: false }))
+        Ok((image, Program { words, port: INSIDE_PORT, own_image: false, has_own_port: spec.container.leaves_port }))
     }
 
     async fn create(&self, launch: &Launch) -> Result<Result<(), EngineError>, RuntimeError> {
@@ -189,6 +198,12 @@ impl DockerRuntime {
         let mounts = [self.provide_files(spec)?, self.provide_lease(spec)?, volumes, of_image].concat();
         let mut body = self.body(launch, image, program);
         body.host_config.get_or_insert_default().mounts = Some(mounts);
+        let mut _network = None;
+        if let Some(group) = spec.group.as_ref().filter(|_| !spec.container.host.network) {
+            _network = Some(self.group_networks.lock().await);
+            join(&mut body, self.ensure_group_network(&group.name).await?, group);
+        }
+        host_access::add(&mut body, &spec.container.host).map_err(|why| RuntimeError::Start { servo: spec.id, why })?;
         Ok(self.engine.create_container(Some(options), body).await.map(|_| ()))
     }
 
@@ -224,7 +239,7 @@ impl DockerRuntime {
             _ => FoundState::Running,
         };
         let bindings = container.as_ref().and_then(|container| container.host_config.as_ref()?.port_bindings.as_ref());
-        let inside = bindings.and_then(|ports| ports.keys().next()?.strip_suffix("/tcp")?.parse().ok());
+        let inside = bindings.and_then(|ports| ports.keys().find_map(|port| port.strip_suffix("/tcp"))?.parse().ok());
         let networks = container.and_then(|container| container.network_settings?.networks);
         Ok(Found {
             servo,
@@ -250,7 +265,11 @@ impl DockerRuntime {
         let mut hosts = AddressBlock::of(&self.settings.host).hosts(&labels::names(&labels));
         // Docker gives the host name the container's own address.
         let own = container.hostname.as_deref().unwrap_or_default();
-        hosts.retain(|entry| entry.split(':').next().is_none_or(|name| !name.eq_ignore_ascii_case(own)));
+        // `/etc/hosts` would come before its DNS.
+        let is_dockers = |name: &str| {
+            name.eq_ignore_ascii_case(own) || spec.group.as_ref().is_some_and(|group| group.local_names.contains(name))
+        };
+        hosts.retain(|entry| !entry.split(':').next().is_some_and(is_dockers) && !container.host.network);
         ContainerCreateBody {
             hostname: container.hostname.clone(),
             image: Some(image),
@@ -261,6 +280,7 @@ impl DockerRuntime {
             cmd: Some([lease_option(spec), init_options(container, program.own_image), program.words].concat()),
             labels: Some(labels),
             exposed_ports: launch.port.map(|_| vec![inside]),
+            open_stdin: Some(container.keeps_stdin_open),
             stop_signal: spec.stop_signal.clone(),
             stop_timeout: Some(spec.grace.as_secs() as i64),
             host_config: Some(HostConfig {
@@ -272,7 +292,11 @@ impl DockerRuntime {
                 // The agent itself restarts servos, with increasing delays.
                 restart_policy: Some(RestartPolicy { name: Some(RestartPolicyNameEnum::NO), ..Default::default() }),
                 // Programs of other people's images often begin as root, and change their user themselves.
-                cap_drop: limits.cap_drop.clone().filter(|_| !program.own_image),
+                cap_drop: limits
+                    .cap_drop
+                    .clone()
+                    .filter(|_| !program.own_image)
+                    .or(Some(container.cap_drop.iter().cloned().collect())),
                 pids_limit: spec.max_tasks.map(i64::from).or(limits.pids_limit),
                 ..limits
             }),
@@ -311,6 +335,12 @@ impl DockerRuntime {
             Err(error) => Err(error),
         }
     }
+}
+
+fn join(body: &mut ContainerCreateBody, network: String, group: &GroupSpec) {
+    let endpoint = EndpointSettings { aliases: Some(group.aliases.iter().cloned().collect()), ..Default::default() };
+    body.networking_config = Some(NetworkingConfig { endpoints_config: Some([(network.clone(), endpoint)].into()) });
+    body.host_config.get_or_insert_default().network_mode = Some(network);
 }
 
 /// The exit code and reason of a container that is not running.
@@ -361,8 +391,7 @@ fn environment(spec: &ServoSpec, program: &Program) -> Vec<String> {
     let runtime = spec.runtime.as_ref().map(ToString::to_string);
     env.extend(runtime.as_deref().map(|runtime| (RUNTIME_VARIABLE, runtime)));
     let inside = program.port.to_string();
-    let has_own_port = spec.container.leaves_port || program.image_sets_port && !spec.listens;
-    env.extend((!has_own_port).then_some(("PORT", &*inside)));
+    env.extend((!program.has_own_port).then_some(("PORT", &*inside)));
     if !program.own_image {
         env.entry("HOME").or_insert("/app");
     }
@@ -378,6 +407,10 @@ fn published(port: &PortSummary, listen_ip: IpAddr) -> Option<SocketAddr> {
 }
 
 fn address(networks: Option<HashMap<String, EndpointSettings>>, port: u16) -> Option<SocketAddr> {
-    let ip = networks?.into_values().find_map(|endpoint| endpoint.ip_address?.parse::<IpAddr>().ok())?;
+    let of = |(name, endpoint): (String, EndpointSettings)| match name.as_str() {
+        HOST_NETWORK => Some(Ipv4Addr::LOCALHOST.into()),
+        _ => endpoint.ip_address?.parse::<IpAddr>().ok(),
+    };
+    let ip = networks?.into_iter().find_map(of)?;
     Some(SocketAddr::new(ip, port))
 }

@@ -76,8 +76,10 @@ impl DockerRuntime {
             return Ok(["/bin/bash", "-c", &shell::script(&entry.command)].map(str::to_owned).to_vec());
         }
         // As with `docker exec`, the entrypoint is left out, unless the command is what the servo runs.
-        let entrypoint = match container.image.as_deref().filter(|_| entry.ends_servo) {
-            Some(image) => {
+        let own = config.and_then(|config| super::labels::entrypoint(config.labels.as_ref()?));
+        let entrypoint = match container.image.as_deref().filter(|_| entry.ends_servo).map(|image| (image, own)) {
+            Some((_, Some(own))) => own,
+            Some((image, None)) => {
                 let image = self.engine.inspect_image(image).await.map_err(unreachable)?;
                 image.config.and_then(|config| config.entrypoint).unwrap_or_default()
             }

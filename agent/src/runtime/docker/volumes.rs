@@ -41,14 +41,25 @@ impl DockerRuntime {
                 );
                 return Err(RuntimeError::Start { servo: spec.id, why });
             }
-            if !folder.exists() {
-                self.make_volume(&folder, own_image.then_some(image), &inside).await.map_err(|error| {
-                    let why = format!("its volume in {} cannot be created: {error}", folder.display());
-                    RuntimeError::Start { servo: spec.id, why }
-                })?;
+            let failed = |error| {
+                let why = format!("its volume in {} cannot be created: {error}", folder.display());
+                RuntimeError::Start { servo: spec.id, why }
+            };
+            let is_new = !folder.exists()
+                && self.make_volume(&folder, own_image.then_some(image), &inside).await.map_err(failed)?;
+            // As in Docker, the first service of a group that has files at its path fills a shared volume.
+            if spec.group.is_some() && own_image && !is_new {
+                self.populate_if_empty(&folder, image, &inside).await.map_err(failed)?;
             }
             let source = Some(folder.display().to_string());
-            mounts.push(Mount { typ: Some(MountType::BIND), source, target: Some(inside), ..Mount::default() });
+            let read_only = spec.container.volume_mounts.get(&inside).map(|used| used.read_only);
+            mounts.push(Mount {
+                typ: Some(MountType::BIND),
+                source,
+                target: Some(inside),
+                read_only,
+                ..Mount::default()
+            });
         }
         Ok(mounts)
     }
@@ -61,18 +72,25 @@ impl DockerRuntime {
         if !spec.leased {
             return Ok(Vec::new());
         }
-        let folder = self.leases_folder().and_then(|leases| lease::provide(&leases, &spec.app)).map_err(|error| {
-            RuntimeError::Start { servo: spec.id, why: format!("its lease cannot be kept in memory: {error}") }
-        })?;
+        let folder =
+            self.leases_folder().and_then(|leases| lease::provide(&leases, spec.data_owner())).map_err(|error| {
+                RuntimeError::Start { servo: spec.id, why: format!("its lease cannot be kept in memory: {error}") }
+            })?;
         let (source, target) = (Some(folder.display().to_string()), Some(LEASE_INSIDE.to_owned()));
         Ok(vec![Mount { typ: Some(MountType::BIND), source, target, read_only: Some(true), ..Mount::default() }])
     }
 
-    async fn make_volume(&self, folder: &Path, own_image: Option<&str>, inside: &str) -> io::Result<()> {
+    async fn populate_if_empty(&self, folder: &Path, image: &str, inside: &str) -> io::Result<()> {
+        let _creating = self.images.creating.lock().await;
+        if fs::read_dir(folder)?.next().is_some() { Ok(()) } else { self.populate(folder, image, inside).await }
+    }
+
+    /// Returns false if another servo has just made it.
+    async fn make_volume(&self, folder: &Path, own_image: Option<&str>, inside: &str) -> io::Result<bool> {
         // Several servos of the app may start at once.
         let _creating = self.images.creating.lock().await;
         if folder.exists() {
-            return Ok(());
+            return Ok(false);
         }
         let new = NewFolder::create(folder)?;
         // An image of the app says who runs its programs, so everybody in the container may write.
@@ -82,7 +100,7 @@ impl DockerRuntime {
         if let Some(image) = own_image {
             self.populate(new.path(), image, inside).await?;
         }
-        new.commit()
+        new.commit().map(|()| true)
     }
 
     /// Images expect a new volume to have the files and the owner that they have at its path. Docker copies these when it creates a

@@ -113,6 +113,7 @@ impl ProcessRuntime {
         Found {
             servo: record.servo,
             origin: Some(Origin {
+                data_owner: record.app.clone(),
                 app: record.app.clone(),
                 release: record.release,
                 deployment: record.deployment,
