@@ -33,8 +33,17 @@ impl YesArg {
 }
 
 pub(crate) fn types_name(app: &AppName, prompt: &str) -> anyhow::Result<bool> {
+    Ok(ask(prompt)? == app.as_str())
+}
+
+/// Asks a question whose answer is no by default.
+pub(crate) fn agrees(question: &str) -> anyhow::Result<bool> {
+    Ok(matches!(ask(&format!("{question} [y/N] "))?.to_ascii_lowercase().as_str(), "y" | "yes"))
+}
+
+fn ask(prompt: &str) -> anyhow::Result<String> {
     output::prompt(prompt)?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).context("cannot read the answer")?;
-    Ok(answer.trim() == app.as_str())
+    Ok(answer.trim().to_owned())
 }

@@ -18,7 +18,6 @@ mod confirm;
 pub mod context;
 #[cfg(feature = "server")]
 pub mod dev;
-mod dotenv;
 mod error;
 mod follow;
 mod labels;

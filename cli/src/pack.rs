@@ -1,6 +1,5 @@
 //! Packs a directory as a reproducible tar.gz, without ignored files.
 
-mod generated;
 mod image;
 pub(crate) mod list;
 
@@ -15,14 +14,8 @@ use flate2::write::GzEncoder;
 use pontoon_api::source::{MAX_ENTRIES, MAX_PACKED, MAX_UNPACKED};
 use tempfile::NamedTempFile;
 
-pub(crate) use generated::pack_generated;
-pub(crate) use image::is_image_name;
 pub use image::pack_image;
-
-/// Ignore rules in addition to `.gitignore`. They take precedence, so that `!NAME` includes a file that git ignores.
-pub const IGNORE_FILE: &str = ".pontoonignore";
-/// Used if there is no [`IGNORE_FILE`].
-pub(crate) const DOCKER_IGNORE_FILE: &str = ".dockerignore";
+pub use pontoon_source::ignore_rules::{DOCKER_IGNORE_FILE, IGNORE_FILE};
 
 /// Why a directory cannot be packed.
 #[derive(Debug, thiserror::Error)]
@@ -240,14 +233,14 @@ fn append<W: Write>(archive: &mut tar::Builder<W>, folder: &Path, entry: &Path) 
 }
 
 #[cfg(unix)]
-fn is_executable(_path: &Path, metadata: &fs::Metadata) -> bool {
+pub(crate) fn is_executable(_path: &Path, metadata: &fs::Metadata) -> bool {
     use std::os::unix::fs::PermissionsExt;
     metadata.permissions().mode() & 0o111 != 0
 }
 
 /// Without Unix permissions: scripts and ELF files are executable.
 #[cfg(not(unix))]
-fn is_executable(path: &Path, _metadata: &fs::Metadata) -> bool {
+pub(crate) fn is_executable(path: &Path, _metadata: &fs::Metadata) -> bool {
     let mut start = Vec::new();
     let read = File::open(path).and_then(|file| file.take(4).read_to_end(&mut start));
     read.is_ok() && (start.starts_with(b"#!") || start == b"\x7fELF")

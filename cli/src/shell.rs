@@ -4,17 +4,7 @@
 pub(crate) fn shell_command(arguments: &[String]) -> String {
     match arguments {
         [line] => line.clone(),
-        many => many.iter().map(|argument| quoted(argument)).collect::<Vec<_>>().join(" "),
-    }
-}
-
-/// Quotes an argument for a shell, if necessary.
-pub(crate) fn quoted(argument: &str) -> String {
-    let plain = |c: u8| c.is_ascii_alphanumeric() || b"-_./:=@%+,".contains(&c);
-    if !argument.is_empty() && argument.bytes().all(plain) {
-        argument.to_owned()
-    } else {
-        format!("'{}'", argument.replace('\'', r"'\''"))
+        many => pontoon_kit::shell::line(many),
     }
 }
 

@@ -66,13 +66,14 @@ fn the_apps_of_a_compose_file_find_each_other_and_keep_their_data() -> Result<()
 
     fs::write(folder.join("root.yaml"), COMPOSE.replace("./files:", "/:"))?;
     let refused = deploy("root.yaml")?.failed(1)?;
-    ensure!(refused.contains("services.file_store.volumes: / is outside the project's folder"), "{refused}");
+    ensure!(refused.contains("pontoon project grant home file_store --host"), "{refused}");
     ensure!(cluster.json(&["app", "list"])?.as_array().is_some_and(Vec::is_empty));
 
     let first = deploy("compose.yaml")?;
     ensure!(first.stderr.contains("ignored in services.file_store: labels"), "{}", first.stderr);
-    ensure!(first.stderr.contains("warning: once: servo"), "{}", first.stderr);
     first.ok()?;
+    let project = cluster.json(&["project", "show", "home"])?;
+    ensure!(project["services"][1]["name"] == "once" && project["services"][1]["completed"] == true, "{project}");
     cluster.until_serves("home-site.localhost", "hello green afloat secret seeded")?;
     ensure!(cluster.get(0, "home-file-store.localhost", "/note")?.0 == 503, "a service without ports is private");
 

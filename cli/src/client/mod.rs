@@ -112,16 +112,24 @@ impl Outgoing {
     }
 
     fn timeout(&self) -> Duration {
-        let transfer = match &self.upload {
-            Some(upload) => Duration::from_secs(upload.size / UPLOAD_BYTES_PER_SECOND),
-            None if self.request.endpoint() == Endpoint::DownloadSource => DOWNLOAD_TIMEOUT,
-            None => Duration::ZERO,
-        };
+        let transfer =
+            Duration::from_secs(self.upload.as_ref().map_or(0, |upload| upload.size / UPLOAD_BYTES_PER_SECOND));
         let waits_for_host = matches!(
             self.request.endpoint(),
             Endpoint::ImportVolume | Endpoint::ListSnapshotFiles | Endpoint::ExportSnapshot
         );
-        transfer + if waits_for_host { HOST_TIMEOUT } else { ANSWER_TIMEOUT }
+        let downloads = matches!(
+            self.request.endpoint(),
+            Endpoint::DownloadSource
+                | Endpoint::DeployProject
+                | Endpoint::DeployTemplate
+                | Endpoint::PutTemplateSource
+                | Endpoint::SearchTemplates
+                | Endpoint::ShowTemplate
+        );
+        transfer
+            + if downloads { DOWNLOAD_TIMEOUT } else { Duration::ZERO }
+            + if waits_for_host { HOST_TIMEOUT } else { ANSWER_TIMEOUT }
     }
 }
 

@@ -4,6 +4,7 @@ use std::io::BufRead;
 
 use flate2::read::MultiGzDecoder;
 use pontoon_api::source::{MAX_IMAGE_PACKED, MAX_TEXT};
+use pontoon_source::compose::is_image_name;
 use tar::{Archive, Builder, Header};
 
 use super::*;
@@ -44,10 +45,6 @@ pub fn pack_image(folder: &Path, image: &str) -> Result<Packed, PackError> {
         ignored: Vec::new(),
         secrets: Vec::new(),
     })
-}
-
-pub(crate) fn is_image_name(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-/:@".contains(&byte))
 }
 
 pub(super) fn add<W: Write>(archive: &mut Builder<W>, name: &str, text: &str) -> io::Result<()> {

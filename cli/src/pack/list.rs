@@ -1,16 +1,16 @@
 //! Selects the files of a directory that are packed.
 
 use std::collections::BTreeSet;
-use std::ffi::OsStr;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use ignore::gitignore::{Gitignore, GitignoreBuilder};
+use ignore::gitignore::Gitignore;
 use ignore::{DirEntry, WalkBuilder};
 use pontoon_api::source::MAX_TEXT;
+use pontoon_source::ignore_rules::{leave_out, rules_of};
 
 use super::{DOCKER_IGNORE_FILE, IGNORE_FILE};
 
@@ -21,15 +21,12 @@ pub(crate) const SEARCHED_BYTES: u64 = 4096;
 /// 200 MB of memory.
 pub(crate) const MAX_RULES: u64 = MAX_TEXT.0;
 
-/// Files that a build needs, though people leave them out of their images.
-const READ_BY_BUILDS: [&str; 3] = ["Dockerfile", "Procfile", "pontoon.toml"];
-
 /// The paths to pack, in alphabetical order. Ignore rules come from `.gitignore` files, up to the root of the
 /// repository, and from `.pontoonignore`, or `.dockerignore` if there is none. Files that git tracks are packed even if
 /// `.gitignore` names them.
 ///
 /// Also returns the folders of installed packages that no rule names: they are left out, since the build makes its own.
-pub(super) fn list(folder: &Path) -> Result<(Vec<PathBuf>, Vec<PathBuf>), ignore::Error> {
+pub(crate) fn list(folder: &Path) -> Result<(Vec<PathBuf>, Vec<PathBuf>), ignore::Error> {
     let (mut all, installed) = walk(folder, true)?;
     let tracked = tracked_though_ignored(folder);
     if !tracked.is_empty() {
@@ -112,52 +109,14 @@ fn docker_rules(folder: &Path) -> Result<Option<Gitignore>, ignore::Error> {
         return Ok(None);
     }
     let text = fs::read(&path).map_err(ignore::Error::from)?;
-    let mut rules = GitignoreBuilder::new(folder);
-    for line in String::from_utf8_lossy(&text).trim_start_matches('\u{feff}').lines().filter_map(docker_rule) {
-        rules.add_line(Some(path.clone()), &line)?;
-    }
-    rules.build().map(Some)
-}
-
-/// A line of `.dockerignore` in the syntax of `.gitignore`; `None` for comments and empty lines.
-fn docker_rule(line: &str) -> Option<String> {
-    let line = line.trim();
-    let (not, pattern) = line.strip_prefix('!').map_or(("", line), |pattern| ("!", pattern.trim()));
-    let pattern = pattern.trim_start_matches("./").trim_matches('/');
-    (!pattern.is_empty() && !line.starts_with('#')).then(|| format!("{not}/{pattern}"))
-}
-
-/// The rules of a `.pontoonignore` or, if `is_dockers`, of a `.dockerignore` at the top of a source that is not in a folder.
-#[cfg(feature = "server")]
-pub(crate) fn rules_of(text: &str, is_dockers: bool) -> Result<Gitignore, ignore::Error> {
-    let mut rules = GitignoreBuilder::new("");
-    for line in text.trim_start_matches('\u{feff}').lines() {
-        let rule = if is_dockers { docker_rule(line) } else { Some(line.to_owned()) };
-        if let Some(rule) = rule {
-            rules.add_line(None, &rule)?;
-        }
-    }
-    rules.build()
+    let rules = rules_of(&String::from_utf8_lossy(&text), true);
+    rules.map(Some).map_err(|error| ignore::Error::WithPath { path, err: error.into() })
 }
 
 fn is_left_out(rules: Option<&Gitignore>, folder: &Path, entry: &DirEntry) -> bool {
     let Some(rules) = rules.filter(|_| entry.depth() > 0) else { return false };
     let is_folder = entry.file_type().is_some_and(|kind| kind.is_dir());
     leave_out(rules, entry.path().strip_prefix(folder).unwrap_or(entry.path()), is_folder)
-}
-
-/// Whether `rules` leave out what is at `path` in a source.
-pub(crate) fn leave_out(rules: &Gitignore, path: &Path, is_folder: bool) -> bool {
-    // Docker reads its Dockerfile even if the rules name it.
-    let is_read = |name: &OsStr| READ_BY_BUILDS.iter().any(|read| name.eq_ignore_ascii_case(read));
-    if !is_folder && path.file_name().is_some_and(is_read) {
-        return false;
-    }
-    // In Docker's rules an exception can include a part of an ignored folder, so walk into it.
-    if is_folder && rules.num_whitelists() > 0 {
-        return false;
-    }
-    rules.matched_path_or_any_parents(path, is_folder).is_ignore()
 }
 
 /// Files in git's index that a rule ignores. Empty without git or outside a repository.
@@ -207,7 +166,7 @@ pub(super) fn left_out(folder: &Path, packed: &[PathBuf]) -> Vec<PathBuf> {
 }
 
 /// Files that look as if they contained passwords or private keys. They are still packed, as the app may need them.
-pub(super) fn secrets<'a>(folder: &Path, packed: &'a [PathBuf]) -> Vec<&'a Path> {
+pub(crate) fn secrets<'a>(folder: &Path, packed: &'a [PathBuf]) -> Vec<&'a Path> {
     let is_secret = |path: &&PathBuf| is_secret(path, || start_of(path)) && path.is_file();
     packed.iter().filter(is_secret).filter_map(|path| path.strip_prefix(folder).ok()).collect()
 }

@@ -1,6 +1,6 @@
 //! The commands, one folder per feature and one file per command. A feature's `mod.rs` lists its commands and runs them.
 //!
-//! Features do not form a cycle: `data` uses `builds`, `apps` and `machines`, `builds` uses `apps`, and `machines` uses
+//! Features do not form a cycle: `data` uses `builds`, `apps` and `machines`, `builds` uses `apps` and `observability`, and `machines` uses
 //! `observability`. What else they share lies below this module.
 
 pub(crate) mod access;

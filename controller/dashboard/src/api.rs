@@ -15,7 +15,7 @@ use http::{Extensions, HeaderValue, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::upgrade::OnUpgrade;
 use pontoon_api::media::{Lines, WebSocket};
-use pontoon_api::{Call, LogLine, Source, client};
+use pontoon_api::{Call, LogLine, client};
 use serde::de::DeserializeOwned;
 use tokio_util::codec::{FramedRead, LinesCodec, LinesCodecError};
 use tokio_util::io::StreamReader;
@@ -67,7 +67,7 @@ impl Api {
         read(self.open(call.into_request(), key, None).await?).await
     }
 
-    pub(crate) async fn upload(&self, call: Call<Source>, archive: Body) -> Answer<Source> {
+    pub(crate) async fn upload<T: DeserializeOwned>(&self, call: Call<T>, archive: Body) -> Answer<T> {
         read(self.open(call.into_request(), None, Some(archive)).await?).await
     }
 

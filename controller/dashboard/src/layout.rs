@@ -13,8 +13,9 @@ use crate::text::message;
 const HTMX: &str =
     r#"{"allowEval": false, "includeIndicatorStyles": false, "historyEnabled": false, "timeout": 15000}"#;
 
-const SECTIONS: [(&str, &str); 6] = [
+const SECTIONS: [(&str, &str); 7] = [
     ("/", "Overview"),
+    ("/projects", "Projects"),
     ("/data", "Data"),
     ("/hosts", "Hosts"),
     ("/activity", "Activity"),
@@ -175,6 +176,8 @@ ratings! {
     BuildState: good [Succeeded], bad [Failed];
     DeploymentState: good [Done], bad [Failed];
     HostState: good [Up], bad [Suspect Lost LowDisk DockerSilent Revoked];
+    ProjectDeployState: good [Done], bad [Failed];
+    StepState: good [Done Unchanged], bad [Failed Skipped];
     ReleaseState: good [Live], bad [Failed];
     ServiceState: good [Ready], bad [Failed Exited Lost Unhealthy];
     ServoState: good [Ready], bad [Exited Lost Unhealthy];

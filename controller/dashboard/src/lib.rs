@@ -45,7 +45,17 @@ pub fn owns(path: &str) -> bool {
     let first = path.split('/').nth(1).unwrap_or_default();
     matches!(
         first,
-        "" | "sign-in" | "sign-out" | "apps" | "data" | "hosts" | "activity" | "tokens" | "reference" | "assets"
+        "" | "sign-in"
+            | "sign-out"
+            | "apps"
+            | "projects"
+            | "new-project"
+            | "data"
+            | "hosts"
+            | "activity"
+            | "tokens"
+            | "reference"
+            | "assets"
     )
 }
 
@@ -78,6 +88,12 @@ impl Default for Dashboard {
             .route("/apps/{app}/data/{action}", get(pages::data_actions::ask).post(pages::data_actions::act))
             .route("/apps/{app}/attach", post(pages::services::attach))
             .route("/apps/{app}/standby", post(pages::services::add_standby))
+            .route("/projects", get(pages::projects::list))
+            .route("/new-project", get(pages::projects::new))
+            .route("/projects/{project}", get(pages::projects::show))
+            .route("/projects/{project}/text", post(pages::projects::deploy_text))
+            .route("/projects/{project}/upload", post(pages::projects::deploy_upload))
+            .route("/projects/{project}/cancel", post(pages::projects::cancel))
             .route("/data", get(pages::data::show).post(pages::services::create))
             .route("/hosts", get(pages::hosts::show))
             .route("/hosts/join", post(pages::hosts::join))

@@ -5,7 +5,7 @@
 //!
 //! 1. On top, [`node`] starts and wires everything. [`router`] maps REST endpoints to handlers, and [`peer_service`]
 //!    answers the other controllers.
-//! 2. The features, each with its handlers, leader tasks and problems: [`observability`], [`data`], [`traffic`],
+//! 2. The features, each with its handlers, leader tasks and problems: [`observability`], [`projects`], [`data`], [`traffic`],
 //!    [`builds`], [`scaling`], [`apps`], [`machines`] and [`access`].
 //! 3. What features build on: [`rest`] (authentication, extractors, errors), [`history`], [`sessions`] with agents and
 //!    balancers, [`leader`], [`trust`] (certificates of machines), [`sealing`] (encryption at rest), [`peers`],
@@ -30,6 +30,7 @@ mod node;
 mod observability;
 mod peer_service;
 mod peers;
+mod projects;
 mod rest;
 mod rest_tls;
 mod router;

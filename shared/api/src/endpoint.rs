@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use pontoon_model::labels::Labels;
 use pontoon_model::{
     AppLimits, AppName, AutoscaleRules, BuildId, ControllerName, DeploymentId, Digest, HostName, Link, MachineRole,
-    ProcessName, ReleaseNumber, ServoId, StoredBackup, TokenId, VolumeAction,
+    ProcessName, ProjectName, ReleaseNumber, ServoId, StoredBackup, TokenId, VolumeAction,
 };
 use serde_json::Value;
 
@@ -147,6 +147,50 @@ generate::endpoints! {
         /// names. The token is the password, and errors are plain text.
         Pull: POST "/git/{app}/pull", OwnApp,
             pull(app: &AppName), query PullQuery, upload PushEvent => Progress<Text>;
+    }
+
+    /// Projects, which compose files and templates make.
+    Projects {
+        /// The projects. `default` has the apps that belong to no other one.
+        ListProjects: GET "/v1/projects", Any,
+            list_projects() => List<projects::Project>;
+        /// A project's services and grants, and the state of its last deploy.
+        ShowProject: GET "/v1/projects/{project}", Any,
+            show_project(project: &ProjectName) => projects::Project;
+        /// Creates a project, or changes its variables or grants. The token must cover all its apps.
+        ChangeProject: PATCH "/v1/projects/{project}", OwnApps,
+            change_project(project: &ProjectName), body projects::ChangeProject => Changed;
+        /// Destroys the apps of a project. Its volumes and variables are kept, unless the query says otherwise.
+        DestroyProject: DELETE "/v1/projects/{project}", Admin,
+            destroy_project(project: &ProjectName), query DestroyProjectQuery => Changed;
+        /// The variables of a project, with their values. The token must cover all its apps.
+        ShowProjectEnv: GET "/v1/projects/{project}/env", OwnApps,
+            show_project_env(project: &ProjectName) => BTreeMap<String, String>;
+        /// Deploys a compose file, which is the body or in an archive. Poll the project until its deploy has ended. New apps need
+        /// `admin`; otherwise the token must cover all apps of the project.
+        DeployProject: POST "/v1/projects/{project}/deploy", OwnApps,
+            deploy_project(project: &ProjectName), query DeployProjectQuery, upload Archive => projects::ProjectPlan;
+        /// Cancels the deploy of a project. Services that have gone live stay so.
+        CancelProjectDeploy: DELETE "/v1/projects/{project}/deploy", OwnApps,
+            cancel_project_deploy(project: &ProjectName) => Changed;
+        /// Deploys a template as a project, or updates one. Poll the project until its deploy has ended.
+        DeployTemplate: POST "/v1/projects/{project}/template", Admin,
+            deploy_template(project: &ProjectName), body projects::DeployTemplate => projects::ProjectPlan;
+        /// The catalogues of templates.
+        ListTemplateSources: GET "/v1/template-sources", Read,
+            list_template_sources() => Vec<projects::TemplateSource>;
+        /// Adds a catalogue after reading it, or replaces the one of this name.
+        PutTemplateSource: PUT "/v1/template-sources/{source}", Admin,
+            put_template_source(source: &str), body projects::PutTemplateSource => Changed;
+        /// Removes a catalogue. Its projects keep running.
+        RemoveTemplateSource: DELETE "/v1/template-sources/{source}", Admin,
+            remove_template_source(source: &str) => Changed;
+        /// The templates of all catalogues that match a search.
+        SearchTemplates: GET "/v1/templates", Read,
+            search_templates(), query TemplateQuery => projects::FoundTemplates;
+        /// A template's compose file and variables.
+        ShowTemplate: GET "/v1/templates/{source}/{template}", Read,
+            show_template(source: &str, template: &str) => projects::TemplateDetails;
     }
 
     /// Domains, certificates, ports, and how balancers treat requests.
@@ -480,6 +524,8 @@ impl Endpoint {
         let ignores_it = matches!(
             self,
             UploadSource
+                | Self::DeployProject
+                | Self::DeployTemplate
                 | ImportVolume
                 | DownloadSource
                 | Push

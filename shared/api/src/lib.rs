@@ -24,6 +24,7 @@ pub mod openapi;
 pub mod pools;
 pub mod ports;
 pub mod problems;
+pub mod projects;
 pub mod query;
 pub mod replication;
 pub mod request;

@@ -20,6 +20,7 @@ use serde::de::{self, Deserializer, Visitor};
 
 use crate::runtimes::Chosen;
 
+pub use container::LONGEST_STOP_GRACE;
 pub use scale::{default_size, initial_scale};
 
 /// Limit of `[deploy] release_timeout`: a running release command blocks other deploys of the app.
@@ -33,7 +34,7 @@ const MAX_JOB_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 /// Limit of `[build] packages`; what they need is installed with them.
 const MAX_PACKAGES: usize = 50;
 /// Limit of `[health] timeout`: a servo that needs longer never becomes ready.
-const MAX_HEALTH_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+pub const MAX_HEALTH_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The signals that servers end at.
 const SIGNALS: [&str; 7] = ["SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGWINCH"];
@@ -152,6 +153,8 @@ pub struct BuildSection {
     pub process: Option<ProcessName>,
     /// `false` keeps the app's variables out of the build.
     pub variables: Option<bool>,
+    /// Variables that only the build gets, by the id of their secret mount.
+    pub secrets: BTreeMap<String, String>,
 }
 
 /// `[static]`
@@ -271,6 +274,7 @@ impl Manifest {
             stop_signals: self.stop_signals.iter().map(|(name, signal)| (name.to_string(), signal.clone())).collect(),
             placement: self.placement.clone(),
             files: self.files.clone(),
+            build_secrets: self.build.secrets.clone(),
             max_tasks: self.limits.tasks,
             container: self.container.settings().unwrap_or_default(),
             max_disk: self.limits.disk.as_ref().and_then(|size| size.parse().ok()),
@@ -296,6 +300,12 @@ impl Manifest {
         }
         self.volumes.check().map_err(|why| format!("[volumes] {why}"))?;
         let container = self.container.settings().map_err(|why| format!("[container] {why}"))?;
+        if let Some(used) = container.volume_mounts.values().find(|used| !self.volumes.all.contains_key(&used.volume)) {
+            return Err(format!(
+                "[container] volume_mounts has the volume {}, which is not under [volumes]",
+                used.volume
+            ));
+        }
         if container.init == Some(false) && self.volumes.replica() == Some(Failover::Auto) {
             return Err(
                 "[container] init = false rules out automatic failover, which needs Pontoon's init to stop the app; \

@@ -18,7 +18,7 @@ macro_rules! parameters {
 }
 
 parameters! {
-    ImportQuery SnapshotQuery
+    DeployProjectQuery DestroyProjectQuery ImportQuery SnapshotQuery TemplateQuery
     AppQuery AuditQuery BackupQuery BalanceQuery ConsistencyQuery DomainQuery EventQuery GitServiceQuery HistoryQuery ListQuery
     LogFilter LogQuery OutputQuery ProgramQuery PullQuery RemoveControllerQuery RoutesQuery TailQuery UploadQuery
 }
@@ -179,6 +179,28 @@ pub struct ImportQuery {
 pub struct EventQuery {
     /// Begin after this index; by default at the present.
     pub from: Option<u64>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct DeployProjectQuery {
+    /// The compose file in the archive; by default one that `docker compose` would find.
+    pub file: Option<String>,
+    /// Only says what would change.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct DestroyProjectQuery {
+    /// Also sets its volumes aside and forgets its variables, so that the next project of this name starts empty.
+    #[serde(default)]
+    pub volumes: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct TemplateQuery {
+    /// Words that must all be in the name, description or tags.
+    pub search: Option<String>,
 }
 
 /// What git wants to do with a repository.

@@ -63,6 +63,25 @@ open_enums! {
         Failed = "failed",
     }
 
+    ProjectDeployState {
+        Running = "running",
+        Done = "done",
+        /// Also if it was cancelled.
+        Failed = "failed",
+    }
+
+    StepState {
+        Building = "building",
+        /// It is built, and waits for the other builds or for the services that it depends on.
+        Waiting = "waiting",
+        Starting = "starting",
+        Done = "done",
+        Unchanged = "unchanged",
+        Failed = "failed",
+        /// It stays as it was, because another step has failed or the deploy was cancelled.
+        Skipped = "skipped",
+    }
+
     DeploymentState {
         /// Its release command is running.
         Releasing = "releasing",

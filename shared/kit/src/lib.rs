@@ -18,6 +18,7 @@ pub mod pki;
 pub mod program;
 pub mod rpc;
 pub mod seal;
+pub mod shell;
 pub mod source;
 pub mod telemetry;
 pub mod text;

@@ -52,7 +52,7 @@ pub fn prepare(upload: &Path, history: &History) -> Result<Prepared, SourceError
 }
 
 /// Converts a zip, tar or tar.zst to a tar.gz. `None` for anything else, which is a tar.gz or will be refused as none.
-fn convert(upload: &Path) -> Result<Option<NamedTempFile>, SourceError> {
+pub(crate) fn convert(upload: &Path) -> Result<Option<NamedTempFile>, SourceError> {
     let mut start = Vec::new();
     let read = open(upload).and_then(|file| file.take(512).read_to_end(&mut start));
     read.map_err(|error| unreadable("", error))?;

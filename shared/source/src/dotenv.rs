@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 /// A line that cannot be parsed. The message never contains the value, which may be a secret.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {why}")]
-pub(crate) struct DotenvError {
+pub struct DotenvError {
     line: usize,
     why: String,
 }
@@ -17,14 +17,14 @@ pub(crate) struct DotenvError {
 /// All lines of a file that cannot be parsed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
-pub(crate) struct DotenvErrors(Vec<DotenvError>);
+pub struct DotenvErrors(Vec<DotenvError>);
 
-pub(crate) fn parse(text: &str) -> Result<BTreeMap<String, String>, DotenvErrors> {
+pub fn parse(text: &str) -> Result<BTreeMap<String, String>, DotenvErrors> {
     Ok(variables(text, "$")?.into_iter().collect())
 }
 
 /// In the order of their lines. A dollar sign that is escaped or in single quotes becomes `dollar`, for callers that expand the others.
-pub(crate) fn variables(text: &str, dollar: &str) -> Result<Vec<Variable>, DotenvErrors> {
+pub fn variables(text: &str, dollar: &str) -> Result<Vec<Variable>, DotenvErrors> {
     // Lines that end in CR alone would all be one, and after a comment be lost without a word.
     let text = if text.contains('\n') { text.to_owned() } else { text.replace('\r', "\n") };
     let (mut rest, mut line, mut all) = (text.trim_start_matches('\u{feff}'), 1, Vec::new());
@@ -49,7 +49,7 @@ pub(crate) fn variables(text: &str, dollar: &str) -> Result<Vec<Variable>, Doten
 }
 
 /// Its name and value.
-type Variable = (String, String);
+pub type Variable = (String, String);
 
 /// Parses the first line: the variable, if it sets one, and the remaining text. A quoted value may have several lines.
 fn one<'a>(text: &'a str, dollar: &str) -> Result<(Option<Variable>, &'a str), String> {
@@ -126,7 +126,7 @@ fn escaped(rest: &mut impl Iterator<Item = char>) -> Result<char, String> {
 }
 
 /// Formats a variable as one line that [`parse`] reads back.
-pub(crate) fn line(name: &str, value: &str) -> String {
+pub fn line(name: &str, value: &str) -> String {
     let plain = value.trim() == value
         && !value.starts_with(['"', '\'', '`'])
         && !has_comment(value)

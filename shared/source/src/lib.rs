@@ -1,11 +1,15 @@
 //! Checks the source of an app: inspects its archive, then detects the language and the start commands. Controllers do
 //! this for every upload, and the CLI for `pontoon deploy --dry-run`.
 //!
-//! Start with [`prepare`]. What depends on an app's earlier releases comes in as a [`History`].
+//! Start with [`prepare`]. What depends on an app's earlier releases comes in as a [`History`]. [`compose`] makes such a source
+//! for each service of a compose file, and [`templates`] make compose files.
 
 mod archive;
+pub mod compose;
 mod detect;
+pub mod dotenv;
 mod go;
+pub mod ignore_rules;
 mod inspect;
 mod java;
 mod languages;
@@ -21,6 +25,7 @@ mod ruby;
 mod rust;
 mod schedule;
 mod site;
+pub mod templates;
 mod versions;
 mod web;
 

@@ -13,7 +13,7 @@ const SERVER: &[&[&str]] = &[
     // What features build on.
     &["peers", "sealing", "error", "tasks", "trust", "leader", "sessions", "history", "rest"],
     // The features.
-    &["access", "machines", "apps", "scaling", "builds", "traffic", "data", "observability"],
+    &["access", "machines", "apps", "scaling", "builds", "traffic", "data", "projects", "observability"],
     // What wires them.
     &["peer_service", "router", "node", FIXTURE],
 ];
@@ -21,7 +21,7 @@ const SERVER: &[&[&str]] = &[
 /// The modules of `cli`, lowest first.
 const CLI: &[&[&str]] = &[
     // Files, arguments and printing.
-    &["small_file", "dotenv", "shell", "runtime", "args", "output", "error", "progress", "confirm", "silent"],
+    &["small_file", "shell", "runtime", "args", "output", "error", "progress", "confirm", "silent"],
     // What commands share.
     &["aws", "labels", "scale", "manifest", "tarball", "pack", "compose", "role"],
     // Talking to a cluster.

@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use pontoon_api::{ChangeEnv, call};
+use pontoon_source::dotenv;
 
 use crate::args::{AppArg, Format, WaitArg};
 use crate::error::Usage;
 use crate::output::{self, table};
 use crate::session::{Session, app_of};
 use crate::small_file::{self, MOST_ENV};
-use crate::{dotenv, wait};
+use crate::wait;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
@@ -134,16 +135,31 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 }
 
 fn imported(args: &ImportArgs) -> anyhow::Result<BTreeMap<String, String>> {
-    let what = if args.file == Path::new("-") { "standard input".to_owned() } else { args.file.display().to_string() };
-    let text = small_file::read_or_stdin(&args.file, MOST_ENV).with_context(|| format!("cannot read {what}"))?;
     if let Some(name) = &args.name {
+        let (_, text) = read(&args.file)?;
         let value = text.strip_suffix('\n').map_or(text.as_str(), |text| text.strip_suffix('\r').unwrap_or(text));
         return Ok(BTreeMap::from([(name.clone(), value.to_owned())]));
     }
-    let mut set = dotenv::parse(&text).with_context(|| format!("cannot parse {what}; nothing was set"))?;
+    let mut set = parse_file(&args.file)?;
     if set.remove("PORT").is_some() {
         output::note("skipped PORT: Pontoon sets it for each servo");
     }
+    if set.is_empty() {
+        return Err(Usage("it contains no variables other than PORT".into()).into());
+    }
+    Ok(set)
+}
+
+/// What to call the file, and its text.
+fn read(file: &Path) -> anyhow::Result<(String, String)> {
+    let what = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
+    let text = small_file::read_or_stdin(file, MOST_ENV).with_context(|| format!("cannot read {what}"))?;
+    Ok((what, text))
+}
+
+pub(crate) fn parse_file(file: &Path) -> anyhow::Result<BTreeMap<String, String>> {
+    let (what, text) = read(file)?;
+    let set = dotenv::parse(&text).with_context(|| format!("cannot parse {what}; nothing was set"))?;
     if set.is_empty() {
         return Err(Usage(format!("{what} contains no variables; use one NAME=VALUE per line")).into());
     }
@@ -174,7 +190,7 @@ fn changes(env: &BTreeMap<String, String>, change: &ChangeEnv) -> bool {
         || change.unset.iter().any(|name| env.contains_key(name))
 }
 
-fn list(env: &BTreeMap<String, String>, show: bool, format: Format) -> anyhow::Result<()> {
+pub(crate) fn list(env: &BTreeMap<String, String>, show: bool, format: Format) -> anyhow::Result<()> {
     if show {
         output::print(format, env, shown)?;
     } else {

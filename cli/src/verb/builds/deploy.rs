@@ -21,7 +21,7 @@ use super::canary::CanaryShare;
 use super::staged::Staged;
 use super::{canary, releases, secrets, which_app};
 use crate::args::{AppArg, Format};
-use crate::client::Client;
+use crate::client::{Client, OnSent};
 use crate::error::{Interrupted, Usage};
 use crate::follow::{FollowError, Follower};
 use crate::manifest::Manifest;
@@ -284,7 +284,7 @@ fn length_of(archive: &Path) -> anyhow::Result<u64> {
 }
 
 /// Only a warning, as the app may need the file.
-fn secret_warning(path: &Path) -> String {
+pub(super) fn secret_warning(path: &Path) -> String {
     let is_env = path.file_name().is_some_and(|name| name.to_string_lossy().to_ascii_lowercase().starts_with(".env"));
     let path = path.display();
     let instead = if is_env { format!(", and set its values with `pontoon env import {path}`") } else { String::new() };
@@ -399,13 +399,18 @@ async fn upload(
     progress: &Arc<Progress>,
 ) -> anyhow::Result<Source> {
     progress.now(&format!("uploading {}", size(total)));
+    Ok(client
+        .upload(call::upload_source(app, &UploadQuery::default()), archive, total, reporter(progress, total))
+        .await?)
+}
+
+pub(super) fn reporter(progress: &Arc<Progress>, total: u64) -> OnSent {
     let progress = Arc::downgrade(progress);
-    let on_sent = Arc::new(move |done| {
+    Arc::new(move |done| {
         if let Some(progress) = progress.upgrade() {
             progress.bytes(done, total);
         }
-    });
-    Ok(client.upload(call::upload_source(app, &UploadQuery::default()), archive, total, on_sent).await?)
+    })
 }
 
 fn describe(source: &Source, origin: &Origin, image: Option<&str>) -> String {

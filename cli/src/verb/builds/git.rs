@@ -16,7 +16,10 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
+use pontoon_api::call;
+use pontoon_model::{AppName, ProjectName};
 
+use crate::client::Client;
 use crate::session::Session;
 
 #[derive(Debug, Subcommand)]
@@ -43,6 +46,17 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::PreReceive(args) => pre_receive::run(session, args).await,
         #[cfg(feature = "server")]
         Verb::Pull(args) => pull::run(session, args).await,
+    }
+}
+
+/// The apps that a push to `name` changes: that app, or those of that project.
+async fn deployed_apps(client: &Client, name: &AppName) -> anyhow::Result<Vec<AppName>> {
+    let (app, project) = (client.send(call::show_app(name)).await, client.send(call::show_project(&name.into())).await);
+    let apps: Vec<_> = project.into_iter().flat_map(|project| project.services).map(|service| service.app).collect();
+    let is_project = ProjectName::from(name) != ProjectName::of_other_apps() && !apps.is_empty();
+    match app {
+        _ if is_project && (app.is_err() || apps.contains(name)) => Ok(apps),
+        app => Ok(vec![app?.name]),
     }
 }
 

@@ -9,11 +9,13 @@ mod dry_run;
 mod git;
 #[cfg(feature = "server")]
 mod images;
+mod project;
 mod registry;
 mod releases;
 mod rollback;
 mod secrets;
 mod staged;
+mod template;
 mod which_app;
 
 use clap::Subcommand;
@@ -28,6 +30,12 @@ pub enum Command {
     /// Deploy with `git push`
     #[command(subcommand)]
     Git(git::Verb),
+    /// Manage the services of a compose file or a template as one project
+    #[command(subcommand)]
+    Project(project::Verb),
+    /// Deploy apps from the catalogues of Coolify and Dokploy
+    #[command(subcommand)]
+    Template(template::Verb),
     /// Log in to registries with private images
     #[command(subcommand)]
     Registry(registry::Verb),
@@ -63,6 +71,8 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
             (false, false) => Session::run(global, async |session| deploy::run(session, *args).await.map(drop)),
         },
         Command::Git(verb) => Session::run(global, async |session| git::run(session, verb).await),
+        Command::Project(verb) => Session::run(global, async |session| project::run(session, verb).await),
+        Command::Template(verb) => Session::run(global, async |session| template::run(session, verb).await),
         Command::Registry(verb) => Session::run(global, async |session| registry::run(session, verb).await),
         Command::Builds(args) => Session::run(global, async |session| build::run(session, args).await),
         Command::Deployments(args) => Session::run(global, async |session| deployments::run(session, args).await),

@@ -14,6 +14,7 @@ use clap::{Args, Subcommand};
 use pontoon_api::call;
 use pontoon_api::services::{ChangeLinks, Service};
 use pontoon_api::states::ServiceState;
+use pontoon_kit::shell::quoted;
 use pontoon_model::{AppName, Capability, ServiceSettings, VolumeAction};
 
 use super::link;
@@ -22,7 +23,6 @@ use crate::args::{AppArg, WaitArg};
 use crate::confirm::YesArg;
 use crate::output::{self, or_none, table};
 use crate::session::{Session, app_of};
-use crate::shell::quoted;
 use crate::verb::apps::exec::{self, ExecArgs};
 
 #[derive(Debug, Subcommand)]

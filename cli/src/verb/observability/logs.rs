@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use futures_util::future::try_join_all;
 use pontoon_api::log_filter::LogFilter;
 use pontoon_api::query::LogQuery;
 use pontoon_api::{LogLine, call};
 use pontoon_kit::{Backoff, clock};
+use pontoon_model::AppName;
 
 use crate::args::{AppArg, parse_duration};
 use crate::client::ClientError;
@@ -23,6 +25,12 @@ const DEFAULT_TAIL: u32 = 100;
 pub struct LogsArgs {
     #[command(flatten)]
     pub app: AppArg,
+    #[command(flatten)]
+    pub lines: Lines,
+}
+
+#[derive(Debug, Args)]
+pub struct Lines {
     /// Keep printing new lines
     #[arg(short, long)]
     pub follow: bool,
@@ -70,7 +78,27 @@ fn is_wanted(filter: &LogFilter, line: &LogLine) -> bool {
 }
 
 pub async fn run(session: &Session, args: LogsArgs) -> anyhow::Result<()> {
-    let app = app_of(&args.app)?;
+    print(session, [(app_of(&args.app)?, None)], &args.lines).await
+}
+
+/// Each app may have a name that is put before the sources of its lines.
+pub(crate) async fn print(
+    session: &Session,
+    apps: impl IntoIterator<Item = (AppName, Option<String>)>,
+    args: &Lines,
+) -> anyhow::Result<()> {
+    let mut found = try_join_all(apps.into_iter().map(|(app, name)| read(session, app, name, args))).await?.concat();
+    // Several servos have written them. Lines without a time stay where they are.
+    let mut last = 0;
+    found.sort_by_cached_key(|line| {
+        last = line.at.unwrap_or(last);
+        last
+    });
+    found.iter().try_for_each(|line| print_line(line, session.format))
+}
+
+/// With `--follow` it prints the lines itself, and only ends with an error.
+async fn read(session: &Session, app: AppName, name: Option<String>, args: &Lines) -> anyhow::Result<Vec<LogLine>> {
     let filter = args.search.filter(clock::unix_millis());
     let mut query = LogQuery {
         follow: args.follow,
@@ -85,10 +113,13 @@ pub async fn run(session: &Session, args: LogsArgs) -> anyhow::Result<()> {
         let mut log = session.client.lines(call::app_logs(&app, &query).filter(&filter)).await?;
         let end = loop {
             match log.next().await {
-                Some(Ok(line)) if seen.is_new(&line) => {
+                Some(Ok(mut line)) if seen.is_new(&line) => {
                     backoff.reset();
                     if !is_wanted(&filter, &line) {
                         continue;
+                    }
+                    if let Some(name) = &name {
+                        line.source = format!("{name}/{}", line.source);
                     }
                     match args.follow {
                         true => print_line(&line, session.format)?,
@@ -101,15 +132,7 @@ pub async fn run(session: &Session, args: LogsArgs) -> anyhow::Result<()> {
             }
         };
         match end {
-            None if !args.follow => {
-                // Several servos have written them. Lines without a time stay where they are.
-                let mut last = 0;
-                found.sort_by_cached_key(|line| {
-                    last = line.at.unwrap_or(last);
-                    last
-                });
-                return found.iter().try_for_each(|line| print_line(line, session.format));
-            }
+            None if !args.follow => return Ok(found),
             Some(error @ ClientError::Broken { .. }) if !args.follow => return Err(error.into()),
             // The connection broke: continue with the next controller.
             _ => {

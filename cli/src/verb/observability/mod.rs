@@ -4,7 +4,7 @@ pub(crate) mod dashboard;
 mod events;
 mod history;
 mod log_drain;
-mod logs;
+pub(crate) mod logs;
 mod requests;
 mod status;
 mod top;

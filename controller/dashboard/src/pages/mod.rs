@@ -12,6 +12,7 @@ pub(crate) mod domains;
 pub(crate) mod hosts;
 pub(crate) mod logs;
 pub(crate) mod overview;
+pub(crate) mod projects;
 pub(crate) mod reference;
 pub(crate) mod releases;
 pub(crate) mod services;

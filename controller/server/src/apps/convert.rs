@@ -68,9 +68,10 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
         .filter(|servo| servo.desired.is_run() && servo.status.is_up())
         .collect();
     let mut servos = state.servos_of(&row.app).filter(|servo| servo.deployment == row.id && servo.one_off.is_none());
-    let completed = servos.find(|servo| rollout::has_completed(state, servo)).map(|servo| {
-        format!("servo {} exited with code 0; it is restarted with a backoff of up to a minute", servo.id)
-    });
+    let completed =
+        servos.find(|servo| rollout::has_completed(state, servo) && !rollout::is_finished_job(state, servo)).map(
+            |servo| format!("servo {} exited with code 0; it is restarted with a backoff of up to a minute", servo.id),
+        );
     api::Deployment {
         id: row.id,
         app: row.app.clone(),

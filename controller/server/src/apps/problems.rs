@@ -5,6 +5,7 @@ use std::time::Duration;
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::State;
+use pontoon_core::plan::rollout;
 use pontoon_model::{App, AppName, HostState, ProcessName, Servo};
 use pontoon_proto::RequestCounts;
 
@@ -46,7 +47,9 @@ fn processes_down(state: &State, app: &App) -> Vec<Problem> {
         let is_ready = |servo: &Servo| {
             let is_running =
                 servo.desired.is_run() && servo.status.is_up() && !state.host_is(&servo.host, HostState::Lost);
-            is_running && servo.process == *process && servo.one_off.is_none()
+            (is_running || rollout::is_finished_job(state, servo))
+                && servo.process == *process
+                && servo.one_off.is_none()
         };
         let (ready, wanted) =
             (state.servos_of(name).filter(|servo| is_ready(servo)).count(), app.scale_of(process).count.total());

@@ -82,6 +82,11 @@ impl BlobStore {
         self.root.join(&name[..2]).join(name)
     }
 
+    /// For files that are only needed during a request. It is emptied at each start.
+    pub fn temporary_folder(&self) -> PathBuf {
+        self.root.join(PARTIAL)
+    }
+
     /// Starts an incoming blob of at most `limit` bytes.
     pub async fn begin(&self, limit: MemoryBytes) -> Result<Incoming, BlobError> {
         let path = self.root.join(PARTIAL).join(format!("{:032x}", rand::random::<u128>()));

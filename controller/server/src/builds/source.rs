@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use axum::body::{Body, BodyDataStream};
+use axum::body::Body;
 use axum::extract::State as Context;
 use futures_util::StreamExt;
 use http::HeaderMap;
@@ -37,34 +37,36 @@ pub(crate) async fn upload(
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<Json<Source>> {
+    let allowed = if dry_run { Ok(()) } else { find_app(&api.feed.snapshot(), &app).map(drop) };
+    let (_permit, incoming) = receive(&api, allowed, &headers, body).await?;
+    accept(&api, &app, dry_run, incoming).await.map(Json)
+}
+
+/// Writes an upload to a file, if it is `allowed`.
+pub(crate) async fn receive<'a>(
+    api: &'a Api,
+    allowed: ApiResult<()>,
+    headers: &HeaderMap,
+    body: Body,
+) -> ApiResult<(SemaphorePermit<'a>, Incoming)> {
     let mut stream = body.into_data_stream();
-    let received = receive(&api, &app, dry_run, &headers, &mut stream).await;
+    let receiving = async {
+        allowed?;
+        let announced = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
+        if announced.is_some_and(|length| length > MAX_IMAGE_PACKED.0) {
+            return Err(BlobError::TooLarge { limit: MAX_IMAGE_PACKED }.into());
+        }
+        let (permit, mut incoming) = (permit(api)?, api.store.begin(MAX_IMAGE_PACKED).await?);
+        while let Some(bytes) = timeout(IDLE_TIMEOUT, stream.next()).await.map_err(|_| aborted("no data for 30 s"))? {
+            incoming.write(&bytes.map_err(|error| aborted(&error.to_string()))?).await?;
+        }
+        Ok((permit, incoming))
+    };
+    let received = receiving.await;
     if received.is_err() {
         let _ = timeout(DRAIN_TIMEOUT, async { while let Some(Ok(_)) = stream.next().await {} }).await;
     }
-    received.map(Json)
-}
-
-async fn receive(
-    api: &Api,
-    app: &AppName,
-    dry_run: bool,
-    headers: &HeaderMap,
-    stream: &mut BodyDataStream,
-) -> ApiResult<Source> {
-    if !dry_run {
-        find_app(&api.feed.snapshot(), app)?;
-    }
-    let announced = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
-    if announced.is_some_and(|length| length > MAX_IMAGE_PACKED.0) {
-        return Err(BlobError::TooLarge { limit: MAX_IMAGE_PACKED }.into());
-    }
-    let _permit = permit(api)?;
-    let mut incoming = api.store.begin(MAX_IMAGE_PACKED).await?;
-    while let Some(bytes) = timeout(IDLE_TIMEOUT, stream.next()).await.map_err(|_| aborted("no data for 30 s"))? {
-        incoming.write(&bytes.map_err(|error| aborted(&error.to_string()))?).await?;
-    }
-    accept(api, app, dry_run, incoming).await
+    received
 }
 
 /// Downloads a source, which its user would otherwise upload.
@@ -84,7 +86,7 @@ pub(crate) async fn download(
     accept(&api, &app, false, incoming).await.map(Json)
 }
 
-fn permit(api: &Api) -> ApiResult<SemaphorePermit<'_>> {
+pub(crate) fn permit(api: &Api) -> ApiResult<SemaphorePermit<'_>> {
     let permit = api.limits.uploads.try_acquire();
     permit.map_err(|_| ApiError::busy("this controller is receiving too many uploads; try again soon"))
 }

@@ -8,11 +8,11 @@ use http::request::Parts;
 use pontoon_api::query::AppQuery;
 use pontoon_api::{ErrorCode, Needs};
 use pontoon_core::State;
-use pontoon_model::{ApiToken, AppName, Scope};
+use pontoon_model::{ApiToken, AppName, Project, ProjectName, Scope};
 
 use super::auth::{self, TokenHash};
 use super::error::{ApiError, ApiResult};
-use super::params::find_app;
+use super::params::{find_app, pushed_project};
 
 /// The sender of a request with a valid token; an extension of the request.
 #[derive(Debug, Clone)]
@@ -67,6 +67,48 @@ impl Caller {
     /// Whether it may change an app.
     pub(crate) fn can_change(&self, app: &AppName) -> bool {
         self.token.is_admin() || self.deploys(app.as_str())
+    }
+
+    fn covers(&self, project: &Project) -> bool {
+        !project.services.is_empty() && project.apps().all(|app| self.deploys(app.as_str()))
+    }
+
+    pub(crate) fn can_read_project(&self, project: &Project) -> bool {
+        self.can_read_all() || self.covers(project)
+    }
+
+    /// Checks that it may change a project, or create it.
+    pub(crate) fn check_project(&self, state: &State, name: &ProjectName) -> ApiResult<()> {
+        match state.project(name).filter(|project| !project.services.is_empty()) {
+            _ if self.token.is_admin() => Ok(()),
+            None => Err(self.forbidden("admin")),
+            Some(project) if project.needs_admin() => {
+                Err(self.forbidden(&format!("admin, as {name} has a grant that amounts to root")))
+            }
+            Some(project) if self.covers(project) => Ok(()),
+            Some(project) => {
+                Err(self.forbidden(&Vec::from_iter(project.apps().map(|app| format!("deploy:{app}"))).join(" and ")))
+            }
+        }
+    }
+
+    /// Like [`Self::check`], with what projects add to it: the name of a project or of its group stands for all its apps, and a grant that
+    /// amounts to root leaves them to admins.
+    pub(crate) fn check_in(&self, state: &State, needs: Needs, path: &str) -> ApiResult<()> {
+        let is_of_app = matches!(needs, Needs::OwnApp | Needs::ReadApp) && !self.token.is_admin();
+        let Some(name) = is_of_app.then(|| app_in(path).parse::<AppName>().ok()).flatten() else {
+            return self.check(needs, path);
+        };
+        let whole = match path.starts_with("/git/") {
+            true => pushed_project(state, &name),
+            false => state.group_named(&name).filter(|_| state.app(&name).is_none()),
+        };
+        let project = whole.or(state.project_of(&name).filter(|project| project.needs_admin()));
+        match (needs, project) {
+            (Needs::OwnApp, Some(project)) => self.check_project(state, &project.name),
+            _ if whole.is_some_and(|project| self.covers(project)) => Ok(()),
+            _ => self.check(needs, path),
+        }
     }
 
     fn deploys(&self, app: &str) -> bool {

@@ -37,6 +37,11 @@ impl ApiError {
         self.0.code == ErrorCode::Conflict
     }
 
+    /// Of a proposal.
+    pub(crate) fn may_have_been_applied(&self) -> bool {
+        matches!(self.0.code, ErrorCode::Unavailable | ErrorCode::Internal)
+    }
+
     pub(crate) fn into_detail(self) -> ErrorDetail {
         self.0
     }

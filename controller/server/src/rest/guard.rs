@@ -61,9 +61,10 @@ where
         "DELETE" => MethodFilter::DELETE,
         other => unreachable!("{action} has the method {other}, which no endpoint has"),
     };
-    let is_upload = [Endpoint::UploadSource, Endpoint::ImportVolume, Endpoint::Push, Endpoint::Pull]
-        .map(Endpoint::name)
-        .contains(&action);
+    let is_upload =
+        [Endpoint::UploadSource, Endpoint::DeployProject, Endpoint::ImportVolume, Endpoint::Push, Endpoint::Pull]
+            .map(Endpoint::name)
+            .contains(&action);
     on(filter, Guarded { handler, action, needs, changes: filter != MethodFilter::GET, is_upload })
 }
 
@@ -88,7 +89,8 @@ where
             // Cheap clones; only the audit log's writer copies the data.
             let change = self.changes.then(|| (request.method().clone(), request.uri().clone()));
             let permit = || if self.changes { api.limits.change().map(Some) } else { Ok(None) };
-            let mut answer = match caller.check(self.needs, request.uri().path()).and_then(|()| permit()) {
+            let allowed = api.feed.look(|state| caller.check_in(state, self.needs, request.uri().path()));
+            let mut answer = match allowed.and_then(|()| permit()) {
                 Ok(_permit) if !self.changes || self.is_upload => self.handler.call(request, state).await,
                 Ok(_permit) => match fingerprint(request, &caller).await {
                     Ok(request) => self.handler.call(request, state).await,

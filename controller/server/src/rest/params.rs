@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pontoon_core::State;
-use pontoon_model::{App, AppName};
+use pontoon_model::{App, AppName, Project};
 
 use super::error::{ApiError, ApiResult};
 
@@ -17,6 +17,12 @@ pub(crate) fn find_app<'a>(state: &'a State, name: &AppName) -> ApiResult<&'a Ar
             "app {name} does not exist; `pontoon app list` shows the apps, `pontoon app create {name}` creates it"
         ))
     })
+}
+
+/// The project that a push to this name deploys. An app that is not one of its own comes first.
+pub(crate) fn pushed_project<'a>(state: &'a State, name: &AppName) -> Option<&'a Arc<Project>> {
+    let is_its_own = |project: &&Arc<Project>| state.app(name).is_none() || project.service_of(name).is_some();
+    state.project(&name.into()).filter(is_its_own)
 }
 
 /// Parses an id in a path, with or without its letter.

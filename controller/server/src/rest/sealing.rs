@@ -43,21 +43,27 @@ impl Api {
 
     /// The text to seal for `value`. Refuses a token while a member could not read it.
     pub(crate) async fn text_to_seal(&self, value: &WithToken) -> ApiResult<String> {
+        if value.token.is_some() {
+            self.require_level(level::TOKENS_WITH_SECRETS, "storing a token").await?;
+        }
+        Ok(value.to_text())
+    }
+
+    /// Waits a little for the feature level that `what` needs.
+    pub(crate) async fn require_level(&self, level: u32, what: &str) -> ApiResult<()> {
         let mut feed = self.feed.clone();
         let rising = async {
-            while feed.look(State::feature_level) < level::TOKENS_WITH_SECRETS {
+            while feed.look(State::feature_level) < level {
                 feed.changed().await;
             }
         };
-        if value.token.is_some() && timeout(LEVEL_TIMEOUT, rising).await.is_err() {
-            return Err(ApiError::conflict(format!(
-                "storing a token needs feature level {}, but the cluster is at {}; the level rises once all controllers run a \
-                 newer Pontoon. Nothing was changed",
-                level::TOKENS_WITH_SECRETS,
+        timeout(LEVEL_TIMEOUT, rising).await.map_err(|_| {
+            ApiError::conflict(format!(
+                "{what} needs feature level {level}, but the cluster is at {}; the level rises once all controllers run a newer \
+                 Pontoon. Nothing was changed",
                 self.feed.look(State::feature_level)
-            )));
-        }
-        Ok(value.to_text())
+            ))
+        })
     }
 
     /// A state with every change that was acknowledged before, and with the key to seal with. There is no key while

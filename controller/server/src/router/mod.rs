@@ -23,7 +23,7 @@ use crate::rest::{Api, Rest, error};
 use crate::scaling::autoscale::ScalingStatuses;
 use crate::scaling::{autoscale, pools};
 use crate::traffic::acme;
-use crate::{access, apps, builds, data, machines, observability, traffic};
+use crate::{access, apps, builds, data, machines, observability, projects, traffic};
 
 /// [`Api`], and what features keep for themselves. A handler extracts the parts that it needs, never the whole.
 pub(crate) struct Shared {
@@ -45,6 +45,12 @@ macro_rules! extractable {
 }
 
 extractable!(api: Api, scaling: ScalingStatuses, repositories: Repositories, downloads: Downloads, problem_times: ProblemTimes);
+
+impl FromRef<Arc<Shared>> for projects::upload::GitSources {
+    fn from_ref(shared: &Arc<Shared>) -> Self {
+        Self { downloads: shared.downloads.clone(), repositories: shared.repositories.clone() }
+    }
+}
 
 /// The REST API with all its handlers.
 pub(crate) fn rest(shared: Shared) -> Rest {
@@ -97,6 +103,19 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::ShowRequests => route(endpoint, observability::requests::show),
         Endpoint::TailRequests => route(endpoint, observability::requests::tail),
         Endpoint::FollowEvents => route(endpoint, observability::events::follow),
+        Endpoint::ListProjects => route(endpoint, projects::handlers::list),
+        Endpoint::ShowProject => route(endpoint, projects::handlers::show),
+        Endpoint::ChangeProject => route(endpoint, projects::handlers::change),
+        Endpoint::DestroyProject => route(endpoint, projects::handlers::destroy),
+        Endpoint::ShowProjectEnv => route(endpoint, projects::handlers::env),
+        Endpoint::DeployProject => route(endpoint, projects::upload::deploy),
+        Endpoint::CancelProjectDeploy => route(endpoint, projects::handlers::cancel),
+        Endpoint::DeployTemplate => route(endpoint, projects::templates::deploy),
+        Endpoint::ListTemplateSources => route(endpoint, projects::templates::sources),
+        Endpoint::PutTemplateSource => route(endpoint, projects::templates::put_source),
+        Endpoint::RemoveTemplateSource => route(endpoint, projects::templates::remove_source),
+        Endpoint::SearchTemplates => route(endpoint, projects::templates::search),
+        Endpoint::ShowTemplate => route(endpoint, projects::templates::show),
         Endpoint::ListDomains => route(endpoint, traffic::edge::domains),
         Endpoint::AddDomain => route(endpoint, traffic::edge::add_domain),
         Endpoint::RemoveDomain => route(endpoint, traffic::edge::remove_domain),

@@ -24,6 +24,7 @@ macro_rules! keys {
 
 keys! {
     App: AppName = |app| app.name.clone();
+    projects::Project: pontoon_model::ProjectName = |project| project.name.clone();
     Servo: ServoId = |servo| servo.id;
     Build: BuildId = |build| build.id, newest_first: true;
     Deployment: DeploymentId = |deployment| deployment.id, newest_first: true;

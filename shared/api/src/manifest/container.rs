@@ -1,9 +1,9 @@
 //! `[container]`
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use pontoon_model::{ContainerSettings, ImageMount};
+use pontoon_model::{Completion, ContainerSettings, HostAccess, ImageMount, VolumeUse};
 use serde::Deserialize;
 
 use super::secrets::is_free_path;
@@ -13,6 +13,8 @@ const MOST: usize = 100;
 /// Not those for priorities, with which a servo could starve its host.
 const ULIMITS: &str = "core cpu data fsize locks memlock msgqueue nofile nproc rss sigpending stack";
 const TMPFS_OPTIONS: &str = "size mode uid gid nr_inodes rw ro exec noexec nosuid nodev noatime";
+/// In seconds. A move of volumes waits three minutes for its servos to stop.
+pub const LONGEST_STOP_GRACE: u32 = 120;
 /// Docker replaces it with the address of the host.
 const HOST_GATEWAY: &str = "host-gateway";
 
@@ -29,19 +31,40 @@ pub struct ContainerSection {
     ulimits: BTreeMap<String, (i64, i64)>,
     extra_hosts: Vec<String>,
     mounts: BTreeMap<String, ImageMount>,
+    volume_mounts: BTreeMap<String, VolumeUse>,
+    cpu_limit: Option<bool>,
+    new_privileges: bool,
+    stdin_open: bool,
+    cap_drop: BTreeSet<String>,
+    sysctls: BTreeMap<String, String>,
+    dns: Vec<IpAddr>,
+    group_add: Vec<String>,
+    stop_grace: Option<u32>,
+    completion: Completion,
+    image_volumes: bool,
+    image_health_check: bool,
+    host: HostAccess,
 }
 
 impl ContainerSection {
     /// The error follows the name of the section.
     pub(super) fn settings(&self) -> Result<ContainerSettings, String> {
-        if [self.tmpfs.len(), self.ulimits.len(), self.extra_hosts.len(), self.mounts.len()].iter().any(|n| *n > MOST) {
-            return Err(format!("has a list of more than {MOST}"));
+        self.check_sizes()?;
+        self.host.check().map_err(|why| format!("host: {why}"))?;
+        // Docker refuses the others, too, but only at the start.
+        let is_own = |name: &&String| {
+            ["net.", "kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."].iter().any(|start| name.starts_with(start))
+        };
+        if let Some(name) = self.sysctls.keys().find(|name| !is_own(name)) {
+            return Err(format!("sysctls has {name}, which applies to the whole machine; set it there"));
         }
         if let Some(name) = self.hostname.as_ref().filter(|name| name.len() > 64 || !is_host_name(name)) {
             return Err(format!("hostname is {name:?}; use up to 64 letters, digits and . _ -"));
         }
         let tmpfs_paths = self.tmpfs.keys().filter(|path| *path != "/dev/shm");
-        if let Some(path) = tmpfs_paths.chain(self.mounts.keys()).find(|path| !is_free_path(path)) {
+        if let Some(path) =
+            tmpfs_paths.chain(self.mounts.keys()).chain(self.volume_mounts.keys()).find(|path| !is_free_path(path))
+        {
             return Err(format!("cannot mount at {path:?}; use an absolute path outside /proc, /sys and /dev"));
         }
         let is_among = |name: &str, all: &str| all.split(' ').any(|known| known == name);
@@ -75,7 +98,33 @@ impl ContainerSection {
             ulimits: self.ulimits.clone(),
             extra_hosts: self.extra_hosts.clone(),
             mounts: self.mounts.clone(),
+            volume_mounts: self.volume_mounts.clone(),
+            has_no_cpu_limit: self.cpu_limit == Some(false),
+            allows_new_privileges: self.new_privileges,
+            keeps_stdin_open: self.stdin_open,
+            cap_drop: self.cap_drop.clone(),
+            sysctls: self.sysctls.clone(),
+            dns: self.dns.iter().map(IpAddr::to_string).collect(),
+            group_add: self.group_add.clone(),
+            stop_grace_secs: self.stop_grace,
+            completion: self.completion,
+            uses_image_volumes: self.image_volumes,
+            uses_image_health_check: self.image_health_check,
+            host: self.host.clone(),
         })
+    }
+
+    fn check_sizes(&self) -> Result<(), String> {
+        let maps =
+            [self.tmpfs.len(), self.ulimits.len(), self.mounts.len(), self.volume_mounts.len(), self.sysctls.len()];
+        let lists = [self.extra_hosts.len(), self.cap_drop.len(), self.dns.len(), self.group_add.len()];
+        if maps.iter().chain(&lists).chain([&self.host.privileges().count()]).any(|n| *n > MOST) {
+            return Err(format!("has a list of more than {MOST}"));
+        }
+        match self.stop_grace.filter(|secs| *secs > LONGEST_STOP_GRACE) {
+            None => Ok(()),
+            Some(_) => Err(format!("stop_grace must be from 0 to {LONGEST_STOP_GRACE} seconds")),
+        }
     }
 }
 

@@ -168,6 +168,7 @@ macro_rules! path_parameters {
 path_parameters! {
     &str => json!({ "type": "string" });
     &AppName => inline_schema::<AppName>();
+    &pontoon_model::ProjectName => inline_schema::<pontoon_model::ProjectName>();
     &ProcessName => inline_schema::<ProcessName>();
     &HostName => inline_schema::<HostName>();
     &ControllerName => inline_schema::<ControllerName>();

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 
-use super::{Node, Shared, Values, Variables, read};
+use super::{Node, Shared, Tree, Values, Variables, shown};
 use crate::dotenv;
 
 /// The variables of these files and of `own`, the service's `environment`, which they can refer to but not override.
@@ -12,12 +12,12 @@ pub(super) fn merged(files: Node, own: Values, shared: &Shared) -> anyhow::Resul
     let mut values = own.clone();
     for mut file in files.items() {
         let path = shared.folder.join(file.take_or_self("path").required()?);
-        if !path.exists() && file.take("required").parsed()? == Some(false) {
+        if shared.tree.find(&path).is_none() && file.take("required").parsed()? == Some(false) {
             continue;
         }
         match file.take("format").text()?.as_deref() {
-            None => values = expanded(&path, &shared.variables, values)?,
-            Some("raw") => values.extend(raw(&read(&path)?, &shared.variables)),
+            None => values = expanded(shared.tree, &path, &shared.variables, values)?,
+            Some("raw") => values.extend(raw(&shared.tree.read(&path)?, &shared.variables)),
             Some(other) => bail!("{}: the format {other:?} is unknown; remove it, or use raw", file.path),
         }
     }
@@ -26,9 +26,9 @@ pub(super) fn merged(files: Node, own: Values, shared: &Shared) -> anyhow::Resul
 }
 
 /// Adds a file to `values`. Its lines can refer to those, to earlier lines and to `known`.
-pub(super) fn expanded(path: &Path, known: &Variables, mut values: Values) -> anyhow::Result<Values> {
-    for (name, value) in dotenv::variables(&read(path)?, "$$").with_context(|| path.display().to_string())? {
-        let value = known.expand(&value, &values).with_context(|| format!("{name} in {}", path.display()))?;
+pub(super) fn expanded(tree: &dyn Tree, path: &Path, known: &Variables, mut values: Values) -> anyhow::Result<Values> {
+    for (name, value) in dotenv::variables(&tree.read(path)?, "$$").with_context(|| shown(path))? {
+        let value = known.expand(&value, &values).with_context(|| format!("{name} in {}", shown(path)))?;
         values.insert(name, value);
     }
     Ok(values)

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use serde_json::Value;
 
-use super::{FILES, Node, Values, Variables, env_file, merge, read};
+use super::{FILES, Node, Tree, Values, Variables, env_file, merge, shown};
 
 /// Of all files that are read. It also ends a cycle of `include`.
 const MOST_FILES: usize = 50;
@@ -15,7 +15,15 @@ const MOST_EXTENDED: usize = 16;
 /// What an included file adds to the project.
 const RESOURCES: [&str; 5] = ["services", "volumes", "networks", "secrets", "configs"];
 
+/// As `docker compose up`, only a file with a usual name has an override file.
+pub(super) fn with_override(tree: &dyn Tree, path: &Path) -> Vec<PathBuf> {
+    let is_usual = FILES.iter().any(|name| path.file_name() == Some(name.as_ref()));
+    let overrides = ["override.yml", "override.yaml"].map(|end| path.with_extension(end));
+    [path.to_owned()].into_iter().chain(overrides.into_iter().find(|path| is_usual && tree.is_file(path))).collect()
+}
+
 pub(super) struct Reader<'a> {
+    tree: &'a dyn Tree,
     /// That of the project.
     folder: &'a Path,
     files_read: usize,
@@ -23,27 +31,27 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(folder: &'a Path) -> Self {
-        Self { folder, files_read: 0, notes: Vec::new() }
+    pub(super) fn new(tree: &'a dyn Tree, folder: &'a Path) -> Self {
+        Self { tree, folder, files_read: 0, notes: Vec::new() }
     }
 
-    /// As `docker compose up`, only a file with a usual name has an override file.
     pub(super) fn project(&mut self, path: &Path, variables: &Variables) -> anyhow::Result<Node> {
-        let is_usual = FILES.iter().any(|name| path.file_name() == Some(name.as_ref()));
-        let overrides = ["override.yml", "override.yaml"].map(|end| path.with_extension(end));
-        let found = overrides.into_iter().find(|path| is_usual && path.is_file());
-        self.notes.extend(found.iter().map(|path| format!("{} is merged into it", path.display())));
-        let paths: Vec<_> = [path.to_owned()].into_iter().chain(found).collect();
-        Ok(Node { path: String::new(), value: self.merged(&paths, self.folder, variables)? })
+        let overrides = with_override(self.tree, path).split_off(1);
+        self.notes.extend(overrides.iter().map(|path| format!("{} is merged into it", shown(path))));
+        let first = self.whole(path, self.folder, variables)?;
+        Ok(Node { path: String::new(), value: self.merged(first, &overrides, self.folder, variables)? })
     }
 
     /// Relative paths in all of them begin at `folder`.
-    fn merged(&mut self, paths: &[PathBuf], folder: &Path, variables: &Variables) -> anyhow::Result<Value> {
-        let mut all = Value::Null;
+    fn merged(
+        &mut self,
+        mut all: Value,
+        paths: &[PathBuf],
+        folder: &Path,
+        variables: &Variables,
+    ) -> anyhow::Result<Value> {
         for path in paths {
-            let is_first = self.files_read == 0;
-            let whole = self.whole(path, folder, variables);
-            merge::files(&mut all, if is_first { whole? } else { whole.with_context(|| path.display().to_string())? });
+            merge::files(&mut all, self.whole(path, folder, variables).with_context(|| shown(path))?);
         }
         Ok(all)
     }
@@ -64,7 +72,7 @@ impl<'a> Reader<'a> {
     fn parsed(&mut self, path: &Path, folder: &Path, variables: &Variables) -> anyhow::Result<Node> {
         self.files_read += 1;
         ensure!(self.files_read <= MOST_FILES, "it needs more than {MOST_FILES} files; do they include each other?");
-        let mut top = Node::parse(&read(path)?, variables)?;
+        let mut top = Node::parse(&self.tree.read(path)?, variables)?;
         // An override file may have only comments.
         ensure!(top.value.is_object() || !top.is_set(), "it has no services; list them under `services:`");
         if folder != self.folder {
@@ -81,15 +89,16 @@ impl<'a> Reader<'a> {
         let own = item.take("project_directory").text()?.map(|name| folder.join(name));
         let own = own.unwrap_or_else(|| first.parent().unwrap_or(folder).to_owned());
         let mut env_files: Vec<PathBuf> = in_folder(item.take("env_file"))?;
-        env_files.extend(Some(own.join(".env")).filter(|path| env_files.is_empty() && path.is_file()));
-        let defaults = env_files.iter().try_fold(Values::new(), |all, path| env_file::expanded(path, outer, all))?;
-        let mut included = self.merged(&paths, &own, &outer.with_defaults(defaults))?;
+        env_files.extend(Some(own.join(".env")).filter(|path| env_files.is_empty() && self.tree.is_file(path)));
+        let defaults =
+            env_files.iter().try_fold(Values::new(), |all, path| env_file::expanded(self.tree, path, outer, all))?;
+        let mut included = self.merged(Value::Null, &paths, &own, &outer.with_defaults(defaults))?;
         for kind in RESOURCES {
             let Value::Object(resources) = included[kind].take() else { continue };
             for (name, definition) in resources {
                 ensure!(top[kind].is_null() || top[kind].is_object(), "{kind} must be a mapping");
                 if top[kind].get(&name).is_some_and(|known| *known != definition) {
-                    bail!("{kind}.{name} is also defined in {}; rename one of them", first.display());
+                    bail!("{kind}.{name} is also defined in {}; rename one of them", shown(first));
                 }
                 top[kind][name] = definition;
             }
@@ -116,12 +125,12 @@ impl<'a> Reader<'a> {
                 path = path.with_file_name(file);
             }
             if !known.contains_key(&path) {
-                let folder = std::path::absolute(&path)?.parent().context("it is not a file")?.to_owned();
+                let folder = path.parent().context("it is not a file")?.to_owned();
                 let services = self.parsed(&path, &folder, variables)?.take("services").value;
                 known.insert(path.clone(), services);
             }
             let base = known[&path].get(&name).filter(|base| base.is_object());
-            let mut base = base.with_context(|| format!("{} has no service {name}", path.display()))?.clone();
+            let mut base = base.with_context(|| format!("{} has no service {name}", shown(&path)))?.clone();
             merge::service(&mut base, service);
             service = base;
         }

@@ -11,36 +11,42 @@ const MAX_DEPTH: usize = 16;
 /// All expanded text together, in bytes: variables that refer to each other can double it with each line.
 const MAX_TOTAL: usize = 16 * 1024 * 1024;
 
-pub(super) type Values = BTreeMap<String, String>;
+pub type Values = BTreeMap<String, String>;
 
-pub(super) struct Variables {
+pub(crate) struct Variables {
     values: Values,
     missing: Rc<RefCell<BTreeSet<String>>>,
+    used: Rc<RefCell<BTreeSet<String>>>,
     total: Rc<Cell<usize>>,
 }
 
 impl Variables {
-    pub(super) fn new(values: Values) -> Self {
-        Self { values, missing: Rc::default(), total: Rc::default() }
+    pub(crate) fn new(values: Values) -> Self {
+        Self { values, missing: Rc::default(), used: Rc::default(), total: Rc::default() }
     }
 
     /// Both count what is missing and expanded together.
-    pub(super) fn with_defaults(&self, mut values: Values) -> Self {
+    pub(crate) fn with_defaults(&self, mut values: Values) -> Self {
         values.extend(self.values.clone());
-        Self { values, missing: Rc::clone(&self.missing), total: Rc::clone(&self.total) }
+        Self { values, missing: Rc::clone(&self.missing), used: Rc::clone(&self.used), total: Rc::clone(&self.total) }
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<String> {
+    pub(crate) fn get(&self, name: &str) -> Option<String> {
+        self.used.borrow_mut().insert(name.to_owned());
         self.values.get(name).cloned()
     }
 
+    pub(crate) fn used(&self) -> BTreeSet<String> {
+        self.used.borrow().clone()
+    }
+
     /// Those that were used without a value or a default.
-    pub(super) fn missing(&self) -> BTreeSet<String> {
+    pub(crate) fn missing(&self) -> BTreeSet<String> {
         self.missing.borrow().clone()
     }
 
     /// `more` has further variables, of lower precedence.
-    pub(super) fn expand(&self, text: &str, more: &Values) -> anyhow::Result<String> {
+    pub(crate) fn expand(&self, text: &str, more: &Values) -> anyhow::Result<String> {
         let (mut expanded, mut rest) = (String::new(), text);
         while let Some((before, after)) = rest.split_once('$') {
             let (name, behind) = split_name(after);
@@ -64,16 +70,21 @@ impl Variables {
     fn substitute(&self, expression: &str, more: &Values) -> anyhow::Result<String> {
         let (name, rule) = split_name(expression);
         let value = self
-            .values
             .get(name)
-            .or_else(|| more.get(name))
+            .or_else(|| more.get(name).cloned())
             .filter(|value| !(value.is_empty() && rule.starts_with(':')));
         let mut word = rule.strip_prefix(':').unwrap_or(rule).chars();
         match (word.next().filter(|_| !name.is_empty()), value) {
-            (None | Some('-' | '?'), Some(value)) => Ok(value.clone()),
+            (None | Some('-' | '?'), Some(value)) => Ok(value),
             (Some('-'), None) | (Some('+'), Some(_)) => self.expand(word.as_str(), more),
             (Some('+'), None) => Ok(String::new()),
-            (Some('?'), None) => bail!("set the variable {name}, in .env or in your shell: {}", word.as_str()),
+            (Some('?'), None) => {
+                let why = Some(word.as_str()).filter(|why| !why.is_empty()).map(|why| format!(": {why}"));
+                bail!(
+                    "set the variable {name}, in .env, in your shell or with `pontoon project env`{}",
+                    why.unwrap_or_default()
+                )
+            }
             (None, None) if !name.is_empty() => {
                 self.missing.borrow_mut().insert(name.to_owned());
                 Ok(String::new())
@@ -89,7 +100,7 @@ fn split_name(text: &str) -> (&str, &str) {
     text.split_at(text.bytes().enumerate().take_while(is_part).count())
 }
 
-fn closing_brace(text: &str) -> anyhow::Result<usize> {
+pub(crate) fn closing_brace(text: &str) -> anyhow::Result<usize> {
     let mut depth = 0;
     for (at, byte) in text.bytes().enumerate() {
         match byte {

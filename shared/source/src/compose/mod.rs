@@ -1,109 +1,169 @@
-//! Translates a compose file into apps: one for each service, with a generated Dockerfile and `pontoon.toml`, and linked to all others
-//! under their service names. Nothing here talks to the cluster, so a file is refused before anything has changed.
+//! Translates a compose file into apps: one for each service, with a generated Dockerfile and `pontoon.toml`. It changes nothing, so a file
+//! is refused before anything has changed. Controllers deploy the result; the CLI shows it, and learns which files to upload.
+//!
+//! Errors are only ever shown to people, so they are `anyhow`'s, whose contexts give the place in the file.
 
 mod container;
 mod env_file;
 mod files;
+mod health;
+mod host;
 mod image;
 mod interpolate;
 mod merge;
 mod mounts;
 mod node;
+mod pack;
 mod ports;
+mod postgres;
 mod service;
 #[cfg(test)]
 mod tests;
+mod tree;
+pub(crate) mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail, ensure};
-use pontoon_api::source::MAX_TEXT;
-use pontoon_model::{AppName, Link};
+use pontoon_api::manifest::Manifest;
+use pontoon_model::{CopySettings, Failover, Link, Privilege, ProjectName};
+use serde_json::json;
 
-use crate::small_file;
-use interpolate::{Values, Variables};
-use node::Node;
-pub(crate) use service::Service;
+pub use image::{Repository, is_image_name};
+pub use interpolate::Values;
+pub(crate) use interpolate::{Variables, closing_brace};
+pub(crate) use node::Node;
+pub use postgres::Postgres;
+pub use service::Service;
+pub use tree::{Entry, Kind, Selection, Tree};
+pub use upload::{Settings, Upload};
 
 /// The names that Docker Compose looks for.
-const FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
+pub const FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
 
-pub(crate) struct Project {
-    pub(crate) name: AppName,
-    /// In the order in which they start.
-    pub(crate) services: Vec<Service>,
-    /// The links that each of them gets.
-    pub(crate) links: BTreeMap<String, Link>,
+#[derive(Clone)]
+pub struct Options {
+    pub name: ProjectName,
+    /// They come before those of `.env`.
+    pub variables: Values,
+    /// Whether its services share a host, a network and volumes.
+    pub is_group: bool,
+    /// The folder with all that it can mount, if that is not the compose file's.
+    pub root: Option<PathBuf>,
+    /// The services that get an address, with their ports as far as these are known. If it is empty, `ports` says.
+    pub public: BTreeMap<String, Option<u16>>,
+}
+
+impl Options {
+    pub fn new(name: ProjectName, variables: Values) -> Self {
+        Self { name, variables, is_group: true, root: None, public: BTreeMap::new() }
+    }
+}
+
+pub struct Project {
+    pub name: ProjectName,
+    /// Each after those that it depends on.
+    pub services: Vec<Service>,
+    pub copies: CopySettings,
     /// What is ignored, or works differently than in Docker Compose.
-    pub(crate) notes: Vec<String>,
+    pub notes: Vec<String>,
+    /// The names of the variables that it has asked for.
+    pub used_variables: BTreeSet<String>,
 }
 
 /// What services may refer to.
-struct Shared {
-    project: AppName,
+struct Shared<'a> {
+    tree: &'a dyn Tree,
+    options: &'a Options,
     folder: PathBuf,
+    root: PathBuf,
     variables: Variables,
     secrets: Node,
     configs: Node,
     /// Services whose end others wait for.
-    one_shots: BTreeSet<String>,
+    awaited: BTreeSet<String>,
+    /// Services that others depend on.
+    needed: BTreeSet<String>,
+    /// The folders of the project that a service of the group writes to.
+    written: BTreeSet<PathBuf>,
 }
 
-pub(crate) fn is_compose_file(path: &Path) -> bool {
-    !path.is_dir()
-        && path.extension().is_some_and(|end| end.eq_ignore_ascii_case("yaml") || end.eq_ignore_ascii_case("yml"))
-}
-
-pub(crate) fn find_in(folder: &Path) -> Option<PathBuf> {
-    FILES.iter().map(|name| folder.join(name)).find(|path| path.is_file())
-}
-
-/// `name` overrides the name of the project, and `environment` the variables of `.env`.
-pub(crate) fn load(
-    path: &Path,
-    name: Option<AppName>,
-    environment: BTreeMap<String, String>,
-) -> anyhow::Result<Project> {
-    let folder = std::path::absolute(path)?.parent().context("it is not a file")?.canonicalize();
-    let folder = folder.with_context(|| format!("cannot read {}", path.display()))?;
-    let mut variables = Variables::new(environment);
-    if folder.join(".env").is_file() {
-        variables = variables.with_defaults(env_file::expanded(&folder.join(".env"), &variables, Values::new())?);
+/// The name that Docker Compose would give the project.
+pub fn name_of(tree: &dyn Tree, path: &Path, environment: Values) -> anyhow::Result<ProjectName> {
+    let folder = folder_of(tree, path)?;
+    let (variables, mut name) = (variables_of(tree, &folder, environment)?, None);
+    for path in files::with_override(tree, path) {
+        name = Node::parse_plain(&tree.read(&path)?).ok().and_then(|mut top| top.take("name").text().ok()?).or(name);
     }
-    let mut reader = files::Reader::new(&folder);
-    let (mut top, mut notes) = (reader.project(path, &variables)?, reader.notes);
-    let own_name = variables.get("COMPOSE_PROJECT_NAME").or(top.take("name").text()?);
-    let own_name = own_name.unwrap_or_else(|| folder.file_name().unwrap_or_default().to_string_lossy().into_owned());
+    let name = name.map(|name| variables.expand(&name, &Values::new())).transpose()?;
+    let name = variables.get("COMPOSE_PROJECT_NAME").or(name);
+    let name = name.unwrap_or_else(|| folder.file_name().unwrap_or_default().to_string_lossy().into_owned());
     // Systems encode accents in different ways, which would give other apps, with empty volumes.
-    ensure!(
-        name.is_some() || own_name.is_ascii(),
-        "the project's name {own_name:?} is not ASCII; choose another with --app NAME"
-    );
-    let project =
-        name.map_or_else(|| slug(&own_name).parse(), Ok).context("choose a name for the project with --app NAME")?;
+    ensure!(name.is_ascii(), "the project's name {name:?} is not ASCII; choose another with --app NAME");
+    slug(&name).parse().context("choose a name for the project with --app NAME")
+}
+
+fn folder_of(tree: &dyn Tree, path: &Path) -> anyhow::Result<PathBuf> {
+    Ok(tree.resolve(path.parent().context("it is not a file")?))
+}
+
+fn variables_of(tree: &dyn Tree, folder: &Path, environment: Values) -> anyhow::Result<Variables> {
+    let (variables, file) = (Variables::new(environment), folder.join(".env"));
+    Ok(match tree.is_file(&file) {
+        true => variables.with_defaults(env_file::expanded(tree, &file, &variables, Values::new())?),
+        false => variables,
+    })
+}
+
+/// `path` is absolute.
+pub fn load(tree: &dyn Tree, path: &Path, options: &Options) -> anyhow::Result<Project> {
+    let folder = folder_of(tree, path)?;
+    let named = Values::from([("COMPOSE_PROJECT_NAME".into(), options.name.to_string())]);
+    let variables = variables_of(tree, &folder, options.variables.clone())?.with_defaults(named);
+    let mut reader = files::Reader::new(tree, &folder);
+    let (mut top, mut notes) = (reader.project(path, &variables)?, reader.notes);
     let mut nodes = top.take("services").entries()?;
     share_builds(&mut nodes);
+    mounts::copy_volumes_from(&mut nodes)?;
     let nodes = active(nodes, &variables, &mut notes)?;
     ensure!(!nodes.is_empty(), "it has no services; list them under `services:`");
     ensure!(nodes.len() <= Link::MOST, "it has {} services, and the limit is {}; split it", nodes.len(), Link::MOST);
-    let one_shots = nodes.iter().flat_map(|(_, node)| service::awaited(node)).collect();
-    let (secrets, configs) = (top.take("secrets"), top.take("configs"));
-    let shared = Shared { project, folder, variables, secrets, configs, one_shots };
+    let (secrets, configs, root) =
+        (top.take("secrets"), top.take("configs"), options.root.clone().unwrap_or(folder.clone()));
+    let awaited = nodes.iter().flat_map(|(_, node)| service::awaited(node)).collect();
+    let needed =
+        nodes.iter().flat_map(|(_, node)| service::needs(&mut node.clone()).unwrap_or_default().into_keys()).collect();
+    let mut shared =
+        Shared { tree, options, folder, root, variables, secrets, configs, awaited, needed, written: BTreeSet::new() };
+    shared.written = mounts::written_folders(&nodes, &shared);
+    let mut services = translate_all(nodes, &shared, &mut notes)?;
+    mounts::check_sharing(&services, options.is_group)?;
+    check_names(&mut services)?;
+    let copies = copy_settings(top.take("x-pontoon"), &services).context("x-pontoon")?;
+    notes.extend(other_notes(top, &shared.variables)?);
+    let unknown = options.public.keys().filter(|name| services.iter().all(|service| service.name != **name));
+    notes.extend(unknown.map(|name| format!("the template has an address for {name}, but no such service")));
+    if !services.iter().any(Service::is_web) {
+        notes.push("no service gets an address; list an HTTP port under `ports` to give it one".into());
+    }
+    let mut seen = BTreeSet::new();
+    notes.retain(|note| seen.insert(note.clone()));
+    let (name, used_variables) = (options.name.clone(), shared.variables.used());
+    Ok(Project { name, services: ordered(services)?, copies, notes, used_variables })
+}
+
+/// Reports the errors of all services together.
+fn translate_all(nodes: Vec<(String, Node)>, shared: &Shared, notes: &mut Vec<String>) -> anyhow::Result<Vec<Service>> {
     let (mut services, mut errors) = (Vec::new(), Vec::new());
     for (name, node) in nodes {
-        match Service::translate(&name, node, &shared, &mut notes) {
+        match Service::translate(&name, node, shared, notes) {
             Ok(service) => services.push(service),
             Err(error) => errors.push(format!("{error:#}")),
         }
     }
     ensure!(errors.is_empty(), "{}", errors.join("\n"));
-    mounts::check_unshared(&services)?;
-    notes.extend(other_notes(top, &shared.variables)?);
-    if !services.iter().any(Service::is_web) {
-        notes.push("no service gets an address; list an HTTP port under `ports` to give it one".into());
-    }
-    Ok(Project { name: shared.project, links: links(&services)?, services: ordered(services)?, notes })
+    Ok(services)
 }
 
 /// The services without profiles, and those with one of `COMPOSE_PROFILES`.
@@ -139,68 +199,115 @@ fn share_builds(services: &mut [(String, Node)]) {
     }
 }
 
+/// `x-pontoon` has `replicas`, `failover` and `snapshots`, as `pontoon.toml` does.
+fn copy_settings(mut node: Node, services: &[Service]) -> anyhow::Result<CopySettings> {
+    let mut manifest = json!({ "volumes": { "all": { "path": "/data" } } });
+    for (key, value) in node.clone().entries()? {
+        match key.as_str() {
+            "replicas" | "failover" => manifest["volumes"][&key] = value.value,
+            "snapshots" => manifest[&key] = node.take(&key).value,
+            _ => bail!("{key} is unknown; it can have replicas, failover and snapshots"),
+        }
+    }
+    let settings = Manifest::parse(&toml::to_string(&manifest)?).map_err(|why| anyhow!(why))?.settings();
+    let is_pid_1 = |service: &&Service| !service.volumes.is_empty() && service.container["init"] == false;
+    if let Some(service) = services.iter().find(is_pid_1).filter(|_| settings.replica == Some(Failover::Auto)) {
+        bail!("automatic failover needs Pontoon's init to stop {}; remove `init: false`", service.name);
+    }
+    Ok(CopySettings { replica: settings.replica, snapshots: settings.snapshots })
+}
+
 fn other_notes(mut top: Node, variables: &Variables) -> anyhow::Result<Vec<String>> {
     let mut notes: Vec<String> =
         variables.missing().iter().map(|name| format!("the variable {name} is not set, so it is empty")).collect();
-    for (_, volume) in top.take("volumes").entries()? {
-        notes.extend(volume.ignored().map(|note| format!("{note}; it is a new volume on the app's host")));
+    for (_, mut volume) in top.take("volumes").entries()? {
+        if volume.value["driver"] == "local" {
+            volume.take("driver");
+        }
+        notes.extend(volume.ignored().map(|note| format!("{note}; it is a new volume of this project")));
     }
     if top.take("networks").is_set() {
-        notes.push("networks are ignored: all services of this file reach each other".into());
+        notes.push("networks are ignored: all services of this file reach each other and the internet".into());
     }
-    top.take("version");
+    for key in ["name", "version"] {
+        top.take(key);
+    }
     notes.extend(top.ignored());
     Ok(notes)
 }
 
-fn links(services: &[Service]) -> anyhow::Result<BTreeMap<String, Link>> {
-    let mut links: BTreeMap<String, Link> = BTreeMap::new();
-    for service in services {
-        ensure!(
-            links.values().all(|link| link.app != service.app),
-            "two services would be the app {}; rename one",
-            service.app
-        );
-        links.insert(service.name.to_ascii_lowercase(), Link::to(service.app.clone()));
+/// Also gives the services the names that others have for them under `links`.
+fn check_names(services: &mut [Service]) -> anyhow::Result<()> {
+    let names: BTreeSet<String> = services.iter().map(|service| service.name.to_ascii_lowercase()).collect();
+    let (linked, mut apps): (Vec<_>, _) =
+        (services.iter().flat_map(|service| service.links.clone()).collect(), BTreeSet::new());
+    for service in &mut *services {
+        let own = service.name.to_ascii_lowercase();
+        Link::check_name(&own).map_err(|why| anyhow!(why))?;
+        ensure!(apps.insert(service.app.clone()), "two services would be the app {}; rename one", service.app);
+        service
+            .aliases
+            .extend(linked.iter().filter(|(to, _)| *to == service.name).map(|(_, alias)| alias.to_ascii_lowercase()));
+        service.aliases.retain(|alias| !names.contains(alias) && Link::check_name(alias).is_ok());
+        service.aliases.insert(own);
     }
-    for (alias, service) in
-        services.iter().flat_map(|service| service.aliases.iter().map(move |alias| (alias, service)))
-    {
-        links.entry(alias.to_ascii_lowercase()).or_insert_with(|| Link::to(service.app.clone()));
-    }
-    links.keys().try_for_each(|name| Link::check_name(name)).map_err(|why| anyhow!(why))?;
+    let all: BTreeSet<_> = services.iter().flat_map(|service| &service.aliases).collect();
     ensure!(
-        links.len() <= Link::MOST,
+        all.len() <= Link::MOST,
         "its services have more than {} names; remove some container_name keys",
         Link::MOST
     );
-    Ok(links)
+    Ok(())
 }
 
-/// By `depends_on`. Where that says nothing, web servers come last: they usually need the others.
+/// By `depends_on`. Where that says nothing, web servers come last.
 fn ordered(mut waiting: Vec<Service>) -> anyhow::Result<Vec<Service>> {
+    let names: BTreeSet<String> = waiting.iter().map(|service| service.name.clone()).collect();
+    for service in &mut waiting {
+        service.needs.retain(|name, need| need.is_required || names.contains(name));
+        if let Some(need) = service.needs.keys().find(|need| !names.contains(*need)) {
+            bail!("{} depends on {need}, which is not among the services; correct depends_on", service.name);
+        }
+    }
     waiting.sort_by_key(Service::is_web);
     let mut done: Vec<Service> = Vec::new();
-    while let Some(first) = waiting.first() {
-        let unmet = |service: &Service| {
-            service.needs.iter().find(|need| done.iter().all(|other| other.name != **need)).cloned()
-        };
-        let Some(next) = waiting.iter().position(|service| unmet(service).is_none()) else {
-            let need = unmet(first).unwrap_or_default();
-            bail!("{} depends on {need}, which is missing or part of a cycle; correct depends_on", first.name);
+    while !waiting.is_empty() {
+        let is_free = |service: &Service| service.needs.keys().all(|need| done.iter().any(|other| other.name == *need));
+        let Some(next) = waiting.iter().position(is_free) else {
+            let names: Vec<_> = waiting.iter().map(|service| service.name.as_str()).collect();
+            bail!("these services are part of a cycle, or wait for one: {}; correct depends_on", names.join(", "));
         };
         done.push(waiting.remove(next));
     }
     Ok(done)
 }
 
-fn read(path: &Path) -> anyhow::Result<String> {
-    let text = small_file::read(path, MAX_TEXT.0).with_context(|| format!("cannot read {}", path.display()))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+/// What an admin runs to give a service these privileges.
+pub fn grant_command(project: &ProjectName, service: &str, host: &str, privileges: &BTreeSet<Privilege>) -> String {
+    let words = [project.as_str(), service, "--host", host].map(str::to_owned).into_iter();
+    let words: Vec<_> = words.chain(privileges.iter().map(Privilege::to_string)).collect();
+    let warning = if privileges.iter().any(Privilege::is_root) { "    # amounts to root on that host" } else { "" };
+    format!("pontoon project grant {}{warning}", pontoon_kit::shell::line(&words))
+}
+
+/// A path as its user knows it.
+fn shown(path: &Path) -> String {
+    path.strip_prefix(upload::FOLDER).unwrap_or(path).display().to_string()
 }
 
 /// Lowercase letters and digits, with a hyphen for everything else.
-pub(crate) fn slug(text: &str) -> String {
+pub fn slug(text: &str) -> String {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     words.collect::<Vec<_>>().join("-").to_ascii_lowercase()
+}
+
+/// `PROJECT-SERVICE`, or `PROJECT` if both are the same. One that would be too long ends with a hash.
+pub fn app_name(project: &ProjectName, service: &str) -> anyhow::Result<pontoon_model::AppName> {
+    let name = Some(slug(service))
+        .filter(|own| own != project.as_str())
+        .map_or(project.to_string(), |own| format!("{project}-{own}"));
+    let shortened =
+        || format!("{}-{}", name[..33].trim_end_matches('-'), &pontoon_model::Digest::of(name.as_bytes()).short()[..6]);
+    let name = if name.len() > pontoon_model::AppName::MAX_LEN { shortened() } else { name.clone() };
+    name.parse().with_context(|| format!("{service:?} needs a name with letters or digits"))
 }

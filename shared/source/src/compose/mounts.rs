@@ -1,19 +1,20 @@
-//! `volumes` of a service. A servo cannot mount files of its host or of the machine that deploys it, so it gets copies or they are refused.
+//! `volumes` of a service: volumes, copies of the project's files, and folders of the host.
 
-use std::path::{Component, Path, PathBuf};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use pontoon_model::{MemoryBytes, VolumeSettings};
-use serde_json::json;
+use pontoon_model::{HostMount, MemoryBytes, VolumeSettings};
+use serde_json::{Value, json};
 
-use super::{Node, Service, Shared, slug};
+use super::{Kind, Node, Selection, Service, Shared, merge};
 
 /// Many files mount these only to get the time zone.
 const TIME_ZONE: [&str; 2] = ["/etc/localtime", "/etc/timezone"];
 
-pub(crate) struct Volume {
+pub struct Volume {
     /// In the container.
-    pub(crate) path: String,
+    pub path: String,
     /// Its name in the compose file, or `./` and its folder in the project; `None` if it is anonymous.
     source: Option<PathBuf>,
 }
@@ -60,6 +61,11 @@ impl Service {
                 true => self.add_tmpfs(&mut item)?,
                 false => self.add_mount(&Mount::parse(&mut item)?, shared).with_context(|| item.path.clone())?,
             };
+            ensure!(
+                item.value["volume"]["subpath"].is_null(),
+                "{}: subpath is not supported; mount the whole volume",
+                item.path
+            );
             notes.extend(note.map(|note| format!("{}: {note}", item.path)).into_iter().chain(item.ignored()));
         }
         Ok(())
@@ -72,9 +78,33 @@ impl Service {
         Ok(options.ignored())
     }
 
-    pub(super) fn mount_copy(&mut self, local: &Path, target: &str, read_only: bool) {
-        let source = self.image.add_mount_source(local);
-        self.container["mounts"][target.trim_end_matches('/')] = json!({ "source": source, "read_only": read_only });
+    pub(super) fn mount_copy(
+        &mut self,
+        shared: &Shared,
+        local: &Path,
+        target: &str,
+        read_only: bool,
+    ) -> anyhow::Result<()> {
+        if !self.add_secret_files(shared, local, target)? {
+            let source = self.image.add_mount_source(shared.tree, local);
+            self.container["mounts"][target.trim_end_matches('/')] =
+                json!({ "source": source, "read_only": read_only });
+        }
+        Ok(())
+    }
+
+    /// Mounts the files at `local` that must not be in an image. Returns whether it is one itself.
+    fn add_secret_files(&mut self, shared: &Shared, local: &Path, target: &str) -> anyhow::Result<bool> {
+        let (tree, target) = (shared.tree, target.trim_end_matches('/'));
+        let is_secret = |path: &Path| tree.entry(path).is_some_and(|entry| entry.is_secret);
+        for path in
+            [local.to_owned()].into_iter().chain(tree.below(local, Selection::All)?).filter(|path| is_secret(path))
+        {
+            let inside = format!("{target}/{}", path.strip_prefix(local)?.display());
+            let inside = inside.trim_end_matches('/');
+            self.add_file(inside, &format!("file {inside}"), tree.read(&path)?)?;
+        }
+        Ok(is_secret(local))
     }
 
     /// Returns a note if the mount works differently than in Docker Compose.
@@ -85,34 +115,52 @@ impl Service {
                 return Ok(Some(format!("{target} is ignored, so that each release has its own packages")));
             }
             Some(source) if mount.is_bind => source,
-            name => return self.add_volume(name.as_deref().map(PathBuf::from), target).map(|()| None),
+            name => return self.add_volume(name.as_deref().map(PathBuf::from), mount, shared).map(|()| None),
         };
         if TIME_ZONE.contains(&source.as_str()) {
             return Ok(Some(format!("{source} is ignored; set the variable TZ instead")));
         }
-        ensure!(
-            !source.ends_with("/docker.sock"),
-            "apps cannot control the Docker engine of their host; remove this mount or service"
-        );
-        let local = resolved(&shared.folder.join(source));
-        if Some(&local) == self.image.context.as_ref() {
+        let local = in_project(source, shared);
+        if local.is_some() && local == self.image.context {
             return Ok(Some(format!(
                 "{source} is not mounted, because the image is built from it; what the app writes to {target} is not kept"
             )));
         }
-        ensure!(
-            local.starts_with(&shared.folder) && !source.starts_with('~') && !source.contains(':'),
-            "{source} is outside the project's folder, and apps cannot mount files of their host; use a named volume, as in \"data:{target}\""
-        );
-        if local.is_file() || mount.read_only {
-            ensure!(local.exists(), "{source} does not exist; create it, or remove the mount");
-            self.mount_copy(&local, target, mount.read_only);
-            return Ok((!mount.read_only).then(|| {
-                format!("each servo gets a copy of {source}; changes that the app makes to it are not kept")
+        match local.filter(|local| local.starts_with(&shared.root)) {
+            Some(local) => self.mount_of_project(source, &local, mount, shared),
+            None if source.starts_with('/') => {
+                let plain =
+                    |path: &str| Path::new(path).components().collect::<PathBuf>().to_string_lossy().replace('\\', "/");
+                self.host.mounts.insert(plain(target), HostMount { source: plain(source), read_only: mount.read_only });
+                Ok(None)
+            }
+            None => bail!(
+                "{source} is outside the project's folder; use a named volume, as in \"data:{target}\", or the absolute path of a folder on \
+                 the host"
+            ),
+        }
+    }
+
+    fn mount_of_project(
+        &mut self,
+        source: &str,
+        local: &Path,
+        mount: &Mount,
+        shared: &Shared,
+    ) -> anyhow::Result<Option<String>> {
+        let (target, entry) = (&mount.target, shared.tree.entry(local));
+        let is_written = !mount.read_only
+            || shared.written.iter().any(|folder| local.starts_with(folder) || folder.starts_with(local));
+        if entry.as_ref().is_some_and(|entry| entry.kind == Kind::File) || !is_written {
+            let entry = entry.with_context(|| format!("{source} does not exist; create it, or remove the mount"))?;
+            self.mount_copy(shared, local, target, mount.read_only)?;
+            return Ok((!mount.read_only).then(|| match entry.is_secret {
+                true => format!("{source} is read-only, because it has a password and is kept in memory"),
+                false => format!("each servo gets a copy of {source}; changes that the app makes to it are not kept"),
             }));
         }
         // Docker would make a folder of it, too, which is never what was meant.
-        let is_missing_file = !local.exists()
+        let is_missing_file = entry.is_none()
             && local.extension().is_some_and(|end| end != "d" && Path::new(target).extension() == Some(end));
         ensure!(!is_missing_file, "{source} does not exist; create it as a file or a folder, or remove the mount");
         ensure!(
@@ -120,52 +168,110 @@ impl Service {
             "{target} cannot be a volume; add :ro to mount a copy of {source} with each deploy"
         );
         // The same in every checkout of the project.
-        self.add_volume(Some(Path::new(".").join(local.strip_prefix(&shared.folder)?)), target)?;
-        if !local.exists() || local.read_dir().with_context(|| format!("cannot read {source}"))?.next().is_none() {
-            return Ok(Some(format!("{source} becomes a volume on the app's host")));
+        self.add_volume(Some(Path::new(".").join(local.strip_prefix(&shared.root)?)), mount, shared)?;
+        if entry.is_none() || shared.tree.below(local, Selection::All)?.is_empty() {
+            return Ok(Some(format!("{source} becomes a volume")));
         }
-        self.image.copy(&local, target);
+        self.add_secret_files(shared, local, target)?;
+        self.image.copy(shared.tree, local, target);
         Ok(Some(format!(
             "{source} becomes a volume that gets these files once; add :ro if each deploy should update them"
         )))
     }
 
-    fn add_volume(&mut self, source: Option<PathBuf>, target: &str) -> anyhow::Result<()> {
-        let name = source.as_ref().map(|source| slug(&source.to_string_lossy()));
-        let name = name.filter(|name| !name.is_empty()).unwrap_or_else(|| slug(target));
-        // The end of a long path says the most.
-        let name = name[name.len().saturating_sub(40)..].to_owned();
-        let known = self.volumes.insert(name.clone(), Volume { path: target.trim_end_matches('/').to_owned(), source });
-        ensure!(known.is_none(), "two mounts would be the volume {name}; mount it once, or rename one");
+    fn add_volume(&mut self, source: Option<PathBuf>, mount: &Mount, shared: &Shared) -> anyhow::Result<()> {
+        let path = mount.target.trim_end_matches('/').to_owned();
+        // The volumes of a group's services have one list of names.
+        let name = VolumeSettings::name_for(&match (&source, shared.options.is_group) {
+            (Some(folder), true) if mount.is_bind => format!("folder {}", folder.display()),
+            (Some(source), _) => source.display().to_string(),
+            (None, true) => format!("{} {path}", self.name),
+            (None, false) => String::new(),
+        });
+        let name = if name.is_empty() { VolumeSettings::name_for(&path) } else { name };
+        let known = self.volumes.get(&name);
+        ensure!(known.is_none_or(|known| known.source == source), "two mounts would be the volume {name}; rename one");
+        if known.is_some() || mount.read_only {
+            self.container["volume_mounts"][&path] = json!({ "volume": name, "read_only": mount.read_only });
+        }
+        self.volumes.entry(name).or_insert(Volume { path, source });
         Ok(())
     }
 }
 
-/// Without links and `..`, also if its last parts do not exist.
-pub(super) fn resolved(path: &Path) -> PathBuf {
-    path.components().fold(PathBuf::new(), |mut done, part| {
-        match part {
-            Component::ParentDir => drop(done.pop()),
-            part => done.push(part),
-        }
-        if done.has_root() { done.canonicalize().unwrap_or(done) } else { done }
-    })
+/// What the source of a bind mount would be among the user's files; `None` if it cannot be one of them.
+fn in_project(source: &str, shared: &Shared) -> Option<PathBuf> {
+    let is_near =
+        !source.starts_with(['/', '~']) && !source.contains(':') || Path::new(source).starts_with(&shared.root);
+    is_near.then(|| shared.tree.resolve(&shared.folder.join(source)))
 }
 
-pub(super) fn check_unshared(services: &[Service]) -> anyhow::Result<()> {
-    let mut all: Vec<(&PathBuf, &String)> = Vec::new();
-    for service in services {
-        all.extend(service.volumes.values().filter_map(|volume| Some((volume.source.as_ref()?, &service.name))));
+/// A service of a group that only reads one of these must see what the others write.
+pub(super) fn written_folders(services: &[(String, Node)], shared: &Shared) -> BTreeSet<PathBuf> {
+    let is_context = |service: &Node, folder: &PathBuf| {
+        let context = service.clone().take("build").take_or_self("context").text().ok().flatten();
+        !service.value["build"].is_null() && in_project(&context.unwrap_or_default(), shared).as_ref() == Some(folder)
+    };
+    let mut written = BTreeSet::new();
+    for (_, service) in services.iter().filter(|_| shared.options.is_group) {
+        let mounts =
+            service.clone().take("volumes").items().into_iter().filter_map(|mut item| Mount::parse(&mut item).ok());
+        let folders = mounts
+            .filter(|mount| mount.is_bind && !mount.read_only)
+            .filter_map(|mount| in_project(&mount.source?, shared));
+        written.extend(folders.filter(|folder| !shared.tree.is_file(folder) && !is_context(service, folder)));
     }
-    // The folders in a folder come right after it.
-    all.sort();
-    for (at, (source, service)) in all.iter().enumerate() {
-        let mut inside = all[at + 1..].iter().take_while(|(other, _)| other.starts_with(source));
-        if let Some((_, other)) = inside.find(|(_, other)| other != service) {
-            bail!(
-                "{service} and {other} share the volume {}, but a volume belongs to one app; give each its own, or deploy both as \
-                 [processes] of one app",
-                source.display()
+    written
+}
+
+/// Replaces `volumes_from` with the mounts that it stands for.
+pub(super) fn copy_volumes_from(services: &mut [(String, Node)]) -> anyhow::Result<()> {
+    let all = services.to_vec();
+    for (_, service) in services {
+        for named in service.take("volumes_from").texts()? {
+            let (name, mode) = named.split_once(':').unwrap_or((&named, ""));
+            let other = all.iter().find(|(other, node)| other == name && node.value["volumes_from"].is_null());
+            let (_, other) = other
+                .with_context(|| format!("{}.volumes_from must name a service that lists its volumes", service.path))?;
+            let long = |mut item: Node| {
+                let Mount { source, target, is_bind, read_only } = Mount::parse(&mut item)?;
+                let source = source.unwrap_or_else(|| VolumeSettings::name_for(&format!("{name} {target}")));
+                let kind = if is_bind { "bind" } else { "volume" };
+                Ok(json!({ "type": kind, "source": source, "target": target, "read_only": read_only || mode == "ro" }))
+            };
+            let mounts =
+                other.clone().take("volumes").items().into_iter().map(long).collect::<anyhow::Result<Value>>()?;
+            let own = std::mem::replace(&mut service.value, json!({ "volumes": mounts }));
+            merge::service(&mut service.value, own);
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn check_sharing(services: &[Service], is_group: bool) -> anyhow::Result<()> {
+    let mut all: Vec<(&PathBuf, &String, &String)> = Vec::new();
+    for service in services {
+        all.extend(
+            service.volumes.iter().filter_map(|(name, volume)| Some((volume.source.as_ref()?, &service.name, name))),
+        );
+    }
+    for (source, service, name) in &all {
+        for (other_source, other, other_name) in all.iter().filter(|(_, other, _)| other != service) {
+            let (is_inside, [outer, inner]) =
+                (other_source.starts_with(source), [source, other_source].map(|path| path.display()));
+            ensure!(
+                is_group || !is_inside,
+                "{service} and {other} share the volume {outer}, but each service of this project has volumes of its own, since an earlier \
+                 version of Pontoon has deployed it. Deploy the file under another name, and copy the data with `pontoon volume export` \
+                 and `import`"
+            );
+            ensure!(
+                !is_inside || source == other_source,
+                "{service} mounts {outer} and {other} mounts {inner}, but services can only share a whole folder; mount the same one in both"
+            );
+            ensure!(
+                !is_group || name != other_name || source == other_source,
+                "{outer} and {inner} would both be the volume {name}; rename one"
             );
         }
     }

@@ -10,14 +10,21 @@ use serde_json::Value;
 use super::Variables;
 
 #[derive(Clone)]
-pub(super) struct Node {
+pub(crate) struct Node {
     /// As in `services.web.ports`.
-    pub(super) path: String,
-    pub(super) value: Value,
+    pub(crate) path: String,
+    pub(crate) value: Value,
 }
 
 impl Node {
-    pub(super) fn parse(text: &str, variables: &Variables) -> anyhow::Result<Self> {
+    pub(crate) fn parse(text: &str, variables: &Variables) -> anyhow::Result<Self> {
+        let mut top = Self::parse_plain(text)?;
+        expand(&mut top.value, "", variables)?;
+        Ok(top)
+    }
+
+    /// Leaves variables as they are.
+    pub(crate) fn parse_plain(text: &str) -> anyhow::Result<Self> {
         // `no` and `022` stay text. Errors do not quote lines, which may contain passwords.
         let options = serde_saphyr::options! { strict_booleans: true, leading_zero_numbers_as_strings: true, with_snippet: false };
         let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
@@ -27,11 +34,10 @@ impl Node {
                 "the tag {tag} is not supported; write the merged file with `docker compose config`, and deploy that"
             );
         }
-        let mut value = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
+        let value = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
             let advice = if error.to_string().contains("out of range") { "; put the number in quotes" } else { "" };
             anyhow!("it is not valid YAML: {error}{advice}")
         })?;
-        expand(&mut value, "", variables)?;
         Ok(Self { path: String::new(), value })
     }
 
@@ -39,35 +45,29 @@ impl Node {
         Self { path: below(&self.path, key), value }
     }
 
-    pub(super) fn take(&mut self, key: &str) -> Self {
+    pub(crate) fn take(&mut self, key: &str) -> Self {
         let value = self.value.as_object_mut().and_then(|map| map.remove(key)).unwrap_or_default();
         self.child(key, value)
     }
 
     /// Many keys take either a mapping, or just the value of its `key`.
-    pub(super) fn take_or_self(&mut self, key: &str) -> Self {
+    pub(crate) fn take_or_self(&mut self, key: &str) -> Self {
         if self.value.is_object() { self.take(key) } else { self.clone() }
     }
 
-    pub(super) fn is_set(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         !self.value.is_null()
     }
 
-    /// For a key that cannot be ignored safely.
-    pub(super) fn refuse(&mut self, key: &str, advice: &str) -> anyhow::Result<()> {
-        let node = self.take(key);
-        if node.is_set() { bail!("{} is not supported; {advice}", node.path) } else { Ok(()) }
-    }
-
     /// Names the keys that are left, except extensions.
-    pub(super) fn ignored(&self) -> Option<String> {
+    pub(crate) fn ignored(&self) -> Option<String> {
         let keys = self.value.as_object()?.keys().filter(|key| !key.starts_with("x-"));
         let keys: Vec<&str> = keys.map(String::as_str).collect();
         let place = if self.path.is_empty() { "the top level" } else { &self.path };
         (!keys.is_empty()).then(|| format!("ignored in {place}: {}", keys.join(", ")))
     }
 
-    pub(super) fn text(&self) -> anyhow::Result<Option<String>> {
+    pub(crate) fn text(&self) -> anyhow::Result<Option<String>> {
         match &self.value {
             Value::Null => Ok(None),
             Value::String(text) => Ok(Some(text.clone())),
@@ -78,16 +78,23 @@ impl Node {
         }
     }
 
-    pub(super) fn required(&self) -> anyhow::Result<String> {
+    pub(crate) fn required(&self) -> anyhow::Result<String> {
         self.text()?.with_context(|| format!("{} needs a value", self.path))
     }
 
-    pub(super) fn parsed<T: FromStr<Err: Display>>(&self) -> anyhow::Result<Option<T>> {
+    pub(crate) fn parsed<T: FromStr<Err: Display>>(&self) -> anyhow::Result<Option<T>> {
         self.text()?.map(|text| text.parse().map_err(|error| anyhow!("{}: {error}", self.path))).transpose()
     }
 
+    /// As in `1m30s`.
+    pub(crate) fn duration(&self) -> anyhow::Result<Option<std::time::Duration>> {
+        let parsed =
+            self.text()?.map(|text| text.parse::<jiff::SignedDuration>().ok().and_then(|time| time.try_into().ok()));
+        parsed.map(|time| time.with_context(|| format!("{} must be a time, as in 30s or 1m30s", self.path))).transpose()
+    }
+
     /// A single value counts as a list of one.
-    pub(super) fn items(self) -> Vec<Self> {
+    pub(crate) fn items(self) -> Vec<Self> {
         match self.value {
             Value::Null => Vec::new(),
             Value::Array(items) => items.into_iter().map(|value| Self { path: self.path.clone(), value }).collect(),
@@ -95,12 +102,12 @@ impl Node {
         }
     }
 
-    pub(super) fn texts(self) -> anyhow::Result<Vec<String>> {
+    pub(crate) fn texts(self) -> anyhow::Result<Vec<String>> {
         self.items().iter().map(Self::required).collect()
     }
 
     /// A mapping, or a list of `KEY` and `KEY=VALUE`.
-    pub(super) fn entries(mut self) -> anyhow::Result<Vec<(String, Self)>> {
+    pub(crate) fn entries(mut self) -> anyhow::Result<Vec<(String, Self)>> {
         let pairs: Vec<(String, Value)> = match self.value.as_object_mut() {
             Some(map) => std::mem::take(map).into_iter().collect(),
             None => self.clone().texts()?.into_iter().map(pair).collect(),
@@ -109,7 +116,7 @@ impl Node {
     }
 
     /// Like [`Self::entries`]. A name without a value has that of the variable, if there is one.
-    pub(super) fn values(self, variables: &Variables) -> anyhow::Result<BTreeMap<String, String>> {
+    pub(crate) fn values(self, variables: &Variables) -> anyhow::Result<BTreeMap<String, String>> {
         let mut values = BTreeMap::new();
         for (name, value) in self.entries()? {
             values.extend(value.text()?.or_else(|| variables.get(&name)).map(|value| (name, value)));
@@ -118,7 +125,7 @@ impl Node {
     }
 
     /// A command: a list of words, or a line that is split without running a shell.
-    pub(super) fn words(self) -> anyhow::Result<Option<Vec<String>>> {
+    pub(crate) fn words(self) -> anyhow::Result<Option<Vec<String>>> {
         match &self.value {
             Value::Null => Ok(None),
             Value::String(line) => {
@@ -133,7 +140,7 @@ impl Node {
 }
 
 /// An item of a list that stands for a mapping: `KEY` or `KEY=VALUE`.
-pub(super) fn pair(text: String) -> (String, Value) {
+pub(crate) fn pair(text: String) -> (String, Value) {
     text.split_once('=').map_or((text.clone(), Value::Null), |(key, value)| (key.into(), value.into()))
 }
 

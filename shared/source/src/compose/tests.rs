@@ -1,17 +1,27 @@
 use std::fs;
 
+use pontoon_model::{Completion, Condition, Grant};
+
 use super::*;
 
-fn with_files(yaml: impl AsRef<[u8]>, files: &[(&str, &str)]) -> Result<Project, String> {
-    let folder = tempfile::tempdir().unwrap();
+const FILE: &str = "/home/shop/compose.yaml";
+
+fn tree(yaml: impl AsRef<[u8]>, files: &[(&str, &str)]) -> Upload {
+    let mut upload = Upload::empty(&std::env::temp_dir()).unwrap();
     for (name, text) in files {
-        fs::create_dir_all(folder.path().join(name).parent().unwrap()).unwrap();
-        fs::write(folder.path().join(name), text).unwrap();
+        upload.add(&Path::new(FILE).with_file_name(name), Entry::of(Kind::File), text.as_bytes()).unwrap();
     }
-    fs::write(folder.path().join("compose.yaml"), yaml).unwrap();
-    let environment = [("SET", "shell"), ("EMPTY", "")].map(|(name, value)| (name.into(), value.into()));
-    load(&folder.path().join("compose.yaml"), "shop".parse().ok(), environment.into())
-        .map_err(|error| format!("{error:#}"))
+    upload.add(FILE.as_ref(), Entry::of(Kind::File), yaml.as_ref()).unwrap();
+    upload
+}
+
+fn options() -> Options {
+    let environment = [("SET", "shell"), ("EMPTY", ""), ("PWD", "/home/shop")];
+    Options::new("shop".parse().unwrap(), environment.map(|(name, value)| (name.into(), value.into())).into())
+}
+
+fn with_files(yaml: impl AsRef<[u8]>, files: &[(&str, &str)]) -> Result<Project, String> {
+    load(&tree(yaml, files), FILE.as_ref(), &options()).map_err(|error| format!("{error:#}"))
 }
 
 /// A file with one service that has these keys.
@@ -46,7 +56,7 @@ fn the_environment_comes_from_anchors_files_and_the_shell() {
     {
         let service = with_files(bytes, &files).unwrap().services.remove(0);
         assert_eq!(service.env.values().collect::<Vec<_>>(), ["no", "022", "true", "overridden!", "$A", "shell"]);
-        assert_eq!(service.image.dockerfile, "FROM a\nENV a.b=\"\\\"\\$\"\n");
+        assert_eq!(service.overrides.env["a.b"], "\"$");
     }
 }
 
@@ -72,7 +82,7 @@ fn env_files_are_read_as_in_docker_compose() {
 #[test]
 fn a_command_has_no_comments() {
     let project = with_keys("command: 'join #general now'").unwrap();
-    assert_eq!(project.services[0].image.dockerfile, "FROM a\nCMD [\"join\",\"#general\",\"now\"]\n");
+    assert_eq!(project.services[0].overrides.command.as_ref().unwrap(), &["join", "#general", "now"]);
 }
 
 #[test]
@@ -96,10 +106,8 @@ fn only_an_http_port_that_is_open_to_all_becomes_public() {
 fn a_build_has_its_stage_and_arguments() {
     let yaml = "services:\n  a:\n    build: { context: src, target: one, args: [V=2] }\n    entrypoint: run 'a b'";
     let project = with_files(yaml, &[("src/Dockerfile", "FROM x AS one\nARG V=1\nFROM y\n")]).unwrap();
-    assert_eq!(
-        project.services[0].image.dockerfile,
-        "FROM x AS one\nARG V=1 V=\"2\"\nENTRYPOINT [\"run\",\"a b\"]\nCMD []\n"
-    );
+    assert_eq!(project.services[0].image.dockerfile, "FROM x AS one\nARG V=1 V=\"2\"\n");
+    assert_eq!(project.services[0].overrides.entrypoint.as_ref().unwrap(), &["run", "a b"]);
     assert!(project.services[0].manifest.contains("variables = false"), "only `args` reach the build");
 }
 
@@ -108,7 +116,7 @@ fn a_folder_that_can_be_written_is_always_a_volume() {
     let yaml =
         "services:\n  a:\n    image: a\n    volumes: [db_data:/db, ./new:/new, ./old:/old, ./conf:/conf:ro, /tmp/x]";
     let service = with_files(yaml, &[("old/a", ""), ("conf/a", "")]).unwrap().services.remove(0);
-    assert_eq!(service.volumes.keys().collect::<Vec<_>>(), ["db-data", "new", "old", "tmp-x"]);
+    assert_eq!(service.volumes.keys().collect::<Vec<_>>(), ["a-tmp-x", "db-data", "folder-new", "folder-old"]);
     assert_eq!(
         service.image.copies.values().map(|path| path.file_name().unwrap()).collect::<Vec<_>>(),
         ["old", "conf"]
@@ -117,11 +125,8 @@ fn a_folder_that_can_be_written_is_always_a_volume() {
 
 #[test]
 fn a_volume_has_the_same_name_in_every_checkout() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("compose.yaml");
-    fs::write(&file, "services: { a: { image: a, volumes: ['${PWD}/store:/store'] } }").unwrap();
-    let project = load(&file, "shop".parse().ok(), [("PWD".into(), folder.path().display().to_string())].into());
-    assert_eq!(project.unwrap().services[0].volumes.keys().collect::<Vec<_>>(), ["store"]);
+    let project = with_keys("volumes: ['${PWD}/store:/store']").unwrap();
+    assert_eq!(project.services[0].volumes.keys().collect::<Vec<_>>(), ["folder-store"]);
 }
 
 #[test]
@@ -132,20 +137,20 @@ fn lines_of_an_env_file_may_end_in_cr() {
 
 #[test]
 fn ignored_keys_of_a_health_check_are_named() {
-    let notes = with_keys("ports: [80], healthcheck: { test: 'true', start_period: 20m }").unwrap().notes;
-    assert_eq!(notes, ["ignored in services.a.healthcheck: start_period"]);
+    let notes = with_keys("ports: [80], healthcheck: { test: 'true', colour: red }").unwrap().notes;
+    assert_eq!(notes, ["ignored in services.a.healthcheck: colour"]);
 }
 
 #[test]
 fn services_start_in_order_and_other_keys_are_named() {
-    let yaml = "models: {}\nservices:\n  a: { image: a, ports: [80], privileged: true, restart: always }\n  b: { image: b, depends_on: [shop] }\n  shop: { image: c, container_name: My_DB }";
+    let yaml = "models: {}\nservices:\n  a: { image: a, ports: [80], labels: [a], restart: always }\n  b: { image: b, depends_on: [shop] }\n  shop: { image: c, container_name: My_DB }";
     let project = with_files(yaml, &[]).unwrap();
     assert_eq!(
         project.services.iter().map(|service| service.app.as_str()).collect::<Vec<_>>(),
         ["shop", "shop-b", "shop-a"]
     );
-    assert_eq!(project.links["my_db"].app.as_str(), "shop");
-    assert_eq!(project.notes, ["ignored in services.a: privileged", "ignored in the top level: models"]);
+    assert_eq!(Vec::from_iter(&project.services[0].aliases), ["my_db", "shop"]);
+    assert_eq!(project.notes, ["ignored in services.a: labels", "ignored in the top level: models"]);
 }
 
 fn container(service: &Service) -> pontoon_model::ContainerSettings {
@@ -164,7 +169,7 @@ fn options_of_a_container_are_passed_on_and_only_a_stated_limit_is_one() {
     assert_eq!(found.tmpfs, [("/run".into(), "size=1m".into()), ("/t".into(), "size=1024".into())].into());
     assert_eq!(found.ulimits, [("core".into(), (0, 0)), ("nofile".into(), (10, 20))].into());
     assert_eq!(found.extra_hosts, ["a:10.0.0.1", "b:::1"]);
-    assert!(found.leaves_port && service.image.dockerfile.ends_with("ENV PORT=\"1\"\n"));
+    assert!(found.leaves_port && service.overrides.env["PORT"] == "1");
     assert_eq!((found.has_no_memory_limit, service.scale.memory), (true, "2G".parse().ok()));
     assert!(!container(&with_keys("mem_limit: 1g").unwrap().services[0]).has_no_memory_limit);
 }
@@ -214,8 +219,8 @@ fn overrides_extended_and_included_files_are_merged_with_their_own_paths() {
     ];
     let [a, db] = &with_files(yaml, &files).unwrap().services[..] else { panic!("not two") };
     assert_eq!(a.env.values().collect::<Vec<_>>(), ["file", "own", "later"]);
-    assert_eq!(a.image.dockerfile, "FROM base\nCMD [\"two\"]\n");
-    assert_eq!(a.volumes.keys().chain(db.volumes.keys()).collect::<Vec<_>>(), ["kept", "second", "db-store"]);
+    assert_eq!((&*a.image.dockerfile, a.overrides.command.clone()), ("FROM base\n", Some(vec!["two".into()])));
+    assert_eq!(a.volumes.keys().chain(db.volumes.keys()).collect::<Vec<_>>(), ["kept", "second", "folder-db-store"]);
     assert_eq!(db.image.dockerfile, "FROM db:17-shell\n");
 }
 
@@ -228,31 +233,31 @@ fn an_override_file_may_be_empty_and_its_errors_name_it() {
 
 #[test]
 fn what_cannot_work_is_refused_with_its_reason() {
-    let outside = "apps cannot mount files of their host";
     for (keys, reason) in [
-        ("volumes: ['/:/host']", outside),
-        ("volumes: ['../../../../../../../..:/host:ro']", outside),
-        ("volumes: [{ type: bind, source: /, target: /host }]", outside),
-        ("volumes: ['~/data:/data']", outside),
-        (r"volumes: ['C:\data:/data']", outside),
-        ("volumes: ['d:/d'] }\n  b: { image: b, volumes: ['d:/d']", "a and b share the volume d"),
-        ("volumes: ['./no/../../other:/host']", outside),
-        ("volumes: ['./d:/d'] }\n  b: { image: b, volumes: ['./e/../d/sub:/d']", "a and b share the volume ./d"),
+        ("volumes: ['~/data:/data']", "~"),
+        ("volumes: ['../../../../..:/host:ro']", "outside the project's folder"),
+        ("volumes: ['/srv/../etc:/host']", "cannot be granted"),
+        (r"volumes: ['C:\data:/data']", "C:"),
+        ("volumes: ['./d:/d'] }\n  b: { image: b, volumes: ['./e/../d/sub:/d']", "./d"),
         ("volumes: ['./nginx.conf:/etc/nginx.conf']", "./nginx.conf does not exist"),
         ("volumes: ['./app:/app']", "add :ro"),
         ("environment: { A: 12345678901234567890123 }", "put the number in quotes"),
         ("depends_on: [a]", "part of a cycle"),
         ("ports: [http]", "services.a.ports: \"http\" is not a port"),
         ("user: \"a\\nRUN x\"", "must not contain a line break"),
-        ("user: '${NO:?choose one}'", "services.a.user: set the variable NO, in .env or in your shell: choose one"),
+        (
+            "user: '${NO:?choose one}'",
+            "services.a.user: set the variable NO, in .env, in your shell or with `pontoon project env`: choose one",
+        ),
         ("user: '${SET/a/b}'", "not a valid substitution"),
-        ("network_mode: host", "services.a.network_mode is not supported"),
+        ("network_mode: 'service:b'", "services.a.network_mode"),
         ("extends: a", "services.a.extends: it is part of a cycle"),
         ("extends: b", "has no service b"),
         ("user: a }\ninclude: [compose.yaml]\nx: {", "include each other"),
         ("user: a }\n  b:\n    ports: !reset []\nx: {", "!reset is not supported"),
         ("profiles: [web]", "set COMPOSE_PROFILES=web"),
-        ("build: 'https://git.invalid/a.git#main'", "not supported as the context"),
+        ("build: 'git@git.invalid:a.git'", "needs its https:// URL"),
+        ("build: 'https://git.invalid/a.git#--upload-pack=x'", "is no branch"),
         ("ulimits: { rtprio: 99 }", "these are allowed"),
         ("configs: [c] }\nconfigs: { c: { file: /etc/passwd }", "does not exist in the project's folder"),
         ("[", "not valid YAML"),
@@ -264,23 +269,107 @@ fn what_cannot_work_is_refused_with_its_reason() {
 
 #[test]
 fn the_name_of_a_project_is_the_same_on_every_system() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    for (name, app) in [("My_Shop", Some("my-shop-a")), ("caf\u{e9}", None), ("cafe\u{301}", None)] {
-        fs::write(&file, format!("name: {name}\nservices: {{ a: {{ image: a }} }}")).unwrap();
-        let project = load(file.path(), None, BTreeMap::new()).ok();
-        assert_eq!(project.as_ref().map(|project| project.services[0].app.as_str()), app);
+    for (name, expected) in [("My_Shop", Some("my-shop")), ("caf\u{e9}", None), ("cafe\u{301}", None)] {
+        let found = name_of(&tree(format!("name: {name}"), &[]), FILE.as_ref(), Values::new()).ok();
+        assert_eq!(found.as_ref().map(ProjectName::as_str), expected);
     }
 }
 
 #[test]
 fn the_templates_translate_without_notes() {
     let templates: Vec<_> =
-        fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/compose")).unwrap().collect();
+        fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/compose")).unwrap().collect();
     assert_eq!(templates.len(), 6);
     for template in templates {
         let environment = ["URL", "DB_PASSWORD", "ADMIN_PASSWORD", "DOMAIN"].map(|name| (name.into(), "x".into()));
-        let project = load(&template.unwrap().path(), None, environment.into()).unwrap();
+        let (files, name) = (tree(fs::read(template.unwrap().path()).unwrap(), &[]), options().name);
+        let project = load(&files, FILE.as_ref(), &Options::new(name, environment.into())).unwrap();
         assert_eq!(project.notes, [""; 0]);
         assert_eq!(project.services.iter().filter(|service| service.is_web()).count(), 1, "{}", project.name);
     }
+}
+
+#[test]
+fn whatever_is_of_the_host_needs_its_exact_grant() {
+    for (keys, expected) in [
+        ("volumes: ['/:/host']", "path:/"),
+        ("volumes: ['/srv:/host:ro']", "path:/srv:ro"),
+        ("volumes: [{ type: bind, source: /srv//b/, target: /host }]", "path:/srv/b"),
+        ("volumes: ['/var/run/docker.sock:/var/run/docker.sock']", "path:/var/run/docker.sock"),
+        ("devices: ['/dev/dri:/dev/dri'], cap_add: [NET_ADMIN, CHOWN]", "device:/dev/dri cap:NET_ADMIN"),
+        ("ports: ['51820:51820/udp']", "udp:51820"),
+        ("network_mode: host, pid: host, privileged: true", "host-network host-pid privileged"),
+        ("deploy: { resources: { reservations: { devices: [{ capabilities: [gpu] }] } } }", "gpu"),
+        ("security_opt: ['seccomp:unconfined']", "unconfined:seccomp"),
+        ("volumes: ['data:/data', './conf:/conf']", ""),
+    ] {
+        let needed = Grant::lacking(None, &with_keys(keys).unwrap().services[0].host);
+        assert_eq!(Vec::from_iter(needed.iter().map(Privilege::to_string)).join(" "), expected, "{keys}");
+    }
+}
+
+#[test]
+fn only_a_group_shares_volumes() {
+    let yaml = "services:\n  a: { image: a, volumes: ['d:/d', './e:/e'] }\n  b: { image: b, volumes: ['d:/other:ro', './e:/e:ro'] }";
+    let services = with_files(yaml, &[("e/file", "")]).unwrap().services;
+    assert_eq!(Vec::from_iter(services[0].volumes.keys()), ["d", "folder-e"]);
+    assert_eq!(Vec::from_iter(services[1].volumes.keys()), ["d", "folder-e"]);
+    assert!(container(&services[1]).volume_mounts.values().all(|mount| mount.read_only));
+    let alone = load(&tree(yaml, &[]), FILE.as_ref(), &Options { is_group: false, ..options() });
+    assert!(alone.err().unwrap().to_string().contains("a and b share the volume"));
+}
+
+#[test]
+fn jobs_are_told_from_servers() {
+    let yaml = "services:\n  a: { image: a }\n  b: { image: b, restart: 'no' }\n  c: { image: c, restart: always }\n  \
+                d: { image: d, depends_on: { a: { condition: service_completed_successfully }, c: {} } }";
+    let services = with_files(yaml, &[]).unwrap().services;
+    let found: Vec<_> = services.iter().map(|service| (service.process.as_str(), service.completion)).collect();
+    let (never, early) = (Completion::Never, Completion::Early);
+    assert_eq!(found, [("release", never), ("server", Completion::Always), ("server", never), ("server", early)]);
+    assert_eq!(
+        Vec::from_iter(services[3].needs.values().map(|need| need.condition)),
+        [Condition::Ready, Condition::Started]
+    );
+}
+
+#[test]
+fn an_alias_bomb_is_refused() {
+    let level = |n: usize| format!("x-{n}: &a{n} [{}]\n", vec![format!("*a{}", n - 1); 9].join(", "));
+    let yaml = format!("x-0: &a0 [x]\n{}services: {{ a: {{ image: a }} }}", (1..20).map(level).collect::<String>());
+    assert!(with_files(yaml, &[]).err().unwrap().contains("not valid YAML"));
+}
+
+#[test]
+fn an_upload_never_leads_to_the_files_of_the_controller() {
+    let mut files = tree("services: { a: { image: a, env_file: link } }", &[]);
+    files.add("/home/shop/link".as_ref(), Entry::of(Kind::Link("/etc/passwd".into())), std::io::empty()).unwrap();
+    let error = format!("{:#}", load(&files, FILE.as_ref(), &options()).err().unwrap());
+    assert!(error.contains("does not exist"), "{error}");
+}
+
+#[test]
+fn passwords_in_commands_stay_out_of_the_source() {
+    let files =
+        tree("services: { a: { image: a, command: run --password $SET, healthcheck: { test: check $SET } } }", &[]);
+    let service = load(&files, FILE.as_ref(), &options()).unwrap().services.remove(0);
+    assert!(!(service.manifest.clone() + &service.image.dockerfile).contains("shell"));
+    assert_eq!(service.variables()[pontoon_model::Overrides::VARIABLE].matches("shell").count(), 2);
+}
+
+#[test]
+fn only_a_plain_postgres_can_be_replaced() {
+    let project = |db: &str, client: &str| {
+        let database = "environment: { POSTGRES_USER: u, POSTGRES_PASSWORD: secret, POSTGRES_DB: d }";
+        with_files(format!("services:\n  db: {{ {db}, {database} }}\n  a: {{ image: a, {client} }}"), &[]).unwrap()
+    };
+    let url = "environment: { URL: 'postgres://u:secret@db:5432/d?x=1' }";
+    let mut plain = project("image: 'postgres:17'", url);
+    assert_eq!(plain.replace_postgres().unwrap().password, "secret");
+    assert_eq!(
+        Vec::from_iter(plain.services.iter().map(|service| &*service.env["URL"])),
+        ["postgres://app:secret@db:5432/app?x=1"]
+    );
+    assert!(project("image: postgis/postgis", url).replaceable_postgres().is_none());
+    assert!(project("image: postgres", "command: run u:secret@db").replaceable_postgres().is_none());
 }

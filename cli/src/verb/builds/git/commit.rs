@@ -9,10 +9,11 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use ignore::gitignore::Gitignore;
 use pontoon_api::source::MAX_UNPACKED;
+use pontoon_source::ignore_rules::{leave_out, rules_of};
 use tar::{Archive, Builder, EntryType, Header};
 
 use super::git;
-use crate::pack::list::{MAX_RULES, SEARCHED_BYTES, is_secret, leave_out, rules_of};
+use crate::pack::list::{MAX_RULES, SEARCHED_BYTES, is_secret};
 use crate::pack::{DOCKER_IGNORE_FILE, IGNORE_FILE, Packed};
 
 /// The beginning of the files that Git LFS commits instead of others.
@@ -27,8 +28,8 @@ pub(super) struct Commit {
 
 /// Packs the files of the commit `id` of the repository in the current folder. They are never unpacked: a link could lead to a file of this
 /// controller.
-pub(super) fn pack(id: &str) -> anyhow::Result<Commit> {
-    let rules = rules(id)?;
+pub(super) fn pack(id: &str, with_ignored: bool) -> anyhow::Result<Commit> {
+    let rules = if with_ignored { None } else { rules(id)? };
     let mut archiving = Command::new("git")
         .args(["archive", "--format=tar", id])
         .stdin(Stdio::null())

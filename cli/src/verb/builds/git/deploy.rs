@@ -5,19 +5,25 @@ use std::fs::{self, File};
 
 use anyhow::Context as _;
 use pontoon_api::call;
-use pontoon_model::AppName;
+use pontoon_model::{AppName, Digest};
 
 use super::commit;
 use crate::args::AppArg;
 use crate::output;
 use crate::pack::Packed;
 use crate::session::Session;
+use crate::verb::builds::compose;
 use crate::verb::builds::deploy::{self, DeployArgs};
 
 /// Locked while a commit is deployed.
 const LOCK_FILE: &str = "push.lock";
-/// Tells the controller which bundle this repository's branch has made live.
+/// Tells the controller which bundle, or deploy of a project, this repository's branch has made live.
 const BUNDLE_FILE: &str = "deployed";
+
+/// Whether the commit's compose file is deployed. Its build contexts have their own ignore files.
+fn is_project() -> bool {
+    std::env::var_os("PONTOON_PUSHED_PROJECT").is_some()
+}
 
 pub(super) fn lock_file() -> anyhow::Result<File> {
     File::create(LOCK_FILE).context("cannot open the repository's lock")
@@ -25,7 +31,7 @@ pub(super) fn lock_file() -> anyhow::Result<File> {
 
 /// Packs the commit `id`, and warns of files that it lacks.
 pub(super) fn packed(id: &str) -> anyhow::Result<Packed> {
-    let commit = commit::pack(id)?;
+    let commit = commit::pack(id, is_project())?;
     for name in commit::submodules(id)? {
         output::note(&format!(
             "warning: {name} is a submodule, whose files are not pushed; if the app needs them, commit them here, or use `pontoon deploy`"
@@ -41,6 +47,11 @@ pub(super) fn packed(id: &str) -> anyhow::Result<Packed> {
 }
 
 pub(super) async fn run(session: &Session, app: &AppName, packed: Packed) -> anyhow::Result<()> {
+    if is_project() {
+        let id = compose::upload(session, &app.into(), packed.file.path(), packed.size).await?;
+        let _ = fs::write(BUNDLE_FILE, Digest::of(&id.to_be_bytes()).to_string());
+        return Ok(());
+    }
     let named = AppArg { app: Some(app.clone()) };
     deploy::run(session, DeployArgs { app: named, packed: Some(packed), ..DeployArgs::for_dev(".".into()) }).await?;
     // Without it, the next push only sends the branch as a new one.

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::Args;
-use pontoon_api::call;
 use pontoon_kit::file;
 use pontoon_model::{AppName, Digest};
 use reqwest::Url;
@@ -45,7 +44,7 @@ struct Route {
 pub async fn add(session: &Session, args: &RemoteArgs) -> anyhow::Result<()> {
     let (client, app, name) = (&session.client, app_of(&args.app)?, &args.name);
     // Also shows which certificates the controllers have.
-    client.send(call::show_app(&app)).await?;
+    super::deployed_apps(client, &app).await?;
     let route = route(&client.known_urls(), client.lacks_address())?;
     if let Ok(other) = git(&["config", "--local", "--get", &format!("remote.{name}.url")], "")
         && !other.contains(&format!("://{USER}@"))

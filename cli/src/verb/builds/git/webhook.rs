@@ -24,13 +24,13 @@ pub struct WebhookArgs {
 
 pub async fn create(session: &Session, args: &WebhookArgs) -> anyhow::Result<()> {
     let (client, app) = (&session.client, app_of(&args.app)?);
-    client.send(call::show_app(&app)).await?;
+    let apps = super::deployed_apps(client, &app).await?;
     let controller =
         client.known_urls().into_iter().next().context("the controllers did not report their addresses")?;
     let controller = Url::parse(&controller)?;
     let request = CreateToken {
         name: Some(format!("webhook of {app}")),
-        scopes: [Scope::Deploy(app.clone())].into(),
+        scopes: apps.into_iter().map(Scope::Deploy).collect(),
         ttl_seconds: None,
     };
     let made = client.send(call::create_token(&request)).await.context("cannot create a token for the webhook")?;

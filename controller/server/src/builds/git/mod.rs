@@ -14,18 +14,19 @@ use axum::extract::{FromRef, FromRequestParts, Request};
 use axum::response::Response;
 use http::request::Parts;
 use pontoon_api::query::GitServiceQuery;
-use pontoon_model::{App, AppName};
+use pontoon_core::State;
+use pontoon_model::{App, AppName, Digest};
 use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio::sync::OwnedSemaphorePermit;
 
-pub(crate) use pull::pull;
+pub(crate) use pull::{pull, remote_settings};
 pub use repositories::{Repositories, remove_unused};
 
 use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{CaughtUp, Path, Query};
-use crate::rest::params::find_app;
+use crate::rest::params::{find_app, pushed_project};
 use crate::rest::{Api, Rest, auth, serve};
 use backend::Running;
 use repositories::GitError;
@@ -79,7 +80,7 @@ pub(crate) async fn references(
 
 /// The second request: git sends its commits, and what it shall change.
 pub(crate) async fn push(git: Git, caller: Caller, Path(name): Path<String>, request: Request) -> ApiResult<Response> {
-    let app = find_app(&git.api.feed.snapshot(), &app_of(&name)?)?.clone();
+    let app = owner(&git.api.feed.snapshot(), &app_of(&name)?)?;
     let permit = permit(&git)?;
     // The first request may have gone to another controller.
     let named = app.clone();
@@ -97,10 +98,22 @@ pub(crate) async fn push(git: Git, caller: Caller, Path(name): Path<String>, req
 /// Makes the repository of an app ready for new commits.
 async fn open(git: &Git, name: &AppName) -> ApiResult<Arc<App>> {
     let state = git.api.feed.snapshot();
-    let app = find_app(&state, name)?;
-    let (opened, live) = (app.clone(), state.live_release(name).map(|release| release.bundle.digest));
+    let app = owner(&state, name)?;
+    let live = match pushed_project(&state, name) {
+        Some(project) => project.deploy.as_ref().map(|deploy| Digest::of(&deploy.id.to_be_bytes())),
+        None => state.live_release(name).map(|release| release.bundle.digest),
+    };
+    let opened = app.clone();
     on_worker(git, move |repositories| repositories.open(&opened, live)).await?;
-    Ok(app.clone())
+    Ok(app)
+}
+
+/// The app that a repository belongs to. A project counts as an app of its name and age.
+fn owner(state: &State, name: &AppName) -> ApiResult<Arc<App>> {
+    match pushed_project(state, name) {
+        Some(project) => Ok(App::new(name.clone(), project.created_at).into()),
+        None => find_app(state, name).cloned(),
+    }
 }
 
 fn permit(git: &Git) -> ApiResult<OwnedSemaphorePermit> {
@@ -130,6 +143,9 @@ async fn deploy_with(
     let folder = git.repositories.temporary_folder()?;
     command.env("PONTOON_URL", format!("http://{}", listener.local_addr()?));
     command.env("PONTOON_TOKEN", token).env("PONTOON_APP", app.as_str()).env("TMPDIR", folder.path());
+    if git.api.feed.look(|state| pushed_project(state, app).is_some()) {
+        command.env("PONTOON_PUSHED_PROJECT", app.as_str());
+    }
     let stop = git.api.shutdown.child_token();
     running.keep((folder, stop.clone().drop_guard()));
     tokio::spawn(serve(listener, git.rest.clone(), None, stop));

@@ -10,17 +10,17 @@ use http_body_util::{BodyExt, Limited};
 use pontoon_api::ErrorCode;
 use pontoon_api::query::PullQuery;
 use pontoon_kit::program;
-use pontoon_model::AppName;
+use pontoon_model::{AppName, SecretPlace};
 use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::backend::Running;
-use super::{Git, app_of, deploy_with, open, permit};
+use super::{Git, app_of, deploy_with, open, owner, permit};
 use crate::apps::env;
 use crate::builds::download::Downloads;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Path, Query};
-use crate::rest::params::find_app;
+use crate::rest::params::{find_app, pushed_project};
 use crate::rest::{Api, auth};
 
 /// Largest event in bytes. GitHub sends up to 25 MB, but for a push at most 2,048 commits.
@@ -112,7 +112,7 @@ pub(crate) async fn pull(
     request: Request,
 ) -> ApiResult<(StatusCode, String)> {
     let app = app_of(&name)?;
-    find_app(&git.api.feed.snapshot(), &app)?;
+    owner(&git.api.feed.snapshot(), &app)?;
     let token = auth::bearer(request.headers()).unwrap_or_default().to_owned();
     let body = Limited::new(request.into_body(), MAX_EVENT).collect().await;
     let body = body.map_err(|_| ApiError::new(ErrorCode::TooLarge, "the event is larger than 8 MiB"))?.to_bytes();
@@ -165,22 +165,32 @@ async fn deploy(
 }
 
 /// Git's settings for a repository that somebody else has named.
+pub(crate) async fn remote_settings(downloads: &Downloads, url: &str) -> ApiResult<Vec<(&'static str, String)>> {
+    Ok(vec![
+        // Only the addresses that were checked.
+        ("http.curloptResolve", downloads.pinned(url).await?),
+        ("http.followRedirects", "false".to_owned()),
+        ("http.lowSpeedLimit", "1000".to_owned()),
+        ("http.lowSpeedTime", "30".to_owned()),
+    ])
+}
+
+/// With the password of the app or the project.
 async fn settings(
     api: &Api,
     downloads: &Downloads,
     app: &AppName,
     url: &str,
 ) -> ApiResult<Vec<(&'static str, String)>> {
-    let mut settings = vec![
-        // Only the addresses that were checked.
-        ("http.curloptResolve", downloads.pinned(url).await?),
-        ("http.followRedirects", "false".to_owned()),
-        ("http.lowSpeedLimit", "1000".to_owned()),
-        ("http.lowSpeedTime", "30".to_owned()),
-    ];
-    let state = api.feed.snapshot();
-    if let Some(password) = find_app(&state, app)?.env.get(PASSWORD) {
-        let password = api.sealing.open_one(&env::place(app, PASSWORD), password)?;
+    let (mut settings, state) = (remote_settings(downloads, url).await?, api.feed.snapshot());
+    let (variables, place) = match pushed_project(&state, app) {
+        Some(project) => {
+            (&project.variables, SecretPlace::Project { project: project.name.clone(), name: PASSWORD.into() })
+        }
+        None => (&find_app(&state, app)?.env, env::place(app, PASSWORD)),
+    };
+    if let Some(password) = variables.get(PASSWORD) {
+        let password = api.sealing.open_one(&place, password)?;
         let login = if password.contains(':') { password } else { format!("{USER}:{password}") };
         settings.push(("http.extraHeader", format!("Authorization: Basic {}", BASE64.encode(login.as_bytes()))));
     }

@@ -40,6 +40,9 @@ const CONFIG: &str = "\
 \tdirectory = *
 ";
 const HOOK: &str = "#!/bin/sh\nexec \"$PONTOON_PROGRAM\" git pre-receive --app \"$PONTOON_APP\"\n";
+/// No file may be larger than a push, in blocks of 512 bytes.
+const FETCH: &str =
+    r#"ulimit -f 2097152 && git fetch --quiet --depth=1 --no-tags -- "$1" "$2" && git archive -o files.tar FETCH_HEAD"#;
 /// All files of a commit are its source, also those that it leaves out of its archives.
 const ATTRIBUTES: &str = "* -export-ignore -export-subst\n";
 /// In each repository, the sha256 of the bundle that its last push has made live. The hook writes it.
@@ -104,10 +107,7 @@ impl Repositories {
 
     /// Creates the repository of `app`, if there is none.
     pub(super) fn create(&self, app: &App) -> Result<(), GitError> {
-        if self.is_ready.get().is_none() {
-            self.write_common_files()?;
-            let _ = self.is_ready.set(());
-        }
+        self.write_common_files()?;
         let path = self.path(app);
         if !path.join("HEAD").exists() {
             fs::create_dir_all(path.join("info"))?;
@@ -135,6 +135,9 @@ impl Repositories {
     }
 
     fn write_common_files(&self) -> io::Result<()> {
+        if self.is_ready.get().is_some() {
+            return Ok(());
+        }
         let temporary = self.folder.join("tmp");
         if temporary.exists() {
             fs::remove_dir_all(&temporary)?;
@@ -142,7 +145,9 @@ impl Repositories {
         fs::create_dir_all(temporary)?;
         fs::create_dir_all(self.folder.join("hooks"))?;
         file::replace(&self.folder.join(".gitconfig"), CONFIG.as_bytes(), 0o644)?;
-        file::replace(&self.folder.join("hooks/pre-receive"), HOOK.as_bytes(), 0o755)
+        file::replace(&self.folder.join("hooks/pre-receive"), HOOK.as_bytes(), 0o755)?;
+        let _ = self.is_ready.set(());
+        Ok(())
     }
 
     /// A folder for the files of a push.
@@ -207,12 +212,31 @@ impl Repositories {
             &format!("--url={url}"),
             &format!("--branch={branch}"),
         ]);
-        command.current_dir(self.path(app)).env("GIT_ALLOW_PROTOCOL", "http:https").env("GIT_TERMINAL_PROMPT", "0");
-        command.env("GIT_CONFIG_COUNT", settings.len().to_string());
-        for (at, (key, value)) in settings.iter().enumerate() {
-            command.env(format!("GIT_CONFIG_KEY_{at}"), key).env(format!("GIT_CONFIG_VALUE_{at}"), value);
-        }
+        configure_remote(command.current_dir(self.path(app)), settings);
         Some(command.into())
+    }
+
+    /// The files of a branch, a tag or a commit of the repository at `url`, as a tar archive.
+    pub(crate) async fn fetch(
+        &self,
+        url: &str,
+        reference: &str,
+        settings: &[(&str, String)],
+    ) -> Result<fs::File, ApiError> {
+        let prepare = || {
+            self.write_common_files()?;
+            let folder = self.temporary_folder()?;
+            fs::create_dir(folder.path().join("info"))?;
+            fs::write(folder.path().join("info/attributes"), ATTRIBUTES)?;
+            self.git(folder.path(), &["init", "--quiet", "--bare", "--template="], "")?;
+            Ok::<_, GitError>(folder)
+        };
+        let (folder, mut command) = (prepare()?, Command::new("sh"));
+        self.set_environment(&mut command);
+        configure_remote(command.args(["-c", FETCH, "sh", url, reference]).current_dir(folder.path()), settings);
+        let fetched = pontoon_kit::program::run(&mut command.into(), pontoon_api::source::DOWNLOAD_TIMEOUT).await;
+        fetched.map_err(|error| ApiError::new(pontoon_api::ErrorCode::BadSource, format!("git {error}")))?;
+        Ok(fs::File::open(folder.path().join("files.tar")).map_err(GitError::Disk)?)
     }
 
     /// Deletes the repositories of apps that are gone, and of those to which nobody pushes any more.
@@ -221,8 +245,8 @@ impl Repositories {
             let path = entry?.path();
             let name = path.file_name().and_then(|name| name.to_str());
             let Some(name) = name.filter(|name| name.ends_with(".git")) else { continue };
-            let app = name.split('.').next().and_then(|app| state.app(&app.parse().ok()?));
-            let exists = app.is_some_and(|app| name_of(app) == name);
+            let app = name.split('.').next().and_then(|app| super::owner(state, &app.parse().ok()?).ok());
+            let exists = app.is_some_and(|app| name_of(&app) == name);
             // Git receives new objects there.
             let pushed = fs::metadata(path.join("objects")).and_then(|folder| folder.modified());
             if !exists || pushed.is_ok_and(|pushed| now.duration_since(pushed).is_ok_and(|age| age > KEPT)) {
@@ -230,6 +254,14 @@ impl Repositories {
             }
         }
         Ok(())
+    }
+}
+
+fn configure_remote(command: &mut Command, settings: &[(&str, String)]) {
+    command.env("GIT_ALLOW_PROTOCOL", "http:https").env("GIT_TERMINAL_PROMPT", "0");
+    command.env("GIT_CONFIG_COUNT", settings.len().to_string());
+    for (at, (key, value)) in settings.iter().enumerate() {
+        command.env(format!("GIT_CONFIG_KEY_{at}"), key).env(format!("GIT_CONFIG_VALUE_{at}"), value);
     }
 }
 

@@ -24,6 +24,7 @@ use tokio_util::io::{ReaderStream, StreamReader};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Copier;
+use super::owner::Owner;
 use super::streams::{Data, send};
 use crate::rest::Api;
 use crate::rest::change::Applied;
@@ -39,7 +40,8 @@ const MAX_LIST: usize = 32 << 20;
 
 pub(crate) async fn import(
     Context(api): Context<Api>,
-    Path((app, volume)): Path<(AppName, String)>,
+    Owner(app): Owner,
+    Path((_, volume)): Path<(AppName, String)>,
     Query(ImportQuery { outside_links }): Query<ImportQuery>,
     body: Body,
 ) -> ApiResult<Applied<Changed>> {
@@ -69,7 +71,7 @@ async fn receive(
     let state = state_at(&api.feed, generation).await?;
     let row = state.volumes_of(app).ok_or_else(|| ApiError::conflict(format!("the volumes of {app} are gone")))?;
     let folder = VolumesRow::folder_of(app, &volume, generation);
-    let runtime = state.live_release(app).and_then(|release| release.settings.runtime.as_ref());
+    let runtime = state.releases_with_volumes(app).find_map(|release| release.settings.runtime.as_ref());
     let to_servo_user = !runtime.is_some_and(|runtime| runtime.is_image());
     let import = Transfer::Import { folder: folder.clone(), to_servo_user, outside_links };
     if let Err(error) = async { send(data, api.tunnels.open(&row.host, import).await?).await }.await {
@@ -86,7 +88,7 @@ async fn receive(
 
 pub(crate) async fn list(
     Context(api): Context<Api>,
-    Path(app): Path<AppName>,
+    Owner(app): Owner,
     Query(SnapshotQuery { snapshot, path }): Query<SnapshotQuery>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<Vec<SnapshotFile>>> {
@@ -99,7 +101,7 @@ pub(crate) async fn list(
 
 pub(crate) async fn export(
     Context(api): Context<Api>,
-    Path(app): Path<AppName>,
+    Owner(app): Owner,
     Query(SnapshotQuery { snapshot, path }): Query<SnapshotQuery>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Response> {
@@ -149,7 +151,7 @@ async fn read(
 
 pub(crate) async fn repositories(
     Context(api): Context<Api>,
-    Path(app): Path<AppName>,
+    Owner(app): Owner,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<Vec<Repository>>> {
     let (copier, all) = (Copier::of(&api), state.copies_of(&app).into_iter().flat_map(|copies| &copies.repositories));

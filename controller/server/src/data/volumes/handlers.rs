@@ -10,6 +10,7 @@ use pontoon_core::{State, command, replica};
 use pontoon_model::{AppName, Copies, Takeover, Timestamp, VolumeAction, VolumeTask, VolumesRow};
 use pontoon_proto::ReportedUsage;
 
+use super::owner::Owner;
 use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
@@ -38,7 +39,7 @@ pub(crate) async fn all(api: &Api, state: &State) -> Vec<Volume> {
 
 fn volumes(state: &State, row: &VolumesRow, usage: &[ReportedUsage]) -> Vec<Volume> {
     let volume = |(name, volume): (&String, &pontoon_model::Volume)| {
-        let settings = state.live_release(&row.app).and_then(|release| release.settings.volumes.get(name));
+        let settings = state.releases_with_volumes(&row.app).find_map(|release| release.settings.volumes.get(name));
         Volume {
             app: row.app.clone(),
             name: name.clone(),
@@ -94,19 +95,20 @@ pub(crate) async fn show(
     Path(app): Path<AppName>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<AppData>> {
-    if state.volumes_of(&app).is_none() && state.copies_of(&app).is_none() {
+    let owner = state.data_owner(&app);
+    if state.volumes_of(owner).is_none() && state.copies_of(owner).is_none() && state.group_named(owner).is_none() {
         find_app(&state, &app)?;
     }
-    Ok(Json(data(&state, &app, &all(&api, &state).await)))
+    Ok(Json(data(&state, owner, &all(&api, &state).await)))
 }
 
 pub(crate) async fn start(
     Context(api): Context<Api>,
     caller: Caller,
     key: Key,
-    Path(app): Path<AppName>,
+    Owner(app): Owner,
     Snapshot(state): Snapshot,
-    Json(action): Json<VolumeAction>,
+    Json(mut action): Json<VolumeAction>,
 ) -> ApiResult<Applied<Changed>> {
     if matches!(action, VolumeAction::Destroy | VolumeAction::Failover { .. }) {
         caller.check(Needs::Admin, "")?;
@@ -118,10 +120,8 @@ pub(crate) async fn start(
         // Controllers of an earlier version could not read the command. They have no replicas.
         replica::usable(&state, &app, how, api.feed.now())?;
     }
-    if let VolumeAction::Restore { from: Some(source), .. } = &action
-        && !caller.can_change(source)
-    {
-        return Err(caller.forbidden(&format!("deploy:{source}")));
+    if let VolumeAction::Restore { from: Some(source), .. } = &mut action {
+        *source = Owner::of(&state, &caller, source)?.0;
     }
     api.change(key, command::StartVolumeTask::new(app, action)).await
 }
@@ -129,7 +129,7 @@ pub(crate) async fn start(
 pub(crate) async fn cancel(
     Context(api): Context<Api>,
     key: Key,
-    Path(app): Path<AppName>,
+    Owner(app): Owner,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Applied<Changed>> {
     let task = state.volume_task(&app).ok_or_else(|| ApiError::conflict(format!("{app} has no task to cancel")))?;
@@ -143,7 +143,7 @@ pub(crate) async fn cancel(
 pub(crate) async fn prune(
     Context(api): Context<Api>,
     key: Key,
-    Path(app): Path<AppName>,
+    Owner(app): Owner,
     Json(Prune { snapshots }): Json<Prune>,
 ) -> ApiResult<Applied<Changed>> {
     api.change(key, command::PruneVolumes { app, snapshots }).await
@@ -152,7 +152,8 @@ pub(crate) async fn prune(
 pub(crate) async fn remove(
     Context(api): Context<Api>,
     key: Key,
-    Path((app, volume)): Path<(AppName, String)>,
+    Owner(app): Owner,
+    Path((_, volume)): Path<(AppName, String)>,
 ) -> ApiResult<Applied<Changed>> {
     api.change(key, command::RemoveVolume { app, volume }).await
 }

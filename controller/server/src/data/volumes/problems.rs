@@ -16,21 +16,24 @@ use crate::data::services;
 const NEARLY_FULL: u128 = 90;
 
 pub(crate) fn all(state: &State, app: &App, reported: &[Volume], now: Timestamp) -> Vec<Problem> {
-    let Some(row) = state.volumes_of(&app.name) else { return Vec::new() };
-    let full = reported.iter().filter(|volume| volume.app == app.name).map(full);
+    // One service of a group has the problems of its volumes.
+    let owner = state.data_owner(&app.name);
+    let first = state.releases_with_volumes(owner).next().map_or(owner, |release| &release.app);
+    let Some(row) = state.volumes_of(owner).filter(|_| *first == app.name) else { return Vec::new() };
+    let full = reported.iter().filter(|volume| volume.app == *owner).map(full);
     // A replicated service depends on no single host, and has problems of its own.
-    let single = [host_lost(state, app, row, now), blocks_drain(state, row), service_not_ready(state, &app.name)];
-    let single = single.into_iter().filter(|_| state.replicated(&app.name).is_none());
+    let single = [host_lost(state, app, row, now), blocks_drain(state, row), service_not_ready(state, owner)];
+    let single = single.into_iter().filter(|_| state.replicated(owner).is_none());
     let others = [
-        snapshot_failed(state, &app.name),
-        snapshot_damaged(state, &app.name),
-        replica_behind(state, &app.name, now),
+        snapshot_failed(state, owner),
+        snapshot_damaged(state, owner),
+        replica_behind(state, owner, now),
         replica_unusable(state, row, now),
-        writes_lost(state, &app.name),
+        writes_lost(state, owner),
         no_remote_snapshot(state, row),
-        test_restore_failed(state, &app.name),
-        archive_failing(state, &app.name),
-        archive_gap(state, &app.name),
+        test_restore_failed(state, owner),
+        archive_failing(state, owner),
+        archive_gap(state, owner),
     ];
     full.chain(single).chain(others).flatten().collect()
 }
@@ -45,7 +48,7 @@ fn full(volume: &Volume) -> Option<Problem> {
 }
 
 fn host_lost(state: &State, row: &App, VolumesRow { app, host, .. }: &VolumesRow, now: Timestamp) -> Option<Problem> {
-    let release = state.live_release(app)?;
+    let release = state.live_release(&row.name)?;
     let is_wanted = release.processes.keys().any(|process| row.scale_of(process).count.total() > 0);
     (is_wanted && !release.settings.volumes.is_empty() && state.host_is(host, HostState::Lost)).then_some(())?;
     let archived = state.copies_of(app).and_then(|copies| copies.restorable().last()).filter(|range| range.is_open);

@@ -1,0 +1,178 @@
+//! Starts a deploy of a project. Nothing is stored or proposed before all of it has been checked.
+
+use std::collections::BTreeMap;
+use std::io::BufWriter;
+
+use axum::extract::State as Context;
+use pontoon_api::Needs;
+use pontoon_api::projects::{PlannedService, ProjectPlan};
+use pontoon_api::services::CreateService;
+use pontoon_api::source::MAX_PACKED;
+use pontoon_core::{State, command};
+use pontoon_model::{BlobRef, Domain, ServiceSettings, TemplateOrigin};
+use pontoon_source::compose::{Postgres, Project, Service, Upload, Values};
+use pontoon_source::{Detected, History};
+
+use super::plan::{self, Plan};
+use super::{convert, handlers, on_worker, refused};
+use crate::blobs::Incoming;
+use crate::builds::source::examine;
+use crate::data::services;
+use crate::rest::Api;
+use crate::rest::caller::Caller;
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key};
+
+/// A translated compose file, and what a template adds to it.
+pub(super) struct Wanted {
+    upload: Upload,
+    pub(super) project: Project,
+    pub(super) is_group: bool,
+    /// They become variables of the project.
+    pub(super) variables: Values,
+    /// By service.
+    pub(super) domains: BTreeMap<String, Vec<Domain>>,
+    pub(super) template: Option<TemplateOrigin>,
+    /// The service that a replicated one replaces.
+    pub(super) postgres: Option<Postgres>,
+}
+
+impl Wanted {
+    pub(super) fn new(upload: Upload, project: Project, is_group: bool) -> Self {
+        let (variables, domains, template, postgres) = Default::default();
+        Self { upload, project, is_group, variables, domains, template, postgres }
+    }
+}
+
+/// The source of a service's app.
+pub(super) struct Source {
+    pub(super) blob: BlobRef,
+    pub(super) detected: Detected,
+}
+
+pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: bool) -> ApiResult<Applied<ProjectPlan>> {
+    check_scopes(caller, &api.feed.snapshot(), &wanted.project)?;
+    let (wanted, sources, files) = pack(api, wanted).await?;
+    let state = api.state_to_seal_by().await?;
+    let plan = Plan::new(api, &state, &wanted, &sources)?;
+    let mut body = describe(&state, &wanted, &plan);
+    if dry_run {
+        return Ok(Applied { index: state.index(), body });
+    }
+    if !body.missing_grants.is_empty() {
+        return Err(ApiError::conflict(format!(
+            "it needs more of its host than it was granted. If you trust it, an admin can allow that:\n  {}",
+            body.missing_grants.join("\n  ")
+        )));
+    }
+    for (service, file) in wanted.project.services.iter().zip(files) {
+        if !plan.changes[&service.name].is_empty() {
+            api.replicator.replicate(file.keep(None).await?).await?;
+        }
+    }
+    let new_database = wanted.postgres.as_ref().filter(|postgres| state.project_of(&postgres.app).is_none());
+    if let Some(postgres) = new_database {
+        create_database(api, postgres).await?;
+    }
+    let proposed = api.propose_sealed(Key::none(), |now| {
+        check_scopes(caller, now, &wanted.project)?;
+        let again = Plan::new(api, now, &wanted, &sources)?;
+        if again.changes != plan.changes {
+            return Err(ApiError::conflict(format!("{} has just been changed; try again", wanted.project.name)));
+        }
+        Ok(command::DeployProject {
+            project: wanted.project.name.clone(),
+            is_group: wanted.is_group,
+            services: again.services,
+            variables: handlers::sealed(api, now, &wanted.project.name, &wanted.variables)?,
+            copies: wanted.project.copies,
+            template: wanted.template.clone(),
+        })
+    });
+    match (proposed.await, new_database) {
+        (Ok((_, index)), _) => {
+            body.deploy = Some(index);
+            Ok(Applied { index, body })
+        }
+        (Err(error), Some(Postgres { app, .. })) if !error.may_have_been_applied() => {
+            api.propose(Key::none(), command::DestroyApp { name: app.clone() }).await?;
+            Err(error)
+        }
+        (Err(error), _) => Err(error),
+    }
+}
+
+fn check_scopes(caller: &Caller, state: &State, project: &Project) -> ApiResult<()> {
+    caller.check_project(state, &project.name)?;
+    let is_known = |service: &&Service| state.project_of(&service.app).is_some_and(|known| known.name == project.name);
+    match project.services.iter().find(|service| !is_known(service)) {
+        Some(new) => {
+            caller.check(Needs::Admin, "").map_err(|error| error.within(&format!("{} is a new service", new.name)))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Returns the source of each service, and its file.
+async fn pack(api: &Api, mut wanted: Wanted) -> ApiResult<(Wanted, Vec<Source>, Vec<Incoming>)> {
+    let (mut sources, mut files) = (Vec::new(), Vec::new());
+    for at in 0..wanted.project.services.len() {
+        let (folder, name) = (api.store.temporary_folder(), wanted.project.services[at].name.clone());
+        let packing = on_worker(move || {
+            let file = tempfile::NamedTempFile::new_in(folder).map_err(|error| ApiError::internal(&error))?;
+            wanted.project.services[at].pack(&wanted.upload, BufWriter::new(file.as_file())).map_err(refused)?;
+            Ok((wanted, file))
+        });
+        let file;
+        (wanted, file) = packing.await.map_err(|error| error.within(&name))?;
+        let incoming =
+            api.store.copy(file.path(), MAX_PACKED).await.map_err(|error| ApiError::from(error).within(&name))?;
+        let (_, detected) =
+            examine(file.path().to_owned(), History::default()).await.map_err(|error| error.within(&name))?;
+        sources.push(Source { blob: incoming.blob(), detected });
+        files.push(incoming);
+    }
+    Ok((wanted, sources, files))
+}
+
+async fn create_database(api: &Api, postgres: &Postgres) -> ApiResult<()> {
+    let service = CreateService {
+        kind: Some(ServiceSettings::POSTGRES.into()),
+        password: Some(postgres.password.clone()),
+        replicas: Some(3),
+        ..CreateService::named(postgres.app.clone())
+    };
+    let created = services::create(Context(api.clone()), Json(service)).await;
+    created.map(drop).map_err(|error| error.within(&format!("cannot replace {}", postgres.service)))
+}
+
+fn describe(state: &State, wanted: &Wanted, plan: &Plan) -> ProjectPlan {
+    let project = &wanted.project;
+    let planned = |service: &Service| {
+        let own = wanted.domains.get(&service.name).and_then(|domains| domains.first());
+        let url = own.map(|domain| format!("{}{}", convert::url_of(state, domain.host()), domain.path()));
+        PlannedService {
+            name: service.name.clone(),
+            app: service.app.clone(),
+            changes: plan.changes[&service.name].clone(),
+            url: service.is_web().then(|| url.unwrap_or_else(|| convert::url_of_app(state, &service.app))),
+        }
+    };
+    let managed = wanted.postgres.iter().map(|postgres| PlannedService {
+        name: postgres.service.clone(),
+        app: postgres.app.clone(),
+        changes: state.app(&postgres.app).map_or(vec!["new: a replicated PostgreSQL".into()], |_| Vec::new()),
+        url: None,
+    });
+    ProjectPlan {
+        project: project.name.clone(),
+        is_update: state.project(&project.name).is_some_and(|known| !known.services.is_empty()),
+        services: managed.chain(project.services.iter().map(planned)).collect(),
+        notes: project.notes.iter().cloned().chain(plan::notes(state, wanted)).collect(),
+        missing_grants: plan::missing_grants(state, project),
+        deploy: None,
+        template_digest: None,
+        replaceable_postgres: None,
+    }
+}

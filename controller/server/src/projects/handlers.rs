@@ -1,0 +1,143 @@
+//! Projects, their variables and their grants.
+
+use std::collections::BTreeMap;
+
+use axum::extract::State as Context;
+use pontoon_api::projects::{ChangeProject, Project};
+use pontoon_api::query::DestroyProjectQuery;
+use pontoon_api::{Changed, Needs};
+use pontoon_core::{State, check_env_value, command, level};
+use pontoon_model::{self as model, ProjectName, Secret, SecretPlace};
+
+use super::convert;
+use crate::rest::Api;
+use crate::rest::caller::Caller;
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Path, Query, Snapshot};
+use crate::rest::paging::{Paged, Paging};
+
+fn find<'a>(state: &'a State, name: &ProjectName) -> ApiResult<&'a model::Project> {
+    let found = state.project(name).map(|project| &**project);
+    found.ok_or_else(|| ApiError::not_found(format!("there is no project {name}; see `pontoon project list`")))
+}
+
+pub(crate) async fn list(
+    Context(api): Context<Api>,
+    caller: Caller,
+    paging: Paging<Project>,
+    Snapshot(state): Snapshot,
+) -> Paged<Project> {
+    let waiting = api.wait_reasons.by_app(&state);
+    let rows =
+        state.projects().filter(|row| caller.can_read_project(row)).map(|row| convert::project(&state, row, &waiting));
+    let others =
+        Some(convert::other_apps(&state, |app| caller.can_read(app))).filter(|others| !others.services.is_empty());
+    let mut all: Vec<Project> = rows.chain(others).collect();
+    all.sort_by(|one, other| one.name.cmp(&other.name));
+    paging.page(all)
+}
+
+pub(crate) async fn show(
+    Context(api): Context<Api>,
+    caller: Caller,
+    Path(name): Path<ProjectName>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Json<Project>> {
+    if name == ProjectName::of_other_apps() {
+        return Ok(Json(convert::other_apps(&state, |app| caller.can_read(app))));
+    }
+    if !state.project(&name).is_some_and(|row| caller.can_read_project(row)) {
+        caller.check(Needs::Read, "")?;
+    }
+    Ok(Json(convert::project(&state, find(&state, &name)?, &api.wait_reasons.by_app(&state))))
+}
+
+pub(crate) async fn change(
+    Context(api): Context<Api>,
+    caller: Caller,
+    key: Key,
+    Path(name): Path<ProjectName>,
+    Json(body): Json<ChangeProject>,
+) -> ApiResult<Applied<Changed>> {
+    if !body.grant.is_empty() || !body.revoke.is_empty() {
+        caller.check(Needs::Admin, "")?;
+    }
+    body.set.iter().try_for_each(|(name, value)| check_env_value(name, value))?;
+    api.require_level(level::PROJECTS, "a project").await?;
+    let change = |state: &State| {
+        caller.check_project(state, &name)?;
+        if body.set.is_empty() && body.grant.is_empty() {
+            find(state, &name)?;
+        }
+        let set = sealed(&api, state, &name, &body.set)?.into_iter().map(|(name, value)| (name, Some(value)));
+        let variables = set.chain(body.unset.iter().map(|name| (name.clone(), None))).collect();
+        Ok(command::ChangeProject {
+            project: name.clone(),
+            variables,
+            grant: body.grant.clone(),
+            revoke: body.revoke.clone(),
+        })
+    };
+    Ok(api.propose_sealed(key, change).await?.into())
+}
+
+pub(crate) async fn env(
+    Context(api): Context<Api>,
+    caller: Caller,
+    Path(name): Path<ProjectName>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Json<BTreeMap<String, String>>> {
+    caller.check_project(&state, &name)?;
+    find(&state, &name)?;
+    variables(&api, &state, &name).map(Json)
+}
+
+pub(crate) async fn cancel(
+    Context(api): Context<Api>,
+    caller: Caller,
+    key: Key,
+    Path(project): Path<ProjectName>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Applied<Changed>> {
+    caller.check_project(&state, &project)?;
+    find(&state, &project)?;
+    api.change(key, command::CancelProjectDeploy { project }).await
+}
+
+pub(crate) async fn destroy(
+    Context(api): Context<Api>,
+    key: Key,
+    Path(project): Path<ProjectName>,
+    Query(DestroyProjectQuery { volumes }): Query<DestroyProjectQuery>,
+) -> ApiResult<Applied<Changed>> {
+    if project == ProjectName::of_other_apps() {
+        return Err(ApiError::invalid(format!(
+            "the apps of {project} are destroyed one by one, with `pontoon app destroy`"
+        )));
+    }
+    api.require_level(level::PROJECTS, "a project").await?;
+    api.change(key, command::DestroyProject { project, volumes }).await
+}
+
+fn place(project: &ProjectName, name: &str) -> SecretPlace {
+    SecretPlace::Project { project: project.clone(), name: name.to_owned() }
+}
+
+/// Empty if there is no such project.
+pub(super) fn variables(api: &Api, state: &State, project: &ProjectName) -> ApiResult<BTreeMap<String, String>> {
+    let all = state.project(project).into_iter().flat_map(|row| &row.variables);
+    all.map(|(name, value)| Ok((name.clone(), api.sealing.open_one(&place(project, name), value)?))).collect()
+}
+
+pub(super) fn sealed(
+    api: &Api,
+    state: &State,
+    project: &ProjectName,
+    values: &BTreeMap<String, String>,
+) -> ApiResult<BTreeMap<String, Secret>> {
+    let seal = |(name, value): (&String, &String)| {
+        Ok((name.clone(), api.sealing.seal(state.trust(), &place(project, name), value)?))
+    };
+    values.iter().map(seal).collect()
+}

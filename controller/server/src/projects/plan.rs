@@ -1,0 +1,213 @@
+//! Compares a translated compose file with what runs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pontoon_core::command::{BuildSource, ServiceAction, ServicePlan};
+use pontoon_core::{State, check_env_value};
+use pontoon_model::{Completion, Deployed, Digest, Grant, Overrides, Scale, ServiceChange, VolumeSettings};
+use pontoon_source::Detected;
+use pontoon_source::compose::{Project, Service, grant_command};
+
+use super::convert::has_finished;
+use super::deploy::{Source, Wanted};
+use crate::apps::env::place;
+use crate::apps::handlers::set_scale;
+use crate::apps::releases::removes_web;
+use crate::rest::Api;
+use crate::rest::error::{ApiError, ApiResult};
+
+/// Services that start together may exit until the others are up. These restarts take about a minute.
+const START_RETRIES: u32 = 6;
+
+/// Both by service.
+pub(super) struct Plan {
+    pub(super) services: BTreeMap<String, ServicePlan>,
+    /// For people. A service without any is not deployed.
+    pub(super) changes: BTreeMap<String, Vec<String>>,
+}
+
+impl Plan {
+    pub(super) fn new(api: &Api, state: &State, wanted: &Wanted, sources: &[Source]) -> ApiResult<Self> {
+        let (mut changes, mut steps) = (BTreeMap::<String, Vec<String>>::new(), Vec::new());
+        for (service, source) in wanted.project.services.iter().zip(sources) {
+            check_app(state, &wanted.project, service, &source.detected)?;
+            let change = change_of(api, state, wanted, service, source).map_err(|error| error.within(&service.name))?;
+            let mut own = differences(state, service, &change);
+            let is_deployed = |name: &String| changes.get(name).is_some_and(|changes| !changes.is_empty());
+            let needed = service.needs.iter().find(|(name, need)| need.restarts && is_deployed(name));
+            own.extend(needed.filter(|_| own.is_empty()).map(|(name, _)| format!("restarts with {name}")));
+            steps.push((service, source, Some(change).filter(|_| !own.is_empty())));
+            changes.insert(service.name.clone(), own);
+        }
+        let starts_many = steps.iter().filter(|(_, _, change)| change.is_some()).count() > 1;
+        let planned = steps.into_iter().map(|(service, source, change)| {
+            let retries = if starts_many && service.completion != Completion::Always { START_RETRIES } else { 0 };
+            let action =
+                change.map(|change| ServiceAction::Deploy(Box::new((build(service, source, retries), change))));
+            let domains = wanted.domains.get(&service.name).cloned().unwrap_or_default();
+            let (app, aliases) = (service.app.clone(), service.aliases.clone());
+            (service.name.clone(), ServicePlan { app, aliases, domains, action: action.unwrap_or(ServiceAction::Keep) })
+        });
+        let managed = wanted.postgres.iter().map(|postgres| {
+            let (app, aliases) = (postgres.app.clone(), postgres.aliases.clone());
+            (
+                postgres.service.clone(),
+                ServicePlan { app, aliases, domains: Vec::new(), action: ServiceAction::Managed },
+            )
+        });
+        Ok(Self { services: planned.chain(managed).collect(), changes })
+    }
+}
+
+fn check_app(state: &State, project: &Project, service: &Service, detected: &Detected) -> ApiResult<()> {
+    let Some(app) = state.app(&service.app) else { return Ok(()) };
+    // Earlier versions marked the apps of a compose file with a label only.
+    let has_label = app.labels.get(pontoon_model::Project::LABEL).is_some_and(|name| name == project.name.as_str());
+    let is_managed = state.service(&app.name).is_some();
+    if is_managed || app.project.is_none() && app.live.is_some() && !has_label {
+        return Err(ApiError::conflict(format!(
+            "the app {} exists and is not part of this project; choose another name for the project",
+            app.name
+        )));
+    }
+    removes_web(state, &app.name, &detected.processes).map_or(Ok(()), |way_out| {
+        Err(ApiError::conflict(format!(
+            "{} has no web process, so {} would stop serving requests. Publish its HTTP port under `ports`. To remove web on purpose, \
+             {way_out} first",
+            service.name, app.name
+        )))
+    })
+}
+
+fn build(service: &Service, source: &Source, start_retries: u32) -> BuildSource {
+    let build_memory = Some(source.detected.build_memory());
+    let Detected { language, processes, health, settings, .. } = source.detected.clone();
+    let settings = Box::new(pontoon_model::ReleaseSettings { build_memory, start_retries, ..settings });
+    BuildSource { app: service.app.clone(), source: source.blob, language, processes, health, settings, beside: None }
+}
+
+fn change_of(
+    api: &Api,
+    state: &State,
+    wanted: &Wanted,
+    service: &Service,
+    source: &Source,
+) -> ApiResult<ServiceChange> {
+    let (app, variables) = (state.app(&service.app), service.variables());
+    let seal = |(name, value): (&String, &String)| {
+        check_env_value(name, value)?;
+        let known = app.and_then(|app| app.env.get(name));
+        Ok((name.clone(), api.sealing.seal_like(state.trust(), &place(&service.app, name), value, known)?))
+    };
+    // What the file does not say gets a default once, and is then left to `pontoon scale`.
+    let mut first = Scale::default_of(&service.process);
+    (first.count.anywhere, first.size.memory) = (1, Service::MEMORY);
+    let before = app.and_then(|app| app.scale.get(&service.process)).cloned().unwrap_or(first);
+    let scale = set_scale(&service.app, service.scale.clone()).applied_to(before);
+    // A servo that can run outside the group finds the others through its links.
+    let uses_links = !wanted.is_group || scale.count.total() > 1;
+    let links: Vec<_> = wanted.project.services.iter().filter(|_| uses_links).map(|other| &other.aliases).collect();
+    let copies = Some(wanted.project.copies).filter(|_| !service.volumes.is_empty());
+    let fingerprint = serde_json::json!([source.blob.digest, service.aliases, links, copies]).to_string();
+    Ok(ServiceChange {
+        needs: service.needs.iter().map(|(name, need)| (name.clone(), need.condition)).collect(),
+        env: variables.iter().map(seal).collect::<ApiResult<_>>()?,
+        process: service.process.clone(),
+        scale,
+        deployed: Deployed {
+            image: service.image.description.clone(),
+            variables: variables.into_keys().collect(),
+            fingerprint: Digest::of(fingerprint.as_bytes()),
+            bundle: None,
+        },
+    })
+}
+
+fn deployed<'a>(state: &'a State, service: &Service) -> Option<&'a Deployed> {
+    state.project_of(&service.app)?.services.get(&service.name)?.deployed.as_ref()
+}
+
+fn differences(state: &State, service: &Service, change: &ServiceChange) -> Vec<String> {
+    let new = &change.deployed;
+    let (Some(app), Some(live)) = (state.app(&service.app), state.live_release(&service.app)) else {
+        return vec![format!("new: {}", new.image)];
+    };
+    let Some(old) = deployed(state, service) else { return vec![format!("joins the project: {}", new.image)] };
+    let mut found = Vec::new();
+    if old.image != new.image {
+        found.push(format!("image: {} -> {}", old.image, new.image));
+    } else if old.fingerprint != new.fingerprint {
+        found.push("its files or settings".into());
+    } else if old.bundle != Some(live.bundle.digest) {
+        found.push(format!("{} is not what its last deploy has built", live.number));
+    }
+    let differs = |name: &&String| [&app.env, &live.env].iter().any(|env| env.get(*name) != change.env.get(*name));
+    let (overrides, names): (Vec<_>, Vec<_>) = old
+        .variables
+        .union(&new.variables)
+        .filter(differs)
+        .map(String::as_str)
+        .partition(|name| *name == Overrides::VARIABLE);
+    found.extend((!names.is_empty()).then(|| format!("variables: {}", names.join(", "))));
+    found.extend(overrides.first().map(|_| "its command, health check or variables".into()));
+    let shown = |scale: &Scale| format!("{} x {}, {} CPUs", scale.count.total(), scale.size.memory, scale.size.cpu);
+    let scale = app.scale_of(&change.process);
+    found.extend((scale != change.scale).then(|| format!("scale: {} -> {}", shown(&scale), shown(&change.scale))));
+    // As `docker compose up` does.
+    let is_job = change.process == pontoon_model::ProcessName::release() || has_finished(state, &service.app);
+    found.extend((is_job && found.is_empty()).then(|| "runs again".into()));
+    found
+}
+
+/// The commands that grant what the services lack.
+pub(super) fn missing_grants(state: &State, project: &Project) -> Vec<String> {
+    let known = state.project(&project.name);
+    let hosts: Vec<_> = state.hosts_that_belong().map(|host| &host.name).collect();
+    let host = known.and_then(|known| known.pinned_to().or(known.group.as_ref()?.host.as_ref()));
+    let host = host.or(hosts.first().copied().filter(|_| hosts.len() == 1)).map_or("HOST", |host| host.as_str());
+    let command = |service: &Service| {
+        let lacking = Grant::lacking(known.and_then(|known| known.grants.get(&service.name)), &service.host);
+        (!lacking.is_empty()).then(|| grant_command(&project.name, &service.name, host, &lacking))
+    };
+    project.services.iter().filter_map(command).collect()
+}
+
+/// What a deploy leaves as it is, although the file no longer has it.
+pub(super) fn notes(state: &State, wanted: &Wanted) -> Vec<String> {
+    let Project { name: project, services, .. } = &wanted.project;
+    let has_label = |app: &&std::sync::Arc<pontoon_model::App>| match &app.project {
+        Some(own) => own == project,
+        None => app.labels.get(pontoon_model::Project::LABEL).is_some_and(|own| own == project.as_str()),
+    };
+    let apps: BTreeSet<_> =
+        services.iter().map(|service| &service.app).chain(wanted.postgres.iter().map(|one| &one.app)).collect();
+    let gone = state.apps().filter(has_label).map(|app| &app.name).filter(|app| !apps.contains(app));
+    let mut notes: Vec<_> = gone
+        .map(|app| format!("{app} is no longer in the file and keeps running; `pontoon app destroy {app}` removes it"))
+        .collect();
+    if !wanted.is_group && services.len() > 1 {
+        notes.push(format!("the apps of {project} have volumes of their own, so they keep their hosts and reach each other through links"));
+    }
+    for service in services {
+        let (variables, before) = (service.variables(), deployed(state, service).map(|old| &old.variables));
+        let is_by_hand =
+            |name: &&String| !variables.contains_key(*name) && before.is_none_or(|before| !before.contains(*name));
+        let kept: Vec<_> =
+            state.app(&service.app).into_iter().flat_map(|app| app.env.keys()).filter(is_by_hand).cloned().collect();
+        if !kept.is_empty() {
+            notes.push(format!("{} keeps variables that are not in the file: {}", service.app, kept.join(", ")));
+        }
+        for (name, volume) in state.live_release(&service.app).into_iter().flat_map(|live| &live.settings.volumes) {
+            let may_be_of_image = *name == VolumeSettings::name_for(&format!("{}/{}", service.name, volume.path));
+            let is_mounted =
+                |other: &Service| other.volumes.contains_key(name) && (wanted.is_group || other.app == service.app);
+            if !may_be_of_image && !services.iter().any(is_mounted) {
+                notes.push(format!(
+                    "the file does not mount the volume {name} of {}; its files are kept but not used",
+                    service.app
+                ));
+            }
+        }
+    }
+    notes
+}

@@ -1,0 +1,90 @@
+//! Deploys of compose files.
+
+use axum::body::Body;
+use axum::extract::State as Context;
+use http::HeaderMap;
+use pontoon_api::projects::ProjectPlan;
+use pontoon_api::query::DeployProjectQuery;
+use pontoon_core::{State, groups, level};
+use pontoon_model::ProjectName;
+use pontoon_source::compose::{self, Options, Project, Tree, Upload};
+
+use super::deploy::{self, Wanted};
+use super::{handlers, on_worker, refused};
+use crate::builds::download::Downloads;
+use crate::builds::git::{Repositories, remote_settings};
+use crate::builds::source;
+use crate::rest::Api;
+use crate::rest::caller::Caller;
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Path, Query};
+
+pub(crate) async fn deploy(
+    Context(api): Context<Api>,
+    Context(sources): Context<GitSources>,
+    caller: Caller,
+    Path(name): Path<ProjectName>,
+    Query(DeployProjectQuery { file, dry_run }): Query<DeployProjectQuery>,
+    headers: HeaderMap,
+    body: Body,
+) -> ApiResult<Applied<ProjectPlan>> {
+    let allowed = api.feed.look(|state| caller.check_project(state, &name));
+    let (_permit, mut incoming) = source::receive(&api, allowed, &headers, body).await?;
+    let path = incoming.flushed().await?.to_owned();
+    let mut upload = on_worker(move || Upload::read(&path, file.as_deref()).map_err(refused)).await?;
+    drop(incoming);
+    api.require_level(level::PROJECTS, "a compose file").await?;
+    let state = api.state_to_seal_by().await?;
+    let mut variables = handlers::variables(&api, &state, &name)?;
+    variables.append(&mut upload.settings.variables);
+    let wanted = load(&state, &sources, upload, Options::new(name, variables)).await?;
+    deploy::run(&api, &caller, wanted, dry_run).await
+}
+
+/// What is needed to fetch build contexts.
+#[derive(Clone)]
+pub(crate) struct GitSources {
+    pub(crate) downloads: Downloads,
+    pub(crate) repositories: Repositories,
+}
+
+/// Translates the compose file of an upload, with the repositories that it builds from.
+pub(super) async fn load(
+    state: &State,
+    sources: &GitSources,
+    upload: Upload,
+    mut options: Options,
+) -> ApiResult<Wanted> {
+    let (mut upload, first) = translate(upload, &options).await?;
+    let apps = first.services.iter().map(|service| &service.app);
+    options.is_group = groups::would_be_group(state, &options.name, apps);
+    let mut notes = Vec::new();
+    for repository in first.services.iter().filter_map(|service| service.image.missing.clone()) {
+        if upload.checkout(&repository).is_some() {
+            continue;
+        }
+        let shown = repository.shown();
+        let within = |error: ApiError| error.within(&format!("cannot fetch {shown}"));
+        let settings = remote_settings(&sources.downloads, &repository.url).await.map_err(within)?;
+        let files =
+            sources.repositories.fetch(&repository.url, &repository.reference, &settings).await.map_err(within)?;
+        let added = repository.clone();
+        upload = on_worker(move || upload.add_checkout(added, files).map(|()| upload).map_err(refused)).await?;
+        if upload.checkout(&repository).is_some_and(|folder| upload.entry(&folder.join(".gitmodules")).is_some()) {
+            notes.push(format!("the submodules of {shown} are not fetched"));
+        }
+    }
+    let (upload, mut project) = translate(upload, &options).await?;
+    project.notes.extend(notes);
+    Ok(Wanted::new(upload, project, options.is_group))
+}
+
+async fn translate(upload: Upload, options: &Options) -> ApiResult<(Upload, Project)> {
+    let options = options.clone();
+    on_worker(move || {
+        let project = compose::load(&upload, &upload.settings.file, &options).map_err(refused)?;
+        Ok((upload, project))
+    })
+    .await
+}

@@ -1,0 +1,177 @@
+//! Projects, and the templates that they can be made from.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pontoon_model::{
+    AppName, BuildId, DeploymentId, Digest, Grant, HostName, ProjectName, ReleaseNumber, TemplateOrigin,
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::states::{ProjectDeployState, StepState};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Project {
+    pub name: ProjectName,
+    pub services: Vec<ProjectService>,
+    /// The host of its group.
+    pub host: Option<HostName>,
+    /// If it is a group: the name under which its volumes and snapshots are listed.
+    pub data_owner: Option<AppName>,
+    pub has_volumes: bool,
+    /// The names of its variables.
+    pub variables: Vec<String>,
+    /// By service.
+    pub grants: BTreeMap<String, Grant>,
+    /// Whether a grant amounts to root on its host, so that only an admin can change its apps.
+    pub needs_admin: bool,
+    pub template: Option<TemplateOrigin>,
+    /// The current or the last one.
+    pub deploy: Option<ProjectDeploy>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ProjectService {
+    pub name: String,
+    pub app: AppName,
+    /// Its image, or what it is built from.
+    pub image: Option<String>,
+    pub live: Option<ReleaseNumber>,
+    pub ready: u32,
+    pub wanted: u32,
+    /// It is a job that has ended with code 0.
+    pub completed: bool,
+    /// None unless it serves HTTP.
+    pub url: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ProjectDeploy {
+    pub id: u64,
+    pub state: ProjectDeployState,
+    /// Unix milliseconds.
+    pub started_at: u64,
+    pub steps: Vec<Step>,
+}
+
+/// What a deploy does for one service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Step {
+    pub service: String,
+    pub app: AppName,
+    pub state: StepState,
+    pub build: Option<BuildId>,
+    pub deployment: Option<DeploymentId>,
+    /// Why it has failed, or what it waits for.
+    pub reason: Option<String>,
+}
+
+/// What a deploy changes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ProjectPlan {
+    pub project: ProjectName,
+    /// Whether it has services already.
+    pub is_update: bool,
+    pub services: Vec<PlannedService>,
+    /// What is ignored, or works differently than in Docker Compose.
+    pub notes: Vec<String>,
+    /// The commands with which an admin grants what is missing. Only a dry run succeeds without that.
+    pub missing_grants: Vec<String>,
+    /// The id of the deploy; none after a dry run.
+    pub deploy: Option<u64>,
+    /// Of a template: its content.
+    pub template_digest: Option<Digest>,
+    /// Of a template: the service that `replicated_postgres` would replace.
+    pub replaceable_postgres: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlannedService {
+    pub name: String,
+    pub app: AppName,
+    /// For people; empty if it stays as it is. It never has the value of a variable.
+    pub changes: Vec<String>,
+    pub url: Option<String>,
+}
+
+/// Creates the project if it does not exist, which needs `admin`, as do grants.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ChangeProject {
+    /// Variables for the next deploy.
+    pub set: BTreeMap<String, String>,
+    pub unset: Vec<String>,
+    /// By service: added to its grant.
+    pub grant: BTreeMap<String, Grant>,
+    /// The services that lose their grants, and stop if they use them.
+    pub revoke: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PutTemplateSource {
+    /// Of Coolify's `service-templates-latest.json`, or of Dokploy's `meta.json` or its folder.
+    pub url: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TemplateSource {
+    pub name: String,
+    pub url: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FoundTemplates {
+    pub templates: Vec<Template>,
+    /// Why sources could not be read.
+    pub errors: Vec<String>,
+}
+
+/// As its catalogue describes it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Template {
+    pub source: String,
+    pub name: String,
+    pub description: String,
+    pub tags: Vec<String>,
+    pub documentation: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TemplateDetails {
+    pub template: Template,
+    /// Its compose file.
+    pub compose: String,
+    pub inputs: Vec<TemplateInput>,
+}
+
+/// A variable that can be set when a template is deployed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TemplateInput {
+    pub name: String,
+    pub required: bool,
+    /// Its value is random unless it is set.
+    pub generated: bool,
+    pub default: Option<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DeployTemplate {
+    pub source: String,
+    pub template: String,
+    /// Values of its variables. They are kept for later deploys.
+    #[serde(default)]
+    pub set: BTreeMap<String, String>,
+    /// Host names instead of the default ones, by service; with the key `""` for the first service that has one. They are kept, too.
+    #[serde(default)]
+    pub domains: BTreeMap<String, String>,
+    /// Replaces its PostgreSQL with a replicated service. Only for a new project.
+    #[serde(default)]
+    pub replicated_postgres: bool,
+    /// `template_digest` of a dry run: the deploy is refused if the template has changed since.
+    #[serde(default)]
+    pub digest: Option<Digest>,
+    #[serde(default)]
+    pub dry_run: bool,
+}
