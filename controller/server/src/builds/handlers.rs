@@ -129,9 +129,13 @@ fn check_web(state: &State, app: &AppName, files: &Inspection, detected: &Detect
     let is_intended = manifest.is_some_and(|manifest| manifest.turns_web_off());
     let Some(way_out) = removes_web(state, app, &detected.processes).filter(|_| !is_intended) else { return Ok(()) };
     let names: Vec<_> = detected.processes.keys().map(model::ProcessName::as_str).collect();
+    let (add, or_write) = match files.has_file(model::Runtime::COMPOSE_DOCKERFILE) {
+        true => ("Publish its HTTP port under `ports`", ""),
+        false => ("Add a line `web: COMMAND` to the Procfile", ", or write web = 0 under [scale] in pontoon.toml"),
+    };
     Err(ApiError::conflict(format!(
-        "this source has no web process (only {}), so {app} would stop serving requests. Add a line `web: COMMAND` to the Procfile. To \
-         remove web on purpose, {way_out} first, or write web = 0 under [scale] in pontoon.toml",
+        "this source has no web process (only {}), so {app} would stop serving requests. {add}. To remove web on purpose, {way_out} \
+         first{or_write}",
         names.join(", ")
     )))
 }
