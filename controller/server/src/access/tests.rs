@@ -120,6 +120,19 @@ const MATRIX: &[(&str, &str, &str)] = &[
     ("GET", "/v1/apps/{app}/requests", "yes yes yes no"),
     ("GET", "/v1/apps/{app}/requests/tail", "yes yes yes no"),
     ("GET", "/v1/events", "yes yes yes yes"),
+    ("GET", "/v1/projects", "yes yes yes yes"),
+    ("GET", "/v1/projects/{project}", "yes yes no no"),
+    ("PATCH", "/v1/projects/{project}", "yes no no no"),
+    ("DELETE", "/v1/projects/{project}", "yes no no no"),
+    ("GET", "/v1/projects/{project}/env", "yes no no no"),
+    ("POST", "/v1/projects/{project}/deploy", "yes no no no"),
+    ("DELETE", "/v1/projects/{project}/deploy", "yes no no no"),
+    ("POST", "/v1/projects/{project}/template", "yes no no no"),
+    ("GET", "/v1/template-sources", "yes yes no no"),
+    ("PUT", "/v1/template-sources/{source}", "yes no no no"),
+    ("DELETE", "/v1/template-sources/{source}", "yes no no no"),
+    ("GET", "/v1/templates", "yes yes no no"),
+    ("GET", "/v1/templates/{source}/{template}", "yes yes no no"),
     ("GET", "/v1/domains", "yes yes yes yes"),
     ("POST", "/v1/apps/{app}/domains", "yes no yes no"),
     ("DELETE", "/v1/apps/{app}/domains", "yes no yes no"),
@@ -170,7 +183,11 @@ const MATRIX: &[(&str, &str, &str)] = &[
 
 /// Bodies that are valid enough to reach the check of the app.
 fn body(path: &str) -> Option<Value> {
-    (path == "/v1/labels").then(|| json!([{"app": "shop", "set": {"team": "blue"}}]))
+    match path {
+        "/v1/labels" => Some(json!([{"app": "shop", "set": {"team": "blue"}}])),
+        "/v1/projects/{project}" => Some(json!({})),
+        _ => None,
+    }
 }
 
 #[tokio::test]
@@ -216,6 +233,9 @@ async fn every_endpoint_accepts_exactly_the_scopes_of_the_matrix() {
             "{drain}",
             "{pool}",
             "{volume}",
+            "{project}",
+            "{source}",
+            "{template}",
         ];
         let given = numbered.iter().fold(given, |path, part| path.replace(part, "7"));
         let given = given.replace("{token}", "t999").replace("{role}", "agent");
@@ -274,6 +294,8 @@ fn has_reached(path: &str, status: u16) -> bool {
             "/7/test",
             "/7/drain",
             "/7/import",
+            "/projects/7/env",
+            "/projects/7/deploy",
             "/t999",
             "/backups/stored",
             "/service-url",

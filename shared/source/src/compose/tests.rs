@@ -315,7 +315,7 @@ fn only_a_group_shares_volumes() {
     assert_eq!(Vec::from_iter(services[0].volumes.keys()), ["d", "folder-e"]);
     assert_eq!(Vec::from_iter(services[1].volumes.keys()), ["d", "folder-e"]);
     assert!(container(&services[1]).volume_mounts.values().all(|mount| mount.read_only));
-    let alone = load(&tree(yaml, &[]), FILE.as_ref(), &Options { is_group: false, ..options() });
+    let alone = load(&tree(yaml, &[("e/file", "")]), FILE.as_ref(), &Options { is_group: false, ..options() });
     assert!(alone.err().unwrap().to_string().contains("a and b share the volume"));
 }
 
