@@ -14,7 +14,7 @@ use pontoon_source::compose::{Entry, FILES, Kind, Project, Selection, Settings, 
 use tar::{Builder, EntryType, Header};
 use tempfile::NamedTempFile;
 
-use crate::pack::list;
+use crate::pack::{self, list};
 
 pub(crate) fn is_compose_file(path: &Path) -> bool {
     !path.is_dir()
@@ -49,12 +49,13 @@ impl Tree for Disk {
             kind => kind.is_file().then_some(Kind::File)?,
         };
         #[cfg(unix)]
-        let (is_executable, owner) = {
+        let owner = {
             use std::os::unix::fs::MetadataExt;
-            (found.mode() & 0o111 != 0, (found.uid(), found.gid()))
+            (found.uid(), found.gid())
         };
         #[cfg(not(unix))]
-        let (is_executable, owner) = (true, (0, 0));
+        let owner = (0, 0);
+        let is_executable = pack::is_executable(path, &found);
         let entry = Entry { size: found.len(), is_executable, owner, ..Entry::of(kind) };
         self.seen.borrow_mut().insert(path.to_owned(), entry.clone());
         Some(entry)

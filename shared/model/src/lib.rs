@@ -38,7 +38,7 @@ pub use base::ids::{
     TokenId,
 };
 pub use base::names::{
-    AppName, BalancerName, ControllerName, HostName, InvalidName, ProcessName, ProjectName, SiteName,
+    AppName, BalancerName, ControllerName, HostName, InvalidName, ProcessName, ProjectName, SiteName, slug,
 };
 pub use base::time::Timestamp;
 pub use base::units::{CpuMillis, MemoryBytes};

@@ -84,11 +84,7 @@ fn facts(image: ImageConfig) -> ImageFacts {
     /// In bytes; the facts are part of the cluster's state.
     const LONGEST: usize = 8 * 1024;
     let test = image.healthcheck.and_then(|check| check.test).unwrap_or_default();
-    let health_command = match test.split_first().map(|(kind, words)| (kind.as_str(), words)) {
-        Some(("CMD-SHELL", [line, ..])) => Some(format!("/bin/sh -c {}", pontoon_kit::shell::quoted(line))),
-        Some(("CMD", words @ [_, ..])) => Some(pontoon_kit::shell::line(words)),
-        _ => None,
-    };
+    let health_command = pontoon_kit::shell::health_test(&test);
     let mut volumes = image.volumes.unwrap_or_default();
     volumes.retain(|path| path.len() < LONGEST);
     volumes.sort();

@@ -7,8 +7,7 @@ use clap::{Args, Subcommand};
 use pontoon_api::call;
 use pontoon_api::projects::{DeployTemplate, ProjectPlan, PutTemplateSource, Template, TemplateDetails, TemplateInput};
 use pontoon_api::query::TemplateQuery;
-use pontoon_model::ProjectName;
-use pontoon_source::compose::slug;
+use pontoon_model::{ProjectName, slug};
 
 use super::project::follow;
 use crate::args::Format;

@@ -98,7 +98,7 @@ fn unnamed(file: &Path, name: &str) -> anyhow::Error {
 /// An app's name made from the folder's: `My Shop_2` gives `my-shop-2`.
 pub(super) fn name_from_folder(path: &Path) -> Option<AppName> {
     let folder = path.canonicalize().ok()?;
-    let name = pontoon_source::compose::slug(folder.file_name()?.to_str()?);
+    let name = pontoon_model::slug(folder.file_name()?.to_str()?);
     let name = name.get(..AppName::MAX_LEN).unwrap_or(&name);
     name.trim_end_matches('-').parse().ok()
 }

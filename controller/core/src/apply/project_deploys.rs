@@ -293,7 +293,7 @@ impl State {
 /// Each gets the name that an anonymous volume at its path would have.
 fn add_image_volumes(settings: &mut ReleaseSettings, service: &str, paths: &[String]) {
     for path in paths {
-        let (container, name) = (&settings.container, VolumeSettings::name_for(&format!("{service}/{path}")));
+        let (container, name) = (&settings.container, VolumeSettings::anonymous_name(service, path));
         let volume = VolumeSettings { path: path.trim_end_matches('/').to_owned(), size: None };
         let mut taken = (settings.volumes.values().map(|volume| &volume.path))
             .chain(container.volume_mounts.keys())

@@ -13,7 +13,7 @@ use pontoon_api::source::{MAX_IMAGE_PACKED, MAX_PACKED};
 use pontoon_api::{DownloadSource, ErrorCode, Source};
 use pontoon_core::State;
 use pontoon_model::{AppName, ProcessName};
-use pontoon_source::{Detected, History, Inspection, Prepared, SourceError};
+use pontoon_source::{Detected, History, Inspection, Prepared};
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 
@@ -23,6 +23,7 @@ use crate::rest::Api;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Path, Query};
 use crate::rest::params::find_app;
+use crate::rest::worker::on_worker;
 
 /// A client that sends nothing for this long is gone.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -96,7 +97,7 @@ async fn accept(api: &Api, app: &AppName, dry_run: bool, mut incoming: Incoming)
     let path = incoming.flushed().await?.to_owned();
     let history = history(&api.feed.snapshot(), app);
     let Prepared { inspection, detected, converted, top_folder } =
-        on_worker(move || pontoon_source::prepare(&path, &history)).await?;
+        on_worker(move || Ok(pontoon_source::prepare(&path, &history)?)).await?;
     if let Some(converted) = converted {
         incoming = api.store.copy(converted.path(), MAX_IMAGE_PACKED).await?;
     }
@@ -136,13 +137,5 @@ pub(crate) fn history(state: &State, app: &AppName) -> History {
 
 /// Inspects a stored source.
 pub(crate) async fn examine(path: PathBuf, history: History) -> ApiResult<(Inspection, Detected)> {
-    on_worker(move || pontoon_source::examine(&path, &history)).await
-}
-
-/// Inspects on a blocking thread, because it takes much CPU time.
-async fn on_worker<T: Send + 'static>(
-    inspect: impl FnOnce() -> Result<T, SourceError> + Send + 'static,
-) -> ApiResult<T> {
-    let inspected = tokio::task::spawn_blocking(inspect).await;
-    Ok(inspected.map_err(|error| ApiError::internal(&error))??)
+    on_worker(move || Ok(pontoon_source::examine(&path, &history)?)).await
 }

@@ -8,9 +8,10 @@ use pontoon_model::MemoryBytes;
 use pontoon_source::templates::{self, Definition, Listed};
 use reqwest::Url;
 
-use super::{on_worker, refused};
+use super::refused;
 use crate::builds::download::{DownloadError, Downloads};
 use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::worker::on_worker;
 
 /// Of each file. Coolify's catalogue has about 1 MB.
 const MAX_SIZE: MemoryBytes = MemoryBytes::mib(16);

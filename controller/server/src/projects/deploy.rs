@@ -14,7 +14,7 @@ use pontoon_source::compose::{Postgres, Project, Service, Upload, Values};
 use pontoon_source::{Detected, History};
 
 use super::plan::{self, Plan};
-use super::{convert, handlers, on_worker, refused};
+use super::{convert, handlers, refused};
 use crate::blobs::Incoming;
 use crate::builds::source::examine;
 use crate::data::services;
@@ -23,6 +23,7 @@ use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key};
+use crate::rest::worker::on_worker;
 
 /// A translated compose file, and what a template adds to it.
 pub(super) struct Wanted {

@@ -9,19 +9,12 @@ mod plan;
 pub(crate) mod templates;
 pub(crate) mod upload;
 
-#[cfg(test)]
-mod tests;
-
 use std::fmt::Display;
 
 use pontoon_api::ErrorCode;
 
-use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::error::ApiError;
 
 fn refused(why: impl Display) -> ApiError {
     ApiError::new(ErrorCode::BadSource, format!("{why:#}"))
-}
-
-async fn on_worker<T: Send + 'static>(work: impl FnOnce() -> ApiResult<T> + Send + 'static) -> ApiResult<T> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| ApiError::internal(&error))?
 }

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_core::command::{BuildSource, ServiceAction, ServicePlan};
 use pontoon_core::{State, check_env_value};
-use pontoon_model::{Completion, Deployed, Digest, Grant, Overrides, Scale, ServiceChange, VolumeSettings};
+use pontoon_model::{
+    App, Completion, Deployed, Digest, Grant, Overrides, ProjectName, Scale, ServiceChange, VolumeSettings,
+};
 use pontoon_source::Detected;
 use pontoon_source::compose::{Project, Service, grant_command};
 
@@ -59,12 +61,18 @@ impl Plan {
     }
 }
 
+fn belongs_to(app: &App, project: &ProjectName) -> bool {
+    match &app.project {
+        Some(own) => own == project,
+        // Earlier versions marked the apps of a compose file with a label only.
+        None => app.labels.get(pontoon_model::Project::LABEL).is_some_and(|own| own == project.as_str()),
+    }
+}
+
 fn check_app(state: &State, project: &Project, service: &Service, detected: &Detected) -> ApiResult<()> {
     let Some(app) = state.app(&service.app) else { return Ok(()) };
-    // Earlier versions marked the apps of a compose file with a label only.
-    let has_label = app.labels.get(pontoon_model::Project::LABEL).is_some_and(|name| name == project.name.as_str());
     let is_managed = state.service(&app.name).is_some();
-    if is_managed || app.project.is_none() && app.live.is_some() && !has_label {
+    if is_managed || app.project.is_none() && app.live.is_some() && !belongs_to(app, &project.name) {
         return Err(ApiError::conflict(format!(
             "the app {} exists and is not part of this project; choose another name for the project",
             app.name
@@ -175,13 +183,10 @@ pub(super) fn missing_grants(state: &State, project: &Project) -> Vec<String> {
 /// What a deploy leaves as it is, although the file no longer has it.
 pub(super) fn notes(state: &State, wanted: &Wanted) -> Vec<String> {
     let Project { name: project, services, .. } = &wanted.project;
-    let has_label = |app: &&std::sync::Arc<pontoon_model::App>| match &app.project {
-        Some(own) => own == project,
-        None => app.labels.get(pontoon_model::Project::LABEL).is_some_and(|own| own == project.as_str()),
-    };
     let apps: BTreeSet<_> =
         services.iter().map(|service| &service.app).chain(wanted.postgres.iter().map(|one| &one.app)).collect();
-    let gone = state.apps().filter(has_label).map(|app| &app.name).filter(|app| !apps.contains(app));
+    let gone =
+        state.apps().filter(|app| belongs_to(app, project)).map(|app| &app.name).filter(|app| !apps.contains(app));
     let mut notes: Vec<_> = gone
         .map(|app| format!("{app} is no longer in the file and keeps running; `pontoon app destroy {app}` removes it"))
         .collect();
@@ -198,7 +203,7 @@ pub(super) fn notes(state: &State, wanted: &Wanted) -> Vec<String> {
             notes.push(format!("{} keeps variables that are not in the file: {}", service.app, kept.join(", ")));
         }
         for (name, volume) in state.live_release(&service.app).into_iter().flat_map(|live| &live.settings.volumes) {
-            let may_be_of_image = *name == VolumeSettings::name_for(&format!("{}/{}", service.name, volume.path));
+            let may_be_of_image = *name == VolumeSettings::anonymous_name(&service.name, &volume.path);
             let is_mounted =
                 |other: &Service| other.volumes.contains_key(name) && (wanted.is_group || other.app == service.app);
             if !may_be_of_image && !services.iter().any(is_mounted) {

@@ -16,7 +16,7 @@ use pontoon_source::compose::Values;
 use pontoon_source::templates::{Definition, Rendered, Setting};
 
 use super::upload::{self, GitSources};
-use super::{catalogues, convert, deploy, handlers, on_worker, refused};
+use super::{catalogues, convert, deploy, handlers, refused};
 use crate::builds::download::Downloads;
 use crate::builds::source::permit;
 use crate::rest::Api;
@@ -25,6 +25,7 @@ use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{CaughtUp, Json, Key, Path, Query, Snapshot};
 use crate::rest::params::check_name;
+use crate::rest::worker::on_worker;
 
 /// Catalogues that one search downloads at the same time.
 const AT_ONCE: usize = 4;

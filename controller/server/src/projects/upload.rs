@@ -10,7 +10,7 @@ use pontoon_model::ProjectName;
 use pontoon_source::compose::{self, Options, Project, Tree, Upload};
 
 use super::deploy::{self, Wanted};
-use super::{handlers, on_worker, refused};
+use super::{handlers, refused};
 use crate::builds::download::Downloads;
 use crate::builds::git::{Repositories, remote_settings};
 use crate::builds::source;
@@ -19,6 +19,7 @@ use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Path, Query};
+use crate::rest::worker::on_worker;
 
 pub(crate) async fn deploy(
     Context(api): Context<Api>,
@@ -59,6 +60,9 @@ pub(super) async fn load(
     let (mut upload, first) = translate(upload, &options).await?;
     let apps = first.services.iter().map(|service| &service.app);
     options.is_group = groups::would_be_group(state, &options.name, apps);
+    if options.is_group && first.services.iter().all(|service| service.image.missing.is_none()) {
+        return Ok(Wanted::new(upload, first, true));
+    }
     let mut notes = Vec::new();
     for repository in first.services.iter().filter_map(|service| service.image.missing.clone()) {
         if upload.checkout(&repository).is_some() {

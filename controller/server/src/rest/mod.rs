@@ -21,6 +21,7 @@ mod sealing;
 mod serve;
 mod service;
 pub(crate) mod token_uses;
+pub(crate) mod worker;
 
 #[cfg(test)]
 mod tests;

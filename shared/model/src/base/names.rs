@@ -132,6 +132,12 @@ names! {
     BalancerName, "balancer name", 60, true, "use 1 to 60 of a-z, 0-9, - and ., with a letter or digit first and last";
 }
 
+/// Lowercase letters and digits, with a hyphen for everything else.
+pub fn slug(text: &str) -> String {
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    words.collect::<Vec<_>>().join("-").to_ascii_lowercase()
+}
+
 impl ProjectName {
     /// The project of all apps that were not deployed as part of another one.
     pub fn of_other_apps() -> Self {

@@ -27,9 +27,13 @@ impl VolumeSettings {
 
     /// A name of a volume for any text. The end of a long path says the most.
     pub fn name_for(text: &str) -> String {
-        let words = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
-        let name = words.collect::<Vec<_>>().join("-").to_ascii_lowercase();
+        let name = crate::slug(text);
         name[name.len().saturating_sub(40)..].to_owned()
+    }
+
+    /// Of a volume that a service of a group does not name, such as a `VOLUME` of its image.
+    pub fn anonymous_name(service: &str, path: &str) -> String {
+        Self::name_for(&format!("{service} {path}"))
     }
 
     pub fn size(&self) -> Option<MemoryBytes> {

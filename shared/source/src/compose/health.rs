@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::ensure;
 use pontoon_api::manifest::MAX_HEALTH_TIMEOUT;
 use pontoon_kit::shell;
 
@@ -22,16 +22,18 @@ pub(super) struct Health {
 impl Health {
     pub(super) fn of(mut check: Node, notes: &mut Vec<String>) -> anyhow::Result<Self> {
         let (test, is_disabled) = (check.take("test"), check.take("disable").parsed()?.unwrap_or(false));
-        let in_shell = |line: &str| Some(format!("/bin/sh -c {}", shell::quoted(line)));
         let (is_line, is_of_image) = (test.value.is_string(), !test.is_set() && !is_disabled);
-        let command =
-            match test.texts()?.split_first().filter(|_| !is_disabled).map(|(kind, words)| (kind.as_str(), words)) {
-                None | Some(("NONE", _)) => None,
-                Some((line, _)) if is_line => in_shell(line),
-                Some(("CMD-SHELL", [line, ..])) => in_shell(line),
-                Some(("CMD", words @ [_, ..])) => Some(shell::line(words)),
-                Some(_) => bail!("{}.test must begin with CMD, CMD-SHELL or NONE, followed by the command", check.path),
-            };
+        let mut test = test.texts()?;
+        let is_off = is_disabled || test.first().is_none_or(|kind| kind == "NONE");
+        if is_line {
+            test.insert(0, "CMD-SHELL".into());
+        }
+        let command = shell::health_test(&test).filter(|_| !is_off);
+        ensure!(
+            is_off || command.is_some(),
+            "{}.test must begin with CMD, CMD-SHELL or NONE, followed by the command",
+            check.path
+        );
         let [interval, own_timeout, start_interval] =
             ["interval", "timeout", "start_interval"].map(|key| check.take(key));
         if interval.is_set() || own_timeout.is_set() || start_interval.is_set() {

@@ -27,7 +27,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use pontoon_api::manifest::Manifest;
-use pontoon_model::{CopySettings, Failover, Link, Privilege, ProjectName};
+use pontoon_model::{CopySettings, Failover, Link, Privilege, ProjectName, slug};
 use serde_json::json;
 
 pub use image::{Repository, is_image_name};
@@ -295,10 +295,9 @@ fn shown(path: &Path) -> String {
     path.strip_prefix(upload::FOLDER).unwrap_or(path).display().to_string()
 }
 
-/// Lowercase letters and digits, with a hyphen for everything else.
-pub fn slug(text: &str) -> String {
-    let words = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
-    words.collect::<Vec<_>>().join("-").to_ascii_lowercase()
+/// As a name is written in a variable.
+pub(crate) fn variable_part(name: &str) -> String {
+    slug(name).replace('-', "_").to_ascii_uppercase()
 }
 
 /// `PROJECT-SERVICE`, or `PROJECT` if both are the same. One that would be too long ends with a hash.

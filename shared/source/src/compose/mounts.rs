@@ -182,12 +182,12 @@ impl Service {
     fn add_volume(&mut self, source: Option<PathBuf>, mount: &Mount, shared: &Shared) -> anyhow::Result<()> {
         let path = mount.target.trim_end_matches('/').to_owned();
         // The volumes of a group's services have one list of names.
-        let name = VolumeSettings::name_for(&match (&source, shared.options.is_group) {
-            (Some(folder), true) if mount.is_bind => format!("folder {}", folder.display()),
-            (Some(source), _) => source.display().to_string(),
-            (None, true) => format!("{} {path}", self.name),
+        let name = match (&source, shared.options.is_group) {
+            (Some(folder), true) if mount.is_bind => VolumeSettings::name_for(&format!("folder {}", folder.display())),
+            (Some(source), _) => VolumeSettings::name_for(&source.display().to_string()),
+            (None, true) => VolumeSettings::anonymous_name(&self.name, &path),
             (None, false) => String::new(),
-        });
+        };
         let name = if name.is_empty() { VolumeSettings::name_for(&path) } else { name };
         let known = self.volumes.get(&name);
         ensure!(known.is_none_or(|known| known.source == source), "two mounts would be the volume {name}; rename one");
@@ -235,7 +235,7 @@ pub(super) fn copy_volumes_from(services: &mut [(String, Node)]) -> anyhow::Resu
                 .with_context(|| format!("{}.volumes_from must name a service that lists its volumes", service.path))?;
             let long = |mut item: Node| {
                 let Mount { source, target, is_bind, read_only } = Mount::parse(&mut item)?;
-                let source = source.unwrap_or_else(|| VolumeSettings::name_for(&format!("{name} {target}")));
+                let source = source.unwrap_or_else(|| VolumeSettings::anonymous_name(name, &target));
                 let kind = if is_bind { "bind" } else { "volume" };
                 Ok(json!({ "type": kind, "source": source, "target": target, "read_only": read_only || mode == "ro" }))
             };

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::health::Health;
 use super::image::Image;
 use super::mounts::Volume;
-use super::{Node, Shared, Values, app_name, container, env_file, host, slug};
+use super::{Node, Shared, Values, app_name, container, env_file, host, variable_part};
 
 pub struct Service {
     pub name: String,
@@ -195,7 +195,7 @@ impl Service {
     }
 
     fn add_variable(&mut self, what: &str, content: String) -> anyhow::Result<String> {
-        let variable = format!("compose_{}", slug(what).replace('-', "_")).to_ascii_uppercase();
+        let variable = format!("COMPOSE_{}", variable_part(what));
         let known = self.env.insert(variable.clone(), content.clone());
         ensure!(
             known.is_none_or(|known| known == content),

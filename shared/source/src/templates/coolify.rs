@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{Reference, Rendered, Route, Setting, random, references};
 use crate::compose::upload::FOLDER;
-use crate::compose::{Entry, Kind, Node, Tree, Values, Variables, slug};
+use crate::compose::{Entry, Kind, Node, Tree, Values, Variables, variable_part};
 
 pub(super) fn render(text: &str, port: Option<u16>, setting: &Setting, out: &mut Rendered) -> anyhow::Result<()> {
     let mut top = Node::parse_plain(text)?.value;
@@ -40,7 +40,7 @@ pub(super) fn render(text: &str, port: Option<u16>, setting: &Setting, out: &mut
     }
     let names: Vec<String> = services.keys().cloned().collect();
     let mut variables = addresses(&declared, &used, &names, port, setting, out)?;
-    variables.extend(names.iter().map(|name| (format!("SERVICE_NAME_{}", shouted(name)), name.clone())));
+    variables.extend(names.iter().map(|name| (format!("SERVICE_NAME_{}", variable_part(name)), name.clone())));
     for (_, Reference { name, .. }) in &used {
         let secret = name
             .starts_with("SERVICE_SUPABASE")
@@ -123,7 +123,8 @@ fn addresses(
     setting: &Setting,
     out: &mut Rendered,
 ) -> anyhow::Result<Values> {
-    let named = |address: &Address| services.iter().find(|service| shouted(service) == shouted(address.name));
+    let named =
+        |address: &Address| services.iter().find(|service| variable_part(service) == variable_part(address.name));
     let mut all: Vec<(&String, Address, &str)> = Vec::new();
     all.extend(
         declared.iter().filter_map(|(service, variable, path)| Some((service, Address::named(variable)?, &**path))),
@@ -183,9 +184,4 @@ fn generated(variable: &str, secret: Option<&str>) -> Option<String> {
         "SUPABASESERVICE" => random::jwt(secret?, "supabase", json!({ "role": "service_role" })),
         _ => return None,
     })
-}
-
-/// As a name is written in a variable.
-fn shouted(name: &str) -> String {
-    slug(name).replace('-', "_").to_ascii_uppercase()
 }

@@ -27,7 +27,7 @@ use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{CaughtUp, Path, Query};
 use crate::rest::params::{find_app, pushed_project};
-use crate::rest::{Api, Rest, auth, serve};
+use crate::rest::{Api, Rest, auth, serve, worker};
 use backend::Running;
 use repositories::GitError;
 
@@ -126,8 +126,7 @@ async fn on_worker(
     work: impl FnOnce(Repositories) -> Result<(), GitError> + Send + 'static,
 ) -> ApiResult<()> {
     let repositories = git.repositories.clone();
-    let done = tokio::task::spawn_blocking(move || work(repositories)).await;
-    Ok(done.map_err(|error| ApiError::internal(&error))??)
+    worker::on_worker(move || Ok(work(repositories)?)).await
 }
 
 /// Prepares what the hook needs: a folder for its files, and a REST port that ends with the push. The controller's usual port may have a

@@ -17,6 +17,7 @@ use tempfile::TempDir;
 
 use crate::rest::caller::Caller;
 use crate::rest::error::ApiError;
+use crate::rest::worker::on_worker;
 
 /// Largest push in bytes: a source of 256 MiB with some history.
 pub(super) const MAX_PUSH: usize = 1024 * 1024 * 1024;
@@ -110,11 +111,15 @@ impl Repositories {
         self.write_common_files()?;
         let path = self.path(app);
         if !path.join("HEAD").exists() {
-            fs::create_dir_all(path.join("info"))?;
-            fs::write(path.join("info/attributes"), ATTRIBUTES)?;
-            self.git(&path, &["init", "--quiet", "--bare", "--template="], "")?;
+            self.init(&path)?;
         }
         Ok(())
+    }
+
+    fn init(&self, path: &Path) -> Result<(), GitError> {
+        fs::create_dir_all(path.join("info"))?;
+        fs::write(path.join("info/attributes"), ATTRIBUTES)?;
+        self.git(path, &["init", "--quiet", "--bare", "--template="], "").map(drop)
     }
 
     /// Makes the repository of `app` ready for a push. `live` is the bundle that the app runs.
@@ -223,15 +228,13 @@ impl Repositories {
         reference: &str,
         settings: &[(&str, String)],
     ) -> Result<fs::File, ApiError> {
-        let prepare = || {
-            self.write_common_files()?;
-            let folder = self.temporary_folder()?;
-            fs::create_dir(folder.path().join("info"))?;
-            fs::write(folder.path().join("info/attributes"), ATTRIBUTES)?;
-            self.git(folder.path(), &["init", "--quiet", "--bare", "--template="], "")?;
-            Ok::<_, GitError>(folder)
+        let repositories = self.clone();
+        let prepare = move || {
+            repositories.write_common_files()?;
+            let folder = repositories.temporary_folder()?;
+            repositories.init(folder.path()).map(|()| folder)
         };
-        let (folder, mut command) = (prepare()?, Command::new("sh"));
+        let (folder, mut command) = (on_worker(move || Ok(prepare()?)).await?, Command::new("sh"));
         self.set_environment(&mut command);
         configure_remote(command.args(["-c", FETCH, "sh", url, reference]).current_dir(folder.path()), settings);
         let fetched = pontoon_kit::program::run(&mut command.into(), pontoon_api::source::DOWNLOAD_TIMEOUT).await;
