@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo program test-binaries test next-level test-slow test-ansible sim fuzz setup images build dist package check lint rustdoc fix bench soak
+.PHONY: help demo program test-binaries test next-level test-slow test-ansible test-compose sim fuzz setup images build dist package check lint rustdoc fix bench soak
 
 CARGO ?= cargo
 NEXTEST_PROFILE := $(if $(CI),ci,default)
@@ -41,6 +41,10 @@ test-slow: setup ## what takes longer: long journeys, faults, power cuts, simula
 test-ansible: setup ## the Ansible role on six containers with systemd: three controllers in three sites, two agents, a balancer
 	$(program)
 	hack/test-ansible.sh --all
+
+test-compose: ## the same compose files with Docker Compose and with Pontoon, comparing what the containers see; CASES=… runs only those
+	$(program)
+	python3 -Bu testbed/differential $(CASES)
 
 sim: ## thousands of simulated clusters: PONTOON_SIM_SEEDS=how many, or PONTOON_SIM_SEED=which one to replay
 	PONTOON_SIM_SEEDS=$${PONTOON_SIM_SEEDS:-5000} $(CARGO) test --locked --profile sim -p pontoon-consensus --lib \
