@@ -165,6 +165,7 @@ fn layout(folder: &Path, rest: &[SocketAddr], grpc: &[SocketAddr]) -> Result<Lay
         runtime: "process".into(),
         base_domain: "localhost".into(),
         stop_servos_on_exit: false,
+        source_networks: Vec::new(),
     })
 }
 

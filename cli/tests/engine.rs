@@ -60,6 +60,7 @@ fn dev_and_agent_check_docker_before_they_change_anything() {
         runtime: "docker".into(),
         base_domain: "localhost".into(),
         stop_servos_on_exit: true,
+        source_networks: Vec::new(),
     })
     .unwrap();
     let agent = &files.agents[0];

@@ -38,6 +38,7 @@ fn layout(data_dir: &Path, listen: SocketAddr) -> Layout {
         runtime: "process".into(),
         base_domain: "localhost".into(),
         stop_servos_on_exit: true,
+        source_networks: Vec::new(),
     }
 }
 

@@ -402,5 +402,6 @@ fn layout(folder: &Path, options: Options, [servos_east, servos_west]: &[Block; 
         runtime: options.runtime.into(),
         base_domain: "localhost".into(),
         stop_servos_on_exit: false,
+        source_networks: Vec::new(),
     })
 }

@@ -371,6 +371,7 @@ fn layout(folder: &Path, count: usize) -> Result<Layout> {
         runtime: "process".into(),
         base_domain: "localhost".into(),
         stop_servos_on_exit: false,
+        source_networks: Vec::new(),
     })
 }
 

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
 use pontoon_api::{App, call};
-use pontoon_kit::{CancellationToken, FolderLock, LockError, file, telemetry};
+use pontoon_kit::{CancellationToken, FolderLock, LockError, Network, file, telemetry};
 use pontoon_model::MemoryBytes;
 
 use crate::args::Format;
@@ -61,6 +61,9 @@ pub struct DevArgs {
     /// gRPC port of the first controller; the others use the next ports [default: 7710, or the port of the first start]
     #[arg(long)]
     pub grpc_port: Option<u16>,
+    /// Let the cluster fetch sources and templates from this private network, e.g. 127.0.0.1; can be repeated
+    #[arg(long, value_name = "NETWORK")]
+    pub source_network: Vec<Network>,
     /// Deploy this directory once the cluster is up
     #[arg(long, value_name = "PATH")]
     pub deploy: Option<PathBuf>,
@@ -99,7 +102,7 @@ pub fn run(args: DevArgs, format: Format) -> anyhow::Result<()> {
     let _lock = lock(&data_dir)?;
     let ports = Ports::choose(&args, provision::kept_grpc(&data_dir)?.as_deref())?;
     ports.check_free()?;
-    let files = provision::provision(&layout(&data_dir, args.runtime, &ports))?;
+    let files = provision::provision(&layout(&data_dir, &args, &ports))?;
     let https = ports.tls.map(|addresses| Https::open(&data_dir, addresses)).transpose()?;
     let current = Current::begin(Contexts::default_path()?, files.context.clone())?;
 
@@ -200,7 +203,7 @@ fn lock(data_dir: &Path) -> anyhow::Result<FolderLock> {
     })
 }
 
-fn layout(data_dir: &Path, runtime: RuntimeArg, ports: &Ports) -> Layout {
+fn layout(data_dir: &Path, args: &DevArgs, ports: &Ports) -> Layout {
     let site = |name: &str| format!("dev.{name}").parse().expect("a valid site name");
     let controllers = ["north", "east", "west"].into_iter().zip(ports.rest.iter().zip(&ports.grpc));
     let hosts = ["east", "west"];
@@ -238,9 +241,10 @@ fn layout(data_dir: &Path, runtime: RuntimeArg, ports: &Ports) -> Layout {
                 peer_listen: Some(std::net::SocketAddr::from(([127, 0, 0, 1], 0))),
             })
             .collect(),
-        runtime: runtime.as_str().into(),
+        runtime: args.runtime.as_str().into(),
         base_domain: provision::BASE_DOMAIN.into(),
         stop_servos_on_exit: true,
+        source_networks: args.source_network.clone(),
     }
 }
 

@@ -101,7 +101,16 @@ mod tests {
     use crate::dev::RuntimeArg;
 
     fn args(port: u16, rest_port: u16, grpc_port: Option<u16>) -> DevArgs {
-        DevArgs { data_dir: None, runtime: RuntimeArg::Auto, port, tls_port: None, rest_port, grpc_port, deploy: None }
+        DevArgs {
+            data_dir: None,
+            runtime: RuntimeArg::Auto,
+            port,
+            tls_port: None,
+            rest_port,
+            grpc_port,
+            source_network: Vec::new(),
+            deploy: None,
+        }
     }
 
     #[test]

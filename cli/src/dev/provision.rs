@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use pontoon_kit::pki::new_api_token;
-use pontoon_kit::{Authority, PkiError, Role, file};
+use pontoon_kit::{Authority, Network, PkiError, Role, file};
 use pontoon_model::{BalancerName, ControllerName, HostName, MemoryBytes, SiteName};
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +37,8 @@ pub struct Layout {
     pub base_domain: String,
     /// Whether an agent stops its servos when it stops.
     pub stop_servos_on_exit: bool,
+    /// Private networks from which the controllers may fetch sources and templates.
+    pub source_networks: Vec<Network>,
 }
 
 #[derive(Debug, Clone)]
@@ -180,6 +182,7 @@ impl ConfigWriter<'_> {
                 base_domain: Some(&self.layout.base_domain),
                 join: false,
                 voter: true,
+                source_networks: self.layout.source_networks.iter().map(Network::to_string).collect(),
                 founding: Some(FoundingFile { ca_dir: self.layout.data_dir.join("ca"), cluster: &self.kept.cluster }),
                 members: &self.kept.controllers,
             })

@@ -35,6 +35,8 @@ pub(crate) struct ControllerFile<'a> {
     pub(crate) join: bool,
     #[serde(skip_serializing_if = "is_true")]
     pub(crate) voter: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) source_networks: Vec<String>,
     pub(crate) members: &'a [Member],
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) founding: Option<FoundingFile<'a>>,

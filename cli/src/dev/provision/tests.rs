@@ -30,6 +30,7 @@ fn layout(data_dir: &Path) -> Layout {
         runtime: "process".into(),
         base_domain: "localhost".into(),
         stop_servos_on_exit: true,
+        source_networks: vec!["192.168.1.0/24".parse().unwrap()],
     }
 }
 
@@ -41,6 +42,7 @@ fn the_roles_read_what_is_written() {
     let controller = pontoon_controller::Config::load(&files.controllers[1].config).unwrap();
     assert_eq!((controller.name.as_str(), controller.members.len()), ("east", 3));
     assert_eq!(controller.rest.port(), 7701);
+    assert_eq!(controller.source_networks, ["192.168.1.0/24".parse().unwrap()]);
     let token = fs::read_to_string(controller.token_file.unwrap()).unwrap();
     assert_eq!(token.trim(), files.context.token);
 

@@ -253,6 +253,7 @@ pub(crate) fn controller_file<'a>(
         base_domain: None,
         join: false,
         voter: true,
+        source_networks: Vec::new(),
         members,
         founding: None,
     }

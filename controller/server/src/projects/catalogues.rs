@@ -35,7 +35,8 @@ pub(super) fn url_of(text: &str) -> ApiResult<Url> {
 async fn text(downloads: &Downloads, url: &Url) -> ApiResult<String> {
     let failed = |error| match error {
         DownloadError::Private { host, address } => refused(format!(
-            "{host} is at the private address {address}; allow its network with `source_networks` in the controllers' configuration"
+            "{host} is at the private address {address}; allow its network with `source_networks` in the controllers' configuration, or \
+             `pontoon dev --source-network`"
         )),
         DownloadError::Refused { host, status } => refused(format!("{host} answered {status}")),
         DownloadError::Page { host } => refused(format!("{host} sent a web page; give the URL of the raw file")),
