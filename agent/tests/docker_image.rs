@@ -330,7 +330,7 @@ async fn both_builders_log_in_to_a_registry_and_explain_a_missing_image() {
         spec.env.insert(BuildSpec::REGISTRY_LOGINS.into(), config);
         scene.controller.assign(vec![], vec![spec]);
         let BuildOutcome::Failed { reason, .. } = scene.controller.until_build(id).await else { panic!("{id}") };
-        assert!(reason.contains("or let Pontoon build the app without its Dockerfile"), "{reason}");
+        assert!(reason.contains("needs `pontoon registry login`"), "{reason}");
         assert!(logins.load(Ordering::Relaxed) > 0, "{reason}");
     }
 }

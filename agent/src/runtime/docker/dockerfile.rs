@@ -158,8 +158,8 @@ impl Cause {
     pub(super) fn explain(cause: Option<Self>, error: &str, memory: MemoryBytes) -> String {
         match cause {
             Some(Self::BaseImage) => format!(
-                "Docker cannot pull a base image: {error}. Name one that this host has or can pull (a private one after `pontoon \
-                 registry login`), or let Pontoon build the app without its Dockerfile, with [build] runtime in pontoon.toml"
+                "Docker cannot pull a base image: {error}. Check its name and tag, and that this host reaches its registry; a private \
+                 one needs `pontoon registry login`"
             ),
             Some(Self::MissingFile) => {
                 format!("{error}. `pontoon deploy -v` lists the files that ignore rules leave out of the source")
