@@ -1,7 +1,8 @@
 //! `pontoon volume import`, `export` and `files`.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, IsTerminal, Read, Write};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use flate2::Compression;
+use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use futures_util::TryStreamExt;
 use pontoon_api::call;
@@ -89,6 +91,12 @@ pub(super) async fn import(session: &Session, args: ImportArgs) -> anyhow::Resul
     let is_stdin = source == Path::new("-");
     let is_file =
         !is_stdin && fs::metadata(&source).with_context(|| format!("cannot read {}", source.display()))?.is_file();
+    ensure!(
+        is_stdin || names.len() == 1 || !has_only_folders(&source, &names).unwrap_or(false),
+        "{0} has a folder for each volume, and would replace {volume} with all of them. Import the folder {volume} in it, or an export \
+         that was made with `--path {volume}`",
+        source.display()
+    );
     args.yes.confirm(&app, &format!("replaces all files in the volume {volume} of {app}, and restarts it"))?;
 
     let progress = Arc::new(Progress::start());
@@ -108,6 +116,35 @@ pub(super) async fn import(session: &Session, args: ImportArgs) -> anyhow::Resul
         "imported the volume {volume} of {app}; its previous files were set aside (`pontoon volume show --app {app}`)"
     );
     Ok(output::print(session.format, &data, |_| done)?)
+}
+
+/// Whether a folder or an archive has several of `names` at its top and nothing else, as an export of all volumes does. It stops reading at
+/// the first other name.
+fn has_only_folders(source: &Path, names: &[&str]) -> io::Result<bool> {
+    let only_several = |paths: &mut dyn Iterator<Item = io::Result<PathBuf>>| {
+        let mut found = BTreeSet::new();
+        for path in paths {
+            match path?.iter().find(|part| *part != ".") {
+                Some(top) if names.iter().all(|name| top != *name) => return Ok(false),
+                top => found.extend(top.map(ToOwned::to_owned)),
+            }
+        }
+        Ok(found.len() > 1)
+    };
+    if source.is_dir() {
+        return only_several(&mut fs::read_dir(source)?.map(|entry| Ok(entry?.file_name().into())));
+    }
+    // A pipe can only be read once.
+    if !source.is_file() {
+        return Ok(false);
+    }
+    let mut file = BufReader::new(File::open(source)?);
+    let tar: Box<dyn Read> = match file.fill_buf()? {
+        [0x1f, 0x8b, ..] => Box::new(GzDecoder::new(file)),
+        [0x28, 0xb5, ..] => Box::new(zstd::Decoder::new(file)?),
+        _ => Box::new(file),
+    };
+    only_several(&mut tar::Archive::new(tar).entries()?.map(|entry| Ok(entry?.path()?.into_owned())))
 }
 
 /// The folder of a Docker volume that no container uses.
@@ -267,4 +304,28 @@ fn write(mut tar: impl Read, destination: &Path) -> io::Result<()> {
     }
     partial.as_file().sync_all()?;
     partial.persist_noclobber(destination).map(drop).map_err(|error| error.error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_export_of_several_volumes_is_told_from_the_files_of_one() {
+        for (tops, is_export) in [(&["data", "logs"][..], true), (&["data"], false), (&["data", "logs", "more"], false)]
+        {
+            let (folder, place) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+            tops.iter().for_each(|top| fs::create_dir_all(folder.path().join(top).join("inside")).unwrap());
+            let packed = pack(folder.path()).unwrap();
+            for name in ["folder", "a.tar", "a.tgz", "a.tar.zst"] {
+                let export = place.path().join(name);
+                write(zstd::Decoder::new(packed.reopen().unwrap()).unwrap(), &export).unwrap();
+                assert_eq!(
+                    has_only_folders(&export, &["data", "logs", "cache"]).unwrap(),
+                    is_export,
+                    "{tops:?} {name}"
+                );
+            }
+        }
+    }
 }
