@@ -106,7 +106,7 @@ impl Disk {
             let others = seen.keys().filter(|path| path.starts_with(folder) && !own.contains(*path));
             (portable(folder), others.map(|path| portable(path)).collect())
         };
-        shell.retain(|name, _| project.used_variables.contains(name));
+        shell.retain(|name, _| project.used_variables.contains_key(name));
         let settings =
             Settings { file: portable(file), variables: shell, ignored: contexts.iter().map(others).collect() };
         let total: u64 = read.iter().filter_map(|path| seen.get(path)).map(|entry| entry.size).sum();

@@ -431,6 +431,7 @@ fn project() -> Project {
         services: [("web".into(), ProjectService { app, aliases: ["web".into()].into(), is_managed: false, deployed })]
             .into(),
         variables: [("A".into(), "b".into())].into(),
+        local_variables: ["B".into()].into(),
         grants: [("web".into(), grant)].into(),
         group: Some(Group { name: name("shop"), host: Some(name("a")), left_behind: [ServoId(3)].into() }),
         template: Some(TemplateOrigin {
@@ -466,7 +467,15 @@ fn deploy_project() -> DeployProject {
     });
     let Project { name, variables, template, .. } = project();
     let services = ('a'..).map(String::from).zip(plans).collect();
-    DeployProject { project: name, is_group: true, services, variables, copies: CopySettings::default(), template }
+    DeployProject {
+        project: name,
+        is_group: true,
+        services,
+        variables,
+        local_variables: ["B".into()].into(),
+        copies: CopySettings::default(),
+        template,
+    }
 }
 
 fn project_ops() -> Vec<Op> {

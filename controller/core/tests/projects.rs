@@ -82,8 +82,16 @@ fn begin(world: &mut World, services: &[Service], value: &str) -> Outcome {
     let services: std::collections::BTreeMap<_, _> =
         services.iter().map(|one| (one.name.to_owned(), one.plan(value))).collect();
     let is_group = groups::would_be_group(&world.state, &name("shop"), services.values().map(|plan| &plan.app));
-    let (variables, copies, template) = Default::default();
-    world.apply(DeployProject { project: name("shop"), is_group, services, variables, copies, template })
+    let (variables, local_variables, copies, template) = Default::default();
+    world.apply(DeployProject {
+        project: name("shop"),
+        is_group,
+        services,
+        variables,
+        local_variables,
+        copies,
+        template,
+    })
 }
 
 fn finish_builds(world: &mut World, failing: &str) {

@@ -40,7 +40,7 @@ impl State {
         let (id, started_at) = (self.header.index, self.header.time);
         self.change_project(name, |project| {
             project.deploy = Some(ProjectDeploy { id, started_at, steps, links, copies: command.copies });
-            project.template = command.template.clone();
+            (project.template, project.local_variables) = (command.template.clone(), command.local_variables.clone());
         });
         Ok(())
     }

@@ -17,6 +17,7 @@ pub struct DeployProject {
     pub services: BTreeMap<String, ServicePlan>,
     /// Added to those of the project.
     pub variables: BTreeMap<String, Secret>,
+    pub local_variables: BTreeSet<String>,
     pub copies: CopySettings,
     pub template: Option<TemplateOrigin>,
 }

@@ -1,6 +1,6 @@
 //! Starts a deploy of a project. Nothing is stored or proposed before all of it has been checked.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufWriter;
 
 use axum::extract::State as Context;
@@ -32,6 +32,7 @@ pub(super) struct Wanted {
     pub(super) is_group: bool,
     /// They become variables of the project.
     pub(super) variables: Values,
+    pub(super) local_variables: BTreeSet<String>,
     /// By service.
     pub(super) domains: BTreeMap<String, Vec<Domain>>,
     pub(super) template: Option<TemplateOrigin>,
@@ -41,8 +42,8 @@ pub(super) struct Wanted {
 
 impl Wanted {
     pub(super) fn new(upload: Upload, project: Project, is_group: bool) -> Self {
-        let (variables, domains, template, postgres) = Default::default();
-        Self { upload, project, is_group, variables, domains, template, postgres }
+        let (variables, local_variables, domains, template, postgres) = Default::default();
+        Self { upload, project, is_group, variables, local_variables, domains, template, postgres }
     }
 }
 
@@ -87,6 +88,7 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
             is_group: wanted.is_group,
             services: again.services,
             variables: handlers::sealed(api, now, &wanted.project.name, &wanted.variables)?,
+            local_variables: wanted.local_variables.clone(),
             copies: wanted.project.copies,
             template: wanted.template.clone(),
         })

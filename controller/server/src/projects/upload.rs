@@ -1,5 +1,7 @@
 //! Deploys of compose files.
 
+use std::collections::BTreeSet;
+
 use axum::body::Body;
 use axum::extract::State as Context;
 use http::HeaderMap;
@@ -37,10 +39,39 @@ pub(crate) async fn deploy(
     drop(incoming);
     api.require_level(level::PROJECTS, "a compose file").await?;
     let state = api.state_to_seal_by().await?;
+    caller.check_project_if_any(&state, &name)?;
     let mut variables = handlers::variables(&api, &state, &name)?;
     variables.append(&mut upload.settings.variables);
-    let wanted = load(&state, &sources, upload, Options::new(name, variables)).await?;
+    let is_of_cli = upload.is_of_cli;
+    let mut wanted = load(&state, &sources, upload, Options::new(name, variables)).await?;
+    match is_of_cli {
+        true => wanted.local_variables = local_variables(&state, &wanted.project),
+        false => check_none_is_lost(&state, &wanted.project)?,
+    }
     deploy::run(&api, &caller, wanted, dry_run).await
+}
+
+/// The variables whose values are not those of the project.
+fn local_variables(state: &State, project: &Project) -> BTreeSet<String> {
+    let is_stored =
+        |name: &String| state.project(&project.name).is_some_and(|known| known.variables.contains_key(name));
+    let local = project.used_variables.iter().filter(|(name, has_value)| **has_value && !is_stored(name));
+    local.map(|(name, _)| name.clone()).collect()
+}
+
+/// Otherwise a push would replace a password of a `.env` that git ignores with the file's default.
+fn check_none_is_lost(state: &State, project: &Project) -> ApiResult<()> {
+    let local = state.project(&project.name).into_iter().flat_map(|known| &known.local_variables);
+    let lost: Vec<_> = local.filter(|name| project.used_variables.get(*name) == Some(&false)).cloned().collect();
+    if lost.is_empty() {
+        return Ok(());
+    }
+    Err(ApiError::conflict(format!(
+        "it has no value for {}, which its last deploy got from a shell or a .env file. Store the values with `pontoon project env import \
+         {1} .env` or `pontoon project env set {1} NAME=VALUE`; an empty one gives the default of ${{NAME:-default}}",
+        lost.join(", "),
+        project.name
+    )))
 }
 
 /// What is needed to fetch build contexts.

@@ -17,6 +17,8 @@ pub struct Project {
     pub services: BTreeMap<String, ProjectService>,
     /// The values of `${NAME}` in its compose file.
     pub variables: BTreeMap<String, Secret>,
+    /// The names of those that its last deploy got from a user's shell or `.env`, which a push or the dashboard may lack.
+    pub local_variables: BTreeSet<String>,
     /// By service.
     pub grants: BTreeMap<String, Grant>,
     /// `None` before its first deploy, and if its apps had volumes of their own by then.
@@ -31,8 +33,18 @@ impl Project {
     pub const LABEL: &str = "compose.project";
 
     pub fn new(name: ProjectName, created_at: Timestamp) -> Self {
-        let (services, variables, grants) = Default::default();
-        Self { name, created_at, services, variables, grants, group: None, template: None, deploy: None }
+        let (services, variables, local_variables, grants) = Default::default();
+        Self {
+            name,
+            created_at,
+            services,
+            variables,
+            local_variables,
+            grants,
+            group: None,
+            template: None,
+            deploy: None,
+        }
     }
 
     pub fn apps(&self) -> impl Iterator<Item = &AppName> {

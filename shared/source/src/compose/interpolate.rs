@@ -16,7 +16,8 @@ pub type Values = BTreeMap<String, String>;
 pub(crate) struct Variables {
     values: Values,
     missing: Rc<RefCell<BTreeSet<String>>>,
-    used: Rc<RefCell<BTreeSet<String>>>,
+    /// Each with whether it had a value.
+    used: Rc<RefCell<BTreeMap<String, bool>>>,
     total: Rc<Cell<usize>>,
 }
 
@@ -32,11 +33,11 @@ impl Variables {
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<String> {
-        self.used.borrow_mut().insert(name.to_owned());
+        *self.used.borrow_mut().entry(name.to_owned()).or_default() |= self.values.contains_key(name);
         self.values.get(name).cloned()
     }
 
-    pub(crate) fn used(&self) -> BTreeSet<String> {
+    pub(crate) fn used(&self) -> BTreeMap<String, bool> {
         self.used.borrow().clone()
     }
 

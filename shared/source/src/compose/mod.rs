@@ -68,8 +68,8 @@ pub struct Project {
     pub copies: CopySettings,
     /// What is ignored, or works differently than in Docker Compose.
     pub notes: Vec<String>,
-    /// The names of the variables that it has asked for.
-    pub used_variables: BTreeSet<String>,
+    /// The names of the variables that it has asked for, each with whether it had a value.
+    pub used_variables: BTreeMap<String, bool>,
 }
 
 /// What services may refer to.

@@ -42,13 +42,15 @@ pub struct Upload {
     entries: BTreeMap<PathBuf, (Entry, u64)>,
     checkouts: BTreeMap<Repository, PathBuf>,
     pub settings: Settings,
+    /// `pontoon deploy` has packed it, so it has the user's `.env` and shell variables.
+    pub is_of_cli: bool,
 }
 
 impl Upload {
     /// `temporary` is the folder for its contents.
     pub fn empty(temporary: &Path) -> io::Result<Self> {
         let (entries, checkouts, settings) = Default::default();
-        Ok(Self { spool: tempfile::tempfile_in(temporary)?, entries, checkouts, settings })
+        Ok(Self { spool: tempfile::tempfile_in(temporary)?, entries, checkouts, settings, is_of_cli: false })
     }
 
     /// Reads an archive, or a compose file alone. `file` is the compose file in an archive that does not name it.
@@ -95,7 +97,7 @@ impl Upload {
             let (header, name) = (found.header().clone(), found.path()?.into_owned());
             if at == 0 && may_have_settings && name == Path::new(Settings::FILE) {
                 self.settings = serde_json::from_reader(BufReader::new(&mut found))?;
-                top = Path::new("/");
+                (top, self.is_of_cli) = (Path::new("/"), true);
                 continue;
             }
             ensure!(!name.components().any(|part| part == Component::ParentDir), "{} leaves it", name.display());
