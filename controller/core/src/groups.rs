@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pontoon_model::{
-    AppName, DeploymentId, Grant, GroupSpec, Host, HostName, MemoryBytes, ProcessName, Project, ProjectName, Release,
-    RuntimeKind, Servo, Size, StepState,
+    AppName, DeploymentId, Grant, GroupSpec, Host, HostName, HostState, MemoryBytes, ProcessName, Project, ProjectName,
+    Release, RuntimeKind, Servo, ServoStatus, Size, StepState,
 };
 
 use crate::State;
@@ -53,9 +53,23 @@ pub(crate) fn is_bound(state: &State, want: &Want<'_>) -> bool {
     let is_alike = |servo: &&Arc<Servo>| {
         servo.deployment == want.deployment && servo.process == *want.process && servo.one_off.is_none()
     };
-    let is_lost = |servo: &Servo| state.host_is(&servo.host, pontoon_model::HostState::Lost);
-    let stays = |servo: &Arc<Servo>| servo.desired.is_run() && is_at_home(state, servo) && !is_lost(servo);
-    state.group_of(want.app).is_some() && !state.servos_of(want.app).filter(is_alike).any(stays)
+    let Some((project, _)) = state.group_of(want.app) else { return false };
+    let lacks_links = project.services.len() > 1 && state.links_of(want.app).next().is_none();
+    let mut alike = state.servos_of(want.app).filter(is_alike);
+    lacks_links || !alike.any(|servo| stays_at_home(state, servo) && !is_unhealthy(servo))
+}
+
+fn is_unhealthy(servo: &Servo) -> bool {
+    matches!(servo.status, ServoStatus::Unhealthy { .. })
+}
+
+/// Whether the other services of its group can go on finding the servo in Docker's DNS.
+pub(crate) fn stays_at_home(state: &State, servo: &Servo) -> bool {
+    servo.desired.is_run()
+        && servo.one_off.is_none()
+        && is_at_home(state, servo)
+        && !state.host_is(&servo.host, HostState::Lost)
+        && !servo.could_not_start()
 }
 
 /// Whether the servo is a member of a group, and on its host.
@@ -72,10 +86,13 @@ pub(crate) fn is_left_behind(state: &State, servo: &Servo) -> bool {
     state.group_of(&servo.app).is_some_and(|(_, group)| group.left_behind.contains(&servo.id))
 }
 
-/// Whether the app has a running servo that [`is_left_behind`].
-pub(crate) fn has_left_behind(state: &State, app: &AppName) -> bool {
-    let ids = state.group_of(app).into_iter().flat_map(|(_, group)| &group.left_behind);
-    ids.filter_map(|id| state.servo(*id)).any(|servo| servo.app == *app && servo.desired.is_run())
+/// Whether the app has a running servo that [`is_left_behind`], or runs only on other hosts than that of its group.
+pub(crate) fn is_apart(state: &State, app: &AppName) -> bool {
+    let Some((_, group)) = state.group_of(app) else { return false };
+    let runs = |servo: &&Arc<Servo>| servo.app == *app && servo.desired.is_run();
+    let serving = || state.servos_of(app).filter(runs).filter(|servo| servo.one_off.is_none());
+    group.left_behind.iter().filter_map(|id| state.servo(*id)).any(|servo| runs(&servo))
+        || serving().next().is_some() && !serving().any(|servo| is_at_home(state, servo))
 }
 
 /// Whether the servo was left behind and must go on, because others there that may need it have no successor yet.
@@ -86,19 +103,28 @@ pub(crate) fn is_still_needed(state: &State, servo: &Servo) -> bool {
     };
     let old = group.left_behind.iter().filter_map(|id| state.servo(*id));
     let mut serving = old.filter(|old| old.one_off.is_none() && old.desired.is_run() && old.status.is_up());
-    !state.host_is(&servo.host, pontoon_model::HostState::Lost) && !serving.all(has_successor)
+    !state.host_is(&servo.host, HostState::Lost) && !serving.all(has_successor)
 }
 
 /// The host that a group should go to now. One with volumes only moves with them.
 pub(crate) fn next_host(state: &State, project: &Project) -> Option<HostName> {
     let group = project.group.as_ref()?;
+    let is_usable = |host: &HostName| !state.is_left(host) && !has_failed(state, project, host);
     let wanted = match (state.volumes_of(&group.name), project.pinned_to()) {
         (Some(row), _) => row.host.clone(),
         (None, Some(host)) => host.clone(),
-        (None, None) if group.host.as_ref().is_some_and(|host| !state.is_left(host)) => return None,
+        (None, None) if group.host.as_ref().is_some_and(is_usable) => return None,
         (None, None) => best_host(state, project)?,
     };
     Some(wanted).filter(|wanted| group.host.as_ref() != Some(wanted))
+}
+
+/// Whether the host cannot start a release that has run before, so that the cause is not in the release.
+fn has_failed(state: &State, project: &Project, host: &HostName) -> bool {
+    let mut servos = project.members().flat_map(|app| state.servos_of(app)).filter(|servo| servo.host == *host);
+    servos.any(|servo| {
+        servo.could_not_start() && servo.desired.is_run() && servo.one_off.is_none() && state.is_live(servo)
+    })
 }
 
 /// If none has room for all services, the deployments of those that are left say so.
@@ -115,7 +141,8 @@ fn best_host(state: &State, project: &Project) -> Option<HostName> {
     let fits = |host: &&Arc<Host>| {
         placement::refusal(state, host, &want).is_none()
             && runs_groups(host)
-            && (host.facts.privileged || project.services.len() == 1)
+            && !has_failed(state, project, &host.name)
+            && (host.facts.privileged || project.deploy.as_ref().is_none_or(|deploy| deploy.links.is_empty()))
             && !(has_volumes && placement::is_rented(state, host))
     };
     let memory: MemoryBytes = project.members().map(|app| memory_of(state, app)).sum();

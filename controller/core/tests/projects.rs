@@ -1,5 +1,7 @@
 //! Projects: their deploys, their groups and their grants.
 
+mod properties;
+
 use std::collections::BTreeSet;
 
 use pontoon_core::command::*;
@@ -198,6 +200,46 @@ fn only_further_servos_leave_the_host_and_a_group_without_volumes_moves_as_one()
     assert_ne!(home(&world), first);
     assert_eq!(hosts(&world, "a"), [home(&world)].into());
     assert!(hosts(&world, "b").contains(&home(&world)));
+}
+
+#[test]
+fn without_an_agent_that_runs_as_root_all_servos_of_a_group_share_its_host() {
+    let mut world = world();
+    for host in world.state.hosts().cloned().collect::<Vec<_>>() {
+        let facts = HostFacts { privileged: false, ..HostFacts::clone(&host.facts) };
+        world.apply(DescribeHost { host: host.name.clone(), incarnation: host.incarnation, facts }).unwrap();
+    }
+    deploy(&mut world, &[service("a"), Service { count: 3, ..service("b") }], "1");
+    assert_eq!(["a", "b"].map(|service| hosts(&world, service)), [0; 2].map(|_| [home(&world)].into()));
+}
+
+fn servo_at_home(world: &World, service: &str) -> ServoId {
+    let (app, home) = (app(service), home(world));
+    world.state.servos_of(&app).find(|servo| servo.host == home).unwrap().id
+}
+
+#[test]
+fn an_unhealthy_servo_is_replaced_where_the_other_services_look_for_it() {
+    let (mut world, mut checked) = (world(), service("a"));
+    checked.settings.health_command = Some("check".into());
+    deploy(&mut world, &[checked, service("b")], "1");
+    let old = servo_at_home(&world, "a");
+    world.report(old, ServoStatus::Unhealthy { http_status: None });
+    world.converge();
+    assert_ne!(servo_at_home(&world, "a"), old);
+    assert_eq!(hosts(&world, "a"), [home(&world)].into());
+}
+
+#[test]
+fn a_group_without_volumes_leaves_a_host_that_no_longer_starts_its_servos() {
+    let mut world = world();
+    deploy(&mut world, &[service("a"), service("b")], "1");
+    let first = home(&world);
+    let exit = Exit { code: Exit::NOT_STARTED, reason: "has no space".into(), last_lines: Vec::new() };
+    world.report(servo_at_home(&world, "a"), ServoStatus::exited(exit));
+    world.converge();
+    assert_ne!(home(&world), first);
+    assert_eq!(["a", "b"].map(|service| hosts(&world, service)), [0; 2].map(|_| [home(&world)].into()));
 }
 
 #[test]

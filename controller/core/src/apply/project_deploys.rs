@@ -101,10 +101,13 @@ impl State {
         Ok(())
     }
 
-    /// A service that is alone needs no links, and then runs on hosts that have none.
+    /// Links need an agent that runs as root. A service that is alone needs none, and a group can do without them on one host.
     fn links_among(&self, command: &DeployProject) -> Result<BTreeMap<String, Link>, Rejected> {
         let mut links = BTreeMap::new();
-        for plan in command.services.values().filter(|_| command.services.len() > 1) {
+        let is_all_in_group =
+            command.is_group && command.services.values().all(|plan| plan.action != ServiceAction::Managed);
+        let stays_together = is_all_in_group && !self.hosts_that_belong().any(|host| host.facts.privileged);
+        for plan in command.services.values().filter(|_| command.services.len() > 1 && !stays_together) {
             for alias in &plan.aliases {
                 self.check_link(&plan.app, alias, &Link::to(plan.app.clone()))?;
                 links.entry(alias.clone()).or_insert_with(|| Link::to(plan.app.clone()));

@@ -290,6 +290,12 @@ fn place_missing(
                 .filter(|servo| !servo.could_not_start() && Some(servo.id) != replaced)
                 .filter(|servo| site.as_ref().is_none_or(|site| servo.site == *site))
                 .count() as u32;
+            // However many run elsewhere.
+            let lacks_one_at_home = site.is_none()
+                && draft.state.group_of(&app.name).is_some()
+                && !servos_of_process(&draft.state, app, process, deployment)
+                    .any(|servo| groups::stays_at_home(&draft.state, &servo) && Some(servo.id) != replaced);
+            let have = if lacks_one_at_home { have.min(wanted.min(most).saturating_sub(1)) } else { have };
             for _ in have..wanted.min(most) {
                 if let Err(no_fit) = place_one(draft, app, release, (process, deployment), &scale, site.as_ref()) {
                     // A deployment first tries to make room by itself.
@@ -349,14 +355,15 @@ fn drain_surplus(draft: &mut Draft<'_>, app: &App, process: &ProcessName, deploy
             let here = all.iter().filter(|other| other.site == servo.site && !is_lost(other)).count() as i64;
             here - i64::from(scale.count.in_site.get(&servo.site).copied().unwrap_or(0))
         };
-        let is_at_home = |servo: &Servo| groups::is_at_home(&draft.state, servo);
+        let is_at_home = |servo: &Servo| groups::stays_at_home(&draft.state, servo) && !is_lost(servo);
         let is_only_at_home =
             |servo: &Servo| is_at_home(servo) && all.iter().filter(|one| is_at_home(one)).count() == 1;
         let victim = all
             .iter()
             .filter(|servo| if is_lost(servo) { ready >= wanted } else { on_kept_hosts > wanted && beyond(servo) > 0 })
             .filter(|servo| (!is_ready(servo) || ready > wanted) && !groups::is_still_needed(&draft.state, servo))
-            .max_by_key(|servo| (is_lost(servo), !is_only_at_home(servo), !is_ready(servo), beyond(servo), servo.id));
+            .filter(|servo| wanted == 0 || !is_only_at_home(servo))
+            .max_by_key(|servo| (is_lost(servo), !is_ready(servo), beyond(servo), servo.id));
         let Some(victim) = victim else { return };
         if !draft.decide(Op::DrainServo { servo: victim.id, version: victim.version }) {
             return;

@@ -150,12 +150,12 @@ impl State {
         if old.as_deref().map(assignment_part) != Some(assignment_part(&servo)) {
             self.touch_assignment(&servo.host);
         }
-        self.index_servo(old.as_deref(), Some(&servo));
         self.servos_by_app.insert((servo.app.clone(), servo.id));
         self.servos_by_host.insert((servo.host.clone(), servo.id));
         let (id, servo) = (servo.id, Arc::new(servo));
         self.touched.put(RowKey::Servo(id), Row::Servo(servo.clone()));
-        self.servos.insert(id, servo);
+        self.servos.insert(id, servo.clone());
+        self.index_servo(old.as_deref(), Some(&servo));
     }
 
     pub(crate) fn remove_servo(&mut self, id: ServoId) {

@@ -271,7 +271,7 @@ impl State {
             || self.unsettled.ended_builds(name).count() > KEPT_PER_APP
             || self.unsettled.over_deployments(name).count() > KEPT_PER_APP
             || !self.has_wanted_servos(app)
-            || crate::groups::has_left_behind(self, name)
+            || crate::groups::is_apart(self, name)
     }
 
     /// Whether exactly the wanted servos of the live deployment should run, all on hosts that are not lost.
