@@ -9,7 +9,7 @@ use super::Node;
 /// Adds them to `[container]` of its `pontoon.toml`, which checks them.
 pub(super) fn add_options(node: &mut Node, container: &mut Value, notes: &mut Vec<String>) -> anyhow::Result<()> {
     for key in ["hostname", "shm_size"] {
-        if let Some(text) = node.take(key).text()? {
+        if let Some(text) = node.take(key).text()?.filter(|text| !text.is_empty()) {
             container[key] = text.into();
         }
     }

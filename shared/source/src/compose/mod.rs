@@ -141,6 +141,7 @@ pub fn load(tree: &dyn Tree, path: &Path, options: &Options) -> anyhow::Result<P
     mounts::check_sharing(&services, options.is_group)?;
     check_names(&mut services)?;
     let copies = copy_settings(top.take("x-pontoon"), &services).context("x-pontoon")?;
+    notes.extend(mounts::undeclared(&services, &top.value["volumes"]));
     notes.extend(other_notes(top, &shared.variables)?);
     let unknown = options.public.keys().filter(|name| services.iter().all(|service| service.name != **name));
     notes.extend(unknown.map(|name| format!("the template has an address for {name}, but no such service")));

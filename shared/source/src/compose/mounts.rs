@@ -248,6 +248,22 @@ pub(super) fn copy_volumes_from(services: &mut [(String, Node)]) -> anyhow::Resu
     Ok(())
 }
 
+/// Names the volumes that are missing among those that the file declares, as they may be misspelled. Templates declare none.
+pub(super) fn undeclared(services: &[Service], declared: &Value) -> Vec<String> {
+    let Some(declared) = declared.as_object().filter(|declared| !declared.is_empty()) else { return Vec::new() };
+    let sources =
+        services.iter().flat_map(|service| service.volumes.values()).filter_map(|volume| volume.source.as_ref());
+    // `volumes_from` gives those a name.
+    let is_anonymous = |name: &str| {
+        services.iter().filter_map(|service| service.volumes.get(name)).any(|volume| volume.source.is_none())
+    };
+    let names = sources.filter(|source| !source.starts_with(".")).filter_map(|source| source.to_str());
+    let missing = names.filter(|name| !declared.contains_key(*name) && !is_anonymous(name));
+    missing
+        .map(|name| format!("the volume {name} is not listed under `volumes`; if it is new, it starts empty"))
+        .collect()
+}
+
 pub(super) fn check_sharing(services: &[Service], is_group: bool) -> anyhow::Result<()> {
     let mut all: Vec<(&PathBuf, &String, &String)> = Vec::new();
     for service in services {

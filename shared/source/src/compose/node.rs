@@ -35,8 +35,9 @@ impl Node {
             );
         }
         let value = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
+            let why = error.render_with_formatter(&serde_saphyr::UserMessageFormatter);
             let advice = if error.to_string().contains("out of range") { "; put the number in quotes" } else { "" };
-            anyhow!("it is not valid YAML: {error}{advice}")
+            anyhow!("it is not valid YAML: {why}{advice}")
         })?;
         Ok(Self { path: String::new(), value })
     }
@@ -125,10 +126,17 @@ impl Node {
     }
 
     /// A command: a list of words, or a line that is split without running a shell.
-    pub(crate) fn words(self) -> anyhow::Result<Option<Vec<String>>> {
+    pub(crate) fn words(self, notes: &mut Vec<String>) -> anyhow::Result<Option<Vec<String>>> {
         match &self.value {
             Value::Null => Ok(None),
-            Value::String(line) => {
+            Value::String(whole) => {
+                let (line, rest) = whole.split_at(first_operator(whole).unwrap_or(whole.len()));
+                notes.extend(rest.chars().find(|c| !c.is_ascii_digit()).map(|operator| {
+                    format!(
+                        "{} ends at its {operator}, as in Docker Compose; to run all of it, write sh -c '…'",
+                        self.path
+                    )
+                }));
                 // `#` is hidden from shlex, which would take it for the start of a comment.
                 let words = shlex::split(&line.replace('#', "\0"));
                 let words = words.with_context(|| format!("{} has an unclosed quote", self.path))?;
@@ -137,6 +145,23 @@ impl Node {
             _ => self.texts().map(Some),
         }
     }
+}
+
+/// Where a line has the first operator of a shell that is neither quoted nor escaped.
+fn first_operator(line: &str) -> Option<usize> {
+    let (mut quote, mut characters) = (None, line.char_indices());
+    while let Some((at, character)) = characters.next() {
+        match (quote, character) {
+            (None | Some('"'), '\\') => drop(characters.next()),
+            (None, '"' | '\'') => quote = Some(character),
+            (Some(open), _) if open == character => quote = None,
+            // With the number of the stream, as in `2>&1`.
+            (None, '>') if line[..at].ends_with(" 1") || line[..at].ends_with(" 2") => return Some(at - 1),
+            (None, ';' | '&' | '|' | '<' | '>') => return Some(at),
+            _ => {}
+        }
+    }
+    None
 }
 
 /// An item of a list that stands for a mapping: `KEY` or `KEY=VALUE`.

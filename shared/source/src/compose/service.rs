@@ -13,6 +13,9 @@ use super::image::Image;
 use super::mounts::Volume;
 use super::{Node, Shared, Values, app_name, container, env_file, host, variable_part};
 
+/// Processes and threads of a service that states no limit. Docker has none, but one service must not use up those of its host.
+const TASKS: i64 = 4096;
+
 pub struct Service {
     pub name: String,
     pub app: AppName,
@@ -119,7 +122,7 @@ impl Service {
             node.take(key).text()?.map_or(Ok(()), |value| service.image.set(instruction, &value))?;
         }
         (service.overrides.entrypoint, service.overrides.command) =
-            (node.take("entrypoint").words()?, node.take("command").words()?);
+            (node.take("entrypoint").words(notes)?, node.take("command").words(notes)?);
         service.manifest = toml::to_string(&service.settings(&mut node, order.as_deref(), shared, notes)?)?;
         Manifest::parse(&service.manifest).map_err(|why| anyhow!("{}: the generated {why}", node.path))?;
         notes.extend(node.ignored());
@@ -276,9 +279,8 @@ impl Service {
             settings["health"]["command"] = format!("(in {})", Overrides::VARIABLE).into();
         }
         self.overrides.health_command = health.command;
-        if let Some(tasks) = node.take("pids_limit").parsed::<i64>()?.filter(|tasks| *tasks > 0) {
-            settings["limits"]["tasks"] = tasks.into();
-        }
+        let tasks = node.take("pids_limit").parsed::<i64>()?.filter(|tasks| *tasks > 0);
+        settings["limits"]["tasks"] = tasks.unwrap_or(TASKS).into();
         // Docker's DNS names a container before it is ready, and programs such as nginx keep its address.
         let is_called = shared.options.is_group && (!self.is_web() || shared.needed.contains(&self.name));
         if order.map_or(is_called, |order| order == "stop-first") || !self.host.is_empty() {

@@ -85,6 +85,31 @@ fn a_command_has_no_comments() {
     assert_eq!(project.services[0].overrides.command.as_ref().unwrap(), &["join", "#general", "now"]);
 }
 
+/// The words are those of Docker Compose 5.5.
+#[test]
+fn a_command_ends_at_an_operator_of_a_shell_and_a_note_says_so() {
+    for (line, words, is_cut) in [
+        ("a b && c", &["a", "b"][..], true),
+        ("a 2>&1", &["a"], true),
+        ("a;b", &["a"], true),
+        (r#"sh -c "a && \"b|\"" 'c;' \&"#, &["sh", "-c", "a && \"b|\"", "c;", "&"], false),
+    ] {
+        let project = with_keys(&format!("ports: [80], command: {}", json!(line))).unwrap();
+        assert_eq!(project.services[0].overrides.command.as_ref().unwrap(), words);
+        assert_eq!(project.notes.concat().contains("services.a.command ends at its"), is_cut, "{line}");
+    }
+}
+
+#[test]
+fn a_volume_that_may_be_misspelled_is_named() {
+    let file = "services:
+  a: { image: a, ports: [80], hostname: '', volumes: ['dta:/1', 'logs:/2', /3] }
+  b: { image: b, volumes_from: [a] }
+volumes: { data: , logs: }";
+    let notes = with_files(file, &[]).unwrap().notes;
+    assert_eq!(notes, ["the volume dta is not listed under `volumes`; if it is new, it starts empty"]);
+}
+
 #[test]
 fn only_an_http_port_that_is_open_to_all_becomes_public() {
     for (ports, process, port) in [
@@ -261,6 +286,7 @@ fn what_cannot_work_is_refused_with_its_reason() {
         ("ulimits: { rtprio: 99 }", "these are allowed"),
         ("configs: [c] }\nconfigs: { c: { file: /etc/passwd }", "does not exist in the project's folder"),
         ("[", "not valid YAML"),
+        ("user: a, user: b", "key `user` is not allowed here"),
     ] {
         let error = with_keys(keys).err().unwrap_or_default();
         assert!(error.contains(reason), "{keys}: {error}");
@@ -337,7 +363,7 @@ fn jobs_are_told_from_servers() {
 fn an_alias_bomb_is_refused() {
     let level = |n: usize| format!("x-{n}: &a{n} [{}]\n", vec![format!("*a{}", n - 1); 9].join(", "));
     let yaml = format!("x-0: &a0 [x]\n{}services: {{ a: {{ image: a }} }}", (1..20).map(level).collect::<String>());
-    assert!(with_files(yaml, &[]).err().unwrap().contains("not valid YAML"));
+    assert!(with_files(yaml, &[]).err().unwrap().contains("too large or too complex"));
 }
 
 #[test]

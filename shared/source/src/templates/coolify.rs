@@ -62,8 +62,7 @@ pub(super) fn render(text: &str, port: Option<u16>, setting: &Setting, out: &mut
         let default = Variables::new(variables.clone()).expand(word, &Values::new())?;
         variables.entry(name.clone()).or_insert(default);
     }
-    let is_required =
-        |name: &str| open().any(|reference| reference.name == name && matches!(reference.rule, Some(('?', _))));
+    let is_required = |name: &str| open().any(|reference| reference.name == name && reference.is_required());
     for Reference { name, .. } in open() {
         out.add_input(name, is_required(name), false, None);
     }

@@ -57,18 +57,19 @@ pub(super) fn render(compose: &str, settings: &str, setting: &Setting, out: &mut
             <dyn Tree>::resolve(&filler.out.upload, &top.join("files").join(name.trim_start_matches('/')));
         filler.out.upload.add(&path, entry, text.as_bytes())?;
     }
+    let mut used = references(&Node::parse_plain(compose)?.value);
+    used.sort_by_key(|reference| !reference.is_required());
     let mut lines = String::new();
     for (name, default) in &env {
-        out.add_input(name, false, default.is_secret, Some(default.text.clone()).filter(|_| !default.is_secret));
+        let is_required = default.text.is_empty() && used.iter().any(|one| one.name == *name && one.is_required());
+        out.add_input(name, is_required, default.is_secret, Some(default.text.clone()).filter(|_| !default.is_secret));
         // Compose expands the variables in it, but not in what a person has given.
         let value = setting.values.get(name).map_or(default.text.clone(), |given| given.replace('$', "$$"));
         lines += &format!("{}\n", dotenv::line(name, &value));
     }
-    let mut used = references(&Node::parse_plain(compose)?.value);
-    used.sort_by_key(|reference| !matches!(reference.rule, Some(('?', _))));
     for reference in used {
         let default = reference.rule.as_ref().filter(|(sign, _)| *sign == '-').map(|(_, word)| word.clone());
-        out.add_input(&reference.name, matches!(reference.rule, Some(('?', _))), false, default);
+        out.add_input(&reference.name, reference.is_required(), false, default);
     }
     out.upload.settings.file = top.join("code/docker-compose.yml");
     out.upload.add(&top.join("code/docker-compose.yml"), Entry::of(Kind::File), compose.as_bytes())?;
@@ -126,7 +127,7 @@ impl Filler<'_> {
                 self.variable(word, depth)?
             } else if word == "domain" {
                 Filled { text: self.host_of(place)?, is_secret: false, has_domain: true }
-            } else if let Some(value) = self.helper(word, depth)? {
+            } else if let Some(value) = self.helper(word, place, depth)? {
                 Filled { text: self.out.generate(&key, self.setting, || value), is_secret: true, has_domain: false }
             } else {
                 Filled { text: format!("${{{word}}}"), ..Filled::default() }
@@ -141,7 +142,7 @@ impl Filler<'_> {
     }
 
     /// A new value; `None` if `word` is no helper.
-    fn helper(&mut self, word: &str, depth: usize) -> anyhow::Result<Option<String>> {
+    fn helper(&mut self, word: &str, place: &str, depth: usize) -> anyhow::Result<Option<String>> {
         let (name, argument) = word.split_once(':').unwrap_or((word, ""));
         let number = argument.parse::<usize>().ok();
         let length = |usual| {
@@ -170,8 +171,7 @@ impl Filler<'_> {
             "jwt" => {
                 let (secret, claims) = argument.split_once(':').unwrap_or((argument, ""));
                 let mut value = |name| {
-                    self.variables
-                        .contains_key(name)
+                    (name != place && self.variables.contains_key(name))
                         .then(|| Ok::<_, anyhow::Error>(self.variable(name, depth)?.text))
                         .transpose()
                 };

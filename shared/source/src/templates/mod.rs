@@ -239,6 +239,12 @@ struct Reference {
     rule: Option<(char, String)>,
 }
 
+impl Reference {
+    fn is_required(&self) -> bool {
+        matches!(self.rule, Some(('?', _)))
+    }
+}
+
 /// In all texts of a document.
 fn references(value: &Value) -> Vec<Reference> {
     let text = match value {

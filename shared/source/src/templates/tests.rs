@@ -114,11 +114,16 @@ fn a_template_of_dokploy_keeps_generated_values_out_of_its_image() {
 #[test]
 fn mistakes_are_named() {
     let doubling: String = (1..40).map(|n| format!("v{n:02} = \"${{v{0:02}}}${{v{0:02}}}\"\n", n - 1)).collect();
+    let needing_a_token = Definition::Dokploy {
+        compose: "services: { a: { image: a, environment: ['T=${TOKEN:?}'] } }".into(),
+        settings: "variables.key = '${jwt:key}'\nconfig.env.TOKEN = ''".into(),
+    };
     let mail: &[_] = &[("MAIL", "x")];
     for (definition, given, domains, reason) in [
         (coolify(COOLIFY), &[][..], &[][..], "add --set MAIL=VALUE"),
         (coolify(COOLIFY), &[("MAIL", "x"), ("MALE", "x")], &[], "it has no variable MALE"),
         (coolify(COOLIFY), mail, &[("db", "db.example.org")], "these have one: wiki"),
+        (needing_a_token, &[], &[], "add --set TOKEN=VALUE"),
         (coolify("["), &[], &[], "not valid YAML"),
         (dokploy("["), &[], &[], "template.toml is not valid"),
         (dokploy("[variables]\na = '${b}'\nb = '${a}'"), &[], &[], "refers to itself"),
