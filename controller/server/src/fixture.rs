@@ -25,6 +25,7 @@ use serde_json::{Value, json};
 use crate::access::first_token::FirstToken;
 use crate::audit::AuditLog;
 use crate::blobs::{BlobStore, Fetcher, Replicator};
+use crate::builds::download::Downloads;
 use crate::builds::git::Repositories;
 use crate::history::History;
 use crate::leader::{LeaderTask, Runner, WaitReasons};
@@ -141,7 +142,8 @@ impl Fixture {
             api: api.clone(),
             scaling: Default::default(),
             repositories: Repositories::new(folder.path(), Some(folder.path().join("pontoon"))),
-            downloads: Default::default(),
+            // For the servers of tests. 127.0.0.1 is refused, like any private address.
+            downloads: Downloads::new(&[parsed("127.0.0.2")]),
             problem_times: Default::default(),
         });
         Self { app, api, folder, shutdown, tasks: Mutex::default() }

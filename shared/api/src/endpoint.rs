@@ -154,7 +154,7 @@ generate::endpoints! {
         /// The projects. `default` has the apps that belong to no other one.
         ListProjects: GET "/v1/projects", Any,
             list_projects() => List<projects::Project>;
-        /// A project's services and grants, and the state of its last deploy.
+        /// A project's services and grants, and the state of its last deploy. A `deploy:APP` token must cover all its apps.
         ShowProject: GET "/v1/projects/{project}", Any,
             show_project(project: &ProjectName) => projects::Project;
         /// Creates a project, or changes its variables or grants. The token must cover all its apps.

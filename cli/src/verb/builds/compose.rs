@@ -49,9 +49,9 @@ impl Local {
     }
 
     /// `stored` has the variables of the project.
-    fn load(&self, stored: Values) -> anyhow::Result<compose::Project> {
+    fn load(&self, stored: Values, is_group: bool) -> anyhow::Result<compose::Project> {
         let variables = stored.into_iter().chain(self.shell.clone()).collect();
-        compose::load(&self.disk, &self.path, &Options::new(self.name.clone(), variables))
+        compose::load(&self.disk, &self.path, &Options { is_group, ..Options::new(self.name.clone(), variables) })
     }
 }
 
@@ -81,7 +81,9 @@ pub(super) async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<(
         Err(error) if error.is_not_found() => Values::new(),
         found => found?,
     };
-    let packing = local.load(stored).and_then(|project| local.disk.pack(&local.path, &project, local.shell.clone()));
+    // Only the controller knows whether it is a group, and it refuses what a group cannot have.
+    let project = local.load(stored.clone(), true).or_else(|error| local.load(stored, false).map_err(|_| error));
+    let packing = project.and_then(|project| local.disk.pack(&local.path, &project, local.shell.clone()));
     let archive = packing.with_context(|| refused(&args.path))?;
     archive.secrets.iter().for_each(|path| output::note(&secret_warning(path)));
     upload(session, &local.name, archive.file.path(), archive.size).await.map(drop)
@@ -104,13 +106,13 @@ pub(super) async fn upload(session: &Session, name: &ProjectName, archive: &Path
 }
 
 pub(super) fn dry_run(format: Format, args: DeployArgs) -> anyhow::Result<()> {
-    let project = Local::open(&args)?.load(Values::new()).with_context(|| refused(&args.path))?;
+    let project = Local::open(&args)?.load(Values::new(), true).with_context(|| refused(&args.path))?;
     project.notes.iter().for_each(|note| output::note(&format!("note: {note}")));
     for service in &project.services {
         let privileges = Grant::lacking(None, &service.host);
         if !privileges.is_empty() {
             let command = compose::grant_command(&project.name, &service.name, "HOST", &privileges);
-            output::note(&format!("note: {} needs a grant of an admin: {command}", service.name));
+            output::note(&format!("note: {} needs a grant: {command}", service.name));
         }
     }
     let plan = |service @ Service { name, app, image, manifest, .. }: &Service| {

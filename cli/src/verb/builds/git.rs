@@ -16,7 +16,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
-use pontoon_api::call;
+use pontoon_api::{ErrorCode, call};
 use pontoon_model::{AppName, ProjectName};
 
 use crate::client::Client;
@@ -52,7 +52,12 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 /// The apps that a push to `name` changes: that app, or those of that project.
 async fn deployed_apps(client: &Client, name: &AppName) -> anyhow::Result<Vec<AppName>> {
     let (app, project) = (client.send(call::show_app(name)).await, client.send(call::show_project(&name.into())).await);
-    let apps: Vec<_> = project.into_iter().flat_map(|project| project.services).map(|service| service.app).collect();
+    let apps: Vec<_> = match project {
+        Ok(project) => project.services.into_iter().map(|service| service.app).collect(),
+        // A token of one app is not told whether a project exists.
+        Err(error) if error.is_not_found() || error.code() == Some(ErrorCode::Forbidden) => Vec::new(),
+        Err(error) => return Err(error.into()),
+    };
     let is_project = ProjectName::from(name) != ProjectName::of_other_apps() && !apps.is_empty();
     match app {
         _ if is_project && (app.is_err() || apps.contains(name)) => Ok(apps),

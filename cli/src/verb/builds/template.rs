@@ -211,9 +211,7 @@ async fn deploy(session: &Session, args: DeployArgs) -> anyhow::Result<()> {
         }
     }
     if args.dry_run {
-        plan.missing_grants
-            .iter()
-            .for_each(|command| output::note(&format!("note: it needs a grant of an admin: {command}")));
+        plan.missing_grants.iter().for_each(|command| output::note(&format!("note: it needs a grant: {command}")));
         return Ok(output::print(session.format, &plan, |_| "this was a dry run; nothing was changed".into())?);
     }
     if is_change(&plan) && !args.yes.yes && plan.missing_grants.is_empty() {

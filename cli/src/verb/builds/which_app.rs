@@ -45,6 +45,13 @@ pub(super) async fn choose(client: &Client, args: &DeployArgs, manifest: &Manife
         return Ok(Chosen::new(name, true));
     }
     if !can_ask() {
+        if let Some(compose) = crate::compose::find_in(&args.path) {
+            let both = format!(
+                "run `pontoon deploy {}`, or give --app NAME to deploy the folder as one app",
+                compose.display()
+            );
+            return Err(Usage(both).into());
+        }
         return Err(unnamed(&file, name.as_str()));
     }
     let exists = match client.send(call::show_app(&name)).await {

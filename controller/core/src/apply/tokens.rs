@@ -35,6 +35,10 @@ impl State {
         }
         for scope in &command.scopes {
             if let Scope::Deploy(app) = scope {
+                if let Some(project) = self.project(&app.into()).filter(|_| self.app(app).is_none()) {
+                    let scopes: String = project.apps().map(|app| format!(" --scope deploy:{app}")).collect();
+                    return Err(Rejected::not_found(format!("{app} is a project; name each of its apps:{scopes}")));
+                }
                 self.app_or_reject(app)?;
             }
         }

@@ -107,7 +107,7 @@ fn services(project: &Project) -> Markup {
         }
         (layout::table("Services", &["Service", "Ready", "Image", "Address"], rows))
         @for (service, grant) in &project.grants {
-            p { (service) " may use of " (grant.host) ":" @for privilege in &grant.privileges { " " code { (privilege) } } }
+            p { "Granted to " (service) " on " (grant.host) ":" @for privilege in &grant.privileges { " " code { (privilege) } } }
         }
         @if let Some(deploy) = &project.deploy { (steps(&project.name, deploy)) }
     }

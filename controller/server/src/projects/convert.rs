@@ -4,7 +4,7 @@ use pontoon_api::projects as api;
 use pontoon_api::states::{ProjectDeployState, StepState as Shown};
 use pontoon_core::plan::rollout;
 use pontoon_core::{State, certificates, view};
-use pontoon_model::{AppName, ProcessName, Project, ProjectDeploy, ProjectName, Step, StepState};
+use pontoon_model::{AppName, ProcessName, Project, ProjectDeploy, ProjectName, Servo, Step, StepState};
 
 use crate::apps::convert::{WaitReasons, app, urls};
 
@@ -109,7 +109,8 @@ fn awaited(deploy: &ProjectDeploy, step: &Step) -> Option<String> {
 }
 
 fn last_exit(state: &State, step: &Step) -> Option<String> {
+    let is_started_again = |servo: &Servo| servo.one_off.is_none() && !rollout::has_completed(state, servo);
     let mut servos = state.servos_of(&step.app).filter(|servo| Some(servo.deployment) == step.deployment);
-    let exit = servos.find_map(|servo| servo.last_exit.as_ref())?;
+    let exit = servos.find_map(|servo| servo.last_exit.as_ref().filter(|_| is_started_again(servo)))?;
     Some(format!("it has exited with code {}, and is started again", exit.code))
 }

@@ -64,7 +64,7 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
     }
     if !body.missing_grants.is_empty() {
         return Err(ApiError::conflict(format!(
-            "it needs more of its host than it was granted. If you trust it, an admin can allow that:\n  {}",
+            "it needs access to its host. If you trust it, an admin can grant that:\n  {}",
             body.missing_grants.join("\n  ")
         )));
     }
@@ -107,14 +107,15 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
 }
 
 fn check_scopes(caller: &Caller, state: &State, project: &Project) -> ApiResult<()> {
-    caller.check_project(state, &project.name)?;
-    let is_known = |service: &&Service| state.project_of(&service.app).is_some_and(|known| known.name == project.name);
-    match project.services.iter().find(|service| !is_known(service)) {
-        Some(new) => {
-            caller.check(Needs::Admin, "").map_err(|error| error.within(&format!("{} is a new service", new.name)))
+    caller.check_project_if_any(state, &project.name)?;
+    for Service { name, app, .. } in &project.services {
+        if state.app(app).is_none() {
+            caller.check(Needs::Admin, "").map_err(|error| error.within(&format!("{name} is a new service")))?;
+        } else if !caller.can_change(app) {
+            return Err(caller.forbidden(&format!("deploy:{app}")));
         }
-        None => Ok(()),
     }
+    Ok(())
 }
 
 /// Returns the source of each service, and its file.

@@ -88,7 +88,7 @@ pub(crate) async fn env(
     Path(name): Path<ProjectName>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<BTreeMap<String, String>>> {
-    caller.check_project(&state, &name)?;
+    caller.check_project_if_any(&state, &name)?;
     find(&state, &name)?;
     variables(&api, &state, &name).map(Json)
 }

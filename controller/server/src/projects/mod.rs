@@ -7,6 +7,8 @@ mod deploy;
 pub(crate) mod handlers;
 mod plan;
 pub(crate) mod templates;
+#[cfg(test)]
+mod tests;
 pub(crate) mod upload;
 
 use std::fmt::Display;

@@ -61,7 +61,7 @@ impl Plan {
     }
 }
 
-fn belongs_to(app: &App, project: &ProjectName) -> bool {
+pub(super) fn belongs_to(app: &App, project: &ProjectName) -> bool {
     match &app.project {
         Some(own) => own == project,
         // Earlier versions marked the apps of a compose file with a label only.

@@ -12,7 +12,7 @@ use pontoon_model::ProjectName;
 use pontoon_source::compose::{self, Options, Project, Tree, Upload};
 
 use super::deploy::{self, Wanted};
-use super::{handlers, refused};
+use super::{handlers, plan, refused};
 use crate::builds::download::Downloads;
 use crate::builds::git::{Repositories, remote_settings};
 use crate::builds::source;
@@ -32,7 +32,7 @@ pub(crate) async fn deploy(
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<Applied<ProjectPlan>> {
-    let allowed = api.feed.look(|state| caller.check_project(state, &name));
+    let allowed = api.feed.look(|state| caller.check_project_if_any(state, &name));
     let (_permit, mut incoming) = source::receive(&api, allowed, &headers, body).await?;
     let path = incoming.flushed().await?.to_owned();
     let mut upload = on_worker(move || Upload::read(&path, file.as_deref()).map_err(refused)).await?;
@@ -88,11 +88,14 @@ pub(super) async fn load(
     upload: Upload,
     mut options: Options,
 ) -> ApiResult<Wanted> {
+    let known = state.apps().filter(|app| plan::belongs_to(app, &options.name)).map(|app| &app.name);
+    let was_group = groups::would_be_group(state, &options.name, known);
+    options.is_group = was_group;
     let (mut upload, first) = translate(upload, &options).await?;
     let apps = first.services.iter().map(|service| &service.app);
     options.is_group = groups::would_be_group(state, &options.name, apps);
-    if options.is_group && first.services.iter().all(|service| service.image.missing.is_none()) {
-        return Ok(Wanted::new(upload, first, true));
+    if options.is_group == was_group && first.services.iter().all(|service| service.image.missing.is_none()) {
+        return Ok(Wanted::new(upload, first, was_group));
     }
     let mut notes = Vec::new();
     for repository in first.services.iter().filter_map(|service| service.image.missing.clone()) {

@@ -92,6 +92,12 @@ impl Caller {
         }
     }
 
+    /// Like [`Self::check_project`], but any token may make a new project of apps that it can change, which the caller checks. Earlier
+    /// versions have deployed compose files with such tokens, and made no project.
+    pub(crate) fn check_project_if_any(&self, state: &State, name: &ProjectName) -> ApiResult<()> {
+        state.project(name).map_or(Ok(()), |_| self.check_project(state, name))
+    }
+
     /// Like [`Self::check`], with what projects add to it: the name of a project or of its group stands for all its apps, and a grant that
     /// amounts to root leaves them to admins.
     pub(crate) fn check_in(&self, state: &State, needs: Needs, path: &str) -> ApiResult<()> {
