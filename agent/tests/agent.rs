@@ -222,6 +222,22 @@ async fn a_crashed_servo_is_reported_and_started_again() {
 }
 
 #[tokio::test]
+async fn a_job_that_has_failed_is_not_started_again_unless_it_was_killed() {
+    let scene = Scene::new("21990-21999").await;
+    let mut jobs = vec![scene.servo(1), scene.servo(2)];
+    jobs.iter_mut().for_each(|job| job.container.completion = pontoon_model::Completion::Always);
+    scene.controller.assign(jobs, vec![]);
+    // The second one is restarted twice, so the first has had time for that.
+    for (id, code) in [(1, 3), (2, 137), (2, 137)] {
+        scene.controller.until_servo(id, "ready").await;
+        scene.engine.crash(ServoId(id), code);
+        scene.controller.until_servo(id, "exited").await;
+    }
+    scene.controller.until_servo(2, "ready").await;
+    assert_eq!(scene.engine.calls().iter().filter(|call| *call == "start s1").count(), 1);
+}
+
+#[tokio::test]
 async fn a_servo_that_never_listens_is_stopped_with_a_reason() {
     let scene = Scene::new("21040-21049").await;
     let health = HealthCheck { path: None, timeout: std::time::Duration::from_millis(300) };

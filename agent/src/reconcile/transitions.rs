@@ -248,9 +248,10 @@ impl Reconciler {
         let retry_at = track.crashed(now());
         track.phase = Phase::Ended { retry_at };
         let completion = spec.as_ref().filter(|spec| !spec.one_off).map(|spec| spec.container.completion);
-        let is_success = matches!(state, FoundState::Ended { code: Some(0), .. });
-        track.has_completed =
-            completion.is_some_and(|completion| kept.is_some() || is_success && completion.applies(ran));
+        track.has_completed = completion.is_some_and(|completion| {
+            kept.is_some()
+                || matches!(state, FoundState::Ended { code: Some(code), .. } if completion.applies(code, ran))
+        });
         if let Some(exit) = kept {
             // An earlier run of the agent has already reported its exit.
             track.report.status = ServoStatus::exited(exit);

@@ -49,14 +49,15 @@ pub struct ContainerSettings {
     pub host: HostAccess,
 }
 
-/// When an exit with code 0 means that a servo has done its job, and is not started again.
+/// When an exit means that a servo has done its job, and is not started again.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Completion {
     #[default]
     Never,
-    /// Soon after its start. A server also exits with 0 when its machine shuts down.
+    /// With code 0, soon after its start. A server also exits with 0 when its machine shuts down.
     Early,
+    /// Also after it has failed, as what it does may not be repeated; but not after a signal, or the restart of its machine.
     Always,
 }
 
@@ -64,8 +65,12 @@ impl Completion {
     const EARLY: Duration = Duration::from_secs(10 * 60);
 
     /// `ran` is `None` if it has exited while the agent was not running.
-    pub fn applies(self, ran: Option<Duration>) -> bool {
-        self == Self::Always || (self == Self::Early && ran.is_some_and(|ran| ran < Self::EARLY))
+    pub fn applies(self, code: i32, ran: Option<Duration>) -> bool {
+        match self {
+            Self::Never => false,
+            Self::Early => code == 0 && ran.is_some_and(|ran| ran < Self::EARLY),
+            Self::Always => code == 0 || (1..128).contains(&code) && ran.is_some(),
+        }
     }
 }
 

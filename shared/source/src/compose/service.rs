@@ -250,6 +250,8 @@ impl Service {
                 "always" | "unless-stopped" => Completion::Never,
                 _ => Completion::Early,
             };
+        } else if matches!(restart.as_str(), "no" | "false") {
+            notes.push(format!("{}.restart is ignored: a service with a port is always restarted", node.path));
         }
         let mut secrets = BTreeMap::new();
         for (id, name) in self.image.secrets.clone() {
