@@ -149,6 +149,8 @@ fn services_start_together_unless_one_needs_another() {
     assert_eq!(states(&world), [StepState::Starting, StepState::Starting, StepState::Built(ReleaseNumber(1))]);
     world.converge();
     assert_eq!(["a", "b", "c"].map(|service| hosts(&world, service)), [0; 3].map(|_| [home(&world)].into()));
+    let first = assignment(&world.state, &home(&world)).servos.remove(0).group.unwrap();
+    assert_eq!(Vec::from_iter(first.aliases), ["a", "shop-a-1"]);
 }
 
 #[test]
@@ -188,6 +190,25 @@ fn a_service_that_fails_keeps_its_variables_and_stops_those_after_it() {
         states(&world)
     );
     assert_eq!(["a", "b", "c"].map(|service| value(&world, service)), ["2", "1", "1"]);
+}
+
+#[test]
+fn a_deploy_removes_what_a_rollback_has_brought_back_and_keeps_what_was_set_by_hand() {
+    let (mut world, all) = (world(), [service("a")]);
+    let change = |set: &[&str], unset: &[&str]| ChangeEnv {
+        app: app("a"),
+        set: set.iter().map(|name| ((*name).into(), "1".into())).collect(),
+        unset: unset.iter().map(|name| (*name).into()).collect(),
+    };
+    deploy(&mut world, &all, "1");
+    for command in [change(&["MINE", "OLD"], &[]), change(&[], &["OLD"])] {
+        world.apply(command).unwrap();
+        world.converge();
+    }
+    world.apply(Rollback { app: app("a"), to: Some(ReleaseNumber(2)) }).unwrap();
+    world.converge();
+    deploy(&mut world, &all, "2");
+    assert_eq!(Vec::from_iter(world.state.app(&app("a")).unwrap().env.keys()), ["MINE", "V"]);
 }
 
 #[test]
@@ -267,6 +288,18 @@ fn a_shared_volume_is_one_folder_that_moves_with_all_services_and_outlives_them(
     refused(world.apply(CreateApp { name: owner }), RejectedKind::Conflict, "shop");
     deploy(&mut world, &all, "1");
     assert_eq!(folders(&world), before);
+}
+
+#[test]
+fn passwords_outlive_the_volumes_that_were_set_aside_until_the_project_is_destroyed_again() {
+    let mut world = world();
+    let (variables, grant, revoke) = ([("KEY".into(), Some("1".into()))].into(), [].into(), [].into());
+    world.apply(ChangeProject { project: name("shop"), variables, grant, revoke }).unwrap();
+    deploy(&mut world, &[service("a").with_volume()], "1");
+    world.apply(DestroyProject { project: name("shop"), volumes: true }).unwrap();
+    assert_eq!((project(&world).variables.len(), world.state.volumes().count()), (1, 0));
+    world.apply(DestroyProject { project: name("shop"), volumes: false }).unwrap();
+    assert_eq!(world.state.projects().count(), 0);
 }
 
 #[test]

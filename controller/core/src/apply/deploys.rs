@@ -206,6 +206,7 @@ impl State {
         let mut env = app.env.clone();
         if !keep_env && !has_own_variables(&of) {
             env = self.with_attachments(&app, of.env.clone());
+            self.note_restored_variables(&app, &env);
             let staged = self.staged_env(&app);
             app.env = env.clone();
             patch(&mut app.env, staged);

@@ -154,6 +154,17 @@ impl State {
         before.filter(|name| !change.env.contains_key(*name)).cloned().collect()
     }
 
+    /// Those that a rollback brings back count as set by the file, so that its next deploy removes them again.
+    pub(super) fn note_restored_variables(&mut self, app: &App, restored: &BTreeMap<String, Secret>) {
+        let Some(project) = &app.project else { return };
+        self.change_project(project, |project| {
+            let own = project.services.values_mut().filter(|service| service.app == app.name);
+            for deployed in own.filter_map(|service| service.deployed.as_mut()) {
+                deployed.variables.extend(restored.keys().filter(|name| !app.env.contains_key(*name)).cloned());
+            }
+        });
+    }
+
     /// The variables that the app has once its step has started.
     pub(crate) fn env_after_step(&self, app: &App) -> BTreeMap<String, Secret> {
         let mut env = app.env.clone();

@@ -176,13 +176,20 @@ impl State {
         for app in project.apps() {
             self.destroy_app(&DestroyApp { name: app.clone() })?;
         }
+        let had_volumes = owners.iter().any(|owner| self.volumes_of(owner).is_some());
         for owner in &owners {
             self.end_volume_task(owner, Some("the project was destroyed".into()));
             self.set_aside(owner, |_| command.volumes, "the project was destroyed", None);
         }
         self.change_project(name, |project| (project.grants, project.deploy) = Default::default());
-        if owners.iter().all(|owner| self.volumes_of(owner).is_none()) {
-            self.projects.remove(name);
+        if had_volumes && !command.volumes {
+            return Ok(());
+        }
+        self.projects.remove(name);
+        // Its snapshots and the files that were set aside are of no use without its passwords and keys.
+        if had_volumes && !project.variables.is_empty() {
+            self.ensure_project(name)?;
+            self.change_project(name, |new| new.variables = project.variables);
         }
         Ok(())
     }
