@@ -176,7 +176,7 @@ ratings! {
     BuildState: good [Succeeded], bad [Failed];
     DeploymentState: good [Done], bad [Failed];
     HostState: good [Up], bad [Suspect Lost LowDisk DockerSilent Revoked];
-    ProjectDeployState: good [Done], bad [Failed];
+    ProjectDeployState: good [Done], bad [Failed Cancelled];
     StepState: good [Done Unchanged], bad [Failed Skipped];
     ReleaseState: good [Live], bad [Failed];
     ServiceState: good [Ready], bad [Failed Exited Lost Unhealthy];

@@ -160,7 +160,7 @@ generate::endpoints! {
         /// Creates a project, or changes its variables or grants. The token must cover all its apps.
         ChangeProject: PATCH "/v1/projects/{project}", OwnApps,
             change_project(project: &ProjectName), body projects::ChangeProject => Changed;
-        /// Destroys the apps of a project. Its volumes and variables are kept, unless the query says otherwise.
+        /// Destroys the apps of a project. Its variables are kept if it has volumes, and so are these unless the query says otherwise.
         DestroyProject: DELETE "/v1/projects/{project}", Admin,
             destroy_project(project: &ProjectName), query DestroyProjectQuery => Changed;
         /// The variables of a project, with their values. The token must cover all its apps.

@@ -174,4 +174,7 @@ pub struct DeployTemplate {
     pub digest: Option<Digest>,
     #[serde(default)]
     pub dry_run: bool,
+    /// Deploys all services, with the newest images that their tags name.
+    #[serde(default)]
+    pub pull: bool,
 }

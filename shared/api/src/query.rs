@@ -188,11 +188,14 @@ pub struct DeployProjectQuery {
     /// Only says what would change.
     #[serde(default)]
     pub dry_run: bool,
+    /// Deploys all services, with the newest images that their tags name.
+    #[serde(default)]
+    pub pull: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct DestroyProjectQuery {
-    /// Also sets its volumes aside and forgets its variables, so that the next project of this name starts empty.
+    /// Also sets its volumes aside, so that the next project of this name starts empty.
     #[serde(default)]
     pub volumes: bool,
 }

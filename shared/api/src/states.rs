@@ -66,8 +66,9 @@ open_enums! {
     ProjectDeployState {
         Running = "running",
         Done = "done",
-        /// Also if it was cancelled.
+        /// Also if it was cancelled while a service was starting.
         Failed = "failed",
+        Cancelled = "cancelled",
     }
 
     StepState {

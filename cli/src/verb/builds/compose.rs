@@ -37,7 +37,9 @@ struct Local {
 impl Local {
     fn open(args: &DeployArgs) -> anyhow::Result<Self> {
         if args.image.is_some() || args.preview || args.canary.is_some() || args.version.is_some() || args.watch {
-            return Err(Usage("a compose file supports only --app (the project name) and --dry-run".into()).into());
+            return Err(
+                Usage("a compose file supports only --app (the project name), --pull and --dry-run".into()).into()
+            );
         }
         let shell: Values = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
@@ -86,14 +88,20 @@ pub(super) async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<(
     let packing = project.and_then(|project| local.disk.pack(&local.path, &project, local.shell.clone()));
     let archive = packing.with_context(|| refused(&args.path))?;
     archive.secrets.iter().for_each(|path| output::note(&secret_warning(path)));
-    upload(session, &local.name, archive.file.path(), archive.size).await.map(drop)
+    upload(session, &local.name, archive.file.path(), archive.size, args.pull).await.map(drop)
 }
 
 /// Deploys the compose file in an archive, and returns the id of the deploy once it has succeeded.
-pub(super) async fn upload(session: &Session, name: &ProjectName, archive: &Path, total: u64) -> anyhow::Result<u64> {
+pub(super) async fn upload(
+    session: &Session,
+    name: &ProjectName,
+    archive: &Path,
+    total: u64,
+    pull: bool,
+) -> anyhow::Result<u64> {
     let progress = Arc::new(Progress::start());
     progress.now(&format!("uploading {}", size(total)));
-    let call = call::deploy_project(name, &DeployProjectQuery::default());
+    let call = call::deploy_project(name, &DeployProjectQuery { pull, ..DeployProjectQuery::default() });
     let plan = session.client.upload(call, archive, total, super::deploy::reporter(&progress, total)).await;
     drop(progress);
     let plan = plan.map_err(|error| match error.code() {

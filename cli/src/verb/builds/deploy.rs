@@ -75,6 +75,9 @@ pub struct DeployArgs {
     /// pontoon.toml)
     #[arg(long, conflicts_with = "beside")]
     pub watch: bool,
+    /// For a compose file: restart all services with the newest images of their tags, such as latest
+    #[arg(long)]
+    pub pull: bool,
     /// Only show how the source would be built and started, and which files would be uploaded. Needs no cluster
     #[arg(long, conflicts_with_all = ["beside", "watch"])]
     pub dry_run: bool,
@@ -105,6 +108,7 @@ impl DeployArgs {
             with: Vec::new(),
             servos: None,
             watch: false,
+            pull: false,
             dry_run: false,
             verbose: false,
             take_folder_name: true,
@@ -166,6 +170,12 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
     let client = &session.client;
     if let Some((version, Err(why))) = args.version.as_deref().map(|version| (version, check_version_name(version))) {
         return Err(Usage(format!("{version:?} {why}")).into());
+    }
+    if args.pull {
+        return Err(Usage(
+            "--pull is for compose files; for a Dockerfile, set `refresh` under [build] in pontoon.toml".into(),
+        )
+        .into());
     }
     let is_archive = args.is_archive();
     if is_archive && args.app.app.is_none() {

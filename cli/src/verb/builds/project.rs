@@ -5,12 +5,13 @@ pub(super) mod follow;
 
 use anyhow::ensure;
 use clap::{Args, Subcommand};
-use pontoon_api::call;
 use pontoon_api::projects::{ChangeProject, Project, ProjectService};
 use pontoon_api::query::DestroyProjectQuery;
 use pontoon_api::states::StepState;
+use pontoon_api::{Changed, call};
 use pontoon_model::{Grant, HostName, Privilege, ProjectName};
 
+use crate::client::Client;
 use crate::confirm::YesArg;
 use crate::output::{self, or_none, pairs, table};
 use crate::session::Session;
@@ -85,7 +86,7 @@ pub struct RevokeArgs {
 pub struct DestroyArgs {
     #[command(flatten)]
     name: Name,
-    /// Also set its volumes aside and forget its variables, so that the next project of this name starts empty
+    /// Also set its volumes aside, so that the next project of this name starts empty
     #[arg(long)]
     volumes: bool,
     #[command(flatten)]
@@ -121,6 +122,16 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Destroy(args) => destroy(session, args).await,
     }
+}
+
+/// Says so if that creates the project, whose name may be misspelled.
+async fn change(client: &Client, project: &ProjectName, change: &ChangeProject) -> anyhow::Result<Changed> {
+    let is_new = client.send(call::show_project(project)).await.is_err_and(|error| error.is_not_found());
+    let changed = client.send(call::change_project(project, change)).await?;
+    if is_new {
+        output::note(&format!("created the project {project}, which has no services yet"));
+    }
+    Ok(changed)
 }
 
 fn list(projects: &[Project]) -> String {
@@ -198,10 +209,7 @@ async fn grant(
     };
     let done = format!("granted; {project} runs on {host}. Deploy it to use the grant{warning}");
     let grant = [(service, Grant { host, privileges: privileges.into_iter().collect() })].into();
-    let changed = session
-        .client
-        .send(call::change_project(&project, &ChangeProject { grant, ..ChangeProject::default() }))
-        .await?;
+    let changed = change(&session.client, &project, &ChangeProject { grant, ..ChangeProject::default() }).await?;
     Ok(output::print(session.format, &changed, |_| done)?)
 }
 
@@ -212,9 +220,10 @@ async fn destroy(
     let known = session.client.send(call::show_project(&project)).await?;
     let apps = output::counted(known.services.len() as u64, "app");
     let data = match (known.has_volumes, volumes) {
-        (false, _) => "",
+        (false, _) if known.variables.is_empty() => "",
+        (false, _) => "; its variables are deleted, with any passwords that its old files need",
         (true, false) => "; its volumes and variables are kept for its next deploy, unless you add --volumes",
-        (true, true) => "; its volumes are set aside until `pontoon volume prune`",
+        (true, true) => "; its volumes are set aside until `pontoon volume prune`, and its variables are kept",
     };
     yes.confirm(&(&project).into(), &format!("destroys the project {project} with {apps}{data}"))?;
     let changed = session.client.send(call::destroy_project(&project, &DestroyProjectQuery { volumes })).await?;

@@ -78,6 +78,9 @@ pub struct DeployArgs {
     /// Replace the template's PostgreSQL with a service that is replicated to three sites
     #[arg(long)]
     replicated_postgres: bool,
+    /// Restart all services with the newest images of their tags, such as latest
+    #[arg(long)]
+    pull: bool,
     /// Only show what would change
     #[arg(long)]
     dry_run: bool,
@@ -194,6 +197,7 @@ async fn deploy(session: &Session, args: DeployArgs) -> anyhow::Result<()> {
         replicated_postgres: args.replicated_postgres,
         digest: None,
         dry_run: true,
+        pull: args.pull,
     };
     let refused = || format!("{} was not deployed", args.template);
     let plan = client.send(call::deploy_template(&project, &body)).await.with_context(refused)?;
@@ -209,6 +213,9 @@ async fn deploy(session: &Session, args: DeployArgs) -> anyhow::Result<()> {
                 "note: --replicated-postgres would replace {service} with a PostgreSQL in three sites"
             )),
         }
+    }
+    if plan.is_update && !is_change(&plan) {
+        output::note("note: --pull gets newer images with the same tags");
     }
     if args.dry_run {
         plan.missing_grants.iter().for_each(|command| output::note(&format!("note: it needs a grant: {command}")));

@@ -84,7 +84,11 @@ pub(crate) async fn show(api: Api, Path(name): Path<ProjectName>) -> Answer<Mark
     let content = html! {
         h1 { (name) }
         (layout::live("project", if is_running { 1 } else { 5 }, services(&project)))
-        @if name != ProjectName::of_other_apps() { (deploy_forms(&name)) }
+        @if let Some(template) = &project.template {
+            p { "To update it, run " code { "pontoon template deploy " (template.source) "/" (template.name) " --project " (name) } "." }
+        } @else if name != ProjectName::of_other_apps() {
+            (deploy_forms(&name))
+        }
     };
     Ok(layout::page(name.as_str(), "/projects", content))
 }

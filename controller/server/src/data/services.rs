@@ -144,16 +144,7 @@ pub(crate) async fn create(
     Json(body): Json<CreateService>,
 ) -> ApiResult<Applied<CreatedService>> {
     let (name, state) = (&body.name, api.state_to_seal_by().await?);
-    if state.app(name).is_some() || state.volumes_of(name).is_some() {
-        return Err(ApiError::conflict(format!(
-            "an app, a service or a volume already uses the name {name}; choose another"
-        )));
-    }
-    match replicas_of(&body)? {
-        Replicas::None => {}
-        Replicas::Members => check_replicas(&state, &body)?,
-        Replicas::Volumes(_) => replica::check_sites(&state, name)?,
-    }
+    check_new(&state, &body)?;
     let plan = match &body.standby_of {
         Some(primary) => plan_standby(&api, &state, &body, primary)?,
         None => plan(&api, &state, &body).await?,
@@ -172,6 +163,22 @@ pub(crate) async fn create(
         api.propose(Key::none(), command::DestroyApp { name: name.clone() }).await?;
     }
     created
+}
+
+/// Checks that its name is free, and that there are hosts for its replicas.
+pub(crate) fn check_new(state: &State, body: &CreateService) -> ApiResult<()> {
+    let name = &body.name;
+    if state.app(name).is_some() || state.volumes_of(name).is_some() {
+        return Err(ApiError::conflict(format!(
+            "an app, a service or a volume already uses the name {name}; choose another"
+        )));
+    }
+    match replicas_of(body)? {
+        Replicas::None => {}
+        Replicas::Members => check_replicas(state, body)?,
+        Replicas::Volumes(_) => replica::check_sites(state, name)?,
+    }
+    Ok(())
 }
 
 fn replicas_of(body: &CreateService) -> ApiResult<Replicas> {

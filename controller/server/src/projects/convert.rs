@@ -4,7 +4,7 @@ use pontoon_api::projects as api;
 use pontoon_api::states::{ProjectDeployState, StepState as Shown};
 use pontoon_core::plan::rollout;
 use pontoon_core::{State, certificates, view};
-use pontoon_model::{AppName, ProcessName, Project, ProjectDeploy, ProjectName, Servo, Step, StepState};
+use pontoon_model::{AppName, Domain, ProcessName, Project, ProjectDeploy, ProjectName, Servo, Step, StepState};
 
 use crate::apps::convert::{WaitReasons, app, urls};
 
@@ -61,8 +61,14 @@ pub(super) fn has_finished(state: &State, app: &AppName) -> bool {
     servos.peek().is_some() && servos.all(|servo| rollout::is_finished_job(state, servo))
 }
 
+/// At one of its own domains, if it has any.
 pub(super) fn url_of_app(state: &State, app: &AppName) -> String {
-    format!("{}/", url_of(state, &view::default_host_of(state, app)))
+    let own = state.edge().domains_of(app).map(|row| &row.domain).find(|domain| !domain.host().contains('*'));
+    own.map_or_else(|| format!("{}/", url_of(state, &view::default_host_of(state, app))), |own| url_at(state, own))
+}
+
+pub(super) fn url_at(state: &State, domain: &Domain) -> String {
+    format!("{}{}", url_of(state, domain.host()), domain.path())
 }
 
 /// Without a slash at its end. Apps put it into their links, so it has HTTPS if there is or will be a certificate.
@@ -77,7 +83,10 @@ fn deploy(state: &State, row: &ProjectDeploy, waiting: &WaitReasons) -> api::Pro
     let overall = match (row.is_over(), row.steps.values().all(|step| step.state.has_succeeded())) {
         (false, _) => ProjectDeployState::Running,
         (true, true) => ProjectDeployState::Done,
-        (true, false) => ProjectDeployState::Failed,
+        (true, false) if row.steps.values().any(|step| matches!(step.state, StepState::Failed(_))) => {
+            ProjectDeployState::Failed
+        }
+        (true, false) => ProjectDeployState::Cancelled,
     };
     let step = |(service, step): (&String, &Step)| {
         let why_it_waits = || waiting.get(&step.app).map(|reasons| reasons.join("; "));

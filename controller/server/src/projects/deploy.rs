@@ -30,6 +30,8 @@ pub(super) struct Wanted {
     upload: Upload,
     pub(super) project: Project,
     pub(super) is_group: bool,
+    /// All services are built, from the newest images that their tags name.
+    pub(super) pulls: bool,
     /// They become variables of the project.
     pub(super) variables: Values,
     pub(super) local_variables: BTreeSet<String>,
@@ -43,7 +45,7 @@ pub(super) struct Wanted {
 impl Wanted {
     pub(super) fn new(upload: Upload, project: Project, is_group: bool) -> Self {
         let (variables, local_variables, domains, template, postgres) = Default::default();
-        Self { upload, project, is_group, variables, local_variables, domains, template, postgres }
+        Self { upload, project, is_group, pulls: false, variables, local_variables, domains, template, postgres }
     }
 }
 
@@ -59,6 +61,10 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
     let state = api.state_to_seal_by().await?;
     let plan = Plan::new(api, &state, &wanted, &sources)?;
     let mut body = describe(&state, &wanted, &plan);
+    let new_database = wanted.postgres.as_ref().filter(|postgres| state.project_of(&postgres.app).is_none());
+    if let Some(postgres) = new_database {
+        services::check_new(&state, &database(postgres)).map_err(|error| not_replaced(postgres, error))?;
+    }
     if dry_run {
         return Ok(Applied { index: state.index(), body });
     }
@@ -73,9 +79,9 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
             api.replicator.replicate(file.keep(None).await?).await?;
         }
     }
-    let new_database = wanted.postgres.as_ref().filter(|postgres| state.project_of(&postgres.app).is_none());
     if let Some(postgres) = new_database {
-        create_database(api, postgres).await?;
+        let created = services::create(Context(api.clone()), Json(database(postgres))).await;
+        created.map_err(|error| not_replaced(postgres, error))?;
     }
     let proposed = api.propose_sealed(Key::none(), |now| {
         check_scopes(caller, now, &wanted.project)?;
@@ -140,22 +146,24 @@ async fn pack(api: &Api, mut wanted: Wanted) -> ApiResult<(Wanted, Vec<Source>, 
     Ok((wanted, sources, files))
 }
 
-async fn create_database(api: &Api, postgres: &Postgres) -> ApiResult<()> {
-    let service = CreateService {
+fn database(postgres: &Postgres) -> CreateService {
+    CreateService {
         kind: Some(ServiceSettings::POSTGRES.into()),
         password: Some(postgres.password.clone()),
         replicas: Some(3),
         ..CreateService::named(postgres.app.clone())
-    };
-    let created = services::create(Context(api.clone()), Json(service)).await;
-    created.map(drop).map_err(|error| error.within(&format!("cannot replace {}", postgres.service)))
+    }
+}
+
+fn not_replaced(postgres: &Postgres, error: ApiError) -> ApiError {
+    error.within(&format!("cannot replace {}", postgres.service))
 }
 
 fn describe(state: &State, wanted: &Wanted, plan: &Plan) -> ProjectPlan {
     let project = &wanted.project;
     let planned = |service: &Service| {
         let own = wanted.domains.get(&service.name).and_then(|domains| domains.first());
-        let url = own.map(|domain| format!("{}{}", convert::url_of(state, domain.host()), domain.path()));
+        let url = own.map(|domain| convert::url_at(state, domain));
         PlannedService {
             name: service.name.clone(),
             app: service.app.clone(),

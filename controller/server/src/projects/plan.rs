@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pontoon_core::command::{BuildSource, ServiceAction, ServicePlan};
 use pontoon_core::{State, check_env_value};
 use pontoon_model::{
-    App, Completion, Deployed, Digest, Grant, Overrides, ProjectName, Scale, ServiceChange, VolumeSettings,
+    App, Completion, Deployed, Digest, Grant, Overrides, ProjectName, Scale, ServiceChange, ServoStatus, VolumeSettings,
 };
 use pontoon_source::Detected;
 use pontoon_source::compose::{Project, Service, grant_command};
@@ -33,8 +33,10 @@ impl Plan {
         let (mut changes, mut steps) = (BTreeMap::<String, Vec<String>>::new(), Vec::new());
         for (service, source) in wanted.project.services.iter().zip(sources) {
             check_app(state, &wanted.project, service, &source.detected)?;
+            check_renamed(state, wanted, service)?;
             let change = change_of(api, state, wanted, service, source).map_err(|error| error.within(&service.name))?;
             let mut own = differences(state, service, &change);
+            own.extend((wanted.pulls && own.is_empty()).then(|| "its image is pulled again".into()));
             let is_deployed = |name: &String| changes.get(name).is_some_and(|changes| !changes.is_empty());
             let needed = service.needs.iter().find(|(name, need)| need.restarts && is_deployed(name));
             own.extend(needed.filter(|_| own.is_empty()).map(|(name, _)| format!("restarts with {name}")));
@@ -44,8 +46,8 @@ impl Plan {
         let starts_many = steps.iter().filter(|(_, _, change)| change.is_some()).count() > 1;
         let planned = steps.into_iter().map(|(service, source, change)| {
             let retries = if starts_many && service.completion != Completion::Always { START_RETRIES } else { 0 };
-            let action =
-                change.map(|change| ServiceAction::Deploy(Box::new((build(service, source, retries), change))));
+            let action = change
+                .map(|change| ServiceAction::Deploy(Box::new((build(service, source, retries, wanted.pulls), change))));
             let domains = wanted.domains.get(&service.name).cloned().unwrap_or_default();
             let (app, aliases) = (service.app.clone(), service.aliases.clone());
             (service.name.clone(), ServicePlan { app, aliases, domains, action: action.unwrap_or(ServiceAction::Keep) })
@@ -87,10 +89,30 @@ fn check_app(state: &State, project: &Project, service: &Service, detected: &Det
     })
 }
 
-fn build(service: &Service, source: &Source, start_retries: u32) -> BuildSource {
+/// A service that was renamed would run twice on its volumes, which destroys most databases.
+fn check_renamed(state: &State, wanted: &Wanted, service: &Service) -> ApiResult<()> {
+    let Project { name, services, .. } = &wanted.project;
+    let known = state.project(name).filter(|_| wanted.is_group && state.live_release(&service.app).is_none());
+    let gone =
+        known.into_iter().flat_map(|known| known.members()).filter(|app| services.iter().all(|one| one.app != **app));
+    for live in gone.filter_map(|app| state.live_release(app)) {
+        if let Some(volume) = live.settings.volumes.keys().find(|volume| service.volumes.contains_key(*volume)) {
+            return Err(ApiError::conflict(format!(
+                "the new service {} would share the volume {volume} with {1}, which is no longer in the file; run `pontoon app destroy {1}` \
+                 first, which keeps the volume",
+                service.name, live.app
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn build(service: &Service, source: &Source, start_retries: u32, pulls: bool) -> BuildSource {
     let build_memory = Some(source.detected.build_memory());
     let Detected { language, processes, health, settings, .. } = source.detected.clone();
-    let settings = Box::new(pontoon_model::ReleaseSettings { build_memory, start_retries, ..settings });
+    // Not in its source, or the next deploy would find that changed.
+    let runtime = Some(settings.runtime_of(language).refreshed(pulls.then_some("pull")));
+    let settings = Box::new(pontoon_model::ReleaseSettings { build_memory, start_retries, runtime, ..settings });
     BuildSource { app: service.app.clone(), source: source.blob, language, processes, health, settings, beside: None }
 }
 
@@ -110,7 +132,7 @@ fn change_of(
     // What the file does not say gets a default once, and is then left to `pontoon scale`.
     let mut first = Scale::default_of(&service.process);
     (first.count.anywhere, first.size.memory) = (1, Service::MEMORY);
-    let before = app.and_then(|app| app.scale.get(&service.process)).cloned().unwrap_or(first);
+    let before = scale_now(state, service).cloned().unwrap_or(first);
     let scale = set_scale(&service.app, service.scale.clone()).applied_to(before);
     // A servo that can run outside the group finds the others through its links.
     let uses_links = !wanted.is_group || scale.count.total() > 1;
@@ -129,6 +151,12 @@ fn change_of(
             bundle: None,
         },
     })
+}
+
+/// A process that was scaled to zero in order to remove it starts again when it returns.
+fn scale_now<'a>(state: &'a State, service: &Service) -> Option<&'a Scale> {
+    let is_live = state.live_release(&service.app).is_some_and(|live| live.processes.contains_key(&service.process));
+    state.app(&service.app)?.scale.get(&service.process).filter(|scale| is_live || scale.count.total() > 0)
 }
 
 fn deployed<'a>(state: &'a State, service: &Service) -> Option<&'a Deployed> {
@@ -162,7 +190,10 @@ fn differences(state: &State, service: &Service, change: &ServiceChange) -> Vec<
     let scale = app.scale_of(&change.process);
     found.extend((scale != change.scale).then(|| format!("scale: {} -> {}", shown(&scale), shown(&change.scale))));
     // As `docker compose up` does.
-    let is_job = change.process == pontoon_model::ProcessName::release() || has_finished(state, &service.app);
+    let has_exited = || state.servos_of(&service.app).any(|servo| matches!(servo.status, ServoStatus::Exited(_)));
+    let is_job = change.process == pontoon_model::ProcessName::release()
+        || has_finished(state, &service.app)
+        || service.completion == Completion::Always && has_exited();
     found.extend((is_job && found.is_empty()).then(|| "runs again".into()));
     found
 }
@@ -194,6 +225,10 @@ pub(super) fn notes(state: &State, wanted: &Wanted) -> Vec<String> {
         notes.push(format!("the apps of {project} have volumes of their own, so they keep their hosts and reach each other through links"));
     }
     for service in services {
+        if service.scale.count.is_none() && scale_now(state, service).is_some_and(|scale| scale.count.total() == 0) {
+            let (app, process) = (&service.app, &service.process);
+            notes.push(format!("{app} stays scaled to zero; `pontoon scale {process}=1 --app {app}` starts it"));
+        }
         let (variables, before) = (service.variables(), deployed(state, service).map(|old| &old.variables));
         let is_by_hand =
             |name: &&String| !variables.contains_key(*name) && before.is_none_or(|before| !before.contains(*name));

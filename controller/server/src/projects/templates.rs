@@ -135,7 +135,7 @@ pub(crate) async fn deploy(
     let replaceable_postgres =
         wanted.project.replaceable_postgres().filter(|_| is_new).map(|postgres| postgres.service);
     wanted.variables = rendered.generated.into_iter().chain(body.set).collect();
-    (wanted.domains, wanted.template) = (rendered.domains, Some(origin));
+    (wanted.domains, wanted.template, wanted.pulls) = (rendered.domains, Some(origin), body.pull);
     let Applied { index, body } = deploy::run(&api, &caller, wanted, body.dry_run).await?;
     Ok(Applied { index, body: ProjectPlan { template_digest: Some(digest), replaceable_postgres, ..body } })
 }

@@ -108,6 +108,19 @@ async fn the_variables_of_a_project_are_sealed_and_come_before_its_env_file() {
 }
 
 #[tokio::test]
+async fn only_with_pull_do_builds_ask_the_registry_for_a_newer_image() {
+    let api = cluster().await;
+    for (query, pulls) in [("", false), ("?pull=true", true)] {
+        assert_eq!(upload(&api, TOKEN, query, TWO).await.0, 200);
+        let build = api.state().builds().last().unwrap().clone();
+        let runtime = build.settings.builder_of(build.language);
+        assert_eq!((runtime.name(), runtime.refresh().is_some()), ("dockerfile", pulls));
+        api.run(call::cancel_project_deploy(&parsed("wiki"))).await;
+    }
+    assert_eq!(api.run(call::show_project(&parsed("wiki"))).await.1["deploy"]["state"], "cancelled");
+}
+
+#[tokio::test]
 async fn a_push_does_not_replace_a_value_of_the_users_machine_with_a_default() {
     let (api, file) = (cluster().await, "services: { a: { image: '${NAME:-a}:${TAG:-1}', user: '${WHO:-root}' } }");
     let settings = json!({"file": "/wiki/compose.yaml", "variables": {"NAME": "b"}, "ignored": {}}).to_string();

@@ -28,7 +28,7 @@ pub(crate) async fn deploy(
     Context(sources): Context<GitSources>,
     caller: Caller,
     Path(name): Path<ProjectName>,
-    Query(DeployProjectQuery { file, dry_run }): Query<DeployProjectQuery>,
+    Query(DeployProjectQuery { file, dry_run, pull }): Query<DeployProjectQuery>,
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<Applied<ProjectPlan>> {
@@ -40,15 +40,28 @@ pub(crate) async fn deploy(
     api.require_level(level::PROJECTS, "a compose file").await?;
     let state = api.state_to_seal_by().await?;
     caller.check_project_if_any(&state, &name)?;
+    check_no_template(&state, &name)?;
     let mut variables = handlers::variables(&api, &state, &name)?;
     variables.append(&mut upload.settings.variables);
     let is_of_cli = upload.is_of_cli;
     let mut wanted = load(&state, &sources, upload, Options::new(name, variables)).await?;
+    wanted.pulls = pull;
     match is_of_cli {
         true => wanted.local_variables = local_variables(&state, &wanted.project),
         false => check_none_is_lost(&state, &wanted.project)?,
     }
     deploy::run(&api, &caller, wanted, dry_run).await
+}
+
+/// A folder that happens to have the name of a template must not replace it.
+fn check_no_template(state: &State, name: &ProjectName) -> ApiResult<()> {
+    let running = state.project(name).filter(|project| !project.services.is_empty());
+    let Some(template) = running.and_then(|project| project.template.as_ref()) else { return Ok(()) };
+    Err(ApiError::conflict(format!(
+        "the project {name} was made from the template {}/{}; choose another name. To replace the template with this file, run `pontoon \
+         project destroy {name}` first, which keeps its volumes",
+        template.source, template.name
+    )))
 }
 
 /// The variables whose values are not those of the project.

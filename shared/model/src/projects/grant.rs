@@ -109,7 +109,11 @@ impl FromStr for Privilege {
     fn from_str(text: &str) -> Result<Self, String> {
         let is_capability =
             |name: &str| (1..=32).contains(&name.len()) && name.bytes().all(|c| c.is_ascii_uppercase() || c == b'_');
-        let path = |path: &str, read_only| is_plain_path(path).then(|| Self::Path { path: path.into(), read_only });
+        let path = |path: &str, read_only| {
+            // As a shell completes the name of a folder.
+            let path = path.strip_suffix('/').filter(|path| !path.is_empty()).unwrap_or(path);
+            is_plain_path(path).then(|| Self::Path { path: path.into(), read_only })
+        };
         let udp = |ports: &str| {
             let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
             let (first, last) = (first.parse().ok()?, last.parse().ok()?);
@@ -267,8 +271,8 @@ mod tests {
 
     #[test]
     fn a_path_has_one_spelling() {
-        for text in ["path:srv", "path:/srv/../etc", "path:/srv/", "path://srv", "path:/a:/b", "device:/etc", "udp:2-1"]
-        {
+        assert_eq!("path:/srv/:ro".parse::<Privilege>().unwrap().to_string(), "path:/srv:ro");
+        for text in ["path:srv", "path:/srv/../etc", "path://srv", "path:/a:/b", "device:/etc", "udp:2-1"] {
             assert!(text.parse::<Privilege>().is_err(), "{text}");
         }
     }

@@ -174,9 +174,12 @@ impl Service {
         }
         self.add_secret_files(shared, local, target)?;
         self.image.copy(shared.tree, local, target);
-        Ok(Some(format!(
-            "{source} becomes a volume that gets these files once; add :ro if each deploy should update them"
-        )))
+        let advice = if mount.read_only {
+            ", because another service writes to it"
+        } else {
+            "; add :ro if each deploy should update them"
+        };
+        Ok(Some(format!("{source} becomes a volume that gets these files once{advice}")))
     }
 
     fn add_volume(&mut self, source: Option<PathBuf>, mount: &Mount, shared: &Shared) -> anyhow::Result<()> {

@@ -125,6 +125,13 @@ impl Service {
             (node.take("entrypoint").words(notes)?, node.take("command").words(notes)?);
         service.manifest = toml::to_string(&service.settings(&mut node, order.as_deref(), shared, notes)?)?;
         Manifest::parse(&service.manifest).map_err(|why| anyhow!("{}: the generated {why}", node.path))?;
+        let may_spread = shared.options.is_group
+            && service.scale.count > Some(1)
+            && service.volumes.is_empty()
+            && service.host.is_empty();
+        notes.extend(may_spread.then(|| {
+            format!("further servos of {name} may run on other hosts, where they get requests from balancers but not from other services")
+        }));
         notes.extend(node.ignored());
         Ok(service)
     }

@@ -48,7 +48,7 @@ pub(super) fn packed(id: &str) -> anyhow::Result<Packed> {
 
 pub(super) async fn run(session: &Session, app: &AppName, packed: Packed) -> anyhow::Result<()> {
     if is_project() {
-        let id = compose::upload(session, &app.into(), packed.file.path(), packed.size).await?;
+        let id = compose::upload(session, &app.into(), packed.file.path(), packed.size, false).await?;
         let _ = fs::write(BUNDLE_FILE, Digest::of(&id.to_be_bytes()).to_string());
         return Ok(());
     }

@@ -75,7 +75,7 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             (name, ChangeProject { unset: names, ..nothing })
         }
     };
-    let changed = client.send(call::change_project(&project, &change)).await?;
+    let changed = super::change(client, &project, &change).await?;
     Ok(output::print(session.format, &changed, |_| {
         format!("changed; it takes effect with the next deploy of {project}")
     })?)

@@ -124,9 +124,12 @@ async fn a_template_that_has_changed_since_its_dry_run_or_wants_the_host_is_refu
 }
 
 #[tokio::test]
-async fn a_template_does_not_replace_another_project() {
+async fn a_template_and_a_compose_file_do_not_replace_each_other() {
     let api = cluster().await;
     let _catalogue = Catalogue::added_to(&api).await;
-    deploy(&api, TOKEN, TWO).await;
+    assert_eq!(install(&api, json!({"set": {"MAIL": "a"}})).await.0, 200);
+    refused(&deploy(&api, TOKEN, TWO).await, 409, "was made from the template own/wiki");
+    api.call(http::Method::DELETE, "/v1/projects/wiki", None).await;
+    assert_eq!(deploy(&api, TOKEN, TWO).await.0, 200);
     refused(&install(&api, json!({"set": {"MAIL": "a"}})).await, 409, "was not made from this template");
 }
