@@ -1,5 +1,7 @@
 //! A compose file in real containers.
 
+mod group;
+
 use std::fs;
 
 use anyhow::{Result, ensure};

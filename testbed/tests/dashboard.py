@@ -1,8 +1,9 @@
 """Uses the dashboard as a person would who has only a keyboard, with or without JavaScript, and checks every page with axe-core.
 
-usage: dashboard.py LINK AXE FOLDER NAME on|off|terminal|service     FOLDER has the source of an app, which becomes NAME
+usage: dashboard.py LINK AXE FOLDER NAME on|off|terminal|service|project     FOLDER has the source of an app, which becomes NAME
 """
 
+import json
 import sys
 import time
 from pathlib import Path
@@ -294,6 +295,35 @@ def use_service(visitor: Visitor, link: str, name: str) -> None:
     visitor.until("the service was destroyed")
 
 
+def use_project(visitor: Visitor, link: str) -> None:
+    """Pastes a compose file that is refused, and then one that works."""
+    page = visitor.page
+    label = "A compose file that needs no other files"
+    site = "image: pontoon/run-python-3.13:1, command: python3 -m http.server 8000, ports: ['80:8000'], volumes: ['data:/data']"
+    page.goto(link)
+    visitor.press("button", "Sign in")
+    visitor.press("link", "Projects")
+    visitor.check()
+    visitor.fill("Name of the project", "wiki")
+    visitor.press("button", "Continue")
+    visitor.fill(label, f"services: {{ site: {{ image: {json.dumps(MARKUP)} }} }}")
+    visitor.press("button", "Deploy the text")
+    assert "<img src=x" in page.get_by_role("alert").inner_text(), visitor.text()
+    page.go_back()
+    visitor.fill(label, f"services: {{ site: {{ {site}, {json.dumps(MARKUP)}: 1 }} }}")
+    visitor.press("button", "Deploy the text")
+    assert "<img src=x" in visitor.text(), visitor.text()
+    visitor.check()
+    visitor.press("link", "Follow it")
+    visitor.until("1 of 1", IMAGE_PATIENCE)
+    expect(page.locator("#outcome")).to_contain_text("done", timeout=PATIENCE * 1000)
+    visitor.check()
+    visitor.press("link", "Volumes and snapshots")
+    visitor.check()
+    visitor.press("button", "Take a snapshot")
+    visitor.until("finished taking a snapshot")
+
+
 def main() -> None:
     link, axe, folder, name, script = sys.argv[1:]
     with sync_playwright() as playwright:
@@ -308,6 +338,8 @@ def main() -> None:
             use_terminal(visitor, link, name)
         elif script == "service":
             use_service(visitor, link, name)
+        elif script == "project":
+            use_project(visitor, link)
         else:
             visit(visitor, link, folder, name)
         browser.close()

@@ -55,6 +55,11 @@ fn a_service_is_created_restored_and_destroyed_in_a_browser() -> Result<()> {
     if skip::root_or_skip("a service in a browser") { visit_with_docker("service") } else { Ok(()) }
 }
 
+#[test]
+fn a_project_is_deployed_in_a_browser() -> Result<()> {
+    if skip::root_or_skip("a project in a browser") { visit_with_docker("project") } else { Ok(()) }
+}
+
 fn visit_with_docker(what: &str) -> Result<()> {
     let python = match driver() {
         Ok(python) => python,

@@ -1,5 +1,7 @@
 //! Deploying with `git push`, after a webhook, and from a zip, with the real git and a whole cluster.
 
+mod project;
+
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
