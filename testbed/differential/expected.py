@@ -5,6 +5,7 @@ import re
 from compare import ABSENT, Expected
 
 NONE = re.escape(ABSENT)
+ELSEWHERE = "further servos of twice may run on other hosts"
 
 # The fact, its value with Compose, its value with Pontoon, and where the user reads of it.
 EXPECTED = [
@@ -30,4 +31,7 @@ EXPECTED = [
     Expected("name .*", "unknown", "client|echo|twice.*", where="names/apart", note="networks are ignored"),
     Expected("name apart", "unknown", "apart", note="networks are ignored"),
     Expected("name linked", "unknown", "echo", manual="further names in the project's network"),
+    Expected("name twice", "twice twice", "twice", note=ELSEWHERE),
+    # The servo on the other host reaches the services at the addresses of links.
+    Expected("name .*", "[a-z]+", r"198\.1[89]\.[\d.]+ \| (client|echo|apart)", where="names/twice", note=ELSEWHERE),
 ]
