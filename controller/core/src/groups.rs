@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use pontoon_model::{
     AppName, DeploymentId, Grant, GroupSpec, Host, HostName, HostState, MemoryBytes, ProcessName, Project, ProjectName,
-    ProjectService, Release, RuntimeKind, Servo, ServoStatus, Size, StepState,
+    Release, RuntimeKind, Servo, ServoStatus, Size, StepState,
 };
 
 use crate::State;
@@ -180,12 +180,7 @@ pub(crate) fn spec(state: &State, servo: &Servo) -> Option<GroupSpec> {
     let (project, group) = state.group_of(&servo.app)?;
     let is_reached = servo.one_off.is_none() && state.beside(&servo.app, servo.deployment).is_none();
     let own = project.service_of(&servo.app).filter(|_| is_reached);
-    // With the name that Docker Compose gives its first container.
-    let names = |(name, service): (&String, &ProjectService)| {
-        let first = format!("{}-{}-1", project.name, name.to_ascii_lowercase());
-        service.aliases.iter().cloned().chain([first]).collect()
-    };
-    let aliases: BTreeSet<String> = own.map(names).unwrap_or_default();
+    let aliases = own.map(|(_, service)| service.aliases.clone()).unwrap_or_default();
     let members = project.services.values().filter(|service| !service.is_managed);
     let local_names: BTreeSet<String> = match group.host.as_ref() == Some(&servo.host) {
         true => members.flat_map(|service| service.aliases.iter().cloned()).collect(),

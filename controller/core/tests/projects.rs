@@ -149,8 +149,6 @@ fn services_start_together_unless_one_needs_another() {
     assert_eq!(states(&world), [StepState::Starting, StepState::Starting, StepState::Built(ReleaseNumber(1))]);
     world.converge();
     assert_eq!(["a", "b", "c"].map(|service| hosts(&world, service)), [0; 3].map(|_| [home(&world)].into()));
-    let first = assignment(&world.state, &home(&world)).servos.remove(0).group.unwrap();
-    assert_eq!(Vec::from_iter(first.aliases), ["a", "shop-a-1"]);
 }
 
 #[test]

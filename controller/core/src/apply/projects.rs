@@ -173,10 +173,10 @@ impl State {
                 service.app
             )));
         }
+        let had_volumes = owners.iter().chain(project.apps()).any(|owner| self.volumes_of(owner).is_some());
         for app in project.apps() {
             self.destroy_app(&DestroyApp { name: app.clone() })?;
         }
-        let had_volumes = owners.iter().any(|owner| self.volumes_of(owner).is_some());
         for owner in &owners {
             self.end_volume_task(owner, Some("the project was destroyed".into()));
             self.set_aside(owner, |_| command.volumes, "the project was destroyed", None);

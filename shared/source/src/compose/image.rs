@@ -62,7 +62,11 @@ impl Image {
         let (name, mut build, tree) = (service.take("image").text()?, service.take("build"), shared.tree);
         if !build.is_set() {
             let name = name.with_context(|| format!("{} needs an image or a build", service.path))?;
-            ensure!(is_image_name(&name), "{}.image: {name:?} is not the name of an image", service.path);
+            ensure!(
+                is_image_name(&name),
+                "{}.image: {name:?} is not the name of an image; are its variables set?",
+                service.path
+            );
             return Ok(Self { dockerfile: format!("FROM {name}\n"), description: name, ..Self::default() });
         }
         let named = build.take_or_self("context").text()?.unwrap_or_default();
@@ -127,7 +131,9 @@ impl Image {
 }
 
 pub fn is_image_name(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-/:@".contains(&byte))
+    // A variable that is not set leaves an empty part, as in `app:${TAG}`.
+    text.split([':', '/', '@']).all(|part| !part.is_empty())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-/:@".contains(&byte))
 }
 
 pub(super) fn is_url(context: &str) -> bool {

@@ -140,6 +140,7 @@ pub fn load(tree: &dyn Tree, path: &Path, options: &Options) -> anyhow::Result<P
     let mut services = translate_all(nodes, &shared, &mut notes)?;
     mounts::check_sharing(&services, options.is_group)?;
     check_names(&mut services)?;
+    add_container_names(&mut services, options);
     let copies = copy_settings(top.take("x-pontoon"), &services).context("x-pontoon")?;
     notes.extend(mounts::undeclared(&services, &top.value["volumes"]));
     notes.extend(other_notes(top, &shared.variables)?);
@@ -259,6 +260,15 @@ fn check_names(services: &mut [Service]) -> anyhow::Result<()> {
         Link::MOST
     );
     Ok(())
+}
+
+/// Adds the name that Docker Compose gives the first container of each service, as long as that leaves room for other links.
+fn add_container_names(services: &mut [Service], options: &Options) {
+    let taken: BTreeSet<_> = services.iter().flat_map(|service| service.aliases.clone()).collect();
+    for service in services.iter_mut().filter(|_| options.is_group).take((Link::MOST - taken.len()) / 2) {
+        let name = format!("{}-{}-1", options.name, service.name.to_ascii_lowercase());
+        service.aliases.extend(Some(name).filter(|name| !taken.contains(name) && Link::check_name(name).is_ok()));
+    }
 }
 
 /// By `depends_on`. Where that says nothing, web servers come last.

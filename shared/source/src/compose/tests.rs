@@ -174,7 +174,7 @@ fn services_start_in_order_and_other_keys_are_named() {
         project.services.iter().map(|service| service.app.as_str()).collect::<Vec<_>>(),
         ["shop", "shop-b", "shop-a"]
     );
-    assert_eq!(Vec::from_iter(&project.services[0].aliases), ["my_db", "shop"]);
+    assert_eq!(Vec::from_iter(&project.services[0].aliases), ["my_db", "shop", "shop-shop-1"]);
     assert_eq!(project.notes, ["ignored in services.a: labels", "ignored in the top level: models"]);
 }
 
@@ -267,6 +267,7 @@ fn what_cannot_work_is_refused_with_its_reason() {
         ("volumes: ['./nginx.conf:/etc/nginx.conf']", "./nginx.conf does not exist"),
         ("volumes: ['./app:/app']", "add :ro"),
         ("environment: { A: 12345678901234567890123 }", "put the number in quotes"),
+        ("user: a }\n  b: { image: 'b:${NO}'", "\"b:\" is not the name of an image"),
         ("depends_on: [a]", "part of a cycle"),
         ("ports: [http]", "services.a.ports: \"http\" is not a port"),
         ("user: \"a\\nRUN x\"", "must not contain a line break"),
