@@ -328,15 +328,17 @@ impl Config {
     /// The files of the REST port's certificate, if it has one.
     pub fn rest_tls_files(&self) -> Option<TlsFiles> {
         Some(match self.rest_tls.as_ref()? {
-            RestTls::Named(NamedTls::Cluster) => TlsFiles {
-                certificate: self.tls_dir.join("cert.pem"),
-                key: self.tls_dir.join("key.pem"),
-                authority: Some(self.tls_dir.join("ca.pem")),
-            },
+            RestTls::Named(NamedTls::Cluster) => self.cluster_tls_files(),
             RestTls::Files(files) => {
                 TlsFiles { certificate: files.cert.clone(), key: files.key.clone(), authority: None }
             }
         })
+    }
+
+    /// The certificate that the cluster's authority has given it.
+    pub fn cluster_tls_files(&self) -> TlsFiles {
+        let file = |name: &str| self.tls_dir.join(name);
+        TlsFiles { certificate: file("cert.pem"), key: file("key.pem"), authority: Some(file("ca.pem")) }
     }
 
     /// The address at which clients reach the REST API.

@@ -154,7 +154,7 @@ impl LocalFiles {
             credentials: Credentials::new(Identity::load(&config.tls_dir)?)?,
             sealing: SealingKeys::open(&config.tls_dir)?,
             token: config.token_file.as_deref().map(TokenHash::load).transpose()?,
-            rest_tls: config.rest_tls_files().map(Tls::load).transpose()?,
+            rest_tls: config.rest_tls_files().map(|files| Tls::load(files, config.cluster_tls_files())).transpose()?,
         })
     }
 }

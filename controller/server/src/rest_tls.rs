@@ -7,8 +7,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
+use pontoon_kit::Role;
 use rustls::ServerConfig;
 use rustls::crypto::ring;
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::TlsAcceptor;
@@ -50,16 +53,18 @@ pub enum TlsError {
 #[derive(Debug)]
 pub struct Tls {
     files: TlsFiles,
+    /// For clients that ask for the name which the cluster's authority gives controllers, such as new machines of a pool.
+    internal: TlsFiles,
     current: ArcSwap<ServerConfig>,
     /// Modification times of the files when they were loaded.
     changed: Mutex<Vec<Option<SystemTime>>>,
 }
 
 impl Tls {
-    pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
-        let changed = Mutex::new(files.changed());
-        let current = ArcSwap::from_pointee(files.read()?);
-        Ok(Self { files, current, changed })
+    pub fn load(files: TlsFiles, internal: TlsFiles) -> Result<Self, TlsError> {
+        let changed = Mutex::new(changed(&files, &internal));
+        let current = ArcSwap::from_pointee(config(&files, &internal)?);
+        Ok(Self { files, internal, current, changed })
     }
 
     /// The acceptor for a new connection, with the current certificate.
@@ -88,14 +93,41 @@ impl Tls {
 
     /// Reloads the files if they have changed; returns whether they had.
     pub(crate) fn reload(&self) -> Result<bool, TlsError> {
-        let changed = self.files.changed();
+        let changed = changed(&self.files, &self.internal);
         if *self.changed.lock().unwrap_or_else(PoisonError::into_inner) == changed {
             return Ok(false);
         }
         // Fails if only one of certificate and key was replaced yet; the next check tries again.
-        self.current.store(Arc::new(self.files.read()?));
+        self.current.store(Arc::new(config(&self.files, &self.internal)?));
         *self.changed.lock().unwrap_or_else(PoisonError::into_inner) = changed;
         Ok(true)
+    }
+}
+
+fn changed(files: &TlsFiles, internal: &TlsFiles) -> Vec<Option<SystemTime>> {
+    let all = files.all().chain(internal.all());
+    all.map(|path| fs::metadata(path).and_then(|found| found.modified()).ok()).collect()
+}
+
+fn config(files: &TlsFiles, internal: &TlsFiles) -> Result<ServerConfig, TlsError> {
+    let certificates = ByName { usual: files.read()?, internal: internal.read()? };
+    let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let builder = builder.with_safe_default_protocol_versions().map_err(|error| files.unusable(&error))?;
+    let mut config = builder.with_no_client_auth().with_cert_resolver(Arc::new(certificates));
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    Ok(config)
+}
+
+#[derive(Debug)]
+struct ByName {
+    usual: Arc<CertifiedKey>,
+    internal: Arc<CertifiedKey>,
+}
+
+impl ResolvesServerCert for ByName {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let is_internal = hello.server_name() == Some(&Role::Controller.domain());
+        Some(if is_internal { &self.internal } else { &self.usual }.clone())
     }
 }
 
@@ -104,11 +136,11 @@ impl TlsFiles {
         [&self.certificate, &self.key].into_iter().chain(self.authority.as_ref())
     }
 
-    fn changed(&self) -> Vec<Option<SystemTime>> {
-        self.all().map(|path| fs::metadata(path).and_then(|found| found.modified()).ok()).collect()
+    fn unusable(&self, error: &rustls::Error) -> TlsError {
+        TlsError::Pair { files: Box::new(self.clone()), why: error.to_string() }
     }
 
-    fn read(&self) -> Result<ServerConfig, TlsError> {
+    fn read(&self) -> Result<Arc<CertifiedKey>, TlsError> {
         let read = |path: &PathBuf| fs::read(path).map_err(|source| TlsError::File { path: path.clone(), source });
         let mut chain = Vec::new();
         for path in std::iter::once(&self.certificate).chain(self.authority.as_ref()) {
@@ -123,11 +155,8 @@ impl TlsFiles {
         }
         let key = PrivateKeyDer::from_pem_slice(&read(&self.key)?);
         let key = key.map_err(|error| TlsError::Pem { path: self.key.clone(), what: "key", why: error.to_string() })?;
-        let pair = |error: rustls::Error| TlsError::Pair { files: Box::new(self.clone()), why: error.to_string() };
-        let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
-        let builder = builder.with_safe_default_protocol_versions().map_err(pair)?.with_no_client_auth();
-        let mut config = builder.with_single_cert(chain, key).map_err(pair)?;
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(config)
+        CertifiedKey::from_der(chain, key, &ring::default_provider())
+            .map(Arc::new)
+            .map_err(|error| self.unusable(&error))
     }
 }

@@ -187,15 +187,19 @@ impl Certified {
         TlsFiles { certificate: file("cert.pem"), key: file("key.pem"), authority: Some(file("ca.pem")) }
     }
 
-    /// Sends one request; returns the response and the server's certificates.
-    async fn ask(&self, address: SocketAddr, alpn: &[u8]) -> (String, Vec<Vec<u8>>) {
+    fn client_config(&self) -> rustls::ClientConfig {
         use rustls_pki_types::pem::PemObject;
         let ca = std::fs::read(self.folder.path().join("ca.pem")).unwrap();
         let mut roots = rustls::RootCertStore::empty();
         roots.add(rustls_pki_types::CertificateDer::from_pem_slice(&ca).unwrap()).unwrap();
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        let mut config = builder.unwrap().with_root_certificates(roots).with_no_client_auth();
+        builder.unwrap().with_root_certificates(roots).with_no_client_auth()
+    }
+
+    /// Sends one request; returns the response and the server's certificates.
+    async fn ask(&self, address: SocketAddr, alpn: &[u8]) -> (String, Vec<Vec<u8>>) {
+        let mut config = self.client_config();
         config.alpn_protocols = vec![alpn.to_vec()];
         let stream = TcpStream::connect(address).await.unwrap();
         let name = Role::Controller.domain().try_into().unwrap();
@@ -222,7 +226,7 @@ impl Certified {
 #[tokio::test]
 async fn http1_and_http2_work_over_tls_and_a_new_certificate_is_loaded() {
     let certified = Certified::new();
-    let tls = Arc::new(Tls::load(certified.files()).unwrap());
+    let tls = Arc::new(Tls::load(certified.files(), certified.files()).unwrap());
     let served = Served::start_with(Some(tls.clone())).await;
     let (answer, shown) = certified.ask(served.address, b"http/1.1").await;
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
@@ -242,9 +246,20 @@ async fn http1_and_http2_work_over_tls_and_a_new_certificate_is_loaded() {
 }
 
 #[tokio::test]
+async fn beside_a_certificate_of_its_own_it_has_that_of_the_cluster_for_the_internal_name() {
+    let (own, of_cluster) = (Certified::new(), Certified::new());
+    let served = Served::start_with(Some(Arc::new(Tls::load(own.files(), of_cluster.files()).unwrap()))).await;
+    assert_eq!(of_cluster.ask(served.address, b"h2").await.0, "200 OK");
+    let trusting = reqwest::Client::builder().use_preconfigured_tls(own.client_config()).no_proxy().build().unwrap();
+    let error = trusting.get(format!("https://{}/", served.address)).send().await.unwrap_err();
+    // So its issuer is the one that this client knows.
+    assert!(format!("{error:?}").contains("NotValidForName"), "{error:?}");
+}
+
+#[tokio::test]
 async fn a_client_that_never_completes_its_handshake_blocks_neither_others_nor_a_stop() {
     let certified = Certified::new();
-    let served = Served::start_with(Some(Arc::new(Tls::load(certified.files()).unwrap()))).await;
+    let served = Served::start_with(Some(Arc::new(Tls::load(certified.files(), certified.files()).unwrap()))).await;
     let silent = TcpStream::connect(served.address).await.unwrap();
     assert!(certified.ask(served.address, b"http/1.1").await.0.starts_with("HTTP/1.1 200 "));
     served.fixture.shutdown.cancel();
@@ -264,7 +279,7 @@ fn unusable_certificates_are_reported_with_their_file() {
         (TlsFiles { key: other.files().key, ..files.clone() }, "cannot be used"),
     ];
     for (files, part) in cases {
-        let error = Tls::load(files).unwrap_err().to_string();
+        let error = Tls::load(files, certified.files()).unwrap_err().to_string();
         assert!(error.contains(part), "{part}: {error}");
     }
 }
