@@ -136,6 +136,7 @@ async fn a_process_that_ignores_sigterm_is_killed_with_its_children() {
         if child.is_empty() { Err("no output".into()) } else { Ok(()) }
     })
     .await;
+    assert_eq!(std::fs::read_to_string(format!("/proc/{child}/oom_score_adj")).unwrap(), "500\n");
     scene.controller.assign(vec![ServoSpec { desired: Desired::Stop, ..spec }], vec![]);
     scene.controller.until_servo(1, "gone").await;
     until("its child ended", || {

@@ -17,6 +17,8 @@ const SERVE_STATIC: &str = "/pontoon/serve-static";
 const STATIC_ROOTS: [&str; 4] = [".", "public", "dist", "build"];
 /// The PATH of servos if the agent has none.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// Otherwise it would inherit the agent's protection from the kernel's OOM killer.
+const KILLED_FIRST: &str = "{ echo 500 >/proc/self/oom_score_adj; } 2>/dev/null; ";
 
 /// Creates the command of a servo. Its output goes to files, so that it can continue when the agent exits.
 pub(super) fn of(launch: &Launch, folder: &Path, listen_ip: IpAddr) -> Result<Command, String> {
@@ -30,7 +32,7 @@ pub(super) fn of(launch: &Launch, folder: &Path, listen_ip: IpAddr) -> Result<Co
     };
     let mut command = Command::new("/bin/sh");
     command
-        .args(["-c", &shell::script(&line)])
+        .args(["-c", &format!("{KILLED_FIRST}{}", shell::script(&line))])
         .current_dir(&app)
         .env_clear()
         .env("PATH", path)

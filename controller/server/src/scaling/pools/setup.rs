@@ -65,6 +65,7 @@ After=network-online.target docker.service
 ExecStart=/usr/local/bin/pontoon agent --config /var/lib/pontoon/agent/config.toml
 Restart=always
 RestartSec=1
+OOMScoreAdjust=-900
 KillMode=process
 LimitNOFILE=65536
 
