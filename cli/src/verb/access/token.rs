@@ -177,7 +177,8 @@ fn best_controller(controllers: &[Controller]) -> Option<&str> {
 }
 
 fn describe_join_token(made: &JoinToken, address: Option<&str>, token: Option<&str>) -> String {
-    let site = made.site.as_ref().map_or_else(String::new, |site| format!(" --site {site}"));
+    // Without it, all machines would be in one site.
+    let site = made.site.as_ref().map_or("SITE", |site| site.as_str());
     let role = made.role;
     let placeholder = match (address, token) {
         (Some(_), Some(_)) => "",
@@ -186,7 +187,7 @@ fn describe_join_token(made: &JoinToken, address: Option<&str>, token: Option<&s
     };
     format!(
         "token {} lets {} join as {role}, for {}; it is shown only once. On that machine, run{placeholder}:\n\n    \
-         pontoon {role} join {} --token {}{site}\n",
+         pontoon {role} join {} --token {} --site {site}\n",
         made.id,
         if made.uses_left == 1 { "one machine".to_owned() } else { format!("{} machines", made.uses_left) },
         life(made.made_at, made.expires_at),
@@ -283,6 +284,7 @@ mod tests {
         assert!(piped.contains("join 10.0.0.5:7710 --token TOKEN") && piped.contains("PONTOON_JOIN_TOKEN"), "{piped}");
         let unknown = describe_join_token(&made, None, Some("abc"));
         assert!(unknown.contains("join ADDR --token abc") && unknown.contains("shows as GRPC"), "{unknown}");
+        assert!(describe_join_token(&JoinToken { site: None, ..made }, None, None).ends_with(" --site SITE\n"));
     }
 
     #[test]
