@@ -49,3 +49,21 @@ fn an_app_of_another_site_is_reached_through_its_balancer_and_without_it() -> Re
     cluster.balancers[EAST].restart()?;
     until_through_east(&cluster, before)
 }
+
+#[test]
+fn status_says_what_the_loss_of_a_site_would_do_and_its_advice_closes_the_gap() -> Result<()> {
+    let cluster = Cluster::start(Options::process())?;
+    cluster.run(&["deploy", app::example(APP).to_str().context("UTF-8")?])?.ok()?;
+    cluster.run(&["scale", "1", "--app", APP])?.ok()?;
+    cluster.until_routed(APP, 1)?;
+    let outages = || cluster.run(&["status", "--sites"])?.ok();
+    let before = outages()?;
+    ensure!(before.contains("If site test.north fails, only requests in flight are lost."), "{before}");
+    ensure!(before.contains("procfile-hello has no web servo until one has started elsewhere"), "{before}");
+    let advice = before.split('`').nth(1).context("no command")?;
+    cluster.run(&advice.split(' ').skip(1).collect::<Vec<_>>())?.ok()?;
+    cluster.until_routed(APP, 2)?;
+    let after = outages()?;
+    ensure!(!after.contains("fails:"), "{after}");
+    Ok(())
+}

@@ -21,6 +21,7 @@ pub mod groups;
 pub mod internal;
 pub mod level;
 pub mod observed;
+pub mod outage;
 pub mod placement;
 pub mod plan;
 pub mod replica;

@@ -204,6 +204,22 @@ fn snapshots_follow_their_schedule_go_to_another_site_and_keep_a_good_one() {
 }
 
 #[test]
+fn an_outage_counts_on_the_newest_good_snapshot_that_it_leaves() {
+    use pontoon_core::outage::{DataCopy, Effect};
+    let mut world = world();
+    let (host, good) = (world.state.volumes_of(&name("db")).unwrap().host.clone(), world.now);
+    for unverified in [None, Some("bad")] {
+        snapshot(&mut world, unverified).unwrap();
+        world.tick(Duration::from_secs(1));
+    }
+    let has = |hosts: &[&str], copy| {
+        crate::outages::effects(&world, hosts, true).contains(&Effect::LosesVolumes { copy, why: None })
+    };
+    assert!(has(&[host.as_str()], Some(DataCopy::Snapshot(good))));
+    assert!(has(&[host.as_str(), "c"], None));
+}
+
+#[test]
 fn apps_take_turns_with_their_snapshots() {
     let mut world = world();
     service(&mut world, "other", "b");

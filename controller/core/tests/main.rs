@@ -8,6 +8,7 @@ mod destroyed_apps;
 mod edge;
 mod firewall;
 mod golden;
+mod outages;
 mod pools;
 mod ports;
 mod projects;

@@ -69,7 +69,7 @@ fn advance(world: &mut World) -> bool {
     step.is_some_and(|step| world.apply(AdvanceReplica { app: app(), step }).is_ok())
 }
 
-fn replicated(failover: Failover) -> World {
+pub fn replicated(failover: Failover) -> World {
     let mut world = world(&["a/east", "b/east", "c/west", "d/north"]);
     deploy(&mut world, Some(failover)).unwrap();
     assert!(advance(&mut world));

@@ -417,6 +417,9 @@ generate::endpoints! {
         /// A summary of the cluster, with its problems.
         ShowStatus: GET "/v1/status", Any,
             show_status() => Status;
+        /// What would happen if each site or host failed now. Changes nothing.
+        ShowOutages: GET "/v1/outages", Read,
+            show_outages() => outages::Outages;
         /// The output of all servos of an app. With `follow`, also of those that start later.
         AppLogs: GET "/v1/apps/{app}/logs", ReadApp,
             app_logs(app: &AppName), query LogQuery => Log;

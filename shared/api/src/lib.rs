@@ -21,6 +21,7 @@ pub mod log_filter;
 pub mod manifest;
 pub mod media;
 pub mod openapi;
+pub mod outages;
 pub mod pools;
 pub mod ports;
 pub mod problems;

@@ -63,6 +63,14 @@ open_enums! {
         Failed = "failed",
     }
 
+    GapKind {
+        Quorum = "quorum",
+        Balancer = "balancer",
+        Domain = "domain",
+        Servos = "servos",
+        Data = "data",
+    }
+
     ProjectDeployState {
         Running = "running",
         Done = "done",

@@ -18,7 +18,7 @@ use crate::session::Session;
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Show the status of the cluster
-    Status,
+    Status(status::StatusArgs),
     /// Print a sign-in link for the dashboard
     Dashboard(dashboard::DashboardArgs),
     /// Print the logs of an app's servos
@@ -45,7 +45,7 @@ pub enum Command {
 pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
     Session::run(global, async |session| {
         match command {
-            Command::Status => status::run(session).await,
+            Command::Status(args) => status::run(session, args).await,
             Command::Dashboard(args) => dashboard::run(session, args).await,
             Command::Logs(args) => logs::run(session, args).await,
             Command::Top(args) => top::run(session, args).await,

@@ -1,12 +1,49 @@
-//! `pontoon status`: a summary of the cluster, and its problems.
+//! `pontoon status`: a summary of the cluster and its problems, or what it would not survive.
 
+use anyhow::bail;
+use clap::Args;
+use pontoon_api::outages::{Gap, Outage, Outages};
 use pontoon_api::{Status, call};
 
 use crate::output::{self, or_none, pairs};
 use crate::session::Session;
 
-pub async fn run(session: &Session) -> anyhow::Result<()> {
-    Ok(output::print(session.format, &session.client.send(call::show_status()).await?, show)?)
+#[derive(Debug, Args)]
+pub struct StatusArgs {
+    /// Show what would happen if each site or host failed now, and how to prevent it
+    #[arg(long)]
+    sites: bool,
+}
+
+pub async fn run(session: &Session, args: StatusArgs) -> anyhow::Result<()> {
+    let (client, format) = (&session.client, session.format);
+    if !args.sites {
+        return Ok(output::print(format, &client.send(call::show_status()).await?, show)?);
+    }
+    let outages = match client.send(call::show_outages()).await {
+        Err(error) if error.is_not_found() => {
+            bail!("this controller is too old for --sites; see `pontoon upgrade --check`")
+        }
+        outages => outages?,
+    };
+    Ok(output::print(format, &outages, show_outages)?)
+}
+
+fn show_outages(Outages { outages, unchecked }: &Outages) -> String {
+    let of_gap = |gap: &Gap| {
+        let step = gap.next_step.as_ref().map(|step| format!("\n{:12}{step}", "")).unwrap_or_default();
+        format!("\n  {:10}{}{step}", gap.severity.to_string(), output::one_line(&gap.message))
+    };
+    let of_outage = |Outage { site, host, gaps }: &Outage| {
+        let what = host.as_ref().map_or(format!("site {site}"), |host| format!("host {host} in {site}"));
+        match gaps.is_empty() {
+            true => format!("If {what} fails, only requests in flight are lost."),
+            false => format!("If {what} fails:{}", gaps.iter().map(of_gap).collect::<String>()),
+        }
+    };
+    let unchecked = unchecked.iter().map(|sentence| format!("not checked: {sentence}")).collect::<Vec<_>>().join("\n");
+    let parts = outages.iter().map(of_outage).chain(Some(unchecked).filter(|text| !text.is_empty()));
+    parts.collect::<Vec<_>>().join("\n\n")
 }
 
 fn show(status: &Status) -> String {

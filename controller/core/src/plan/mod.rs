@@ -175,21 +175,44 @@ impl Draft<'_> {
 /// Plans once: checks every host, and the rows that the index calls unsettled. Each op carries the version of the row it read,
 /// so one pass changes a row at most once, and the next pass does the rest.
 pub fn plan(state: &State, observed: &Observed, input: &PlanInput) -> Plan {
-    pass(state, observed, input, &mut None, false)
+    pass(state, observed, input, &mut None, false).plan
 }
 
 /// Like [`plan`], but cheaper for a leader that plans repeatedly: `seen` remembers the hosts that were up, and they are skipped
 /// until the first of them could become suspect. The resulting plan may ask for the next pass earlier than [`plan`] would.
 pub fn plan_again(state: &State, observed: &Observed, input: &PlanInput, seen: &mut Option<HostsSeen>) -> Plan {
-    pass(state, observed, input, seen, false)
+    pass(state, observed, input, seen, false).plan
 }
 
 /// Like [`plan`], but checks every row instead of trusting the index. Takes seconds with a million servos.
 pub fn plan_everything(state: &State, observed: &Observed, input: &PlanInput) -> Plan {
-    pass(state, observed, input, &mut None, true)
+    pass(state, observed, input, &mut None, true).plan
 }
 
-fn pass(state: &State, observed: &Observed, input: &PlanInput, seen: &mut Option<HostsSeen>, everything: bool) -> Plan {
+/// Plans until nothing is left to do without news from agents. Returns the state then, and what apps wait for.
+pub(crate) fn settle(mut state: State, now: Timestamp) -> (State, BTreeMap<AppName, Vec<String>>) {
+    /// Planning settles sooner.
+    const MOST_PASSES: usize = 20;
+    // A new leader leaves hosts in the state that they are in.
+    let (observed, input) = (Observed::default(), PlanInput { now, leader_since: now });
+    let mut waiting = BTreeMap::new();
+    for _ in 0..MOST_PASSES {
+        let draft = pass(&state, &observed, &input, &mut None, false);
+        (state, waiting) = (draft.state, draft.plan.waiting);
+        if draft.plan.ops.is_empty() {
+            break;
+        }
+    }
+    (state, waiting)
+}
+
+fn pass<'a>(
+    state: &State,
+    observed: &'a Observed,
+    input: &PlanInput,
+    seen: &mut Option<HostsSeen>,
+    everything: bool,
+) -> Draft<'a> {
     let mut draft = Draft {
         state: state.clone(),
         observed,
@@ -208,7 +231,7 @@ fn pass(state: &State, observed: &Observed, input: &PlanInput, seen: &mut Option
     rollout::step(&mut draft);
     drain::step(&mut draft);
     gc::step(&mut draft);
-    draft.plan
+    draft
 }
 
 impl State {

@@ -63,6 +63,23 @@ fn members_spread_over_sites_and_say_what_they_survive() {
 }
 
 #[test]
+fn an_outage_of_one_member_is_survived_and_one_of_two_is_not() {
+    use pontoon_core::outage::Effect::{ElectsPrimary, LosesMembers, LosesVolumes};
+    let cluster = settled(&THREE_SITES);
+    let (primary, standbys) = (primary(&cluster), standbys(&cluster));
+    let [one, other] = [&*standbys[0], &standbys[1]];
+    let effects = |hosts: &[&str], has_quorum| crate::outages::effects(&cluster.world, hosts, has_quorum);
+    assert_eq!(effects(&[one], false), []);
+    assert_eq!(effects(&[&primary], true), [ElectsPrimary]);
+    assert_eq!(effects(&[&primary], false), [LosesMembers { left: 2 }]);
+    assert_eq!(
+        [effects(&[one, other], true), effects(&[&primary, one], true)],
+        [[LosesMembers { left: 1 }], [LosesMembers { left: 1 }]]
+    );
+    assert_eq!(effects(&[&primary, one, other], true), [LosesVolumes { copy: None, why: None }]);
+}
+
+#[test]
 fn too_few_hosts_are_refused() {
     let mut world = Cluster::single(&["a/east", "b/west"]);
     refused(

@@ -97,6 +97,7 @@ const MATRIX: &[(&str, &str, &str)] = &[
     ("GET", "/v1/apps/{app}/service-url", "yes no yes no"),
     ("POST", "/v1/apps/{app}/service-update", "yes no yes no"),
     ("GET", "/v1/apps/{app}/service-connection", "yes no yes no"),
+    ("GET", "/v1/outages", "yes yes no no"),
     ("GET", "/v1/pools", "yes yes no no"),
     ("PUT", "/v1/pools/{pool}", "yes no no no"),
     ("DELETE", "/v1/pools/{pool}", "yes no no no"),

@@ -8,6 +8,7 @@ pub(crate) mod history;
 pub(crate) mod log_drain;
 pub(crate) mod logs;
 pub(crate) mod metrics;
+pub(crate) mod outages;
 pub(crate) mod problems;
 pub(crate) mod requests;
 pub(crate) mod status;

@@ -45,7 +45,7 @@ pub(crate) async fn problems(api: &Api, times: &ProblemTimes) -> Vec<Problem> {
 }
 
 /// Asks all controllers, which takes a second if one does not answer.
-async fn gather(api: &Api, state: &State) -> MachineReports {
+pub(super) async fn gather(api: &Api, state: &State) -> MachineReports {
     let others = api.members.peers.others();
     let own = api.consensus.id();
     let (controllers, connected, requests, volumes) = tokio::join!(

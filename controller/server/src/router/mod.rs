@@ -60,6 +60,7 @@ pub(crate) fn rest(shared: Shared) -> Rest {
 /// Maps an endpoint to its handler, behind the check of the scope that it needs.
 fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
     match endpoint {
+        Endpoint::ShowOutages => route(endpoint, observability::outages::show),
         Endpoint::ShowStatus => route(endpoint, observability::status::show),
         Endpoint::ListApps => route(endpoint, apps::handlers::list),
         Endpoint::CreateApp => route(endpoint, apps::handlers::create),

@@ -1,0 +1,77 @@
+//! What an outage is said to do, and that it then does that.
+
+use pontoon_core::command::*;
+use pontoon_core::outage::{self, DataCopy, Effect, Outage};
+use pontoon_core::volumes;
+use pontoon_model::*;
+
+use crate::common::World;
+use crate::replica::{cluster, lose, name, replicated};
+
+pub fn effects(world: &World, hosts: &[&str], has_quorum: bool) -> Vec<Effect> {
+    let outage = Outage { hosts: hosts.iter().map(|host| name(host)).collect(), has_quorum };
+    outage::effects(&world.state, &outage, world.now).into_values().collect()
+}
+
+fn deploy(world: &mut World, app: &str, count: u32, mib: u64) {
+    let (app, memory) = (name::<AppName>(app), Some(MemoryBytes::mib(mib)));
+    world.apply(CreateApp { name: app.clone() }).unwrap();
+    world.build(&app).unwrap();
+    let (process, anywhere) = (ProcessName::web(), Some(count));
+    world.apply(SetScale { app, process, anywhere, in_site: None, memory, cpu: None }).unwrap();
+    world.converge();
+}
+
+fn running(world: &World) -> Vec<HostName> {
+    let servos = world.state.servos().filter(|servo| servo.desired.is_run() && !world.silent.contains(&servo.host));
+    servos.map(|servo| servo.host.clone()).collect()
+}
+
+#[test]
+fn the_servos_that_are_said_to_be_left_are_left() {
+    for (count, mib, left) in [(1, 256, 1), (2, 256, 2), (3, 3000, 2)] {
+        let mut world = cluster(&["a/east", "b/west", "c/north"]);
+        deploy(&mut world, "shop", count, mib);
+        let host = running(&world).remove(0);
+        match (count, &effects(&world, &[host.as_str()], true)[..]) {
+            (1, [Effect::Restarts { .. }]) | (2, []) => {}
+            (3, [Effect::Shrinks { left: 2, wanted: 3, why: Some(why), .. }]) => {
+                assert!(why.contains("memory"), "{why}")
+            }
+            other => panic!("{other:?}"),
+        }
+        if count == 1 {
+            assert_eq!(
+                effects(&world, &[host.as_str()], false),
+                [Effect::Stops { process: ProcessName::web(), why: None }]
+            );
+        }
+        lose(&mut world, host.as_str());
+        assert_eq!(running(&world).len(), left);
+    }
+}
+
+#[test]
+fn apps_compete_for_the_room_that_is_left() {
+    let mut world = cluster(&["a/east", "b/east", "c/west"]);
+    ["one", "two", "three"].into_iter().for_each(|app| deploy(&mut world, app, 1, 2000));
+    let found = effects(&world, &["a", "b"], true);
+    assert!(matches!(&found[..], [Effect::Restarts { .. }, Effect::Stops { why: Some(_), .. }]), "{found:?}");
+}
+
+#[test]
+fn a_replica_takes_over_only_if_it_is_left_and_has_room_and_a_quorum() {
+    let mut world = replicated(Failover::Auto);
+    let (at, waits) = (world.now, |copy| [Effect::LosesVolumes { copy, why: None }]);
+    assert_eq!(effects(&world, &["a", "b"], true), [Effect::FailsOver { to: name("c"), synced_at: at }]);
+    assert_eq!(effects(&world, &["c"], true), []);
+    assert_eq!(effects(&world, &["a"], false), waits(Some(DataCopy::Replica(at))));
+    assert_eq!(effects(&replicated(Failover::Manual), &["a"], true), waits(Some(DataCopy::Replica(at))));
+    assert!(matches!(&effects(&world, &["a", "c"], true)[..], [Effect::LosesVolumes { copy: None, why: Some(_) }]));
+
+    deploy(&mut world, "large", 3, 4000);
+    let found = effects(&world, &["a"], true);
+    assert!(matches!(&found[..], [Effect::LosesVolumes { copy: Some(_), why: Some(_) }]), "{found:?}");
+    lose(&mut world, "a");
+    assert_eq!(volumes::next_task(&world.state, world.now), None);
+}

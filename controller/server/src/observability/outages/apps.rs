@@ -1,0 +1,137 @@
+//! Says what an outage means for an app, and what would prevent that.
+
+use std::collections::BTreeSet;
+
+use pontoon_api::outages::Gap;
+use pontoon_api::problems::Severity::{Critical, Warning};
+use pontoon_api::states::GapKind;
+use pontoon_core::outage::{DataCopy, Effect};
+use pontoon_core::{State, replica};
+use pontoon_model::{AppName, Failover, ProcessName, ServiceSettings, Timestamp};
+
+use super::{Failure, gap, join};
+
+pub(super) fn gap_of(
+    state: &State,
+    app: &AppName,
+    effect: &Effect,
+    has_quorum: bool,
+    failure: &Failure<'_>,
+    now: Timestamp,
+) -> Gap {
+    let because = |why: &Option<String>| why.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
+    let more_room = Some(join("a host", "agent", failure)).filter(|_| has_quorum);
+    let (kind, severity, what, next_step) = match effect {
+        Effect::Restarts { process } => {
+            let what = format!("has no {process} servo until one has started elsewhere");
+            (GapKind::Servos, Warning, what, spread(state, app, process))
+        }
+        Effect::Shrinks { process, left, wanted, why } => {
+            let what = format!("goes on with {left} of {wanted} {process} servos{}", because(why));
+            (GapKind::Servos, Warning, what, more_room)
+        }
+        Effect::Stops { process, why } => {
+            let is_pinned = state.project_of(app).is_some_and(|project| project.pinned_to().is_some());
+            let next_step = match is_pinned {
+                true => None,
+                false => more_room.or_else(|| spread(state, app, process)),
+            };
+            (GapKind::Servos, Critical, format!("is down, without a {process} servo{}", because(why)), next_step)
+        }
+        Effect::FailsOver { to, synced_at } => {
+            let what = format!("fails over to {to} in about 35 s, and {}", loss(*synced_at, now));
+            (GapKind::Data, Warning, what, None)
+        }
+        Effect::LosesVolumes { copy, why } => {
+            let what = format!("{}{}", recovery(state, app, copy.as_ref(), now), because(why));
+            (GapKind::Data, Critical, what, protection(state, app, failure))
+        }
+        Effect::ElectsPrimary => {
+            (GapKind::Data, Warning, "pauses until a standby has taken over, and loses no commit".into(), None)
+        }
+        Effect::LosesMembers { left } => {
+            let what = format!("takes no writes until members return; {left} would be left and well");
+            let step =
+                format!("it needs a quorum, and a member in each of three sites; see `pontoon service show {app}`");
+            (GapKind::Data, Critical, what, Some(step))
+        }
+    };
+    let message = format!("{app} {what}{}", if severity == Critical { dependents(state, app) } else { String::new() });
+    Gap { next_step, loses_writes_since: lost_since(effect).map(|at| at.0), ..gap(kind, severity, app, message) }
+}
+
+/// Other process types than `web` may have to be the only one, and the services of a group need its host.
+fn spread(state: &State, app: &AppName, process: &ProcessName) -> Option<String> {
+    let is_alone = state.group_of(app).is_none_or(|(project, _)| project.members().count() == 1);
+    match state.app(app)?.scale_of(process).count.total() {
+        0 | 1 if is_alone && *process == ProcessName::web() => {
+            Some(format!("run a second one: `pontoon scale 2 --app {app}`"))
+        }
+        0 | 1 => None,
+        _ => Some("spread its servos over the sites: `pontoon host balance`".into()),
+    }
+}
+
+fn lost_since(effect: &Effect) -> Option<Timestamp> {
+    match effect {
+        Effect::FailsOver { synced_at, .. } => Some(*synced_at),
+        Effect::LosesVolumes { copy: None, .. } => Some(Timestamp(0)),
+        Effect::LosesVolumes {
+            copy: Some(DataCopy::Replica(at) | DataCopy::Archive(at) | DataCopy::Snapshot(at)),
+            ..
+        } => Some(*at),
+        _ => None,
+    }
+}
+
+fn loss(since: Timestamp, now: Timestamp) -> String {
+    let time = match now.since(since).as_secs() {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7_200 => format!("{} minutes", seconds.div_ceil(60)),
+        seconds => format!("{} hours", seconds.div_ceil(3_600)),
+    };
+    format!("loses the writes of the last {time}")
+}
+
+fn recovery(state: &State, app: &AppName, copy: Option<&DataCopy>, now: Timestamp) -> String {
+    let (command, loss) = match copy {
+        None => return "is down and loses all its data, of which no copy is left".into(),
+        Some(DataCopy::Standby(standby)) => (format!("service promote {standby}"), "may lose its last commits".into()),
+        Some(DataCopy::Replica(at)) => (format!("volume failover --app {app}"), loss(*at, now)),
+        Some(DataCopy::Archive(at)) => (format!("service restore {app} --latest"), loss(*at, now)),
+        Some(DataCopy::Snapshot(at)) if state.service(app).is_some() => {
+            (format!("service restore {app}"), loss(*at, now))
+        }
+        Some(DataCopy::Snapshot(at)) => (format!("volume restore --app {app}"), loss(*at, now)),
+    };
+    format!("is down until `pontoon {command}`, and {loss}")
+}
+
+/// What would make it fail over by itself.
+fn protection(state: &State, app: &AppName, failure: &Failure<'_>) -> Option<String> {
+    let group = state.group_named(app);
+    Some(match state.service(app) {
+        _ if group.is_some_and(|project| project.pinned_to().is_some()) => {
+            "its grants tie it to its host; `pontoon backups set` keeps its snapshots elsewhere".into()
+        }
+        _ if replica::check_sites(state, app).is_err() => join("a host", "agent", failure),
+        _ if replica::wanted(state, app) == Some(Failover::Auto) => format!("see `pontoon volume show --app {app}`"),
+        // It is the copy of another one.
+        Some(_) if state.primary_of(app).is_some() => return None,
+        Some(service) if service.kind == ServiceSettings::POSTGRES => {
+            format!("replicate it: `pontoon service replicas {app} 3`")
+        }
+        Some(_) => format!("replicate it: `pontoon service replicas {app} 2 --failover auto`"),
+        None if group.is_some() => "add `x-pontoon: { replicas: 2, failover: auto }` to its compose file".into(),
+        None => "set `replicas = 2` and `failover = \"auto\"` under [volumes] in its pontoon.toml".into(),
+    })
+}
+
+/// The apps outside its group that have a link to it.
+fn dependents(state: &State, owner: &AppName) -> String {
+    let own = state.apps_of_owner(owner);
+    let linked =
+        own.iter().flat_map(|app| state.links_to(app)).filter(|(app, _, link)| !own.contains(app) && !link.standby);
+    let names = BTreeSet::from_iter(linked.map(|(app, ..)| app.as_str()));
+    if names.is_empty() { String::new() } else { format!(". It is used by {}", Vec::from_iter(names).join(", ")) }
+}

@@ -1,0 +1,131 @@
+//! `GET /v1/outages`: what would happen if each site or host failed now.
+
+mod apps;
+mod domains;
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use axum::extract::State as Context;
+use axum::response::Response;
+use pontoon_api::Controller;
+use pontoon_api::outages::{Gap, Outage, Outages};
+use pontoon_api::problems::Problem;
+use pontoon_api::problems::Severity::{self, Critical};
+use pontoon_api::states::{ControllerRole, GapKind};
+use pontoon_core::{State, outage};
+use pontoon_model::{HostName, SiteName, Timestamp};
+
+use super::problems::MachineReports;
+use super::status;
+use crate::machines::problems::controllers::is_voter;
+use crate::rest::Api;
+use crate::rest::error::ApiResult;
+use crate::rest::extract::{Json, Snapshot};
+use crate::rest::large_response::json_on_worker;
+use domains::Resolved;
+
+/// Each costs several passes of the planner. In a larger cluster, only sites are examined.
+const MOST_HOSTS: usize = 100;
+
+pub(crate) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) -> ApiResult<Response> {
+    let (reports, names) = tokio::join!(status::gather(&api, &state), domains::resolve(&state));
+    let now = api.feed.now();
+    json_on_worker(move || {
+        let mut all = examine(&state, &reports, &names, now);
+        let times =
+            all.outages.iter_mut().flat_map(|one| &mut one.gaps).filter_map(|gap| gap.loses_writes_since.as_mut());
+        times.filter(|at| **at > 0).for_each(|at| *at = api.feed.to_local_time(Timestamp(*at)));
+        Json(all)
+    })
+    .await
+}
+
+/// A site, or one machine of it.
+struct Failure<'a> {
+    site: &'a SiteName,
+    host: Option<&'a HostName>,
+}
+
+impl Failure<'_> {
+    /// The roles of a machine have its host name, unless they were given another.
+    fn hits(&self, site: &SiteName, name: &str) -> bool {
+        site == self.site && self.host.is_none_or(|host| host.as_str() == name)
+    }
+}
+
+fn examine(state: &State, reports: &MachineReports, names: &Resolved, now: Timestamp) -> Outages {
+    let controllers = reports.controllers.iter().filter(|row| row.role != ControllerRole::Removed);
+    let machines: BTreeSet<(&SiteName, &str)> = (controllers.map(|row| (&row.site, row.name.as_str())))
+        .chain(state.hosts_that_belong().map(|host| (&host.site, host.name.as_str())))
+        .chain(state.balancers().map(|row| (&row.site, row.name.as_str())))
+        .collect();
+    let (mut outages, mut unchecked) = (Vec::new(), names.unchecked(state));
+    let is_small = state.hosts_that_belong().count() <= MOST_HOSTS;
+    unchecked
+        .extend((!is_small).then(|| format!("single hosts are not examined, as there are more than {MOST_HOSTS}")));
+    for site in BTreeSet::from_iter(machines.iter().map(|(site, _)| *site)) {
+        let has_several = machines.iter().filter(|(other, _)| *other == site).count() > 1;
+        let hosts = state.hosts_that_belong().filter(|host| host.site == *site && is_small && has_several);
+        for host in [None].into_iter().chain(hosts.map(|host| Some(&host.name))) {
+            let gaps = gaps(state, reports, names, &Failure { site, host }, now);
+            outages.push(Outage { site: site.clone(), host: host.cloned(), gaps });
+        }
+    }
+    Outages { outages, unchecked }
+}
+
+fn gaps(state: &State, reports: &MachineReports, names: &Resolved, failure: &Failure<'_>, now: Timestamp) -> Vec<Gap> {
+    let mut gaps = Vec::from_iter(quorum(&reports.controllers, failure));
+    let hosts = state.hosts_that_belong().filter(|host| failure.hits(&host.site, host.name.as_str()));
+    let outage = outage::Outage { hosts: hosts.map(|host| host.name.clone()).collect(), has_quorum: gaps.is_empty() };
+    let serving = state.balancers().filter(|row| reports.balancers.contains(row.name.as_str()));
+    match serving.filter(|row| !failure.hits(&row.site, row.name.as_str())).count() {
+        0 => gaps.push(Gap {
+            next_step: Some(join("a balancer", "balancer", failure)),
+            ..gap(
+                GapKind::Balancer,
+                Critical,
+                Problem::CLUSTER,
+                "no balancer is left, so no request is answered".into(),
+            )
+        }),
+        _ => gaps.extend(names.gaps(state, failure)),
+    }
+    let effects = outage::effects(state, &outage, now);
+    gaps.extend(effects.iter().map(|(app, effect)| apps::gap_of(state, app, effect, outage.has_quorum, failure, now)));
+    gaps.sort_by_key(|gap| Reverse(gap.severity));
+    gaps
+}
+
+fn gap(kind: GapKind, severity: Severity, subject: impl ToString, message: String) -> Gap {
+    Gap { kind, subject: subject.to_string(), severity, message, next_step: None, loses_writes_since: None }
+}
+
+fn join(what: &str, role: &str, failure: &Failure<'_>) -> String {
+    let place = if failure.host.is_some() { "on another machine" } else { "in another site" };
+    format!("add {what} {place}: `pontoon token create --role {role}`")
+}
+
+fn quorum(rows: &[Controller], failure: &Failure<'_>) -> Option<Gap> {
+    let voters = || rows.iter().filter(|row| is_voter(row));
+    let others = || voters().filter(|row| !failure.hits(&row.site, &row.name));
+    let (all, left) = (voters().count(), others().filter(|row| row.reachable).count());
+    if left > all / 2 {
+        return None;
+    }
+    let down: Vec<&str> = others().filter(|row| !row.reachable).map(|row| row.name.as_str()).collect();
+    // Those that fail must be fewer than the others.
+    let missing = (2 * (all - others().count()) + 1).saturating_sub(all);
+    let next_step = match missing {
+        0 => format!("start {} again", down.join(" and ")),
+        1 => join("a controller", "controller", failure),
+        _ => join(&format!("{missing} controllers, each"), "controller", failure),
+    };
+    let message = format!(
+        "{left} of {all} controllers are left, which is no quorum: nothing is restarted, failed over or changed"
+    );
+    Some(Gap { next_step: Some(next_step), ..gap(GapKind::Quorum, Critical, Problem::CLUSTER, message) })
+}

@@ -1,0 +1,40 @@
+//! What would happen if a site or a host failed now.
+
+use pontoon_model::{HostName, SiteName};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::problems::Severity;
+use crate::states::GapKind;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Outages {
+    /// Each site, followed by its hosts unless it is a single machine.
+    pub outages: Vec<Outage>,
+    /// What could not be examined, in sentences.
+    pub unchecked: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Outage {
+    pub site: SiteName,
+    /// If only this host fails, with the controller and the balancer of its name.
+    pub host: Option<HostName>,
+    /// The worst first. Without any, only the requests in flight are lost.
+    pub gaps: Vec<Gap>,
+}
+
+/// Something that would not survive.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Gap {
+    pub kind: GapKind,
+    /// An app, a group or a host name; `cluster` for the cluster as a whole.
+    pub subject: String,
+    /// `critical` if it would not be over by itself.
+    pub severity: Severity,
+    pub message: String,
+    /// What closes the gap beforehand, if anything does.
+    pub next_step: Option<String>,
+    /// The writes after this time would be lost, in Unix milliseconds; 0 if all would.
+    pub loses_writes_since: Option<u64>,
+}
