@@ -84,7 +84,7 @@ main() {
     mkdir "$work/machines"
     start provider python3 testbed/tests/providers.py "$provider" "$work/machines"
     begin_cluster
-    echo a-token | pontoon pool create cloud --provider hetzner --site cloud --region fsn1 --type cx22 --image debian-12 --max 2 \
+    echo a-token | pontoon pool create cloud --provider hetzner --site cloud --region fsn1 --type cx23 --image debian-12 --max 2 \
         --endpoint "http://127.0.0.1:$provider" --token-stdin >/dev/null
 
     pontoon app create procfile-hello >/dev/null

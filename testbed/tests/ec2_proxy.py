@@ -1,6 +1,6 @@
 """Stands before moto, and has the faults of EC2 that moto lacks. A pool's name says which one it meets.
 
-usage: ec2_proxy.py PORT MOTO_URL      GET /calls tells how often each pool has asked for what
+usage: ec2_proxy.py PORT MOTO_URL      GET /calls tells how often each pool has asked for what, and the size of its disk
 """
 
 import json
@@ -16,6 +16,8 @@ from urllib.parse import parse_qs
 
 CALLS: Counter[str] = Counter()
 POOL_OF_INSTANCE: dict[str, str] = {}
+# EC2 remembers them also after an error.
+REQUEST_OF_TOKEN: dict[str, bytes] = {}
 LOCK = threading.Lock()
 EMPTY_LIST = b"<DescribeInstancesResponse><reservationSet/></DescribeInstancesResponse>"
 # Longer than the test needs to kill the leader.
@@ -51,11 +53,20 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["content-length"]))
         form = {name: values[0] for name, values in parse_qs(body.decode()).items()}
+        if form["Action"] in ("DescribeImages", "DescribeInstanceTypes"):
+            is_allowed = "Credential=NARROW/" not in self.headers["authorization"]
+            return self.answer(*self.forward(body)) if is_allowed else self.refuse(403, "UnauthorizedOperation")
+        if "ClientToken" in form and REQUEST_OF_TOKEN.setdefault(form["ClientToken"], body) != body:
+            return self.refuse(400, "IdempotentParameterMismatch")
+        if "NetworkInterface.1.DeviceIndex" in form and ("SubnetId" in form or "SecurityGroupId.1" in form):
+            return self.refuse(400, "InvalidParameterCombination")
         tag = form.get("Filter.1.Value.1") or form.get("TagSpecification.1.Tag.2.Value")
         pool = tag.rsplit(":", 1)[1] if tag else POOL_OF_INSTANCE[form["InstanceId.1"]]
         action = form["Action"]
         with LOCK:
             CALLS[f"{pool} {action}"] += 1
+            if "BlockDeviceMapping.1.DeviceName" in form:
+                CALLS[f"{pool} disk"] = int(form["BlockDeviceMapping.1.Ebs.VolumeSize"])
             number = CALLS[f"{pool} {action}"]
         match pool, action, number:
             case "full", "RunInstances", 1:

@@ -45,6 +45,7 @@ fn script(name: &str) -> Result<Command> {
 }
 
 /// Where a pool rents its machines.
+#[derive(Clone, Copy)]
 struct Place<'a> {
     provider: &'a str,
     region: &'a str,
@@ -55,10 +56,11 @@ struct Place<'a> {
 const PLACES: [Place<'static>; 3] = [
     Place { provider: "ec2", region: "eu-central-1", size: "t3.small", image: "ami-12c6146b" },
     Place { provider: "digitalocean", region: "fra1", size: "s-1vcpu-1gb", image: "debian-12-x64" },
-    Place { provider: "hetzner", region: "fsn1", size: "cx22", image: "debian-12" },
+    Place { provider: "hetzner", region: "fsn1", size: "cx23", image: "debian-12" },
 ];
 
-fn create(cluster: &Cluster, name: &str, place: &Place<'_>, endpoint: &str, more: &[&str]) -> Result<()> {
+/// Returns its warnings.
+fn create(cluster: &Cluster, name: &str, place: &Place<'_>, endpoint: &str, more: &[&str]) -> Result<String> {
     let keys = [("AWS_ACCESS_KEY_ID", "AKID".into()), ("AWS_SECRET_ACCESS_KEY", "a secret".into())];
     create_with(&keys, cluster, name, place, endpoint, more)
 }
@@ -70,7 +72,7 @@ fn create_with(
     place: &Place<'_>,
     endpoint: &str,
     more: &[&str],
-) -> Result<()> {
+) -> Result<String> {
     let Place { provider, region, size, image } = place;
     let template = ["--provider", provider, "--site", provider, "--region", region, "--type", size, "--image", image];
     let pool = ["--min", "1", "--max", "2", "--endpoint", endpoint];
@@ -82,7 +84,7 @@ fn create_with(
     std::fs::write(&path, TOKEN)?;
     let output = command.stdin(File::open(path)?).output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()));
-    Ok(())
+    Ok(String::from_utf8(output.stderr)?)
 }
 
 fn pool(cluster: &Cluster, name: &str) -> Result<Value> {
@@ -138,24 +140,22 @@ fn rented(cluster: &Cluster) -> Result<()> {
         ensure!(pool["machines"].as_array().is_some_and(Vec::is_empty), "{pool}");
         Ok(())
     })?;
-    // Nobody listens on the lowest port.
-    create(cluster, "ec2", &PLACES[0], "http://127.0.0.1:1", &[])?;
+    create(cluster, "sold-out", &Place { size: "cx33", ..PLACES[2] }, &others.url, &[])?;
     until("the reason", PATIENCE, || {
-        let pool = pool("ec2")?;
-        ensure!(pool["error"].as_str().is_some_and(|why| why.contains("refused")), "{pool}");
+        let log = cluster.run(&["pool", "log", "sold-out"])?.ok()?;
+        ensure!(log.contains("no such machine at the moment"), "{log}");
         Ok(())
     })?;
     // The session token must also survive `pool resize`.
     let keys = ec2.require_temporary_keys()?;
-    for place in &PLACES {
-        create_with(
-            &keys,
-            cluster,
-            place.provider,
-            place,
-            if place.provider == "ec2" { &ec2_url } else { &others.url },
-            &[],
-        )?;
+    let options = [
+        ["disk=50", "public_ip=true"],
+        ["ssh_key=289794", "vpc=760e09ef-dc84-11e8-981e-3cfdfeaae000"],
+        ["network=7", "firewall=8"],
+    ];
+    for (place, [one, other]) in PLACES.iter().zip(options) {
+        let endpoint = if place.provider == "ec2" { &ec2_url } else { &others.url };
+        create_with(&keys, cluster, place.provider, place, endpoint, &["--option", one, "--option", other])?;
     }
     for Place { provider, .. } in &PLACES {
         // A lost answer brings no second machine: the next list shows the first one.
@@ -170,6 +170,44 @@ fn rented(cluster: &Cluster) -> Result<()> {
         ensure!(log.contains("fewer machines than the minimum") && log.contains("was terminated"), "{log}");
         cluster.run(&["pool", "remove", provider])?.ok()?;
     }
+    Ok(())
+}
+
+#[test]
+fn a_pool_that_would_never_get_a_machine_is_refused_at_once() -> Result<()> {
+    if !skip::python_tools_or_skip("checks of pools") {
+        return Ok(());
+    }
+    let (cluster, folder) = (Cluster::start(Options::process())?, tempfile::tempdir()?);
+    let (moto, others) = (S3::start(folder.path(), "unused")?, Played::start("providers.py", &[])?);
+    let (proxy, [ec2, ocean, hetzner]) = (Played::start("ec2_proxy.py", &[&moto.url()])?, PLACES);
+    let foreign = if cfg!(target_arch = "aarch64") { "cx23" } else { "cax11" };
+    for (place, option, reason) in [
+        (Place { image: "ami-00000000", ..ec2 }, "key=a", "ami-00000000"),
+        (Place { size: "t3.smal", ..ec2 }, "key=a", "t3.smal"),
+        (Place { size: "t4g.small", ..ec2 }, "key=a", "for the image's architecture"),
+        (ec2, "disk=1", "needs a disk of at least"),
+        (Place { size: "512mb", ..ocean }, "ssh_key=1", "no type 512mb; it has c-2, s-1vcpu-1gb"),
+        (Place { size: "c-2", ..ocean }, "ssh_key=1", "no region fra1 for c-2; it has nyc3"),
+        (Place { image: "debian-12", ..ocean }, "ssh_key=1", "the image debian-12 cannot be used"),
+        (Place { image: "62137902", ..ocean }, "ssh_key=1", "no region fra1 for the image"),
+        (ocean, "ssh_key=laptop", "the ID or the MD5 fingerprint"),
+        (Place { size: "cx22", ..hetzner }, "ssh_key=a", "no type cx22; it has cax11, cx23, cx33"),
+        (Place { region: "fra1", ..hetzner }, "ssh_key=a", "no region fra1 for cx23; it has fsn1"),
+        (Place { image: "debian-9", ..hetzner }, "ssh_key=a", "no image debian-9"),
+        (Place { size: foreign, ..hetzner }, "ssh_key=a", "of that architecture"),
+    ] {
+        let endpoint = if place.provider == "ec2" { &proxy.url } else { &others.url };
+        let refusal = create(&cluster, "bad", &place, endpoint, &["--option", option]).err().context(reason)?;
+        ensure!(refusal.to_string().contains(reason), "{reason}: {refusal}");
+    }
+    ensure!(cluster.json(&["pool", "list"])? == serde_json::json!([]));
+
+    let keys = [("AWS_ACCESS_KEY_ID", "NARROW".into()), ("AWS_SECRET_ACCESS_KEY", "a secret".into())];
+    let warnings = create_with(&keys, &cluster, "narrow", &ec2, &proxy.url, &["--dry-run"])?;
+    ensure!(warnings.contains("were not checked") && warnings.contains("no balancer in ec2"), "{warnings}");
+    drop(proxy);
+    cluster.run(&["pool", "resize", "narrow", "--max", "1"])?.ok()?;
     Ok(())
 }
 
@@ -209,6 +247,7 @@ fn no_fault_of_ec2_and_no_killed_leader_makes_a_second_machine() -> Result<()> {
     for name in names {
         until_empty(&cluster, name)?;
         let counted = [calls(&format!("{name} RunInstances"))?, calls(&format!("{name} TerminateInstances"))?];
+        ensure!(calls(&format!("{name} disk"))? == 30);
         ensure!(counted == [1 + u64::from(name == "full"), 1 + u64::from(name == "limited")], "{name}: {counted:?}");
     }
     Ok(())

@@ -62,3 +62,6 @@ pub(crate) const SCHEDULED_SNAPSHOTS: u32 = 5;
 
 /// From this level on there are projects.
 pub const PROJECTS: u32 = 5;
+
+/// From this level on pools have more options, and wait for a provider that is sold out.
+pub const POOL_OPTIONS: u32 = 5;

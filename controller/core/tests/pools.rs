@@ -112,3 +112,30 @@ fn a_pool_does_not_move_to_where_it_would_lose_sight_of_its_machines() {
     let misspelt = put_pool(&mut world, |template| template.options = [("subnt".into(), "a".into())].into());
     refused(misspelt, RejectedKind::Invalid, "it has: subnet");
 }
+
+#[test]
+fn a_provider_that_is_sold_out_is_asked_for_as_long_as_it_takes() {
+    let mut world = crate::replica::cluster(&[]);
+    put_pool(&mut world, |_| {}).unwrap();
+    let mut after_ten = |change: PoolChange| {
+        for _ in 0..10 {
+            world.apply(ChangePool { name: "cloud".into(), change: change.clone(), why: String::new() }).unwrap();
+        }
+        world.state.pool("cloud").unwrap().may_create(world.now.plus(Duration::from_secs(8 * 60)))
+    };
+    assert!(after_ten(PoolChange::SoldOut { error: "why".into() }));
+    assert!(!after_ten(PoolChange::Failed { error: "why".into() }));
+}
+
+#[test]
+fn later_options_are_checked_and_wait_for_all_controllers() {
+    let disk = |world: &mut World, size: &str| {
+        put_pool(world, |template| template.options = [("disk".into(), size.into())].into())
+    };
+    let mut world = World::new();
+    (2..=4).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
+    refused(disk(&mut world, "30"), RejectedKind::Invalid, "feature level 5");
+    world.apply(RaiseFeatureLevel { to: 5 }).unwrap();
+    refused(disk(&mut world, "30G"), RejectedKind::Invalid, "a size in GiB");
+    disk(&mut world, "30").unwrap();
+}

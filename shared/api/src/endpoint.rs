@@ -364,9 +364,9 @@ generate::endpoints! {
         /// The cloud pools, with what was done and why.
         ListPools: GET "/v1/pools", Read,
             list_pools() => List<pools::Pool>;
-        /// Adds or changes a cloud pool. With another template, its machines are replaced one by one.
+        /// Adds or changes a cloud pool. Its template is checked with the provider. With another one, its machines are replaced one by one.
         PutPool: PUT "/v1/pools/{pool}", Admin,
-            put_pool(pool: &str), body pools::PutPool => Changed;
+            put_pool(pool: &str), body pools::PutPool => pools::SavedPool;
         /// Removes a cloud pool that has no machines.
         RemovePool: DELETE "/v1/pools/{pool}", Admin,
             remove_pool(pool: &str) => Changed;

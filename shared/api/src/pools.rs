@@ -42,3 +42,12 @@ pub struct Pool {
     /// What was done and why, oldest first.
     pub events: Vec<PoolEvent>,
 }
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SavedPool {
+    #[serde(flatten)]
+    pub changed: crate::Changed,
+    /// What may keep its machines from working, or could not be checked.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+}

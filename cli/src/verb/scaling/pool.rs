@@ -65,7 +65,7 @@ pub struct CreateArgs {
     /// Region of the provider, e.g. eu-central-1, fra1 or fsn1
     #[arg(long)]
     pub region: String,
-    /// Instance type, e.g. t3.small, s-2vcpu-4gb or cx22
+    /// Instance type, e.g. t3.small, s-2vcpu-4gb or cx23
     #[arg(long = "type", value_name = "TYPE")]
     pub kind: String,
     /// Image with Debian 12 or Ubuntu 22.04, or newer: an AMI, or the provider's image name
@@ -77,7 +77,8 @@ pub struct CreateArgs {
     /// Maximum number of machines
     #[arg(long)]
     pub max: u32,
-    /// Provider-specific option: subnet, security_group and key (EC2), ssh_key (others); can be repeated
+    /// Provider-specific option: subnet, security_group, key, disk and public_ip (EC2); ssh_key and vpc (DigitalOcean); ssh_key,
+    /// network and firewall (Hetzner); can be repeated
     #[arg(long = "option", value_name = "NAME=VALUE")]
     pub options: Vec<String>,
     /// Custom URL of the provider's API
@@ -126,6 +127,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             let name = args.name.clone();
             let pool = args.pool()?;
             let changed = client.send(call::put_pool(&name, &pool)).await?;
+            changed.warnings.iter().for_each(|warning| output::note(&format!("warning: {warning}")));
             if pool.session_token.is_some() {
                 output::note(
                     "warning: these keys are temporary (AWS_SESSION_TOKEN). Once they expire, the pool can neither launch nor \

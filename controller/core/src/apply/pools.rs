@@ -3,7 +3,7 @@
 use pontoon_model::{Host, HostFacts, HostName, MachineStage, PoolChange, PoolEvent, PoolMachine, PoolRow, Trouble};
 
 use crate::command::{ChangePool, PutPool, RemovePool};
-use crate::{Outcome, Rejected, Reply, State};
+use crate::{Outcome, Rejected, Reply, State, level};
 
 impl State {
     pub(super) fn put_pool(&mut self, command: &PutPool) -> Outcome {
@@ -16,6 +16,9 @@ impl State {
             )));
         }
         settings.template.check().map_err(Rejected::invalid)?;
+        if settings.template.has_later_options() && self.feature_level() < level::POOL_OPTIONS {
+            return Err(Rejected::invalid("this option needs feature level 5; upgrade all controllers first"));
+        }
         let known = self.pools.get(name).map(|row| PoolRow::clone(row));
         if known.is_none() && self.pools.len() >= PoolRow::MOST_POOLS {
             return Err(Rejected::conflict(format!(
@@ -90,6 +93,11 @@ impl State {
             PoolChange::Gone { machine } => row.machines.retain(|known| known.name != *machine),
             PoolChange::Failed { error } => {
                 let failures = row.trouble.as_ref().map_or(0, |trouble| trouble.failures) + 1;
+                row.trouble = Some(Trouble { failures, error: error.clone(), at: now });
+            }
+            PoolChange::SoldOut { error } => {
+                let before = row.trouble.as_ref().map_or(0, |trouble| trouble.failures);
+                let failures = before + u32::from(before < PoolRow::MOST_SOLD_OUT);
                 row.trouble = Some(Trouble { failures, error: error.clone(), at: now });
             }
             PoolChange::Reached { error } => row.unreachable = error.clone(),

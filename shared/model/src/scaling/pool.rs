@@ -25,12 +25,13 @@ pub struct MachineTemplate {
     pub site: SiteName,
     /// As the provider calls it, such as `eu-central-1`, `fra1` or `fsn1`.
     pub region: String,
-    /// As the provider calls it, such as `t3.small`, `s-2vcpu-4gb` or `cx22`.
+    /// As the provider calls it, such as `t3.small`, `s-2vcpu-4gb` or `cx23`.
     #[serde(rename = "type")]
     pub kind: String,
     /// Debian 12 or Ubuntu 22.04, or newer: an AMI, or the provider's name of the image.
     pub image: String,
-    /// Further settings of the provider: `subnet`, `security_group` and `key` for EC2, `ssh_key` for the others.
+    /// Further settings. EC2: `subnet`, `security_group`, `key`, `disk` and `public_ip`. DigitalOcean: `ssh_key` and `vpc`. Hetzner:
+    /// `ssh_key`, `network` and `firewall`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,
     /// Another URL of the provider's API.
@@ -38,7 +39,23 @@ pub struct MachineTemplate {
     pub endpoint: Option<String>,
 }
 
+impl Provider {
+    /// The names of its options: those of feature level 4, and the later ones.
+    fn options(self) -> [&'static [&'static str]; 2] {
+        match self {
+            Self::Ec2 => [&["subnet", "security_group", "key"], &["disk", "public_ip"]],
+            Self::DigitalOcean => [&["ssh_key"], &["vpc"]],
+            Self::Hetzner => [&["ssh_key"], &["network", "firewall"]],
+        }
+    }
+}
+
 impl MachineTemplate {
+    /// Whether it has an option that controllers of feature level 4 refuse.
+    pub fn has_later_options(&self) -> bool {
+        self.provider.options()[1].iter().any(|name| self.options.contains_key(*name))
+    }
+
     /// The error is a sentence.
     pub fn check(&self) -> Result<(), String> {
         let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
@@ -51,10 +68,18 @@ impl MachineTemplate {
         if self.kind.trim().is_empty() || self.image.trim().is_empty() {
             return Err("a pool needs the type and the image of its machines".to_owned());
         }
-        let known: &[&str] =
-            if self.provider == Provider::Ec2 { &["subnet", "security_group", "key"] } else { &["ssh_key"] };
+        let known = self.provider.options().concat();
         if let Some(name) = self.options.keys().find(|name| !known.contains(&name.as_str())) {
             return Err(format!("this provider has no option {name:?}; it has: {}", known.join(", ")));
+        }
+        for (name, value) in &self.options {
+            let wanted = match name.as_str() {
+                "disk" if !value.parse().is_ok_and(|gib: u32| gib > 0) => "a size in GiB, such as 30",
+                "public_ip" if value.parse::<bool>().is_err() => "true or false",
+                "network" | "firewall" if value.parse::<u64>().is_err() => "the number that is its ID at Hetzner",
+                _ => continue,
+            };
+            return Err(format!("the option {name} is {value:?}, and must be {wanted}"));
         }
         match self.endpoint.as_ref().filter(|url| !url.starts_with("https://") && !url.starts_with("http://")) {
             Some(url) => Err(format!("the endpoint {url:?} is not a URL; begin it with https://")),
@@ -147,6 +172,8 @@ impl PoolRow {
     pub const MOST_EVENTS: usize = 50;
     /// After so many failures in a row, people must look: a create that fails for ever may close the account.
     pub const GIVES_UP_AFTER: u32 = 6;
+    /// A lack of capacity passes, so it only counts up to this many failures, which gives a try every eight minutes.
+    pub const MOST_SOLD_OUT: u32 = 3;
     /// A machine that has not joined after this time will not.
     pub const JOINS_WITHIN: Duration = Duration::from_secs(15 * 60);
     /// With the cluster's name, it must fit into the 63 characters of a label at Hetzner.
@@ -219,4 +246,8 @@ pub enum PoolChange {
     },
     /// Nothing but an event, such as what a dry run would do.
     Told,
+    /// The provider has no such machine at the moment. From feature level 5 on.
+    SoldOut {
+        error: String,
+    },
 }

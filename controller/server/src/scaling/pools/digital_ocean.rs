@@ -4,7 +4,7 @@ use pontoon_model::HostName;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{Listed, Machines, ProviderError, delete, json};
+use super::{Listed, Machines, ProviderError, delete, id_or_name, json, lacks};
 
 const URL: &str = "https://api.digitalocean.com";
 const MESSAGE: &[&str] = &["message"];
@@ -39,6 +39,66 @@ struct Created {
     droplet: Droplet,
 }
 
+#[derive(Deserialize)]
+struct Sizes {
+    sizes: Vec<Size>,
+    #[serde(default)]
+    links: Links,
+}
+
+#[derive(Deserialize)]
+struct Size {
+    slug: String,
+    available: bool,
+    regions: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct FoundImage {
+    image: Image,
+}
+
+#[derive(Deserialize)]
+struct Image {
+    regions: Vec<String>,
+}
+
+pub(super) async fn check(machines: &Machines<'_>) -> Result<(), ProviderError> {
+    let (template, mut sizes) = (&machines.pool.settings.template, Vec::new());
+    let is_key = |key: &str| key.bytes().all(|c| c.is_ascii_digit()) || key.split(':').count() == 16;
+    if let Some(key) = machines.option("ssh_key").filter(|key| !is_key(key)) {
+        return Err(ProviderError::Refused(format!(
+            "it takes the ID or the MD5 fingerprint of a key as ssh_key, not {key:?}"
+        )));
+    }
+    let get =
+        |path: &str| machines.client.get(format!("{}/v2/{path}", machines.endpoint(URL))).bearer_auth(machines.secret);
+    for page in 1.. {
+        let answer: Sizes = json(get("sizes").query(&[("per_page", 200), ("page", page)]), MESSAGE).await?;
+        sizes.extend(answer.sizes.into_iter().filter(|size| size.available));
+        if answer.links.pages.next.is_none() {
+            break;
+        }
+    }
+    let Some(size) = sizes.iter().find(|size| size.slug == template.kind) else {
+        return Err(lacks(format!("type {}", template.kind), sizes.into_iter().map(|size| size.slug)));
+    };
+    if !size.regions.contains(&template.region) {
+        return Err(lacks(format!("region {} for {}", template.region, size.slug), size.regions.clone()));
+    }
+    let name: String = form_urlencoded::byte_serialize(template.image.as_bytes()).collect();
+    let found = json::<FoundImage>(get(&format!("images/{name}")), MESSAGE).await.map_err(|error| match error {
+        ProviderError::Refused(why) => {
+            ProviderError::Refused(format!("the image {} cannot be used: {why}", template.image))
+        }
+        other => other,
+    })?;
+    match found.image.regions.contains(&template.region) {
+        true => Ok(()),
+        false => Err(lacks(format!("region {} for the image", template.region), found.image.regions)),
+    }
+}
+
 pub(super) async fn list(machines: &Machines<'_>) -> Result<Vec<Listed>, ProviderError> {
     let mut found = Vec::new();
     for page in 1.. {
@@ -58,11 +118,14 @@ pub(super) async fn list(machines: &Machines<'_>) -> Result<Vec<Listed>, Provide
 
 pub(super) async fn create(machines: &Machines<'_>, name: &HostName, script: &str) -> Result<String, ProviderError> {
     let template = &machines.pool.settings.template;
-    let keys: Vec<&str> = machines.option("ssh_key").into_iter().collect();
-    let body = json!({
-        "name": name, "region": template.region, "size": template.kind, "image": template.image,
+    let keys = Vec::from_iter(machines.option("ssh_key").map(id_or_name));
+    let mut body = json!({
+        "name": name, "region": template.region, "size": template.kind, "image": id_or_name(&template.image),
         "user_data": script, "tags": [machines.tag()], "ssh_keys": keys,
     });
+    if let Some(vpc) = machines.option("vpc") {
+        body["vpc_uuid"] = vpc.into();
+    }
     let url = format!("{}/v2/droplets", machines.endpoint(URL));
     let request = machines.client.post(url).json(&body).bearer_auth(machines.secret);
     let created: Created = json(request, MESSAGE).await?;

@@ -16,6 +16,8 @@ const FORM: &str = "application/x-www-form-urlencoded; charset=utf-8";
 const TAG: &str = "pontoon";
 /// Machines that exist or will; ended ones are listed for an hour.
 const STATES: [&str; 4] = ["pending", "running", "stopping", "stopped"];
+/// Of the root disk, in GiB. Images come with 8, which a few releases fill.
+const DISK: u32 = 30;
 
 #[derive(Deserialize)]
 struct Items<T> {
@@ -58,6 +60,54 @@ struct Tag {
     key: String,
     #[serde(default)]
     value: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Images {
+    #[serde(default)]
+    images_set: Items<Image>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Image {
+    architecture: String,
+    root_device_name: Option<String>,
+    #[serde(default)]
+    block_device_mapping: Items<Device>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Device {
+    device_name: String,
+    ebs: Option<Disk>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Disk {
+    volume_size: Option<u32>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Types {
+    #[serde(default)]
+    instance_type_set: Items<Type>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Type {
+    processor_info: Processor,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Processor {
+    supported_architectures: Items<String>,
 }
 
 #[derive(Deserialize)]
@@ -117,11 +167,16 @@ async fn call<T: DeserializeOwned>(
         return quick_xml::de::from_str(&text)
             .map_err(|error| ProviderError::Unclear(format!("its response cannot be parsed: {error}")));
     }
-    let why = match quick_xml::de::from_str::<Refused>(&text) {
-        Ok(Refused { errors: Errors { error } }) => format!("{}: {}", error.code, error.message),
-        Err(_) => format!("it answered {status}"),
+    let (why, code) = match quick_xml::de::from_str::<Refused>(&text) {
+        Ok(Refused { errors: Errors { error } }) => (format!("{}: {}", error.code, error.message), error.code),
+        Err(_) => (format!("it answered {status}"), String::new()),
     };
-    Err(if status.is_server_error() { ProviderError::Unclear(why) } else { ProviderError::Refused(why) })
+    Err(match code.as_str() {
+        "InsufficientInstanceCapacity" | "InsufficientCapacity" => ProviderError::SoldOut(why),
+        "UnauthorizedOperation" => ProviderError::Forbidden(why),
+        _ if status.is_server_error() => ProviderError::Unclear(why),
+        _ => ProviderError::Refused(why),
+    })
 }
 
 fn parameter(name: impl Into<String>, value: impl Into<String>) -> (String, String) {
@@ -152,7 +207,79 @@ pub(super) async fn list(machines: &Machines<'_>) -> Result<Vec<Listed>, Provide
     }
 }
 
-/// With the same token, a repeated request makes no second machine. Other clusters in the account may use the same names.
+async fn image(machines: &Machines<'_>) -> Result<Image, ProviderError> {
+    let template = &machines.pool.settings.template;
+    let found: Images = call(machines, "DescribeImages", &[parameter("ImageId.1", &*template.image)]).await?;
+    let missing = || {
+        ProviderError::Refused(format!("{} has no image {}; each region has its own", template.region, template.image))
+    };
+    found.images_set.item.into_iter().next().ok_or_else(missing)
+}
+
+impl Image {
+    /// Its name, and its size in GiB.
+    fn root_disk(&self) -> Option<(&str, u32)> {
+        let root = self
+            .block_device_mapping
+            .item
+            .iter()
+            .find(|one| Some(&one.device_name) == self.root_device_name.as_ref())?;
+        Some((&root.device_name, root.ebs.as_ref()?.volume_size.unwrap_or_default()))
+    }
+}
+
+pub(super) async fn is_arm(machines: &Machines<'_>) -> Result<bool, ProviderError> {
+    let (template, image) = (&machines.pool.settings.template, image(machines).await?);
+    disk(machines, Some(&image))?;
+    let found: Types = call(machines, "DescribeInstanceTypes", &[parameter("InstanceType.1", &*template.kind)]).await?;
+    let mut runs = found.instance_type_set.item.iter().flat_map(|one| &one.processor_info.supported_architectures.item);
+    match runs.any(|one| *one == image.architecture) {
+        true => Ok(image.architecture == "arm64"),
+        false => Err(ProviderError::Refused(format!(
+            "{} has no type {} for the image's architecture, {}",
+            template.region, template.kind, image.architecture
+        ))),
+    }
+}
+
+/// `image` is `None` if the key may not read it.
+fn disk(machines: &Machines<'_>, image: Option<&Image>) -> Result<Vec<(String, String)>, ProviderError> {
+    let chosen = machines.option("disk").and_then(|size| size.parse::<u32>().ok());
+    let (name, size) = match (image.and_then(Image::root_disk), chosen) {
+        (None, None) => return Ok(Vec::new()),
+        (Some((name, least)), None) => (name, DISK.max(least)),
+        (Some((name, least)), Some(size)) if size >= least => (name, size),
+        (Some((_, least)), _) => {
+            return Err(ProviderError::Refused(format!("the image needs a disk of at least {least} GiB")));
+        }
+        (None, _) => {
+            return Err(ProviderError::Refused(
+                "the option disk needs an image on EBS, and the permission ec2:DescribeImages".into(),
+            ));
+        }
+    };
+    Ok(vec![
+        parameter("BlockDeviceMapping.1.DeviceName", name),
+        parameter("BlockDeviceMapping.1.Ebs.VolumeSize", size.to_string()),
+    ])
+}
+
+/// A public address is a setting of the interface, which must then have the subnet and the group, too.
+fn network(machines: &Machines<'_>) -> Vec<(String, String)> {
+    let (mut all, mut prefix) = (Vec::new(), "");
+    if let Some(is_public) = machines.option("public_ip") {
+        prefix = "NetworkInterface.1.";
+        all.extend([
+            parameter(format!("{prefix}DeviceIndex"), "0"),
+            parameter(format!("{prefix}AssociatePublicIpAddress"), is_public),
+        ]);
+    }
+    for (option, name) in [("subnet", "SubnetId"), ("security_group", "SecurityGroupId.1")] {
+        all.extend(machines.option(option).map(|value| parameter(format!("{prefix}{name}"), value)));
+    }
+    all
+}
+
 pub(super) async fn create(machines: &Machines<'_>, name: &HostName, script: &str) -> Result<String, ProviderError> {
     let template = &machines.pool.settings.template;
     let mut parameters = vec![
@@ -160,7 +287,6 @@ pub(super) async fn create(machines: &Machines<'_>, name: &HostName, script: &st
         parameter("InstanceType", &*template.kind),
         parameter("MinCount", "1"),
         parameter("MaxCount", "1"),
-        parameter("ClientToken", Digest::of(format!("{}:{name}", machines.tag()).as_bytes()).to_string()),
         parameter("UserData", BASE64.encode(script.as_bytes())),
         parameter("TagSpecification.1.ResourceType", "instance"),
         parameter("TagSpecification.1.Tag.1.Key", "Name"),
@@ -168,9 +294,14 @@ pub(super) async fn create(machines: &Machines<'_>, name: &HostName, script: &st
         parameter("TagSpecification.1.Tag.2.Key", TAG),
         parameter("TagSpecification.1.Tag.2.Value", machines.tag()),
     ];
-    let options = [("subnet", "SubnetId"), ("security_group", "SecurityGroupId.1"), ("key", "KeyName")];
-    let options = options.iter().filter_map(|(option, name)| Some(parameter(*name, machines.option(option)?)));
-    parameters.extend(options);
+    let image = match image(machines).await {
+        Err(ProviderError::Forbidden(_)) => None,
+        image => Some(image?),
+    };
+    parameters.extend(disk(machines, image.as_ref())?.into_iter().chain(network(machines)));
+    parameters.extend(machines.option("key").map(|key| parameter("KeyName", key)));
+    // EC2 remembers a token also after an error, and then refuses it with other parameters. Each try has a script with new tokens.
+    parameters.push(parameter("ClientToken", Digest::of(form("", &parameters).as_bytes()).to_string()));
     let made: Reservation = call(machines, "RunInstances", &parameters).await?;
     let instance = made.instances_set.item.into_iter().next();
     instance.map(|instance| instance.instance_id).ok_or_else(|| ProviderError::Unclear("it returned no machine".into()))

@@ -7,12 +7,13 @@ use axum::extract::State as Context;
 use axum::response::{IntoResponse, Response};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use pontoon_api::Changed;
-use pontoon_api::pools::{Pool, PutPool};
+use pontoon_api::pools::{Pool, PutPool, SavedPool};
 use pontoon_api::query::ProgramQuery;
 use pontoon_core::{State, command};
-use pontoon_model::{HostName, PoolRow, PoolSettings, Provider, SecretPlace};
+use pontoon_model::{HostName, PoolRow, PoolSettings, Provider, Secret, SecretPlace};
 use tokio_util::io::ReaderStream;
 
+use super::{Machines, check};
 use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
@@ -36,7 +37,7 @@ pub(crate) async fn put(
     key: Key,
     Path(name): Path<String>,
     Json(body): Json<PutPool>,
-) -> ApiResult<Applied<Changed>> {
+) -> ApiResult<Applied<SavedPool>> {
     check_name("pool", &name)?;
     if name.len() > PoolRow::LONGEST_NAME || HostName::new(&name).is_err() {
         return Err(ApiError::invalid(format!(
@@ -58,11 +59,22 @@ pub(crate) async fn put(
             "the endpoint {endpoint:?} is not a valid URL; write it like https://api.example.org"
         )));
     }
+    template.check().map_err(ApiError::invalid)?;
     let secret = match secret {
         Some(secret) => Some(api.text_to_seal(&WithToken { secret, token: session_token }).await?),
         None => None,
     };
     let place = SecretPlace::Pool { name: name.clone() };
+    let settings = |secret| PoolSettings {
+        template: template.clone(),
+        min,
+        max,
+        account: account.clone(),
+        secret,
+        version: 0,
+        dry_run,
+    };
+    let warnings = check(&api, &name, settings(Secret::from("")), secret.clone()).await?;
     let put = |state: &State| {
         let known = state.pool(&name).map(|row| row.settings.secret.clone());
         let secret = match (&secret, known) {
@@ -70,13 +82,30 @@ pub(crate) async fn put(
             (None, Some(known)) => known,
             (None, None) => return Err(ApiError::invalid("a new pool needs the provider's secret")),
         };
-        let (template, account) = (template.clone(), account.clone());
-        Ok(command::PutPool {
-            name: name.clone(),
-            settings: PoolSettings { template, min, max, account, secret, version: 0, dry_run },
-        })
+        Ok(command::PutPool { name: name.clone(), settings: settings(secret) })
     };
-    Ok(api.propose_sealed(key, put).await?.into())
+    let Applied { index, body: changed } = api.propose_sealed(key, put).await?.into();
+    Ok(Applied { index, body: SavedPool { changed, warnings } })
+}
+
+/// Returns warnings. A pool can be resized while its provider is down.
+async fn check(api: &Api, name: &str, settings: PoolSettings, secret: Option<String>) -> ApiResult<Vec<String>> {
+    let state = api.state_to_seal_by().await?;
+    let secret = match (secret, state.pool(name)) {
+        (Some(secret), _) => secret,
+        (None, Some(known)) if known.settings.template != settings.template => {
+            api.sealing.open_one(&SecretPlace::Pool { name: name.to_owned() }, &known.settings.secret)?
+        }
+        (None, _) => return Ok(Vec::new()),
+    };
+    let (WithToken { secret, token }, mut warnings) =
+        (WithToken::from_text(secret), check::warnings(&state, &settings.template));
+    let (machines, trouble, unreachable, events) = Default::default();
+    let pool = &PoolRow { name: name.to_owned(), settings, machines, trouble, unreachable, events };
+    let client = super::client().map_err(ApiError::conflict)?;
+    let machines = Machines { pool, cluster: "", secret: &secret, session_token: token.as_deref(), client };
+    warnings.extend(check::with_provider(&machines).await?);
+    Ok(warnings)
 }
 
 pub(crate) async fn remove(

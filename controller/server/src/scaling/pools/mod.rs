@@ -1,5 +1,6 @@
 //! Machines that the cluster rents: what to do with each ([`decide`]), and the providers.
 
+mod check;
 pub(crate) mod decide;
 mod digital_ocean;
 mod ec2;
@@ -36,6 +37,12 @@ pub(crate) enum ProviderError {
     /// It has answered that it did not.
     #[error("{0}")]
     Refused(String),
+    /// The key lacks a permission.
+    #[error("{0}")]
+    Forbidden(String),
+    /// It has no such machine at the moment.
+    #[error("{0}")]
+    SoldOut(String),
     /// Nobody knows whether it did.
     #[error("{0}")]
     Unclear(String),
@@ -64,6 +71,15 @@ impl Machines<'_> {
             Provider::Ec2 => ec2::list(self).await,
             Provider::DigitalOcean => digital_ocean::list(self).await,
             Provider::Hetzner => hetzner::list(self).await,
+        }
+    }
+
+    /// Checks that the provider has the type and the image in the region, and returns whether such a machine has an ARM processor.
+    async fn is_arm(&self) -> Result<bool, ProviderError> {
+        match self.pool.settings.template.provider {
+            Provider::Ec2 => ec2::is_arm(self).await,
+            Provider::DigitalOcean => digital_ocean::check(self).await.map(|()| false),
+            Provider::Hetzner => hetzner::is_arm(self).await,
         }
     }
 
@@ -131,6 +147,26 @@ fn refusal(status: StatusCode, text: &str, message: &[&str]) -> ProviderError {
     let body: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
     let said = message.iter().try_fold(&body, |body, key| body.get(key)).and_then(|said| said.as_str());
     let why = format!("it answered {status}{}", said.map(|said| format!(": {said}")).unwrap_or_default());
-    // After a fault of its own, the machine may be there.
-    if status.is_server_error() { ProviderError::Unclear(why) } else { ProviderError::Refused(why) }
+    let code = body["error"]["code"].as_str();
+    match status {
+        // Hetzner's. DigitalOcean has no code for it.
+        _ if matches!(code, Some("resource_unavailable" | "placement_error")) => ProviderError::SoldOut(why),
+        StatusCode::FORBIDDEN => ProviderError::Forbidden(why),
+        // After a fault of its own, the machine may be there.
+        _ if status.is_server_error() => ProviderError::Unclear(why),
+        _ => ProviderError::Refused(why),
+    }
+}
+
+/// `known` has what it has instead.
+fn lacks(what: String, known: impl IntoIterator<Item = String>) -> ProviderError {
+    const MOST: usize = 30;
+    let known: Vec<String> = known.into_iter().collect();
+    let more = if known.len() > MOST { " and more" } else { "" };
+    ProviderError::Refused(format!("it has no {what}; it has {}{more}", known[..known.len().min(MOST)].join(", ")))
+}
+
+/// An id is sent as a number, and a name as text.
+fn id_or_name(text: &str) -> serde_json::Value {
+    text.parse::<u64>().map_or_else(|_| text.into(), Into::into)
 }

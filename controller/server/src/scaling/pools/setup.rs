@@ -30,7 +30,9 @@ pub(crate) fn script(setup: &Setup<'_>) -> String {
 # Makes this machine a host of a Pontoon cluster.
 set -eu
 export DEBIAN_FRONTEND=noninteractive
-until apt-get update -q && apt-get install -yq docker.io curl ca-certificates iptables; do sleep 5; done
+until apt-get update -q && apt-get install -yq docker.io curl ca-certificates debootstrap iproute2 iptables; do sleep 5; done
+# Debian 13 only recommends it, and some images install no recommendations.
+until command -v docker || apt-get install -yq docker-cli; do sleep 5; done
 umask 077
 mkdir -p /var/lib/pontoon
 cat >/var/lib/pontoon/first-ca.pem <<'PEM'

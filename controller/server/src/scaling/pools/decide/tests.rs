@@ -38,7 +38,7 @@ impl World {
             provider: Provider::Hetzner,
             site: "fsn".parse().unwrap(),
             region: "fsn1".into(),
-            kind: "cx22".into(),
+            kind: "cx23".into(),
             image: "debian-12".into(),
             options: BTreeMap::new(),
             endpoint: None,
@@ -150,7 +150,7 @@ impl World {
             }
             PoolChange::Leave { machine } => drop(step(&machine, MachineStage::Leaving)),
             PoolChange::Gone { machine } => machines.retain(|known| known.name != machine),
-            PoolChange::Failed { .. } => self.fail(),
+            PoolChange::Failed { .. } | PoolChange::SoldOut { .. } => self.fail(),
             PoolChange::Reached { .. } | PoolChange::Told => {}
         }
     }
