@@ -54,7 +54,10 @@ pub fn effects(state: &State, outage: &Outage, now: Timestamp) -> BTreeMap<AppNa
     }
     let (after, waiting) = if outage.has_quorum { plan::settle(lost, now) } else { (lost, BTreeMap::new()) };
     let (mut found, mut taken) = (BTreeMap::new(), BTreeMap::new());
-    for row in state.volumes().filter(|row| state.releases_with_volumes(&row.app).next().is_some()) {
+    // A standby only has the data of its primary.
+    let is_standby = |app: &AppName| state.primary_of(app).is_some();
+    let is_used = |app: &AppName| state.releases_with_volumes(app).next().is_some() && !is_standby(app);
+    for row in state.volumes().filter(|row| is_used(&row.app)) {
         let members = state.replicated(&row.app).map(|row| Members { state, row });
         let effect = match members.filter(|members| members.voters().any(|(_, one)| !outage.hosts.contains(&one.host)))
         {
@@ -63,7 +66,8 @@ pub fn effects(state: &State, outage: &Outage, now: Timestamp) -> BTreeMap<AppNa
         };
         found.extend(effect.map(|effect| (row.app.clone(), effect)));
     }
-    let follows_data = |app: &AppName| found.contains_key(state.data_owner(app)) || state.replicated(app).is_some();
+    let follows_data =
+        |app: &AppName| found.contains_key(state.data_owner(app)) || state.replicated(app).is_some() || is_standby(app);
     let others: Vec<_> = (state.apps().filter(|app| !follows_data(&app.name)))
         .filter_map(|app| {
             let why = waiting.get(&app.name).map(|reasons| reasons.join("; "));

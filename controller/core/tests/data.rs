@@ -217,6 +217,12 @@ fn an_outage_counts_on_the_newest_good_snapshot_that_it_leaves() {
     };
     assert!(has(&[host.as_str()], Some(DataCopy::Snapshot(good))));
     assert!(has(&[host.as_str(), "c"], None));
+
+    service(&mut world, "standby", "c");
+    link(&mut world, "standby", Link { standby: true, ..Link::to(name("db")) });
+    let copy = Some(DataCopy::Standby(name("standby")));
+    assert_eq!(crate::outages::effects(&world, &["a"], true), [Effect::LosesVolumes { copy, why: None }]);
+    assert_eq!(crate::outages::effects(&world, &["c"], true), []);
 }
 
 #[test]

@@ -829,6 +829,8 @@ fn commands_with_later_fields() -> Vec<Command> {
         StartVolumeTask::new(app(), VolumeAction::Failover { lossless: true }).into(),
         ApplyPlan { ops: replication_ops() }.into(),
         ApplyPlan { ops: project_ops() }.into(),
+        ChangePool { name: "rented".into(), change: PoolChange::SoldOut { error: "why".into() }, why: String::new() }
+            .into(),
         StartVolumeTask {
             app: app(),
             action: VolumeAction::Restore {

@@ -36,8 +36,12 @@ fn show_outages(Outages { outages, unchecked }: &Outages) -> String {
     };
     let of_outage = |Outage { site, host, gaps }: &Outage| {
         let what = host.as_ref().map_or(format!("site {site}"), |host| format!("host {host} in {site}"));
+        let of_site = outages.iter().find(|other| other.site == *site && other.host.is_none() && host.is_some());
         match gaps.is_empty() {
             true => format!("If {what} fails, only requests in flight are lost."),
+            false if of_site.is_some_and(|other| other.gaps == *gaps) => {
+                format!("If only {what} fails, the same happens.")
+            }
             false => format!("If {what} fails:{}", gaps.iter().map(of_gap).collect::<String>()),
         }
     };

@@ -44,7 +44,7 @@ pub(super) fn gap_of(
         }
         Effect::LosesVolumes { copy, why } => {
             let what = format!("{}{}", recovery(state, app, copy.as_ref(), now), because(why));
-            (GapKind::Data, Critical, what, protection(state, app, failure))
+            (GapKind::Data, Critical, what, Some(protection(state, app, failure)))
         }
         Effect::ElectsPrimary => {
             (GapKind::Data, Warning, "pauses until a standby has taken over, and loses no commit".into(), None)
@@ -108,23 +108,21 @@ fn recovery(state: &State, app: &AppName, copy: Option<&DataCopy>, now: Timestam
 }
 
 /// What would make it fail over by itself.
-fn protection(state: &State, app: &AppName, failure: &Failure<'_>) -> Option<String> {
+fn protection(state: &State, app: &AppName, failure: &Failure<'_>) -> String {
     let group = state.group_named(app);
-    Some(match state.service(app) {
+    match state.service(app) {
         _ if group.is_some_and(|project| project.pinned_to().is_some()) => {
             "its grants tie it to its host; `pontoon backups set` keeps its snapshots elsewhere".into()
         }
         _ if replica::check_sites(state, app).is_err() => join("a host", "agent", failure),
         _ if replica::wanted(state, app) == Some(Failover::Auto) => format!("see `pontoon volume show --app {app}`"),
-        // It is the copy of another one.
-        Some(_) if state.primary_of(app).is_some() => return None,
         Some(service) if service.kind == ServiceSettings::POSTGRES => {
             format!("replicate it: `pontoon service replicas {app} 3`")
         }
         Some(_) => format!("replicate it: `pontoon service replicas {app} 2 --failover auto`"),
         None if group.is_some() => "add `x-pontoon: { replicas: 2, failover: auto }` to its compose file".into(),
         None => "set `replicas = 2` and `failover = \"auto\"` under [volumes] in its pontoon.toml".into(),
-    })
+    }
 }
 
 /// The apps outside its group that have a link to it.
