@@ -65,3 +65,6 @@ pub const PROJECTS: u32 = 5;
 
 /// From this level on pools have more options, and wait for a provider that is sold out.
 pub const POOL_OPTIONS: u32 = 5;
+
+/// From this level on a one-off that has ended reserves no memory.
+pub(crate) const SPENT_ONE_OFFS: u32 = 5;

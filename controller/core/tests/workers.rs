@@ -108,3 +108,23 @@ fn a_build_without_variables_gets_only_the_registry_logins() {
     let env = assignment(&world.state, &"a".parse().unwrap()).builds.remove(0).env;
     assert!(env.contains_key(BuildSpec::REGISTRY_LOGINS) && !env.contains_key("TOKEN"), "{env:?}");
 }
+
+#[test]
+fn a_command_that_has_ended_leaves_its_memory_to_the_next_one() {
+    for (level, is_free) in [(4, false), (5, true)] {
+        let (mut world, app) = (World::new(), "shop".parse::<AppName>().unwrap());
+        (2..=level).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
+        world.host("a", "east", MemoryBytes::mib(1024));
+        world.apply(CreateApp { name: app.clone() }).unwrap();
+        world.build(&app).unwrap();
+        world.converge();
+        let mut run = || {
+            let Ok(Reply::Servo(id)) = world.apply(RunOneOff { app: app.clone(), command: "true".into() }) else {
+                return false;
+            };
+            world.report(id, ServoStatus::exited(Exit { code: 0, reason: "ended".into(), last_lines: Vec::new() }));
+            true
+        };
+        assert_eq!((0..10).all(|_| run()), is_free, "at level {level}");
+    }
+}

@@ -185,7 +185,8 @@ impl State {
     /// How much memory of a host is reserved by servos and builds.
     pub fn reserved_memory(&self, host: &HostName) -> MemoryBytes {
         let servos = self.unsettled.reserved.get(host).copied().unwrap_or_default();
-        servos + self.builds_on(host).map(|build| build.reserved_memory()).sum()
+        let spent = self.unsettled.spent.get(host).filter(|_| self.feature_level() >= crate::level::SPENT_ONE_OFFS);
+        servos - spent.copied().unwrap_or_default() + self.builds_on(host).map(|build| build.reserved_memory()).sum()
     }
 
     /// The builds that run on a host.

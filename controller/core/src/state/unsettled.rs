@@ -31,6 +31,8 @@ pub(crate) struct Unsettled {
     pub coming_up: OrdSet<ServoId>,
     /// Memory reserved by servos, by host.
     pub reserved: OrdMap<HostName, MemoryBytes>,
+    /// The part of `reserved` that belongs to one-offs which have ended, and are only kept for their output.
+    pub spent: OrdMap<HostName, MemoryBytes>,
     /// Servos that should run, counted by site and process type, without one-offs.
     groups: OrdMap<(AppName, DeploymentId), Arc<Vec<Group>>>,
     ended_builds: OrdSet<(AppName, BuildId)>,
@@ -115,8 +117,10 @@ impl Unsettled {
         } else if servo.one_off.is_none() {
             self.count(servo, |group| *if is_lost(servo, lost) { &mut group.lost } else { &mut group.healthy } += 1);
         }
-        let reserved = self.reserved.entry(servo.host.clone()).or_default();
-        *reserved = *reserved + servo.size.memory;
+        for sums in self.sums_with(servo) {
+            let sum = sums.entry(servo.host.clone()).or_default();
+            *sum = *sum + servo.size.memory;
+        }
     }
 
     fn remove(&mut self, servo: &Servo, lost: bool) {
@@ -126,12 +130,20 @@ impl Unsettled {
         } else if servo.one_off.is_none() {
             self.count(servo, |group| *if is_lost(servo, lost) { &mut group.lost } else { &mut group.healthy } -= 1);
         }
-        if let Some(reserved) = self.reserved.get_mut(&servo.host) {
-            *reserved = *reserved - servo.size.memory;
-            if *reserved == MemoryBytes::default() {
-                self.reserved.remove(&servo.host);
+        for sums in self.sums_with(servo) {
+            let Some(sum) = sums.get_mut(&servo.host) else { continue };
+            *sum = *sum - servo.size.memory;
+            if *sum == MemoryBytes::default() {
+                sums.remove(&servo.host);
             }
         }
+    }
+
+    /// The sums that include the servo's memory.
+    fn sums_with(&mut self, servo: &Servo) -> impl Iterator<Item = &mut OrdMap<HostName, MemoryBytes>> {
+        let is_spent =
+            servo.one_off.is_some() && !servo.desired.is_run() && matches!(servo.status, ServoStatus::Exited(_));
+        [&mut self.reserved].into_iter().chain(is_spent.then_some(&mut self.spent))
     }
 
     fn add_build(&mut self, build: &Build) {
