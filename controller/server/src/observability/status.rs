@@ -44,23 +44,29 @@ pub(crate) async fn problems(api: &Api, times: &ProblemTimes) -> Vec<Problem> {
     summary(api, times, &Caller::of_the_cluster(), &state, &reports).problem_details
 }
 
-/// Asks all controllers, which takes a second if one does not answer.
-pub(super) async fn gather(api: &Api, state: &State) -> MachineReports {
+/// Only the controllers and the connected balancers.
+pub(super) async fn gather_machines(api: &Api, state: &State) -> MachineReports {
     let others = api.members.peers.others();
-    let own = api.consensus.id();
-    let (controllers, connected, requests, volumes) = tokio::join!(
-        controllers::rows(api, state),
-        connected_all(own, &others),
-        requests_all(own, &others, None),
+    let (controllers, connected) =
+        tokio::join!(controllers::rows(api, state), connected_all(api.consensus.id(), &others));
+    let machines = connected.into_iter().chain([api.connected.list()]).flat_map(|reply| reply.machines);
+    let balancers = machines.filter(|machine| machine.role == MachineRole::Balancer).map(|machine| machine.name);
+    MachineReports { controllers, balancers: balancers.collect(), ..MachineReports::default() }
+}
+
+/// Asks all controllers, which takes a second if one does not answer.
+async fn gather(api: &Api, state: &State) -> MachineReports {
+    let others = api.members.peers.others();
+    let (machines, requests, volumes) = tokio::join!(
+        gather_machines(api, state),
+        requests_all(api.consensus.id(), &others, None),
         volumes::handlers::all(api, state)
     );
     let mut responses: BTreeMap<AppName, RequestCounts> = BTreeMap::new();
     for row in merge(requests.into_iter().chain([api.requests.answer(None)])) {
         responses.entry(row.app).or_default().add(&row.windows[2]);
     }
-    let machines = connected.into_iter().chain([api.connected.list()]).flat_map(|reply| reply.machines);
-    let balancers = machines.filter(|machine| machine.role == MachineRole::Balancer).map(|machine| machine.name);
-    MachineReports { controllers, balancers: balancers.collect(), responses, volumes }
+    MachineReports { responses, volumes, ..machines }
 }
 
 fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, reports: &MachineReports) -> Status {

@@ -31,7 +31,7 @@ use domains::Resolved;
 const MOST_HOSTS: usize = 100;
 
 pub(crate) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) -> ApiResult<Response> {
-    let (reports, names) = tokio::join!(status::gather(&api, &state), domains::resolve(&state));
+    let (reports, names) = tokio::join!(status::gather_machines(&api, &state), domains::resolve(&state));
     let now = api.feed.now();
     json_on_worker(move || {
         let mut all = examine(&state, &reports, &names, now);
