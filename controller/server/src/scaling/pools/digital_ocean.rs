@@ -1,6 +1,7 @@
 //! Droplets of DigitalOcean.
 
 use pontoon_model::HostName;
+use reqwest::{Method, RequestBuilder};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -63,6 +64,10 @@ struct Image {
     regions: Vec<String>,
 }
 
+fn request(machines: &Machines<'_>, method: Method, path: &str) -> RequestBuilder {
+    machines.client.request(method, format!("{}/v2/{path}", machines.endpoint(URL))).bearer_auth(machines.secret)
+}
+
 pub(super) async fn check(machines: &Machines<'_>) -> Result<(), ProviderError> {
     let (template, mut sizes) = (&machines.pool.settings.template, Vec::new());
     let is_key = |key: &str| key.bytes().all(|c| c.is_ascii_digit()) || key.split(':').count() == 16;
@@ -71,8 +76,7 @@ pub(super) async fn check(machines: &Machines<'_>) -> Result<(), ProviderError> 
             "it takes the ID or the MD5 fingerprint of a key as ssh_key, not {key:?}"
         )));
     }
-    let get =
-        |path: &str| machines.client.get(format!("{}/v2/{path}", machines.endpoint(URL))).bearer_auth(machines.secret);
+    let get = |path: &str| request(machines, Method::GET, path);
     for page in 1.. {
         let answer: Sizes = json(get("sizes").query(&[("per_page", 200), ("page", page)]), MESSAGE).await?;
         sizes.extend(answer.sizes.into_iter().filter(|size| size.available));
@@ -102,10 +106,8 @@ pub(super) async fn check(machines: &Machines<'_>) -> Result<(), ProviderError> 
 pub(super) async fn list(machines: &Machines<'_>) -> Result<Vec<Listed>, ProviderError> {
     let mut found = Vec::new();
     for page in 1.. {
-        let url = format!("{}/v2/droplets", machines.endpoint(URL));
         let query = [("tag_name", machines.tag()), ("per_page", "200".to_owned()), ("page", page.to_string())];
-        let request = machines.client.get(url).query(&query).bearer_auth(machines.secret);
-        let answer: Page = json(request, MESSAGE).await?;
+        let answer: Page = json(request(machines, Method::GET, "droplets").query(&query), MESSAGE).await?;
         found.extend(
             answer.droplets.into_iter().map(|droplet| Listed { id: droplet.id.to_string(), name: droplet.name }),
         );
@@ -126,14 +128,11 @@ pub(super) async fn create(machines: &Machines<'_>, name: &HostName, script: &st
     if let Some(vpc) = machines.option("vpc") {
         body["vpc_uuid"] = vpc.into();
     }
-    let url = format!("{}/v2/droplets", machines.endpoint(URL));
-    let request = machines.client.post(url).json(&body).bearer_auth(machines.secret);
-    let created: Created = json(request, MESSAGE).await?;
+    let created: Created = json(request(machines, Method::POST, "droplets").json(&body), MESSAGE).await?;
     Ok(created.droplet.id.to_string())
 }
 
 /// By its id. Deleting by tag would end all machines of the pool.
 pub(super) async fn end(machines: &Machines<'_>, id: &str) -> Result<(), ProviderError> {
-    let url = format!("{}/v2/droplets/{id}", machines.endpoint(URL));
-    delete(machines.client.delete(url).bearer_auth(machines.secret), MESSAGE).await
+    delete(request(machines, Method::DELETE, &format!("droplets/{id}")), MESSAGE).await
 }

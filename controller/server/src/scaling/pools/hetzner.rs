@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use pontoon_model::HostName;
+use reqwest::{Method, RequestBuilder};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -83,10 +84,13 @@ impl Location {
     }
 }
 
+fn request(machines: &Machines<'_>, method: Method, path: &str) -> RequestBuilder {
+    machines.client.request(method, format!("{}/v1/{path}", machines.endpoint(URL))).bearer_auth(machines.secret)
+}
+
 pub(super) async fn is_arm(machines: &Machines<'_>) -> Result<bool, ProviderError> {
     let (template, mut types, mut page) = (&machines.pool.settings.template, Vec::new(), Some(1));
-    let get =
-        |path: &str| machines.client.get(format!("{}/v1/{path}", machines.endpoint(URL))).bearer_auth(machines.secret);
+    let get = |path: &str| request(machines, Method::GET, path);
     while let Some(number) = page {
         let answer: Types = json(get("server_types").query(&[("per_page", 50), ("page", number)]), MESSAGE).await?;
         types.extend(answer.server_types);
@@ -124,11 +128,9 @@ fn label(machines: &Machines<'_>) -> String {
 pub(super) async fn list(machines: &Machines<'_>) -> Result<Vec<Listed>, ProviderError> {
     let (mut found, mut page) = (Vec::new(), Some(1));
     while let Some(number) = page {
-        let url = format!("{}/v1/servers", machines.endpoint(URL));
         let selector = format!("{LABEL}={}", label(machines));
         let query = [("label_selector", selector), ("per_page", "50".to_owned()), ("page", number.to_string())];
-        let request = machines.client.get(url).query(&query).bearer_auth(machines.secret);
-        let answer: Page = json(request, MESSAGE).await?;
+        let answer: Page = json(request(machines, Method::GET, "servers").query(&query), MESSAGE).await?;
         found.extend(answer.servers.into_iter().map(|server| Listed { id: server.id.to_string(), name: server.name }));
         page = answer.meta.pagination.next_page;
     }
@@ -145,13 +147,10 @@ pub(super) async fn create(machines: &Machines<'_>, name: &HostName, script: &st
         "user_data": script, "labels": { LABEL: label(machines) }, "ssh_keys": listed("ssh_key"),
         "networks": listed("network"), "firewalls": firewalls,
     });
-    let url = format!("{}/v1/servers", machines.endpoint(URL));
-    let request = machines.client.post(url).json(&body).bearer_auth(machines.secret);
-    let created: Created = json(request, MESSAGE).await?;
+    let created: Created = json(request(machines, Method::POST, "servers").json(&body), MESSAGE).await?;
     Ok(created.server.id.to_string())
 }
 
 pub(super) async fn end(machines: &Machines<'_>, id: &str) -> Result<(), ProviderError> {
-    let url = format!("{}/v1/servers/{id}", machines.endpoint(URL));
-    delete(machines.client.delete(url).bearer_auth(machines.secret), MESSAGE).await
+    delete(request(machines, Method::DELETE, &format!("servers/{id}")), MESSAGE).await
 }
