@@ -50,7 +50,7 @@ pub(super) fn gap_of(
             (GapKind::Data, Warning, "pauses until a standby has taken over, and loses no commit".into(), None)
         }
         Effect::LosesMembers { left } => {
-            let what = format!("takes no writes until members return; {left} would be left and well");
+            let what = format!("takes no writes until members return; healthy members left: {left}");
             let step =
                 format!("it needs a quorum, and a member in each of three sites; see `pontoon service show {app}`");
             (GapKind::Data, Critical, what, Some(step))

@@ -69,7 +69,7 @@ impl Resolved {
                 GapKind::Domain,
                 Warning,
                 name,
-                format!("{name} leads nowhere else, unless its DNS has health checks"),
+                format!("{name} leads only to balancers that would be down, unless its DNS has health checks"),
             )
         };
         lost.map(|(name, _)| gap_of(name)).collect()

@@ -27,7 +27,9 @@ pub(super) async fn with_provider(machines: &Machines<'_>) -> ApiResult<Vec<Stri
         Err(ProviderError::Unclear(why)) => {
             Err(ApiError::conflict(format!("the provider could not be asked: {why}; try again")))
         }
-        Err(error) => Err(ApiError::invalid(format!("the pool was not saved, because of its provider: {error}"))),
+        Err(error) => Err(ApiError::invalid(format!(
+            "the pool was not saved, because the check with its provider failed: {error}"
+        ))),
     }
 }
 

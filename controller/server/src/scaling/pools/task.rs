@@ -156,7 +156,7 @@ impl PoolKeeper {
         match machines.create(&name, &self.script(state, pool, &name).await?).await {
             Ok(id) => self.note(pool, PoolChange::Made { machine: name, id }, String::new()).await,
             Err(ProviderError::SoldOut(error)) if state.feature_level() >= level::POOL_OPTIONS => {
-                let why = format!("the provider has no such machine at the moment, and is asked again: {error}");
+                let why = format!("the provider has no such machine at the moment, so Pontoon will try again: {error}");
                 let why = if pool.was_told_lately(&why, self.feed.now()) { String::new() } else { why };
                 self.note(pool, PoolChange::SoldOut { error }, why).await
             }
