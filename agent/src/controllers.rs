@@ -12,6 +12,7 @@ use pontoon_model::{AppName, BlobRef, Digest, MemoryBytes};
 use pontoon_proto::blobs::PART_BYTES;
 use pontoon_proto::services::agents_client::AgentsClient;
 use pontoon_proto::{AppList, BlobPart, BlobRequest, BlobStored, MAX_MESSAGE_BYTES};
+use pontoon_relay::Relays;
 use tokio::io::AsyncReadExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::AsciiMetadataValue;
@@ -59,19 +60,19 @@ pub enum TransferError {
 }
 
 /// The known controllers, with a reused connection to each.
-#[derive(Debug)]
 pub(crate) struct Controllers {
     pub(crate) list: ControllerList,
     pub(crate) credentials: Credentials,
+    pub(crate) relays: Relays,
     /// Where this host serves blobs to its neighbours, if it does.
     pub(crate) blobs_at: Option<SocketAddr>,
     channels: Mutex<HashMap<SocketAddr, Channel>>,
 }
 
 impl Controllers {
-    pub(crate) fn new(config: &Config, credentials: Credentials, blobs_at: Option<SocketAddr>) -> Self {
+    pub(crate) fn new(config: &Config, relays: Relays, blobs_at: Option<SocketAddr>) -> Self {
         let list = ControllerList::open(&config.data_dir, &config.site, &config.controllers);
-        Self { list, credentials, blobs_at, channels: Mutex::default() }
+        Self { list, credentials: relays.credentials().clone(), relays, blobs_at, channels: Mutex::default() }
     }
 
     pub(crate) fn client(&self, address: SocketAddr) -> Result<Client, String> {

@@ -11,7 +11,9 @@ use std::time::Duration;
 use pontoon_enrol::{ASK_EVERY, Renewal, watch_revocations};
 use pontoon_kit::{CancellationToken, Credentials, FolderLock, Identity, LockError, OwnAddress, PkiError, clock, file};
 use pontoon_model::{Capacity, Digest, HostName, Incarnation, MemoryBytes, RuntimeKind};
+use pontoon_proto::network::Callee;
 use pontoon_proto::{AgentHello, HostUsage};
+use pontoon_relay::Relays;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -154,7 +156,8 @@ async fn run_on(
     let credentials = credentials(&config)?;
     let listener = neighbours::listen(&config).await;
     let blobs_at = listener.as_ref().and_then(|listener| listener.local_addr().ok());
-    let controllers = Arc::new(Controllers::new(&config, credentials.clone(), blobs_at));
+    let (relays, callbacks) = Relays::new(&credentials, None);
+    let controllers = Arc::new(Controllers::new(&config, relays.clone(), blobs_at));
     let failed = |source| AgentError::DataFolder { path: folders.blobs.clone(), source };
     let blobs = Arc::new(Blobs::new(folders.blobs.clone(), Arc::clone(&controllers)).map_err(failed)?);
 
@@ -193,7 +196,7 @@ async fn run_on(
     });
     let serving =
         neighbours::Server::new(config.name.clone(), Arc::clone(&blobs), Arc::clone(&controllers), tunnels.clone());
-    parts.spawn(serving.run(listener, credentials.clone(), parts_end.clone()));
+    parts.spawn(serving.run(listener, callbacks, board_feed.clone(), parts_end.clone()));
     let (renewal, asked) = watch::channel(0);
     let disks = Disks(std::iter::once(folders.data.clone()).chain(runtime.storage().await).collect());
     let (writers, largest_writers) = mpsc::channel(1);
@@ -213,7 +216,12 @@ async fn run_on(
     let (firewall_report, firewall_reports) = watch::channel(None);
     parts.spawn(firewall.maintain(known_sources, firewall_report, parts_end.clone()));
     let instance = Instance::new(&folders.data, config.listen_ip);
+    relays.answer_as((!instance.is_clone()).then(|| Callee::Agent(config.name.clone())));
+    let known = controllers.list.clone();
+    let relaying = parts_end.clone().run_until_cancelled_owned(relays.run(move || known.addresses()));
+    parts.spawn(async { relaying.await.unwrap_or_default() });
     let session = Session {
+        servo_ip: config.listen_ip,
         host: config.name.clone(),
         instance: instance.clone(),
         credentials: credentials.clone(),

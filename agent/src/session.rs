@@ -2,7 +2,7 @@
 //! log requests.
 
 use std::collections::{BTreeMap, HashMap};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -65,6 +65,7 @@ pub(crate) type Introduce = Arc<dyn Fn() -> futures_util::future::BoxFuture<'sta
 
 pub(crate) struct Session {
     pub(crate) host: HostName,
+    pub(crate) servo_ip: IpAddr,
     pub(crate) instance: Instance,
     pub(crate) controllers: Arc<Controllers>,
     pub(crate) board: BoardFeed,
@@ -152,6 +153,7 @@ impl Session {
             docker_silent: is_silent,
             privileged: self.tunnels.is_some(),
             instance: self.instance.id,
+            servo_ip: Some(self.servo_ip),
             ..HostFacts::default()
         };
         let (mut request, opening) = session::request(receiver);

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use pontoon_enrol::{ASK_EVERY, ControllerList, Renewal, watch_revocations};
 use pontoon_kit::{CancellationToken, Credentials, FolderLock, Identity, LockError, OwnAddress, SealKey};
 use pontoon_model::{BalancerName, Reach};
+use pontoon_proto::network::Callee;
+use pontoon_relay::Relays;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
 use tokio::task::{JoinHandle, JoinSet};
@@ -16,6 +18,7 @@ use crate::config::Config;
 use crate::error::BalancerError;
 use crate::handover::{HandoverError, HandoverSocket, Offer, Predecessor, Progress, Purpose, Respawn, Takeover};
 use crate::health::Watcher;
+use crate::hosts::{self, Hosts};
 use crate::peers;
 use crate::proxy::client::listen::Inherited;
 use crate::proxy::ports::{self, Binding, PortStatuses, Ports, Sockets};
@@ -91,14 +94,23 @@ impl Balancer {
             None => None,
         };
         let deaths = Arc::<Deaths>::default();
-        let (watcher, watching) = Watcher::new(deaths.clone(), signals.running.clone());
+        let (relays, callbacks) = Relays::new(&credentials, None);
+        let hosts =
+            Arc::new(Hosts::open(&config.data_dir, config.site.clone(), config.plain_between_sites, relays.clone()));
+        let controllers = ControllerList::open(&config.data_dir, &config.site, &config.controllers);
+        let all = controllers.clone();
+        let known = move || all.addresses();
+        // Until the end, because requests in flight may need a relay.
+        tasks.spawn(run_until(relays.clone().run(known.clone()), &signals.running, &signals));
+        let (watcher, watching) = Watcher::new(hosts.clone(), deaths.clone(), signals.running.clone());
         let tails = SharedTails::default();
         let readiness = Arc::new(Readiness::new(table.clone(), signals.serving.clone()));
         let dependencies = Dependencies {
             table: &table,
             watcher: &watcher,
             deaths: &deaths,
-            credentials: &credentials,
+            hosts: &hosts,
+            relays: &relays,
             readiness: &readiness,
         };
         let prepared = Proxy::prepare(&config, &dependencies, &mut inherited, &signals.handed_over, &tails)?;
@@ -135,6 +147,7 @@ impl Balancer {
         let parts = ports::Dependencies {
             table: table.clone(),
             watcher: watcher.clone(),
+            hosts: hosts.clone(),
             log: proxy.log.clone(),
             expects_proxy_header: config.proxy_protocol,
             trusted: config.trusted_proxies.clone(),
@@ -157,11 +170,20 @@ impl Balancer {
             signals.running.clone(),
         ));
         // Stops when another process takes over, because that one then offers connections.
-        let offers = config.dials_out().then(|| proxy.worker_senders.clone());
-        let peers = peers::watch::keep(table.peers().clone(), credentials.clone(), offers, signals.alone.clone());
-        tasks.spawn(run_until_stopped(peers, signals.running.clone()));
+        let dials_out = config.dials_out().then_some(true).or(config.dial_out);
+        let peers = peers::watch::keep(table.peers().clone(), relays.clone(), proxy.worker_senders.clone(), dials_out);
+        tasks.spawn(run_until(peers, &signals.alone, &signals));
+        tasks.spawn(run_until(hosts::probe::keep(hosts.clone(), table.clone()), &signals.alone, &signals));
         let advertised = config.peer_advertised.or(peer_address).map(Reach::At);
         let reach = advertised.or_else(|| config.dials_out().then_some(Reach::DialsOut));
+        relays.answer_as(reach.map(|_| Callee::Balancer(config.name.clone())));
+        let accepting = peers::offer::accept_callbacks(callbacks, proxy.worker_senders.clone());
+        let accepting = signals.serving.clone().run_until_cancelled_owned(accepting);
+        let answering = async move {
+            accepting.await;
+            relays.answer_as(None);
+        };
+        tasks.spawn(run_until_stopped(answering, signals.running.clone()));
         if let Some(takeover) = takeover {
             let predecessor = Predecessor::take_over(takeover).await?;
             tasks.spawn(predecessor.follow(progress.clone(), store.clone(), signals.running.clone()));
@@ -174,9 +196,6 @@ impl Balancer {
             Membership { name: config.name.clone(), credentials: credentials.clone(), store: store.clone() };
         let (renewal, asked) = watch::channel(0);
         let renewing = Renewal { credentials: credentials.clone(), folder: config.tls_dir, asked };
-        let controllers = ControllerList::open(&config.data_dir, &config.site, &config.controllers);
-        let all = controllers.clone();
-        let known = move || all.addresses();
         let hearing = watch_revocations(credentials.clone(), known.clone(), ASK_EVERY, signals.alone.clone());
         tasks.spawn(run_until_stopped(hearing, signals.running.clone()));
         let (report, reported) = watch::channel(None);
@@ -195,6 +214,7 @@ impl Balancer {
             credentials,
             renewal,
             table: table.clone(),
+            hosts,
             progress: progress.clone(),
             reporter: std::sync::Mutex::default(),
             tails,
@@ -322,6 +342,12 @@ fn load(table: &Table, store: &Store) -> std::io::Result<()> {
         table.apply_edge(&last).map_err(std::io::Error::other)?;
     }
     Ok(())
+}
+
+/// Runs `work`, which never ends by itself, until `stop`.
+fn run_until<W: Future>(work: W, stop: &CancellationToken, signals: &StopSignals) -> impl Future<Output = ()> + use<W> {
+    let work = stop.clone().run_until_cancelled_owned(work);
+    run_until_stopped(async { drop(work.await) }, signals.running.clone())
 }
 
 /// Runs `work`, which may end before the balancer does, without counting its end as a failure.

@@ -46,9 +46,13 @@ pub struct Config {
     #[serde(default)]
     pub peer_advertised: Option<SocketAddr>,
     /// Whether to open connections to the other balancers, because they cannot reach this one; they then send requests
-    /// on them. Default: yes, unless `peer_listen` is set.
+    /// on them. Default: to all of them without `peer_listen`, and with it to those that reach this one only through a relay.
     #[serde(default)]
     pub dial_out: Option<bool>,
+    /// Whether to connect to the servos of other sites without TLS, when no balancer there takes the request. For sites that share
+    /// an encrypted network; otherwise such connections are tunnels through the servo's agent.
+    #[serde(default)]
+    pub plain_between_sites: bool,
     /// Whether users' connections begin with a PROXY protocol header (version 1 or 2) from a load balancer in front.
     /// Connections without one are closed: a client that may omit the header could also forge it.
     #[serde(default)]

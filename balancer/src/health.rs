@@ -1,5 +1,6 @@
 //! Health checks for servos that have failed, and only for those. A servo that responds again gets requests at once.
 
+use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::hosts::Hosts;
 use crate::proxy::ports::settle::SETTLED;
 use crate::proxy::upstream::deaths::Deaths;
 use crate::table::{Failure, Servo};
@@ -19,8 +21,6 @@ use crate::table::{Failure, Servo};
 /// table.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// The same connect timeout as for requests.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for a response without a body.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Shorter timeout while a request waits for the result.
@@ -45,7 +45,11 @@ struct FailedServo {
 impl Watcher {
     /// Returns the watcher and its task, which runs until `shutdown` and reports to `deaths` which servos accept no
     /// connection.
-    pub(crate) fn new(deaths: Arc<Deaths>, shutdown: CancellationToken) -> (Self, impl Future<Output = ()>) {
+    pub(crate) fn new(
+        hosts: Arc<Hosts>,
+        deaths: Arc<Deaths>,
+        shutdown: CancellationToken,
+    ) -> (Self, impl Future<Output = ()>) {
         let (failed, mut received) = mpsc::unbounded_channel();
         let work = async move {
             let permits = Arc::new(Semaphore::new(MAX_CONCURRENT));
@@ -54,7 +58,7 @@ impl Watcher {
             loop {
                 tokio::select! {
                     failed = received.recv() => match failed {
-                        Some(failed) => drop(checks.spawn(check_until_healthy(failed, deaths.clone(), permits.clone()))),
+                        Some(failed) => drop(checks.spawn(check_until_healthy(failed, hosts.clone(), deaths.clone(), permits.clone()))),
                         None => return,
                     },
                     Some(_) = checks.join_next() => {}
@@ -76,11 +80,16 @@ impl Watcher {
 }
 
 /// Returns which of `servos` do not respond now, and how they failed. Checks a limited number, all at the same time.
-pub(crate) async fn find_unresponsive(servos: Vec<Arc<Servo>>, host: &str) -> Vec<(Arc<Servo>, Failure)> {
+pub(crate) async fn find_unresponsive(
+    hosts: &Hosts,
+    servos: Vec<Arc<Servo>>,
+    host: &str,
+) -> Vec<(Arc<Servo>, Failure)> {
     let checks = servos.into_iter().take(MAX_CONCURRENT).map(async |servo: Arc<Servo>| {
         let says = async {
-            match TcpStream::connect(servo.address).await {
+            match hosts.connect(&servo).await {
                 Ok(stream) => (!responds(stream, host).await).then_some(Failure::TimedOut),
+                Err(error) if error.kind() == io::ErrorKind::TimedOut => Some(Failure::TimedOut),
                 Err(_) => Some(Failure::Unreached),
             }
         };
@@ -90,14 +99,14 @@ pub(crate) async fn find_unresponsive(servos: Vec<Arc<Servo>>, host: &str) -> Ve
     join_all(checks).await.into_iter().flatten().collect()
 }
 
-async fn check_until_healthy(failed: FailedServo, deaths: Arc<Deaths>, permits: Arc<Semaphore>) {
+async fn check_until_healthy(failed: FailedServo, hosts: Arc<Hosts>, deaths: Arc<Deaths>, permits: Arc<Semaphore>) {
     let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
     loop {
         sleep(backoff.wait()).await;
         let Ok(_permit) = permits.acquire().await else { return };
         let Some(servo) = failed.servo.upgrade().filter(|servo| !servo.is_removed()) else { return };
         // A request may have found it healthy meanwhile.
-        if !servo.is_avoided() || is_healthy(&servo, &failed, &deaths).await {
+        if !servo.is_avoided() || is_healthy(&servo, &failed, &hosts, &deaths).await {
             tracing::debug!(servo = %servo.id, address = %servo.address, "a servo is healthy again");
             servo.mark_healthy();
             servo.end_check();
@@ -106,8 +115,8 @@ async fn check_until_healthy(failed: FailedServo, deaths: Arc<Deaths>, permits: 
     }
 }
 
-async fn is_healthy(servo: &Arc<Servo>, failed: &FailedServo, deaths: &Deaths) -> bool {
-    let Ok(Ok(mut stream)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(servo.address)).await else {
+async fn is_healthy(servo: &Arc<Servo>, failed: &FailedServo, hosts: &Hosts, deaths: &Deaths) -> bool {
+    let Ok(mut stream) = hosts.connect(servo).await else {
         deaths.confirm_death(servo);
         return false;
     };

@@ -15,6 +15,7 @@ mod error;
 pub mod fuzzing;
 mod handover;
 mod health;
+mod hosts;
 mod millis;
 pub mod peers;
 mod proxy;

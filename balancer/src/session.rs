@@ -19,6 +19,7 @@ use tokio::time::{self, Instant, MissedTickBehavior};
 use tonic::Streaming;
 
 use crate::handover::Progress;
+use crate::hosts::Hosts;
 use crate::proxy::ports::PortStatuses;
 use crate::report::{PendingReport, Reporter};
 use crate::status::Link;
@@ -53,6 +54,7 @@ pub(crate) struct Session {
     pub(crate) renewal: RenewalRequests,
     pub(crate) controllers: ControllerList,
     pub(crate) table: Arc<Table>,
+    pub(crate) hosts: Arc<Hosts>,
     /// What to acknowledge, including a predecessor that is still running.
     pub(crate) progress: Arc<Progress>,
     /// Remembers which requests were reported.
@@ -217,6 +219,7 @@ impl Session {
             tokio::select! {
                 directive = incoming.message() => match directive?.ok_or(Ended::Closed)? {
                     BalancerDirective::Controllers { known } => self.controllers.learn(KnownControllers { known }).await,
+                    BalancerDirective::Hosts(hosts) => self.hosts.learn(hosts).await,
                     directive => {
                         gets_edge |= matches!(directive, BalancerDirective::Edge(_));
                         self.handle_directive(directive)?;
@@ -319,7 +322,7 @@ impl Session {
                 applied => applied?,
             },
             BalancerDirective::EdgeDelta(delta) => self.table.apply_edge_delta(&delta)?,
-            BalancerDirective::Controllers { .. } => {}
+            BalancerDirective::Controllers { .. } | BalancerDirective::Hosts(_) => {}
             BalancerDirective::TailWanted { stream, request } => self.tails.begin(stream, request),
             BalancerDirective::TailUnwanted { stream } => self.tails.end(stream),
         }

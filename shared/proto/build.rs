@@ -116,6 +116,7 @@ fn main() {
                 ("inspect", "Inspect", Unary, "InspectRequest", "Inspected"),
                 ("measure", "Measure", Unary, "MeasureRequest", "MeasuredReply"),
                 ("connected", "Connected", Unary, "ConnectedRequest", "ConnectedReply"),
+                ("network", "Network", Unary, "network::NetworkRequest", "network::NetworkReply"),
                 ("edge_progress", "EdgeProgress", Unary, "EdgeProgressRequest", "EdgeProgress"),
                 ("sealing_keys", "SealingKeys", Unary, "SealingKeysRequest", "SealingKeysReply"),
                 ("has_blob", "HasBlob", Unary, "BlobRequest", "BlobPresence"),

@@ -22,6 +22,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("pontoon-core", &["pontoon-model"]),
     ("pontoon-dashboard", &["pontoon-api", "pontoon-kit", "pontoon-model"]),
     ("pontoon-enrol", &["pontoon-kit", "pontoon-model", "pontoon-proto"]),
+    ("pontoon-relay", &["pontoon-enrol", "pontoon-kit", "pontoon-model", "pontoon-proto"]),
     ("pontoon-consensus", &["pontoon-core", "pontoon-kit", "pontoon-model", "pontoon-proto"]),
     (
         "pontoon-controller",
@@ -35,14 +36,18 @@ const ARROWS: &[(&str, &[&str])] = &[
             "pontoon-kit",
             "pontoon-model",
             "pontoon-proto",
+            "pontoon-relay",
             "pontoon-source",
             "pontoon-terminal",
         ],
     ),
-    ("pontoon-agent", &["pontoon-enrol", "pontoon-kit", "pontoon-model", "pontoon-proto", "pontoon-terminal"]),
+    (
+        "pontoon-agent",
+        &["pontoon-enrol", "pontoon-kit", "pontoon-model", "pontoon-proto", "pontoon-relay", "pontoon-terminal"],
+    ),
     ("pontoon-init", &["pontoon-terminal"]),
     ("base2histogram", &[]),
-    ("pontoon-balancer", &["pontoon-enrol", "pontoon-kit", "pontoon-model", "pontoon-proto"]),
+    ("pontoon-balancer", &["pontoon-enrol", "pontoon-kit", "pontoon-model", "pontoon-proto", "pontoon-relay"]),
     (
         "pontoon-cli",
         &[

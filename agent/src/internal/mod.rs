@@ -87,7 +87,9 @@ impl Internal {
 
     pub(crate) async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         shutdown
-            .run_until_cancelled(async { tokio::join!(self.listen(), self.save_tables(), self.probe_unreachable()) })
+            .run_until_cancelled(async {
+                tokio::join!(self.listen(), self.save_tables(), self.probe_unreachable(), self.report_paths())
+            })
             .await;
     }
 

@@ -8,11 +8,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use pontoon_kit::{Role, rpc, tls};
-use pontoon_model::{AppName, HostName, InternalRoutes, InternalTarget};
+use pontoon_model::{AppName, HostName, InternalRoutes, InternalTarget, MachineRole};
+use pontoon_proto::network::{Callee, Path};
 use pontoon_proto::services::neighbours_client::NeighboursClient;
 use pontoon_proto::{Tunnel, TunnelPart};
 use tokio::io::AsyncReadExt;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Internal;
@@ -22,6 +23,8 @@ use crate::neighbours::frames;
 const HEAD_START: Duration = Duration::from_millis(500);
 /// Pause between two probes of an agent that could not be reached directly.
 const PROBE_PAUSE: Duration = Duration::from_secs(1);
+/// Between two measurements for `pontoon network`, each of which costs a TLS handshake with every linked host.
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 /// Allows for one lost SYN.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -49,7 +52,7 @@ impl Internal {
         };
         let relayed = async {
             let _ = timeout(HEAD_START, self.unreachable.subscribe().wait_for(|all| all.contains(host))).await;
-            let tunnel = self.relayed(request.clone()).await;
+            let tunnel = self.relayed(host, request.clone()).await;
             if tunnel.is_none() {
                 has_failed.cancelled().await;
             }
@@ -82,8 +85,21 @@ impl Internal {
         Tunnel::call(request, |parts| client.tunnel(parts)).await.map_err(io::Error::other)
     }
 
-    /// Asks all controllers; the one that has the session of the other host answers.
-    async fn relayed(&self, request: TunnelPart) -> Option<Tunnel> {
+    async fn relayed(&self, host: &HostName, request: TunnelPart) -> Option<Tunnel> {
+        let end_to_end = async {
+            let (stream, _) =
+                self.controllers.relays.relayed(&Callee::Agent(host.clone()), Some(frames::PROTOCOL)).await?;
+            frames::call(stream, request.clone()).await
+        };
+        match timeout(PROBE_TIMEOUT, end_to_end).await {
+            Ok(Ok(tunnel)) => Some(tunnel),
+            _ => self.through_session(request).await,
+        }
+    }
+
+    /// For agents and controllers of released versions, which know no relays. Asks all controllers; the one that has the session
+    /// of the other host answers, and decrypts what passes.
+    async fn through_session(&self, request: TunnelPart) -> Option<Tunnel> {
         let mut calls = FuturesUnordered::new();
         for address in self.controllers.list.addresses() {
             let (mut client, request) = (self.controllers.dedicated_client(address).ok()?, request.clone());
@@ -120,6 +136,25 @@ impl Internal {
                 }
             });
             join_all(probes).await;
+        }
+    }
+
+    /// Tells the controllers how this agent reaches the hosts that its apps have links to. Never returns.
+    pub(super) async fn report_paths(&self) {
+        loop {
+            sleep(REPORT_INTERVAL).await;
+            let agents = self.agents(self.table.borrow().apps.values(), |_| true);
+            let paths = agents.into_iter().map(|(host, agent)| async move {
+                let measuring = async {
+                    let (mut stream, way) =
+                        self.controllers.relays.dial(&Callee::Agent(host.clone()), agent, None).await?;
+                    let started = Instant::now();
+                    stream.read_u8().await.map(|_| (way, started.elapsed()))
+                };
+                let (way, round_trip) = timeout(PROBE_TIMEOUT, measuring).await.ok().and_then(Result::ok).unzip();
+                Path { role: MachineRole::Agent, name: host.to_string(), way, round_trip }
+            });
+            self.controllers.relays.report(MachineRole::Agent, join_all(paths).await);
         }
     }
 

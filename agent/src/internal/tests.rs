@@ -128,7 +128,7 @@ impl Scene {
             );
             let config: Config = toml::from_str(&text).unwrap();
             let credentials = Credentials::new(authority.issue(Role::Agent, name).unwrap()).unwrap();
-            let controllers = Arc::new(Controllers::new(&config, credentials, None));
+            let controllers = Arc::new(Controllers::new(&config, pontoon_relay::Relays::new(&credentials, None).0, None));
             Arc::new(Internal::new(&config, Arc::clone(&runtime), controllers, InFlight::default()))
         });
         let probing = Arc::clone(&a);
@@ -158,8 +158,8 @@ impl Scene {
     }
 
     fn start_agent(&mut self) {
-        let (server, credentials) = self.server();
-        tokio::spawn(server.run(self.agent.take(), credentials, CancellationToken::new()));
+        let (callbacks, board) = (tokio::sync::mpsc::channel(1).1, watch::channel(Arc::default()).1);
+        tokio::spawn(self.server().0.run(self.agent.take(), callbacks, board, CancellationToken::new()));
     }
 
     /// It only speaks gRPC.

@@ -10,6 +10,7 @@ pub(crate) mod frames;
 mod get;
 mod port;
 mod serve;
+mod servos;
 
 pub(crate) use get::Neighbours;
 pub(crate) use port::listen;

@@ -1,27 +1,29 @@
-//! Serves the blobs of this host to its neighbours, and tunnels to all other agents.
+//! Serves the blobs of this host to its neighbours, and tunnels to all other agents and to balancers.
 
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::StreamExt;
-use pontoon_kit::{Credentials, Peer, Role, rpc, tls};
+use futures_util::{StreamExt, TryFutureExt};
+use pontoon_kit::{Peer, Role, rpc, tls};
 use pontoon_model::{BlobRef, Digest, HostName, MemoryBytes};
 use pontoon_proto::blobs::PART_BYTES;
 use pontoon_proto::services::neighbours_server::{Neighbours, NeighboursServer};
 use pontoon_proto::{
     BlobPart, BlobRequest, MAX_MESSAGE_BYTES, Tunnel, TunnelAnswer, TunnelPart, TunnelRequest, legacy,
 };
-use tokio::net::TcpListener;
+use pontoon_relay::SERVO_PROTOCOL;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::ReaderStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::frames;
+use super::{frames, servos};
 use crate::blobs::Blobs;
+use crate::board::BoardFeed;
 use crate::controllers::Controllers;
 use crate::tunnels::Tunnels;
 
@@ -56,28 +58,35 @@ impl Server {
         Self { own_name, blobs, controllers, tunnels, places: Arc::new(Semaphore::new(MOST_AT_ONCE)) }
     }
 
-    /// Serves the connections of `listener` until `shutdown`.
+    /// Serves the connections of `listener` and the `callbacks` until `shutdown`.
     pub(crate) async fn run(
         self,
         listener: Option<TcpListener>,
-        credentials: Credentials,
+        callbacks: mpsc::Receiver<TcpStream>,
+        board: BoardFeed,
         shutdown: CancellationToken,
     ) {
-        if let Some(listener) = listener {
-            let service = NeighboursServer::new(self.clone()).max_encoding_message_size(MAX_MESSAGE_BYTES);
-            let calls = tls::incoming_with(Some(frames::PROTOCOL), listener, credentials).filter_map(move |accepted| {
+        let service = NeighboursServer::new(self.clone()).max_encoding_message_size(MAX_MESSAGE_BYTES);
+        let extras =
+            tls::Extras { protocols: &[frames::PROTOCOL, SERVO_PROTOCOL], callbacks: Some(callbacks), not_tls: None };
+        let calls =
+            tls::incoming_with(extras, listener, self.controllers.credentials.clone()).filter_map(move |accepted| {
                 ready(match accepted {
-                    Ok(stream) if stream.get_ref().get_ref().1.alpn_protocol() == Some(frames::PROTOCOL) => {
+                    Ok(stream) if stream.speaks(frames::PROTOCOL) => {
                         tokio::spawn(self.clone().serve_frames(stream.caller().peer().cloned(), stream));
+                        None
+                    }
+                    Ok(stream) if stream.speaks(SERVO_PROTOCOL) => {
+                        let serving = servos::serve(stream, board.clone());
+                        tokio::spawn(serving.inspect_err(|error| tracing::debug!(%error, "a balancer's tunnel broke")));
                         None
                     }
                     call => Some(call),
                 })
             });
-            let serving = rpc::server(pontoon_enrol::needs).add_service(service).serve_with_incoming(calls);
-            if let Some(Err(error)) = shutdown.run_until_cancelled(serving).await {
-                tracing::warn!(%error, "this host no longer serves images to other hosts; restart the agent");
-            }
+        let serving = rpc::server(pontoon_enrol::needs).add_service(service).serve_with_incoming(calls);
+        if let Some(Err(error)) = shutdown.run_until_cancelled(serving).await {
+            tracing::warn!(%error, "this host no longer serves other hosts and balancers of other sites; restart the agent");
         }
         shutdown.cancelled().await;
     }

@@ -9,12 +9,11 @@ use http_body::Body;
 use hyper::client::conn::http2;
 use hyper::server;
 use hyper_util::rt::TokioTimer;
-use pontoon_kit::tls::{self, Secured};
-use pontoon_kit::{Credentials, Role};
-use pontoon_model::Reach;
-use tokio::net::TcpStream;
+pub(crate) use pontoon_kit::tls::Stream;
+use pontoon_kit::{Credentials, Role, tls};
+use pontoon_proto::network::{Callee, Way};
+use pontoon_relay::Relays;
 use tokio::time::timeout;
-use tokio_rustls::TlsStream;
 
 use super::Peer;
 use super::hello::{self, Hello};
@@ -45,19 +44,25 @@ pub(crate) const HOP: http::HeaderName = http::HeaderName::from_static("x-pontoo
 /// Value of [`HOP`] in probes and their responses.
 pub(crate) const PROBE_VALUE: &str = "probe";
 
-pub(crate) type Stream = Secured<TlsStream<TcpStream>>;
-
-/// Connects to a peer and sends the greeting; times out after [`DIAL_TIMEOUT`].
-pub(crate) async fn dial(peer: &Peer, hello: Hello, credentials: &Credentials) -> io::Result<(Stream, u16)> {
-    let Reach::At(address) = peer.reach else {
-        return Err(io::Error::new(io::ErrorKind::NotConnected, "the peer has not opened a connection"));
+/// Opens a connection for requests to a peer, through a relay if necessary; times out after [`DIAL_TIMEOUT`].
+pub(crate) async fn dial(peer: &Peer, relays: &Relays) -> io::Result<(Stream, Way)> {
+    let dialling = async {
+        let (mut stream, way) = relays.dial(&Callee::Balancer(peer.name.clone()), peer.address(), None).await?;
+        hello::greet(&mut stream, Hello::Ask).await?;
+        Ok((stream, way))
     };
-    let dialled = timeout(DIAL_TIMEOUT, async {
+    timeout(DIAL_TIMEOUT, dialling).await?
+}
+
+/// Like [`dial`], without a relay and with any greeting. Also returns the number of the peer's workers.
+pub(crate) async fn dial_directly(peer: &Peer, hello: Hello, credentials: &Credentials) -> io::Result<(Stream, u16)> {
+    let address = peer.address().ok_or(io::ErrorKind::AddrNotAvailable)?;
+    let dialling = async {
         let mut stream = tls::dial(address, Role::Balancer, peer.name.as_str(), credentials).await?;
         let workers = hello::greet(&mut stream, hello).await?;
         Ok((stream, workers))
-    });
-    dialled.await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+    };
+    timeout(DIAL_TIMEOUT, dialling).await?
 }
 
 /// HTTP/2 client settings for peer links.

@@ -4,145 +4,28 @@
 //! between balancers, and [`offer`] opens connections for balancers that cannot be reached from outside. `proxy::hop`
 //! forwards requests through them.
 
+mod flaps;
 pub(crate) mod hello;
 pub(crate) mod links;
 pub(crate) mod offer;
+mod peer;
 pub(crate) mod watch;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use pontoon_kit::CancellationToken;
-use pontoon_model::{BalancerName, PeerRow, Reach, SiteName};
+use pontoon_model::{BalancerName, PeerRow, SiteName};
 use rand::RngExt as _;
 use tokio::sync::watch as watched;
 
-use crate::millis;
+pub(crate) use peer::OfferedConnection;
+pub use peer::Peer;
 
-/// A peer that is down gets a request only after this time, and only if no other is left. Meanwhile the watcher keeps
-/// probing it.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Balancers of a site share the requests if their round trips differ at most by this from the shortest. Distances
 /// within a site differ by less, and so do repeated measurements.
 const NEAR_MARGIN: Duration = Duration::from_millis(2);
-/// Round trip before the first measurement: counts as the longest.
-const UNKNOWN: u32 = u32::MAX;
-
-#[derive(Debug)]
-pub struct Peer {
-    /// Must match its certificate.
-    pub name: BalancerName,
-    /// The site whose servos it leads to.
-    pub site: SiteName,
-    pub reach: Reach,
-    /// Smoothed round trip in microseconds.
-    round_trip: AtomicU32,
-    /// Whether the last probe or connection failed.
-    down: AtomicBool,
-    /// When it last failed ([`millis::now`]); 0 if never.
-    failed_at: AtomicU64,
-    /// Number of connections that it has opened to us.
-    offered: AtomicU32,
-    /// Number of connections, of all workers, on which it does not respond while requests wait.
-    silent: AtomicU32,
-    /// Cancelled when the peer was removed or is now reached differently.
-    pub(crate) gone: CancellationToken,
-}
-
-impl Peer {
-    fn new(row: &PeerRow) -> Self {
-        Self {
-            name: row.name.clone(),
-            site: row.site.clone(),
-            reach: row.reach,
-            round_trip: AtomicU32::new(UNKNOWN),
-            down: AtomicBool::new(false),
-            failed_at: AtomicU64::new(0),
-            offered: AtomicU32::new(0),
-            silent: AtomicU32::new(0),
-            gone: CancellationToken::new(),
-        }
-    }
-
-    /// The round trip to this peer; none before the first measurement.
-    pub fn round_trip(&self) -> Option<Duration> {
-        let micros = self.distance();
-        (micros != UNKNOWN).then(|| Duration::from_micros(micros.into()))
-    }
-
-    pub fn is_up(&self) -> bool {
-        self.is_connected() && !self.down.load(Ordering::Relaxed)
-    }
-
-    /// Whether it can be reached: it accepts connections, or has opened one itself.
-    fn is_connected(&self) -> bool {
-        self.reach != Reach::DialsOut || self.offered.load(Ordering::Relaxed) > 0
-    }
-
-    /// Whether any of its connections has fallen silent. What one worker notices applies to all.
-    pub(crate) fn is_silent(&self) -> bool {
-        self.silent.load(Ordering::Relaxed) > 0
-    }
-
-    /// A connection has fallen silent.
-    pub(crate) fn fell_silent(&self) {
-        self.silent.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// A silent connection responds again or has ended.
-    pub(crate) fn was_silent(&self) {
-        self.silent.fetch_sub(1, Ordering::Relaxed);
-    }
-
-    fn distance(&self) -> u32 {
-        self.round_trip.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn answered(&self, after: Duration) {
-        let sample = u32::try_from(after.as_micros()).unwrap_or(UNKNOWN).clamp(1, UNKNOWN - 1);
-        let before = self.distance();
-        // Smoothed as in TCP (RFC 6298), so that a single late response does not redirect traffic to another site.
-        let smoothed = if before == UNKNOWN { sample } else { before - before / 8 + sample / 8 };
-        self.round_trip.store(smoothed, Ordering::Relaxed);
-        if self.down.swap(false, Ordering::Relaxed) {
-            tracing::info!(peer = %self.name, site = %self.site, "a site's balancer responds again");
-        }
-    }
-
-    /// It did not respond, or accepted no connection.
-    pub(crate) fn failed(&self, why: &dyn std::fmt::Display) {
-        self.failed_at.store(millis::now(), Ordering::Relaxed);
-        if !self.down.swap(true, Ordering::Relaxed) {
-            tracing::warn!(peer = %self.name, site = %self.site, "a site's balancer does not respond: {why}");
-        }
-    }
-
-    /// Counts a connection that the peer has opened until the returned value is dropped.
-    pub(crate) fn count_offered(self: &Arc<Self>) -> OfferedConnection {
-        self.offered.fetch_add(1, Ordering::Relaxed);
-        self.down.store(false, Ordering::Relaxed);
-        OfferedConnection(self.clone())
-    }
-
-    /// Whether a request may try it although it is down.
-    fn may_retry(&self) -> bool {
-        let failed_at = self.failed_at.load(Ordering::Relaxed);
-        self.is_connected() && (failed_at == 0 || millis::now() >= failed_at + RETRY_AFTER.as_millis() as u64)
-    }
-}
-
-/// A connection that a peer has opened.
-#[derive(Debug)]
-pub(crate) struct OfferedConnection(Arc<Peer>);
-
-impl Drop for OfferedConnection {
-    fn drop(&mut self) {
-        self.0.offered.fetch_sub(1, Ordering::Relaxed);
-    }
-}
 
 /// The peers of this balancer; changed while requests run.
 #[derive(Debug)]
@@ -174,6 +57,16 @@ impl Peers {
         self.all.load().get(&name).cloned()
     }
 
+    /// Offers connections to the peer `name`, which reaches this balancer only through a relay, as soon as it is known. Never returns.
+    pub(crate) async fn keep_offering_to(&self, name: &str) {
+        let mut changes = self.watch();
+        loop {
+            self.find(name).inspect(|peer| peer.needs_offers.cancel());
+            // The sender is a field of `self`, so this cannot fail.
+            let _ = changes.changed().await;
+        }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.all.load().is_empty()
     }
@@ -186,10 +79,13 @@ impl Peers {
         Some(of_site.any(|peer| peer.is_up()))
     }
 
-    /// Selects a peer for servos in one of `sites`: the nearest that is up, except those in `excluded`.
+    /// Selects a peer for servos in one of `sites`: the nearest that is up, except those in `excluded`. One that has vanished
+    /// lately is selected only if no steady one is left.
     pub(crate) fn select(&self, sites: &[SiteName], excluded: &[Arc<Peer>]) -> Option<Arc<Peer>> {
         let all = self.all.load();
-        let left = || candidates(&all, sites, excluded).filter(|peer| peer.is_up());
+        let up = || candidates(&all, sites, excluded).filter(|peer| peer.is_up());
+        let has_steady = up().any(|peer| peer.is_steady());
+        let left = || up().filter(|peer| !has_steady || peer.is_steady());
         let nearest = left().min_by_key(|peer| peer.distance())?;
         let farthest = nearest.distance().saturating_add(NEAR_MARGIN.as_micros() as u32);
         let is_as_near = |peer: &&Arc<Peer>| peer.site == nearest.site && peer.distance() <= farthest;
@@ -253,6 +149,11 @@ fn forget(all: &mut BTreeMap<BalancerName, Arc<Peer>>, name: &BalancerName) {
 
 #[cfg(test)]
 mod tests {
+    use std::io;
+    use std::sync::atomic::Ordering;
+
+    use pontoon_model::Reach;
+
     use super::*;
 
     fn site(name: &str) -> SiteName {
@@ -299,6 +200,22 @@ mod tests {
         peers.take(&"near".parse().unwrap());
         assert_eq!((order(&peers, &["b"]), peers.answers(&site("b"))), (vec!["next".to_owned()], Some(true)));
         assert_eq!(peers.answers(&site("nowhere")), None);
+    }
+
+    #[test]
+    fn a_peer_that_vanished_comes_after_steady_ones_and_one_that_restarted_does_not() {
+        let peers = peers(&[("near", "a", 10), ("far", "b", 90)]);
+        let near = peers.find("near").unwrap();
+        for (kind, expected) in
+            [(io::ErrorKind::ConnectionReset, ["near", "far"]), (io::ErrorKind::TimedOut, ["far", "near"])]
+        {
+            let generation = near.generation();
+            near.note_silence(&kind.into());
+            near.failed(&kind);
+            near.answered(Duration::from_millis(10));
+            assert_eq!(order(&peers, &["a", "b"]), expected);
+            assert_ne!(near.generation(), generation, "earlier connections may be dead");
+        }
     }
 
     #[test]

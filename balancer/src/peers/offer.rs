@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_kit::{Backoff, Credentials};
+use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -23,6 +24,8 @@ const MAX_WORKERS: u16 = 256;
 
 /// A peer connection for a worker.
 pub(crate) enum PeerConnection {
+    /// A callback, before its handshake.
+    Accept(std::net::TcpStream),
     /// We opened it, and the peer sends requests on it. Dropping `_until` reports that it has ended.
     Serve { stream: Box<Stream>, _until: oneshot::Sender<()> },
     /// The peer opened it, and we send requests on it.
@@ -44,10 +47,22 @@ impl WorkerSenders {
     }
 }
 
-/// Keeps a connection to each of a peer's workers until the peer is removed.
+/// Passes callbacks to the workers in turn.
+pub(crate) async fn accept_callbacks(mut callbacks: mpsc::Receiver<TcpStream>, worker_senders: WorkerSenders) {
+    for worker in (0..worker_senders.workers()).cycle() {
+        match callbacks.recv().await.map(TcpStream::into_std) {
+            Some(Ok(stream)) => worker_senders.give(worker, PeerConnection::Accept(stream)),
+            Some(Err(error)) => tracing::debug!(%error, "cannot pass a callback to a worker"),
+            None => return,
+        }
+    }
+}
+
+/// Keeps a connection to each of a peer's workers, from the time that it needs them until it is removed.
 pub(crate) async fn keep(peer: Arc<Peer>, credentials: Credentials, worker_senders: WorkerSenders) {
     let gone = peer.gone.clone();
     let keeping = async {
+        peer.needs_offers.cancelled().await;
         // Aborted with this task. The first connection learns how many are needed.
         let mut lines = JoinSet::new();
         let (workers_known, mut worker_counts) = mpsc::unbounded_channel();
@@ -77,7 +92,7 @@ async fn keep_one(
 ) {
     let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
     loop {
-        match links::dial(&peer, Hello::Offer { worker }, &credentials).await {
+        match links::dial_directly(&peer, Hello::Offer { worker }, &credentials).await {
             Ok((stream, workers)) => {
                 // If nobody listens, the peer was removed and this task ends too.
                 let _ = workers_known.send(workers.min(MAX_WORKERS));

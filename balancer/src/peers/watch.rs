@@ -7,13 +7,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::Empty;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use pontoon_kit::{Backoff, CancellationToken, Credentials};
-use pontoon_model::Reach;
+use pontoon_kit::Backoff;
+use pontoon_model::MachineRole;
+use pontoon_proto::network::Way;
+use pontoon_relay::Relays;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{interval, sleep};
 
 use super::hello::Hello;
-use super::{Peer, Peers, links, offer};
+use super::offer::{self, WorkerSenders};
+use super::{Peer, Peers, links};
 
 /// Interval between two probes of a peer. Together with the probe's timeout it determines how long a vanished site is
 /// still considered healthy.
@@ -21,74 +24,89 @@ pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Backoff between two attempts to connect: a restarted peer is back within a second.
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// How often the address of a relayed peer is tried.
+const DIRECT_RETRY: Duration = Duration::from_secs(10);
+/// How often the controllers learn how the peers are reached.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Probes all peers until `shutdown`. If `offers` is given, also opens connections on which they can send requests.
-pub(crate) async fn keep(
-    peers: Arc<Peers>,
-    credentials: Credentials,
-    offers: Option<offer::WorkerSenders>,
-    shutdown: CancellationToken,
-) {
-    let mut changes = peers.watch();
-    // Aborted with this task.
+/// Probes all peers, and opens connections on which they can send requests, as [`crate::Config::dial_out`] says. Never returns.
+pub(crate) async fn keep(peers: Arc<Peers>, relays: Relays, worker_senders: WorkerSenders, dials_out: Option<bool>) {
+    let (mut changes, mut reports) = (peers.watch(), interval(REPORT_INTERVAL));
     let mut watched: Vec<Arc<Peer>> = Vec::new();
+    // Aborted with this task.
     let mut tasks = JoinSet::new();
     loop {
         watched.retain(|peer| !peer.gone.is_cancelled());
-        for peer in peers.all().into_iter().filter(|peer| matches!(peer.reach, Reach::At(_))) {
+        for peer in peers.all() {
             if watched.iter().any(|known| Arc::ptr_eq(known, &peer)) {
                 continue;
             }
             watched.push(peer.clone());
-            tasks.spawn(probe_until_gone(peer.clone(), credentials.clone()));
-            if let Some(worker_senders) = &offers {
-                tasks.spawn(offer::keep(peer, credentials.clone(), worker_senders.clone()));
+            let probing = probe(peer.clone(), relays.clone());
+            let until_gone = peer.gone.clone().run_until_cancelled_owned(probing);
+            tasks.spawn(async { until_gone.await.unwrap_or_default() });
+            if dials_out == Some(true) {
+                peer.needs_offers.cancel();
+            }
+            if dials_out != Some(false) && peer.address().is_some() {
+                tasks.spawn(offer::keep(peer, relays.credentials().clone(), worker_senders.clone()));
             }
         }
         tokio::select! {
             _ = changes.changed() => {}
             Some(_) = tasks.join_next() => {}
-            () = shutdown.cancelled() => return,
+            _ = reports.tick() => relays.report(MachineRole::Balancer, watched.iter().filter_map(|peer| peer.path()).collect()),
         }
     }
 }
 
-/// Probes one peer until it is removed.
-async fn probe_until_gone(peer: Arc<Peer>, credentials: Credentials) {
-    let gone = peer.gone.clone();
-    let asking = async {
-        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
-        loop {
-            let failed = probe_over_one_connection(&peer, &credentials, &mut backoff).await;
-            peer.failed(&failed);
-            sleep(backoff.wait()).await;
+/// Probes one peer, except while it offers connections: the workers probe those. Never returns.
+async fn probe(peer: Arc<Peer>, relays: Relays) {
+    let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+    loop {
+        peer.until_offering(false).await;
+        let ended = tokio::select! {
+            ended = probe_over_one_connection(&peer, &relays, &mut backoff) => ended,
+            () = peer.until_offering(true) => Ok(()),
+        };
+        match ended {
+            Ok(()) => peer.outdate_connections(),
+            Err(error) => {
+                peer.failed(&error);
+                sleep(backoff.wait()).await;
+            }
         }
-    };
-    tokio::select! {
-        () = gone.cancelled() => {}
-        () = asking => {}
     }
 }
 
-async fn probe_over_one_connection(peer: &Peer, credentials: &Credentials, backoff: &mut Backoff) -> io::Error {
-    let opened = async {
-        let (stream, _) = links::dial(peer, Hello::Ask, credentials).await?;
-        let handshake = links::client_builder(TokioExecutor::new()).handshake(TokioIo::new(stream));
-        handshake.await.map_err(io::Error::other)
-    };
-    let (mut sender, connection) = match opened.await {
-        Ok(opened) => opened,
-        Err(error) => return error,
-    };
+/// Returns without an error when the connection is relayed, and the peer's address works again.
+async fn probe_over_one_connection(peer: &Peer, relays: &Relays, backoff: &mut Backoff) -> io::Result<()> {
+    let (stream, way) = links::dial(peer, relays).await?;
+    let handshake = links::client_builder(TokioExecutor::new()).handshake(TokioIo::new(stream));
+    let (mut sender, connection) = handshake.await.map_err(io::Error::other)?;
     // Aborted with this function.
     let mut connections = JoinSet::new();
     connections.spawn(async move { drop(connection.await) });
-    loop {
-        match links::probe(&mut sender, Empty::<Bytes>::new()).await {
-            Ok(took) => peer.answered(took),
-            Err(error) => return error,
+    let is_detour = way != Way::Direct && peer.address().is_some();
+    peer.set_way(way);
+    let probing = async {
+        loop {
+            let probed = links::probe(&mut sender, Empty::<Bytes>::new()).await;
+            peer.answered(probed.inspect_err(|error| peer.note_silence(error))?);
+            backoff.reset();
+            sleep(PROBE_INTERVAL).await;
         }
-        backoff.reset();
-        sleep(PROBE_INTERVAL).await;
+    };
+    let until_direct = async {
+        loop {
+            sleep(DIRECT_RETRY).await;
+            if links::dial_directly(peer, Hello::Ask, relays.credentials()).await.is_ok() {
+                return Ok(());
+            }
+        }
+    };
+    tokio::select! {
+        ended = probing => ended,
+        ended = until_direct, if is_detour => ended,
     }
 }

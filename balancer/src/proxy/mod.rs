@@ -21,7 +21,8 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::thread;
 
-use pontoon_kit::{CancellationToken, Credentials};
+use pontoon_kit::CancellationToken;
+use pontoon_relay::Relays;
 use tokio::sync::{mpsc, oneshot};
 
 use tokio_rustls::TlsAcceptor;
@@ -31,6 +32,7 @@ use crate::config::Config;
 use crate::error::BalancerError;
 use crate::handover::Purpose;
 use crate::health::Watcher;
+use crate::hosts::Hosts;
 use crate::peers::offer::{PeerConnection, WorkerSenders};
 use crate::readiness::Readiness;
 use crate::table::Table;
@@ -61,7 +63,8 @@ pub(crate) struct Dependencies<'a> {
     pub(crate) table: &'a Arc<Table>,
     pub(crate) watcher: &'a Watcher,
     pub(crate) deaths: &'a Arc<Deaths>,
-    pub(crate) credentials: &'a Credentials,
+    pub(crate) hosts: &'a Arc<Hosts>,
+    pub(crate) relays: &'a Relays,
     pub(crate) readiness: &'a Arc<Readiness>,
 }
 
@@ -94,7 +97,7 @@ impl Proxy {
         let (peer_address, peer) = peer.transpose()?.map_or((None, Vec::new()), |(address, all)| (Some(address), all));
         let (senders, peer_connections): (Vec<_>, Vec<_>) = (0..count).map(|_| mpsc::unbounded_channel()).unzip();
         let worker_senders = WorkerSenders(senders.into());
-        let Dependencies { table, watcher, deaths, credentials, readiness } = *dependencies;
+        let Dependencies { table, watcher, deaths, hosts, relays, readiness } = *dependencies;
         let acceptor = TlsAcceptor::from(table.secrets().server_config().map_err(BalancerError::Tls)?);
         let (log, log_writer) =
             AccessLog::open(config.access_log.as_ref(), tails.clone()).map_err(|source| BalancerError::AccessLog {
@@ -104,6 +107,7 @@ impl Proxy {
         let shared = Shared {
             table: table.clone(),
             watcher: watcher.clone(),
+            hosts: hosts.clone(),
             deaths: deaths.clone(),
             tls: acceptor,
             log: log.clone(),
@@ -114,7 +118,7 @@ impl Proxy {
             handed_over: handed_over.clone(),
             connection_limit: ConnectionLimit::of_this_process(),
             readiness: readiness.clone(),
-            peering: Peering { credentials: credentials.clone(), worker_senders: worker_senders.clone() },
+            peering: Peering { relays: relays.clone(), worker_senders: worker_senders.clone() },
         };
         let mut listeners: Vec<Vec<Listener>> = std::iter::repeat_with(Vec::new).take(count).collect();
         for (kind, sockets) in [(Kind::Plain, plain), (Kind::Tls, tls), (Kind::Peer, peer)] {

@@ -25,6 +25,7 @@ use super::hop::{self, Peering};
 use crate::access_log::AccessLog;
 use crate::config::Http1;
 use crate::health::Watcher;
+use crate::hosts::Hosts;
 use crate::millis;
 use crate::peers::links;
 use crate::peers::offer::PeerConnection;
@@ -77,6 +78,7 @@ const CONNECTION_WINDOW: u32 = 1024 * 1024;
 pub(crate) struct Shared {
     pub(crate) table: Arc<Table>,
     pub(crate) watcher: Watcher,
+    pub(crate) hosts: Arc<Hosts>,
     pub(crate) deaths: Arc<Deaths>,
     pub(crate) tls: TlsAcceptor,
     pub(crate) log: AccessLog,

@@ -30,7 +30,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use pontoon_model::{EdgeEntry, EdgeKey, EdgeTable, RouteVersion, ServoId, SiteName};
+use pontoon_model::{EdgeEntry, EdgeKey, EdgeTable, RouteServo, RouteVersion, ServoId, SiteName};
 use pontoon_proto::{BalancerAck, EdgeDelta};
 use tokio::sync::{Notify, watch};
 
@@ -43,6 +43,7 @@ use edge::{Change, Edge};
 pub use list::List;
 pub use route::{Counted, Route, Waiting};
 use routes::Routes;
+pub(crate) use servo::Key as ServoKey;
 pub use servo::{Failure, InFlight, Servo};
 use sites::Sites;
 pub use split::Split;
@@ -284,6 +285,11 @@ impl Table {
             Some(target) => target.servos().iter().any(|servo| wanted(&servo.site, Some(servo))),
             None => route.packed().rows().any(|row| wanted(&self.sites.name(row.site), None)),
         }
+    }
+
+    /// The servos of a route, without waking it.
+    pub(crate) fn servos_of(&self, route: &Route) -> Vec<RouteServo> {
+        route::to_model(route, &route.packed(), &self.sites).servos
     }
 
     /// All routes, unordered.

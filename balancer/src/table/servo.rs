@@ -22,7 +22,7 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
 const REMOVED: u32 = 1 << 31;
 
 /// A servo that returns at another address counts as a new one; the old one drains by itself.
-pub(super) type Key = (ServoId, SocketAddr);
+pub(crate) type Key = (ServoId, SocketAddr);
 
 /// A servo of an app that is awake, shared by all routes that lead to it.
 #[derive(Debug)]
@@ -82,7 +82,7 @@ impl Servo {
         if most > 0 && before >= most { Err(Refused::Full) } else { Ok(in_flight) }
     }
 
-    pub(super) fn key(&self) -> Key {
+    pub(crate) fn key(&self) -> Key {
         (self.id, self.address)
     }
 

@@ -17,6 +17,7 @@ use pontoon_core::command::{ChangeEnv, ChangeLabels, CreateApp, DestroyApp};
 use pontoon_core::{Command, KeyedCommand, RejectedKind, Reply};
 use pontoon_kit::{Authority, Credentials, Role, rpc, tls};
 use pontoon_model::{AppName, ControllerId, IdempotencyKey, Secret};
+use pontoon_proto::network::{NetworkReply, NetworkRequest};
 use pontoon_proto::services::peers_server::{self, PeersServer};
 use pontoon_proto::services::raft_client::RaftClient;
 use pontoon_proto::services::raft_server::RaftServer;
@@ -106,6 +107,9 @@ impl peers_server::Peers for PeersStub {
         Ok(Response::new(self.timing.now().into()))
     }
     async fn connected(&self, _: Request<ConnectedRequest>) -> Result<Response<ConnectedReply>, Status> {
+        not_here()
+    }
+    async fn network(&self, _: Request<NetworkRequest>) -> Result<Response<NetworkReply>, Status> {
         not_here()
     }
     async fn edge_progress(&self, _: Request<EdgeProgressRequest>) -> Result<Response<EdgeProgress>, Status> {

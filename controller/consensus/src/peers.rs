@@ -24,6 +24,7 @@ pub struct Peer {
     id: ControllerId,
     name: ControllerName,
     voter: bool,
+    address: SocketAddr,
     client: PeersClient<Link>,
 }
 
@@ -38,6 +39,10 @@ impl Peer {
 
     pub fn is_voter(&self) -> bool {
         self.voter
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.address
     }
 
     /// A client for its `Peers` service; it connects when first used. Give each request a deadline.
@@ -146,7 +151,7 @@ impl Peers {
     fn connect(&self, known: Known) -> Result<Peer, String> {
         let client = self.shared.connections.client(known.address);
         let client = client.map_err(|error| format!("{} at {}: {error}", known.id, known.address))?;
-        Ok(Peer { id: known.id, name: known.name, voter: known.voter, client })
+        Ok(Peer { id: known.id, name: known.name, voter: known.voter, address: known.address, client })
     }
 }
 

@@ -813,7 +813,8 @@ fn commands_with_later_fields() -> Vec<Command> {
     };
     let (language, settings) = (Language::Node, Box::new(settings));
     let refused_clone = Some(HostClone { address: None, seen_at: Timestamp(9) });
-    let facts = HostFacts { instance: Some(Digest([1; 32])), refused_clone, ..facts() };
+    let facts =
+        HostFacts { instance: Some(Digest([1; 32])), refused_clone, servo_ip: Some([10, 0, 0, 1].into()), ..facts() };
     vec![
         BuildSource {
             app: app(),

@@ -29,6 +29,7 @@ use crate::builds::download::Downloads;
 use crate::builds::git::Repositories;
 use crate::history::History;
 use crate::leader::{LeaderTask, Runner, WaitReasons};
+use crate::network::Network;
 use crate::rest::extract::{Key, state_at};
 use crate::rest::token_uses::TokenUses;
 use crate::rest::{Api, ApiParts, Failures, Limits, Rest, TokenHash};
@@ -102,6 +103,7 @@ impl Fixture {
         };
         tokio::spawn(keeper.run(shutdown.clone()));
         let api = Api::new(ApiParts {
+            network: Network::new(name.clone(), &credentials, shutdown.clone()).0,
             name,
             token: Some(TokenHash::of(TOKEN)),
             uses: TokenUses::default(),

@@ -26,6 +26,7 @@ mod fixture;
 mod history;
 mod leader;
 mod machines;
+mod network;
 mod node;
 mod observability;
 mod peer_service;

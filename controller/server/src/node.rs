@@ -9,8 +9,9 @@ use pontoon_consensus::joining::members::{self, Members};
 use pontoon_consensus::joining::rejoin::{self, RejoinError};
 use pontoon_enrol::{ControllersFile, Renewal};
 use pontoon_kit::rpc::Guarded;
-use pontoon_kit::{CancellationToken, Credentials, FolderLock, Identity, tls};
+use pontoon_kit::{CancellationToken, Credentials, FolderLock, Identity};
 use pontoon_model::{EdgeTable, RouteTable};
+use pontoon_proto::network::Callee;
 use pontoon_proto::services::agents_server::AgentsServer;
 use pontoon_proto::services::balancers_server::BalancersServer;
 use pontoon_proto::services::enrolment_server::EnrolmentServer;
@@ -32,6 +33,7 @@ use crate::history::{Historian, History};
 use crate::leader::{LeaderMemory, Planner, Runner, WaitReasons};
 use crate::machines::address::{Advertised, Advertising, announce};
 use crate::machines::enrolment::EnrolmentService;
+use crate::network::Network;
 use crate::observability::alerts::Alerts;
 use crate::observability::problems::ProblemTimes;
 use crate::peer_service::PeersService;
@@ -45,7 +47,7 @@ use crate::sessions::requests::RequestStats;
 use crate::sessions::usage::UsageReports;
 use crate::sessions::{
     self, AgentDirectory, AgentsService, BalancerSourcesFeed, BalancersService, ConnectedMachines, ControllersFeed,
-    Heartbeats, Logs, TableFeed, Tails, Terminals, Tunnels,
+    Heartbeats, HostsFeed, Logs, TableFeed, Tails, Terminals, Tunnels,
 };
 use crate::tasks::{Tasks, never_fails, once, until};
 use crate::trust::TrustKeeper;
@@ -60,6 +62,8 @@ const GRPC_DRAIN: Duration = Duration::from_millis(200);
 const CONSENSUS_STOP: Duration = Duration::from_secs(10);
 /// How often a controller that could not start because of a full disk tries again.
 const DISK_FULL_RETRY: Duration = Duration::from_secs(5);
+/// How often the relays are compared with the membership.
+const CONTACTS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs a controller until `shutdown`, or until one of its parts fails.
 pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), ControllerError> {
@@ -73,6 +77,16 @@ pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), Cont
         ControllersFile::in_folder(&config.data_dir).load().known.into_iter().map(|known| known.grpc).collect();
     // Two independent signs: the one is in the data folder, the other beside the certificate.
     let was_member = !remembered.is_empty() || sealing.were_in_use();
+    // Before consensus: a controller that has lost its store may need a relay to ask the leader.
+    let (grpc_stop, mut grpc_tasks) = (CancellationToken::new(), Tasks::default());
+    let (network, callbacks) = Network::new(config.name.clone(), &credentials, grpc_stop.clone());
+    let contacts =
+        watch::Sender::new(config.members.iter().map(|member| member.grpc).chain(remembered.clone()).collect());
+    if !config.fixed_addresses {
+        let (contacts, own) = (contacts.subscribe(), config.grpc_address());
+        let others = move || Vec::clone(&contacts.borrow()).into_iter().filter(|address| *address != own).collect();
+        grpc_tasks.spawn("the connections to relays", until(grpc_stop.clone(), network.relays.clone().run(others)));
+    }
     let starting = start(&config, consensus_config(&config, &credentials, remembered, was_member));
     let (listeners, consensus, raft_service) = tokio::select! {
         started = starting => started?,
@@ -81,7 +95,7 @@ pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), Cont
     let Listeners { grpc, rest } = listeners;
     tracing::info!(name = %config.name, id = %consensus.id(), grpc = %config.grpc, rest = %config.rest, "the controller has started");
 
-    let local = LocalParts { token, store, audit, credentials: credentials.clone(), sealing };
+    let local = LocalParts { token, store, audit, credentials: credentials.clone(), sealing, network };
     let parts = Parts::new(config, local, Arc::new(consensus));
     let membership = parts.membership();
     let mut tasks = Tasks::default();
@@ -92,12 +106,12 @@ pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), Cont
     let controllers = parts.spawn_controllers(&mut tasks);
     let balancer_sources = parts.spawn_balancer_sources(&mut tasks);
     parts.spawn_remembering(&mut tasks, controllers.clone());
-    let served = parts.grpc(raft_service, tables, (controllers, balancer_sources));
-    let incoming = tls::incoming(grpc, credentials);
-    let (grpc_stop, rest_stop) = (CancellationToken::new(), parts.stopping.clone());
-    let stopped = grpc_stop.clone().cancelled_owned();
-    let mut grpc = Tasks::default();
-    grpc.spawn("the gRPC server", async move { served.serve_with_incoming_shutdown(incoming, stopped).await });
+    parts.spawn_network(&mut tasks, contacts);
+    let hosts = parts.spawn_hosts(&mut tasks);
+    let served = parts.grpc(raft_service, tables, (controllers, balancer_sources, hosts));
+    let incoming = parts.network.server.incoming(grpc, callbacks, credentials);
+    let (stopped, rest_stop) = (grpc_stop.clone().cancelled_owned(), parts.stopping.clone());
+    grpc_tasks.spawn("the gRPC server", async move { served.serve_with_incoming_shutdown(incoming, stopped).await });
     let problem_times = ProblemTimes::default();
     let alerts = Alerts { api: api.clone(), problem_times: problem_times.clone() };
     tasks.spawn("alerts", until(parts.stopping.clone(), alerts.run()));
@@ -117,7 +131,7 @@ pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), Cont
     let ended = tokio::select! {
         () = shutdown.cancelled() => Ok(()),
         ended = tasks.first_end() => Err(ended),
-        ended = grpc.first_end() => Err(ended),
+        ended = grpc_tasks.first_end() => Err(ended),
         out = membership => Err(out),
         () = parts.credentials.until_revoked() => Err(ControllerError::ShutOut { name: parts.config.name.clone() }),
         why = parts.consensus.failed() => Err(ControllerError::TaskEnded { task: "consensus", why }),
@@ -130,7 +144,7 @@ pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), Cont
         tracing::warn!("consensus did not stop in time; continuing without it");
     }
     grpc_stop.cancel();
-    grpc.end(GRPC_DRAIN).await;
+    grpc_tasks.end(GRPC_DRAIN).await;
     parts.audit.flush().await;
     ended
 }
@@ -250,6 +264,7 @@ struct LocalParts {
     audit: AuditLog,
     credentials: Credentials,
     sealing: SealingKeys,
+    network: Network,
 }
 
 /// All parts of a running controller.
@@ -262,6 +277,7 @@ struct Parts {
     credentials: Credentials,
     sealing: SealingKeys,
     peers: Peers,
+    network: Network,
     consensus: Arc<Consensus>,
     /// The addresses that this controller announces.
     advertised: watch::Sender<Advertised>,
@@ -287,7 +303,7 @@ struct Parts {
 
 impl Parts {
     fn new(config: Config, local: LocalParts, consensus: Arc<Consensus>) -> Self {
-        let LocalParts { token, store, audit, credentials, sealing } = local;
+        let LocalParts { token, store, audit, credentials, sealing, network } = local;
         let peers = consensus.peers();
         let directory = AgentDirectory::default();
         let advertised = Advertising::new(&config).find(&consensus.addresses());
@@ -315,6 +331,7 @@ impl Parts {
             credentials,
             sealing,
             peers,
+            network,
             consensus,
             advertised: watch::Sender::new(advertised),
             directory,
@@ -417,7 +434,7 @@ impl Parts {
 
     /// Makes this controller a member if it is none yet. Returns when it was removed or could not become one.
     fn membership(&self) -> impl Future<Output = ControllerError> + use<> {
-        let (consensus, name) = (self.consensus.clone(), self.config.name.clone());
+        let (consensus, name, network) = (self.consensus.clone(), self.config.name.clone(), self.network.clone());
         let mut advertised = self.advertised.subscribe();
         let (joins, voter) = (self.config.join && !consensus.is_settled(), self.config.voter);
         let bundles = blobs::complete(self.store.clone(), self.consensus.feed(), self.consensus.reads());
@@ -429,9 +446,9 @@ impl Parts {
         async move {
             let own = advertised.borrow().grpc;
             let entered = if consensus.is_replacement() {
-                rejoin::replace_old_id(&consensus, own).await
+                network.report_if_slow(rejoin::replace_old_id(&consensus, own)).await
             } else if joins {
-                members::join(&consensus, own, voter, has_all_data).await
+                network.report_if_slow(members::join(&consensus, own, voter, has_all_data)).await
             } else {
                 Ok(())
             };
@@ -461,6 +478,30 @@ impl Parts {
         let (controllers, publishing) = sessions::publish_controllers(self.consensus.feed(), self.stopping.clone());
         tasks.spawn("controller list publishing", never_fails(publishing));
         controllers
+    }
+
+    fn spawn_hosts(&self, tasks: &mut Tasks) -> HostsFeed {
+        let (hosts, publishing) = sessions::publish_hosts(self.consensus.feed(), self.stopping.clone());
+        tasks.spawn("host list publishing", never_fails(publishing));
+        hosts
+    }
+
+    /// Keeps the relays' `contacts` and this controller's own address up to date.
+    fn spawn_network(&self, tasks: &mut Tasks, contacts: watch::Sender<Vec<SocketAddr>>) {
+        let (consensus, relays, mut advertised) =
+            (self.consensus.clone(), self.network.relays.clone(), self.advertised.subscribe());
+        let updating = async move {
+            loop {
+                let own = advertised.borrow_and_update().grpc;
+                relays.answer_as(Some(Callee::Controller(own)));
+                let current = consensus.peers().others().into_iter().map(|peer| peer.address());
+                contacts.send_replace(current.chain(consensus.addresses()).filter(|address| *address != own).collect());
+                let _ = timeout(CONTACTS_INTERVAL, advertised.changed()).await;
+            }
+        };
+        tasks.spawn("the list of relays", until(self.stopping.clone(), updating));
+        let measuring = self.network.clone().report_paths(self.consensus.id(), self.peers.clone());
+        tasks.spawn("the measurement of paths", until(self.stopping.clone(), measuring));
     }
 
     fn spawn_balancer_sources(&self, tasks: &mut Tasks) -> BalancerSourcesFeed {
@@ -494,7 +535,7 @@ impl Parts {
         &self,
         raft: RaftServer<RaftService>,
         (routes, edge): (TableFeed<RouteTable>, TableFeed<EdgeTable>),
-        (controllers, balancer_sources): (ControllersFeed, BalancerSourcesFeed),
+        (controllers, balancer_sources, hosts): (ControllersFeed, BalancerSourcesFeed, HostsFeed),
     ) -> Router<Guarded> {
         let (feed, leadership) = (self.consensus.feed(), self.consensus.leadership());
         let agents = AgentsService {
@@ -520,6 +561,7 @@ impl Parts {
         let balancers = BalancersService {
             feed: feed.clone(),
             controllers,
+            hosts,
             routes,
             edge,
             proposer: self.consensus.proposer(),
@@ -547,6 +589,7 @@ impl Parts {
             reads: self.consensus.reads(),
             leadership,
             memory: self.memory.clone(),
+            network: self.network.clone(),
             store: self.store.clone(),
             logs: self.logs.clone(),
             terminals: self.terminals.clone(),
@@ -595,6 +638,7 @@ impl Parts {
             },
             token: self.token,
             uses: self.uses.clone(),
+            network: self.network.clone(),
             failures: Failures::default(),
             audit: self.audit.clone(),
             connected: self.connected.clone(),

@@ -8,6 +8,7 @@ use futures_util::{Stream, StreamExt};
 use pontoon_kit::{CancellationToken, Role, rpc};
 use pontoon_model::{ControllerId, ControllerName};
 use pontoon_proto::legacy::RELEASE_STORAGE;
+use pontoon_proto::network::{NetworkReply, NetworkRequest};
 use pontoon_proto::services::peers_server::Peers as PeersRpc;
 use pontoon_proto::{
     AdminTokenReply, AdminTokenRequest, AuditReply, AuditRequest, BlobPart, BlobPresence, BlobRequest, BlobStored,
@@ -29,6 +30,7 @@ use crate::blobs::{BlobStore, parts, receive};
 use crate::history::History;
 use crate::leader::LeaderMemory;
 use crate::machines::admission::{Admission, Requester};
+use crate::network::Network;
 use crate::peers::inspect;
 use crate::scaling::autoscale::ScalingStatuses;
 use crate::sealing::SealingKeys;
@@ -59,6 +61,7 @@ pub struct PeersService {
     /// Opens terminal sessions with those agents.
     pub terminals: Terminals,
     pub tunnels: Tunnels,
+    pub network: Network,
     /// The agents and balancers that are connected here.
     pub connected: ConnectedMachines,
     /// The request counts that those balancers report.
@@ -131,6 +134,11 @@ impl PeersRpc for PeersService {
     async fn connected(&self, request: Request<ConnectedRequest>) -> RpcResult<ConnectedReply> {
         self.check_sender(&request, request.get_ref().from)?;
         Ok(Response::new(self.connected.list()))
+    }
+
+    async fn network(&self, request: Request<NetworkRequest>) -> RpcResult<NetworkReply> {
+        self.check_sender(&request, request.get_ref().from)?;
+        Ok(Response::new(self.network.reply(self.connected.released_balancers())))
     }
 
     async fn edge_progress(&self, request: Request<EdgeProgressRequest>) -> RpcResult<EdgeProgress> {

@@ -10,6 +10,7 @@ use pontoon_model::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::network::KnownHosts;
 use crate::{KnownController, RequestReport, TailChunk, TailRequest, TrustUpdate};
 
 /// From a balancer. A session begins with `Hello`.
@@ -114,6 +115,8 @@ pub enum BalancerDirective {
     /// Part of a route table that is too large for one message. Only sent to balancers that support it
     /// ([`crate::legacy::PIECES`]).
     Piece(RoutePiece),
+    /// All hosts; sent before the routes and at every change, in sessions of level 5 or later.
+    Hosts(KnownHosts),
 }
 
 /// Some routes of a table. The pieces of a table are sent without other directives between them.

@@ -587,6 +587,36 @@ fn copies_of_volumes(text: &mut String) {
         .for_each(|one| message(text, "RepositoryMessage", one));
 }
 
+fn network(text: &mut String) {
+    use crate::network::*;
+
+    let (address, round_trip): (std::net::SocketAddr, _) =
+        ("10.0.0.1:7710".parse().unwrap(), Some(Duration::from_millis(12)));
+    let ways = [Some(Way::Direct), Some(Way::Plain), Some(Way::Reverse), Some(Way::Relayed("a".into())), None];
+    let paths = ways.map(|way| Path { role: MachineRole::Agent, name: "b".into(), way, round_trip }).into();
+    let presence = Presence { callee: Some(Callee::Controller(address)), paths, is_stuck_joining: true };
+    let finds = [Callee::Agent(name("a")), Callee::Balancer(name("lb"))].map(|callee| ToRelay::Find { id: 1, callee });
+    for one in [ToRelay::Presence(presence), ToRelay::Ping(round_trip)].into_iter().chain(finds) {
+        message(text, "ToRelay", &one);
+    }
+    let ticket = Ticket([7; 16]);
+    for one in [FromRelay::Pong, FromRelay::Found { id: 1, ticket: Some(ticket) }, FromRelay::CallBack(ticket)] {
+        message(text, "FromRelay", &one);
+    }
+    message(text, "NetworkRequest", &NetworkRequest { from: ControllerId(1) });
+    let machine =
+        PresentMachine { role: MachineRole::Balancer, name: "lb".into(), round_trip, presence: Presence::default() };
+    let reply =
+        NetworkReply { controller: "a".into(), machines: vec![machine], released_balancers: vec!["old".into()] };
+    message(text, "NetworkReply", &reply);
+    let host = KnownHost { name: name("a"), site: name("east"), servo_ip: Some(address.ip()), agent: Some(address) };
+    let hosts = KnownHosts { hosts: vec![host] };
+    message(text, "KnownHosts", &hosts);
+    message(text, "BalancerDirective::Hosts", &BalancerDirective::Hosts(hosts));
+    message(text, "ServoRequest", &ServoRequest { servo: ServoId(3), address });
+    [ServoReply::Connected, ServoReply::Refused].iter().for_each(|one| message(text, "ServoReply", one));
+}
+
 #[test]
 fn golden_bytes_of_every_message() {
     let mut text = String::new();
@@ -600,5 +630,6 @@ fn golden_bytes_of_every_message() {
     message(&mut text, "AdminTokenReply", &AdminTokenReply { id: TokenId(7) });
     level_5(&mut text);
     copies_of_volumes(&mut text);
+    network(&mut text);
     expect_file!["../tests/golden/messages.txt"].assert_eq(&text);
 }

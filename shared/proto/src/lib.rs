@@ -14,6 +14,7 @@ pub mod legacy;
 pub mod logs;
 pub mod members;
 pub mod methods;
+pub mod network;
 pub mod peers;
 pub mod raft;
 pub mod requests;

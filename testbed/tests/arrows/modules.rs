@@ -11,7 +11,7 @@ const SERVER: &[&[&str]] = &[
     // What knows nothing of a cluster.
     &["causes", "web", "certificate_chain", "rest_tls", "config", "audit", "blobs"],
     // What features build on.
-    &["peers", "sealing", "error", "tasks", "trust", "leader", "sessions", "history", "rest"],
+    &["peers", "network", "sealing", "error", "tasks", "trust", "leader", "sessions", "history", "rest"],
     // The features.
     &["access", "machines", "apps", "scaling", "builds", "traffic", "data", "projects", "observability"],
     // What wires them.

@@ -54,7 +54,7 @@ pub(crate) async fn serve(
     let activity = Activity::new();
     worker.register(&activity);
     let secure = match kind {
-        Kind::Peer => return Box::pin(hop::serve::connection(&worker, stream, peer, &activity)).await,
+        Kind::Peer => return Box::pin(hop::serve::connection(&worker, stream, Some(peer), &activity)).await,
         Kind::Plain => false,
         Kind::Tls => true,
     };

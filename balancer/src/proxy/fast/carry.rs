@@ -1,6 +1,5 @@
 //! Sends a request of the fast path to a servo and reads the head of the response.
 
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -20,7 +19,7 @@ use crate::proxy::request::forward::RequestContext;
 use crate::proxy::request::pages::Page;
 use crate::proxy::request::pipeline::{Delivered, Failure, Transport};
 use crate::proxy::upstream::pool::{self, RawConnection};
-use crate::table::{Failure as Fault, Route, Servo};
+use crate::table::{Failure as Fault, Route, Servo, ServoKey};
 
 /// Largest response head, as on the hyper path. Informational responses (1xx) before it may have the same size in
 /// total: a servo that sends them endlessly would never let the worker check timeouts or the client.
@@ -29,7 +28,7 @@ const MAX_HEAD_BYTES: usize = 256 * 1024;
 /// A servo's response whose head has arrived, with its connection.
 pub(super) struct Carried {
     pub(super) servo: RawConnection,
-    pub(super) address: SocketAddr,
+    pub(super) key: ServoKey,
     pub(super) answer: Answer,
 }
 
@@ -68,30 +67,33 @@ impl<S: Stream> Transport for Carrier<'_, '_, S> {
 
     /// Tries an idle connection first, then a new one.
     async fn try_servo(&mut self, context: &RequestContext<'_>, servo: &Servo) -> Result<Carried, Failure<Stop>> {
-        let (address, traits) = (servo.address, self.traits);
+        let (key, traits) = (servo.key(), self.traits);
         let first_byte = Duration::from_millis(context.settings.traffic.first_byte_ms.into());
         let pool = &context.worker.pool;
         let mut broken = None;
-        if let Some(mut raw) = pool.take_raw(address, !traits.idempotent) {
+        if let Some(mut raw) = pool.take_raw(key, !traits.idempotent) {
             match self.connection.send(context, &mut raw.stream, first_byte, traits).await {
-                Ok(answer) => return Ok(Carried { servo: raw, address, answer }),
+                Ok(answer) => return Ok(Carried { servo: raw, key, answer }),
                 Err(Failure::Servo(Fault::Unreached)) => {}
                 Err(Failure::Servo(Fault::Broken)) if traits.idempotent => broken = Some(raw),
                 Err(failure) => return Err(failure),
             }
             // The servo restarted or closed its idle connections, so the others are dead too.
-            pool.forget(address);
+            pool.forget(key);
         }
-        let mut raw = match self.unless_gone(pool.connect_raw(address)).await.map_err(Failure::Stop)? {
-            Ok(raw) => raw,
-            Err(error) if error.is_local_fault() => return Err(Failure::Stop(Stop::Page(Page::NoRoom))),
-            Err(error) => {
-                tracing::debug!(servo = %servo.id, %address, %error, "cannot connect");
-                return Err(Failure::Servo(broken.map_or(Fault::Unreached, |raw| pool::fault_if_refused(&raw.stream))));
-            }
-        };
+        let mut raw =
+            match self.unless_gone(pool.connect_raw(&context.worker.hosts, servo)).await.map_err(Failure::Stop)? {
+                Ok(raw) => raw,
+                Err(error) if error.is_local_fault() => return Err(Failure::Stop(Stop::Page(Page::NoRoom))),
+                Err(error) => {
+                    tracing::debug!(servo = %servo.id, address = %servo.address, %error, "cannot connect");
+                    return Err(Failure::Servo(
+                        broken.map_or(Fault::Unreached, |raw| pool::fault_if_refused(&raw.stream)),
+                    ));
+                }
+            };
         let answer = self.connection.send(context, &mut raw.stream, first_byte, traits).await?;
-        Ok(Carried { servo: raw, address, answer })
+        Ok(Carried { servo: raw, key, answer })
     }
 
     async fn try_peer(

@@ -127,7 +127,7 @@ impl<S: Stream> Connection<'_, S> {
         mut remaining: Remaining,
         completion: &mut Completion,
     ) -> Result<(), Cut> {
-        let Delivered { response: Carried { mut servo, address, answer }, responder } = delivered;
+        let Delivered { response: Carried { mut servo, key, answer }, responder } = delivered;
         let idle = context.settings.idle();
         // Data that arrived with the head is sent together with it.
         self.move_buffered(&mut remaining, completion)?;
@@ -159,7 +159,7 @@ impl<S: Stream> Connection<'_, S> {
         }
         // Before the client has read everything, so that others can use the connection and a drain need not wait.
         if answer.keep && self.buffers().servo.is_empty() {
-            self.worker.pool.put_raw(address, servo);
+            self.worker.pool.put_raw(key, servo);
         }
         drop(responder);
         self.write_answer().await

@@ -13,12 +13,11 @@ use futures_util::FutureExt as _;
 use futures_util::future::{LocalBoxFuture, Shared};
 use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::TokioIo;
-use pontoon_kit::Credentials;
-use pontoon_model::{BalancerName, Reach};
+use pontoon_model::BalancerName;
+use pontoon_relay::Relays;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use crate::peers::hello::Hello;
 use crate::peers::links::{self, Stream};
 use crate::peers::watch::PROBE_INTERVAL;
 use crate::peers::{OfferedConnection, Peer};
@@ -42,7 +41,23 @@ pub(crate) struct Links {
 
 struct Link {
     peer: Arc<Peer>,
+    /// The peer's when this worker dialled; `None` for a connection that the peer has opened, which is probed all the time.
+    generation: Option<u32>,
     state: State,
+}
+
+impl Link {
+    fn is_outdated(&self) -> bool {
+        self.peer.gone.is_cancelled() || self.generation.is_some_and(|generation| generation != self.peer.generation())
+    }
+}
+
+impl Drop for Link {
+    fn drop(&mut self) {
+        if let State::Open(open_link) = &self.state {
+            open_link.pulse.retire();
+        }
+    }
 }
 
 enum State {
@@ -59,31 +74,26 @@ pub(in crate::proxy) struct OpenLink {
 
 impl Links {
     /// Returns the connection to `peer`, and opens it if there is none.
-    pub(in crate::proxy) async fn to(
-        &self,
-        peer: &Arc<Peer>,
-        credentials: &Credentials,
-    ) -> Result<OpenLink, Arc<io::Error>> {
-        if peer.reach == Reach::DialsOut {
+    pub(in crate::proxy) async fn to(&self, peer: &Arc<Peer>, relays: &Relays) -> Result<OpenLink, Arc<io::Error>> {
+        if peer.is_offering() {
             return self.offered_by(peer).await;
         }
         let dialling = match self.known(peer) {
             Some(State::Open(open_link)) => return Ok(open_link),
             Some(State::Dialling(dialling)) => dialling,
             None => {
-                let dialling = start_dialling(peer.clone(), credentials.clone());
-                self.put(peer.clone(), State::Dialling(dialling.clone()));
+                let dialling = start_dialling(peer.clone(), relays.clone());
+                self.put(peer.clone(), Some(peer.generation()), State::Dialling(dialling.clone()));
                 dialling
             }
         };
         let dialled = dialling.clone().await;
         let mut all = self.all.borrow_mut();
         let is_mine = |link: &Link| matches!(&link.state, State::Dialling(of) if of.ptr_eq(&dialling));
-        if all.get(&peer.name).is_some_and(is_mine) {
-            match &dialled {
-                Ok(open_link) => drop(all.insert(peer.name.clone(), open(peer.clone(), open_link.clone()))),
-                Err(_) => drop(all.remove(&peer.name)),
-            }
+        match (all.get_mut(&peer.name).filter(|link| is_mine(link)), &dialled) {
+            (Some(link), Ok(open_link)) => link.state = State::Open(open_link.clone()),
+            (Some(_), Err(_)) => drop(all.remove(&peer.name)),
+            (None, _) => {}
         }
         dialled
     }
@@ -120,7 +130,7 @@ impl Links {
         };
         let open_link = OpenLink::new(peer.clone(), sender.clone());
         let listening = open_link.monitor();
-        self.put(peer.clone(), State::Open(open_link));
+        self.put(peer.clone(), None, State::Open(open_link));
         self.connected.notify_waiters();
         tracing::debug!(peer = %peer.name, "a peer has opened a connection");
         let asking = async {
@@ -136,24 +146,27 @@ impl Links {
             ended = connection => if let Err(error) = ended {
                 tracing::debug!(peer = %peer.name, %error, "a connection opened by a peer closed");
             },
-            error = asking => tracing::info!(peer = %peer.name, %error, "closing a connection opened by a peer: the peer does not respond"),
+            error = asking => {
+                tracing::info!(peer = %peer.name, %error, "closing a connection opened by a peer: the peer does not respond");
+                peer.note_silence(&error);
+            }
             () = listening => {}
             () = peer.gone.cancelled() => {}
         }
         drop(offered);
     }
 
-    /// Drops closed connections and those to balancers that are no longer peers.
+    /// Drops closed and outdated connections. Their requests go on.
     pub(in crate::proxy) fn sweep(&self) {
         self.all.borrow_mut().retain(|_, link| {
             let closed = matches!(&link.state, State::Open(open_link) if open_link.sender.is_closed());
-            !closed && !link.peer.gone.is_cancelled()
+            !closed && !link.is_outdated()
         });
     }
 
     fn known(&self, peer: &Arc<Peer>) -> Option<State> {
         let all = self.all.borrow();
-        let link = all.get(&peer.name).filter(|link| Arc::ptr_eq(&link.peer, peer))?;
+        let link = all.get(&peer.name).filter(|link| Arc::ptr_eq(&link.peer, peer) && !link.is_outdated())?;
         match &link.state {
             State::Open(open_link) if open_link.sender.is_closed() => None,
             State::Open(open_link) => Some(State::Open(open_link.clone())),
@@ -161,13 +174,9 @@ impl Links {
         }
     }
 
-    fn put(&self, peer: Arc<Peer>, state: State) {
-        self.all.borrow_mut().insert(peer.name.clone(), Link { peer, state });
+    fn put(&self, peer: Arc<Peer>, generation: Option<u32>, state: State) {
+        self.all.borrow_mut().insert(peer.name.clone(), Link { peer, generation, state });
     }
-}
-
-fn open(peer: Arc<Peer>, open_link: OpenLink) -> Link {
-    Link { peer, state: State::Open(open_link) }
 }
 
 impl OpenLink {
@@ -178,14 +187,18 @@ impl OpenLink {
     /// Checks whether the peer responds. Does not return; must be cancelled with the connection.
     fn monitor(&self) -> impl Future<Output = ()> + 'static {
         let (pulse, sender) = (self.pulse.clone(), self.sender.clone());
-        async move { pulse.monitor(sender).await }
+        async move {
+            pulse.monitor(sender).await;
+            // Without a sender, the connection closes after its last response.
+            std::future::pending().await
+        }
     }
 }
 
 /// Runs as a task of its own, so that it continues if the request that started it is gone.
-fn start_dialling(peer: Arc<Peer>, credentials: Credentials) -> Dialling {
+fn start_dialling(peer: Arc<Peer>, relays: Relays) -> Dialling {
     let task = tokio::task::spawn_local(async move {
-        let (stream, _) = links::dial(&peer, Hello::Ask, &credentials).await?;
+        let (stream, _) = links::dial(&peer, &relays).await?;
         let made = links::client_builder(LocalExecutor).handshake(TokioIo::new(stream)).await;
         let (sender, connection) = made.map_err(io::Error::other)?;
         let open_link = OpenLink::new(peer.clone(), sender);

@@ -10,13 +10,13 @@ mod pulse;
 pub(crate) mod send;
 pub(crate) mod serve;
 
-use pontoon_kit::Credentials;
+use pontoon_relay::Relays;
 
 use crate::peers::offer::WorkerSenders;
 
 #[derive(Clone)]
 pub(crate) struct Peering {
-    pub(crate) credentials: Credentials,
+    pub(crate) relays: Relays,
     /// Passes connections that peers have opened to workers.
     pub(crate) worker_senders: WorkerSenders,
 }

@@ -18,6 +18,8 @@ use crate::proxy::request::request_body::RequestBody;
 
 /// How often a connection is probed while requests wait on it. Most are answered before the first probe.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
+/// How often an idle connection is probed. That keeps the mapping of a NAT router, and closes a dead connection.
+const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a probe's response may take, besides four round trips. A lost packet costs two round trips and 200 ms
 /// (TCP's shortest retransmission timeout). A process whose only core is wanted by eight others responds within 25 ms.
 /// One whose container has used up its CPU quota is paused for up to 100 ms.
@@ -38,11 +40,19 @@ pub(in crate::proxy) struct Pulse {
     /// Notified when the first of them begins to wait.
     first_waiting: Notify,
     silent: watch::Sender<bool>,
+    /// Whether the connection gets no new requests.
+    is_retired: Cell<bool>,
 }
 
 impl Pulse {
     pub(super) fn new(peer: Arc<Peer>) -> Self {
-        Self { peer, waiting: Cell::new(0), first_waiting: Notify::new(), silent: watch::Sender::new(false) }
+        let silent = watch::Sender::new(false);
+        Self { peer, waiting: Cell::new(0), first_waiting: Notify::new(), silent, is_retired: Cell::new(false) }
+    }
+
+    pub(super) fn retire(&self) {
+        self.is_retired.set(true);
+        self.first_waiting.notify_one();
     }
 
     /// Whether the peer did not respond in time and has not responded since.
@@ -63,17 +73,22 @@ impl Pulse {
         Waiting(self.clone())
     }
 
-    /// Probes the peer while requests wait. Does not return.
+    /// Probes the peer, often while requests wait. Returns when the connection is retired and none waits.
     pub(super) async fn monitor(&self, mut sender: SendRequest<RequestBody>) {
-        loop {
-            while self.waiting.get() == 0 && !self.is_silent() {
-                self.first_waiting.notified().await;
-            }
-            sleep(PROBE_INTERVAL).await;
-            if self.waiting.get() > 0 || self.is_silent() {
+        while self.waiting.get() > 0 || !self.is_retired.get() {
+            let is_urgent = || self.waiting.get() > 0 || self.is_silent();
+            let is_due = match is_urgent() {
+                true => {
+                    sleep(PROBE_INTERVAL).await;
+                    is_urgent()
+                }
+                false => timeout(IDLE_PROBE_INTERVAL, self.first_waiting.notified()).await.is_err(),
+            };
+            if is_due {
                 self.probe_once(&mut sender).await;
             }
         }
+        self.set_silent(false);
     }
 
     async fn probe_once(&self, sender: &mut SendRequest<RequestBody>) {

@@ -7,7 +7,7 @@ use http::header::{self, CONTENT_LENGTH, HOST, HeaderMap, HeaderValue};
 use http::uri::Authority;
 use http::{Method, Request, StatusCode, Uri, Version};
 use hyper::ext::Protocol as Extended;
-use pontoon_model::{Reach, ServoId};
+use pontoon_model::ServoId;
 use tokio::time;
 
 use super::header::{HopRequest, Outcome};
@@ -58,7 +58,7 @@ impl Exchange {
         wanted: Option<ServoId>,
     ) -> Result<Delivered<Answer>, PeerFailure> {
         let worker = context.worker;
-        let linked = worker.links.to(peer, &worker.peering.credentials).await;
+        let linked = worker.links.to(peer, &worker.peering.relays).await;
         let OpenLink { mut sender, pulse } = linked.map_err(PeerFailure::Unreached)?;
         if peer.is_silent() && has_other_peer(context, route, attempts, peer) {
             return Err(PeerFailure::Silent);
@@ -149,7 +149,7 @@ impl Exchange {
         match unanswered {
             PeerFailure::Unreached(why) => {
                 // If the peer opens the connections, this worker may just not have one yet.
-                if peer.reach != Reach::DialsOut {
+                if !peer.is_offering() {
                     peer.failed(&why);
                 }
                 attempts.failed_peers.push(peer);

@@ -40,33 +40,36 @@ use crate::proxy::worker::Worker;
 /// Status for a servo's 2xx response to an upgrade request: in HTTP/2, a 2xx would mean that the protocol was switched.
 const NOT_UPGRADED: StatusCode = StatusCode::MISDIRECTED_REQUEST;
 
-/// Serves a connection on the port for peers.
+/// Serves a connection on the port for peers, or a callback, for which `from` is not known.
 pub(in crate::proxy) async fn connection(
     worker: &Rc<Worker>,
     stream: TcpStream,
-    from: SocketAddr,
+    from: Option<SocketAddr>,
     activity: &Arc<Activity>,
 ) {
     let started = async {
-        let mut stream = tls::accept(stream, Role::Balancer, &worker.peering.credentials).await?;
+        let mut stream = tls::accept(stream, Role::Balancer, worker.peering.relays.credentials()).await?;
         let hello = hello::read_greeting(&mut stream).await?;
         io::Result::Ok((stream, hello))
     };
     let (mut stream, hello) = match unless_shut_down(activity, started).await {
         Some(Ok(started)) => started,
-        Some(Err(error)) => return tracing::debug!(%from, %error, "a connection from a peer failed"),
+        Some(Err(error)) => return tracing::debug!(?from, %error, "a connection from a peer failed"),
         None => return,
     };
     let workers = worker.peering.worker_senders.workers();
+    let name = stream.caller().peer().map(|peer| peer.id.clone()).unwrap_or_default();
     match hello {
         Hello::Ask => {
             if let Err(error) = hello::answer(&mut stream, hello::Answer::Welcome { workers }).await {
-                return tracing::debug!(%from, %error, "a peer disconnected");
+                return tracing::debug!(?from, %error, "a peer disconnected");
             }
-            serve(worker, stream, activity).await;
+            tokio::select! {
+                () = serve(worker, stream, activity) => {}
+                () = worker.table.peers().keep_offering_to(&name), if from.is_none() => {}
+            }
         }
         Hello::Offer { worker: number } => {
-            let name = stream.caller().peer().map(|peer| peer.id.clone()).unwrap_or_default();
             // The site is looked up in the edge table, not taken from the peer.
             let peer = worker.table.peers().find(&name);
             let answer = match peer {
@@ -94,6 +97,16 @@ pub(in crate::proxy) async fn receive_connections(
         match peer_connections {
             PeerConnection::Use { stream, peer, offered } => {
                 tokio::task::spawn_local(async move { worker.links.clone().use_offered(peer, *stream, offered).await });
+            }
+            PeerConnection::Accept(stream) => {
+                worker.clone().track(async move {
+                    let activity = Activity::new();
+                    worker.register(&activity);
+                    match TcpStream::from_std(stream) {
+                        Ok(stream) => connection(&worker, stream, None, &activity).await,
+                        Err(error) => tracing::debug!(%error, "cannot use a callback"),
+                    }
+                });
             }
             PeerConnection::Serve { stream, _until } => {
                 let tracker = worker.clone();

@@ -29,6 +29,7 @@ use super::worker::DRAIN_TIMEOUT;
 use crate::access_log::AccessLog;
 use crate::handover::Purpose;
 use crate::health::Watcher;
+use crate::hosts::Hosts;
 use crate::proxy::client::listen::{self, Inherited};
 use crate::proxy::client::trusted::TrustedProxies;
 use crate::table::{PortEntry, Table};
@@ -44,6 +45,7 @@ const RETRY: Duration = Duration::from_secs(2);
 pub(crate) struct Dependencies {
     pub(crate) table: Arc<Table>,
     pub(crate) watcher: Watcher,
+    pub(crate) hosts: Arc<Hosts>,
     pub(crate) log: AccessLog,
     /// Whether connections begin with a PROXY header.
     pub(crate) expects_proxy_header: bool,

@@ -10,9 +10,9 @@ use tokio::time::{self, Instant};
 
 use super::listener::Shared;
 use super::settle;
+use crate::proxy::client::connection_limit;
 use crate::proxy::patience::Patience;
 use crate::proxy::request::attempts::{FIRST_PAUSE, LONGEST_PAUSE};
-use crate::proxy::upstream::pool;
 use crate::table::{Failure, InFlight, Picked, Route, Servo, ServoFilter};
 
 /// Returns a connection to a servo of `route` that the servo has kept, after sending `first` on it. If there is no
@@ -75,7 +75,7 @@ async fn connect(
     first: &[u8],
 ) -> Option<TcpStream> {
     let (id, address, started) = (servo.id, servo.address, Instant::now());
-    let failure = match pool::dial(address).await {
+    let failure = match shared.parts.hosts.connect(servo).await {
         Ok(mut stream) => {
             let wait = shared.recent_senders.wait_for(id, started.elapsed());
             // The few bytes fit into the buffer of a new connection. None of them comes from the client.
@@ -88,7 +88,7 @@ async fn connect(
         }
         Err(error) => {
             tracing::debug!(servo = %id, %address, %error, "cannot connect");
-            if error.is_local_fault() {
+            if connection_limit::is_local_fault(&error) {
                 return None;
             }
             Failure::Unreached

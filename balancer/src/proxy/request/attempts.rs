@@ -302,7 +302,7 @@ impl Attempts {
         };
         let others = |target: &Target| target.servos().iter().filter(is_probed).cloned().collect();
         let others: Vec<_> = route.target().as_deref().map(others).unwrap_or_default();
-        for (servo, failure) in health::find_unresponsive(others, context.host).await {
+        for (servo, failure) in health::find_unresponsive(&context.worker.hosts, others, context.host).await {
             note_failure(context, &servo, failure);
             if failure == Failure::Unreached {
                 context.worker.deaths.record_death(&route.app.name, &servo);

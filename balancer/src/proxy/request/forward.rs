@@ -200,10 +200,7 @@ pub(crate) fn with_body(
 ) -> Response<ResponseBody> {
     let Delivered { response: Answer { mut response, sender }, responder } = delivered;
     let lease = match responder {
-        Responder::Servo(in_flight) => {
-            let address = in_flight.servo().address;
-            Some(Lease { sender, address, pool: context.worker.pool.clone(), _in_flight: in_flight })
-        }
+        Responder::Servo(in_flight) => Some(Lease { sender, pool: context.worker.pool.clone(), in_flight }),
         // A peer's connection carries other responses too, so it is not leased.
         Responder::Peer { .. } => None,
     };

@@ -1,6 +1,5 @@
 //! A response's body as sent to the client, and what must be released when it ends.
 
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
@@ -48,10 +47,9 @@ pub(crate) enum ResponseError {
 /// A servo's connection while its response is being read.
 pub(crate) struct Lease {
     pub(crate) sender: Sender,
-    pub(crate) address: SocketAddr,
     pub(crate) pool: Rc<Pool>,
     /// The request counts as in flight at the servo until the end of the response.
-    pub(crate) _in_flight: InFlight,
+    pub(crate) in_flight: InFlight,
 }
 
 impl ResponseBody {
@@ -130,7 +128,7 @@ impl ResponseBody {
 impl Lease {
     fn end(lease: Option<Self>) {
         if let Some(lease) = lease {
-            pool::give_back(&lease.pool, lease.address, lease.sender);
+            pool::give_back(&lease.pool, lease.in_flight.servo().key(), lease.sender);
         }
     }
 }

@@ -194,7 +194,7 @@ impl Exchange {
         let once = !self.is_repeatable();
         let pool = &context.worker.pool;
         let mut refused = Fault::Unreached;
-        if let Some(sender) = pool.take(servo.address, self.protocol, once) {
+        if let Some(sender) = pool.take(servo.key(), self.protocol, once) {
             let ending = sender.ending();
             match self.send(context, sender).await {
                 Err(Failure::Servo(Fault::Unreached)) => {}
@@ -202,9 +202,9 @@ impl Exchange {
                 done => return done,
             }
             // The servo restarted or closed its idle connections, so the others are dead too.
-            pool.forget(servo.address);
+            pool.forget(servo.key());
         }
-        match pool.connect(servo.address, self.protocol).await {
+        match pool.connect(&context.worker.hosts, servo, self.protocol).await {
             Ok(sender) => self.send(context, sender).await,
             Err(error) => {
                 tracing::debug!(servo = %servo.id, address = %servo.address, %error, "cannot connect");

@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::mem::MaybeUninit;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -17,15 +16,13 @@ use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::time::{self, Instant};
 
+use crate::hosts::Hosts;
 use crate::proxy::client::connection_limit;
-use crate::proxy::client::listen;
 use crate::proxy::client::local::LocalExecutor;
 use crate::proxy::request::request_body::RequestBody;
 use crate::proxy::upstream::with_ending::WithEnding;
-use crate::table::Failure as Fault;
+use crate::table::{Failure as Fault, Servo, ServoKey};
 
-/// A servo that does not accept within this time is skipped: hosts of a site are near.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Idle connections are closed after this. A retried request on a dead connection costs time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Shorter limit for requests that must not be sent twice. Servers close idle connections after a second or more; if
@@ -163,11 +160,12 @@ fn is_reset(stream: &TcpStream) -> bool {
     stream.peer_addr().is_err()
 }
 
-/// Servo addresses come from the cluster, so the hash need not resist chosen keys.
-type ByAddress<T> = RefCell<HashMap<SocketAddr, T, foldhash::fast::RandomState>>;
+/// Not by address alone, which a servo in another site may have too. Keys come from the cluster, so the hash need not resist
+/// chosen ones.
+type ByServo<T> = RefCell<HashMap<ServoKey, T, foldhash::fast::RandomState>>;
 
-/// Idle connections by address, the most recently used last.
-struct IdleConnections<T>(ByAddress<Vec<Idle<T>>>);
+/// Idle connections by servo, the most recently used last.
+struct IdleConnections<T>(ByServo<Vec<Idle<T>>>);
 
 struct Idle<T> {
     connection: T,
@@ -182,9 +180,9 @@ impl<T> Default for IdleConnections<T> {
 
 impl<T> IdleConnections<T> {
     /// Takes the most recently used one. `once`: for a request that must not be sent twice.
-    fn take(&self, address: SocketAddr, once: bool, is_ready: impl Fn(&T) -> bool) -> Option<T> {
+    fn take(&self, servo: ServoKey, once: bool, is_ready: impl Fn(&T) -> bool) -> Option<T> {
         let mut all = self.0.borrow_mut();
-        let connections = all.get_mut(&address)?;
+        let connections = all.get_mut(&servo)?;
         let longest = if once { IDLE_TIMEOUT_FOR_ONCE } else { IDLE_TIMEOUT };
         while let Some(newest) = connections.last() {
             if newest.since.elapsed() > longest {
@@ -198,16 +196,16 @@ impl<T> IdleConnections<T> {
         None
     }
 
-    fn put(&self, address: SocketAddr, connection: T) {
+    fn put(&self, servo: ServoKey, connection: T) {
         let mut all = self.0.borrow_mut();
-        let connections = all.entry(address).or_default();
+        let connections = all.entry(servo).or_default();
         if connections.len() < MAX_IDLE_CONNECTIONS {
             connections.push(Idle { connection, since: Instant::now() });
         }
     }
 
-    fn forget(&self, address: SocketAddr) {
-        self.0.borrow_mut().remove(&address);
+    fn forget(&self, servo: ServoKey) {
+        self.0.borrow_mut().remove(&servo);
     }
 
     fn sweep(&self, is_open: impl Fn(&T) -> bool) {
@@ -224,7 +222,7 @@ pub(crate) struct Pool {
     /// Connections of the fast path ([`crate::proxy::fast`]).
     raw: IdleConnections<RawConnection>,
     /// HTTP/2 connections, each used by many requests at the same time.
-    shared: ByAddress<Shared>,
+    shared: ByServo<Shared>,
 }
 
 struct Shared {
@@ -234,58 +232,58 @@ struct Shared {
 }
 
 impl Pool {
-    /// An open connection to `address`, the most recently used of the idle ones. `once`: for a request that must not be
+    /// An open connection to `servo`, the most recently used of the idle ones. `once`: for a request that must not be
     /// sent twice.
-    pub(crate) fn take(&self, address: SocketAddr, protocol: Protocol, once: bool) -> Option<Sender> {
+    pub(crate) fn take(&self, servo: ServoKey, protocol: Protocol, once: bool) -> Option<Sender> {
         if protocol == Protocol::Http2 {
             let mut all = self.shared.borrow_mut();
-            let shared = all.get_mut(&address).filter(|shared| !shared.sender.is_closed())?;
+            let shared = all.get_mut(&servo).filter(|shared| !shared.sender.is_closed())?;
             shared.used_at = Instant::now();
             return Some(Sender::Http2(shared.sender.clone()));
         }
-        self.idle.take(address, once, |http1| http1.sender.is_ready()).map(Sender::Http1)
+        self.idle.take(servo, once, |http1| http1.sender.is_ready()).map(Sender::Http1)
     }
 
     /// The same for the fast path.
-    pub(crate) fn take_raw(&self, address: SocketAddr, once: bool) -> Option<RawConnection> {
+    pub(crate) fn take_raw(&self, servo: ServoKey, once: bool) -> Option<RawConnection> {
         if !once {
-            return self.raw.take(address, once, |raw| is_open(&raw.stream));
+            return self.raw.take(servo, once, |raw| is_open(&raw.stream));
         }
         // If the servo's close has already arrived unnoticed, a request that must not be sent twice would be lost.
-        let raw = self.raw.take(address, once, |raw| is_open_now(&raw.stream))?;
+        let raw = self.raw.take(servo, once, |raw| is_open_now(&raw.stream))?;
         if raw.answers >= PROVEN_RESPONSES || raw.answered_at.elapsed() >= PROVEN_IDLE {
             return Some(raw);
         }
         // Good enough for a request that may be sent twice.
-        self.raw.put(address, raw);
+        self.raw.put(servo, raw);
         None
     }
 
     /// Keeps a connection whose response was read to its end.
-    pub(crate) fn put_raw(&self, address: SocketAddr, mut raw: RawConnection) {
+    pub(crate) fn put_raw(&self, servo: ServoKey, mut raw: RawConnection) {
         if is_open(&raw.stream) {
             raw.answers += 1;
             raw.answered_at = Instant::now();
-            self.raw.put(address, raw);
+            self.raw.put(servo, raw);
         }
     }
 
-    /// Drops all idle connections to `address`: one was dead, so the others are too.
-    pub(crate) fn forget(&self, address: SocketAddr) {
-        self.idle.forget(address);
-        self.raw.forget(address);
-        self.shared.borrow_mut().remove(&address);
+    /// Drops all idle connections to `servo`: one was dead, so the others are too.
+    pub(crate) fn forget(&self, servo: ServoKey) {
+        self.idle.forget(servo);
+        self.raw.forget(servo);
+        self.shared.borrow_mut().remove(&servo);
     }
 
     /// Opens a connection. If this machine has no resources left, closes the idle ones and tries again.
-    async fn dial(&self, address: SocketAddr) -> Result<TcpStream, ConnectError> {
-        match dial(address).await {
-            Err(error) if error.is_local_fault() => {
+    async fn dial(&self, hosts: &Hosts, servo: &Servo) -> Result<TcpStream, ConnectError> {
+        match hosts.connect(servo).await {
+            Err(error) if connection_limit::is_local_fault(&error) => {
                 self.idle.0.borrow_mut().clear();
                 self.raw.0.borrow_mut().clear();
-                dial(address).await
+                Ok(hosts.connect(servo).await?)
             }
-            dialled => dialled,
+            dialled => Ok(dialled?),
         }
     }
 
@@ -298,13 +296,18 @@ impl Pool {
         self.shared.borrow_mut().retain(|_, shared| used(shared));
     }
 
-    pub(crate) async fn connect(&self, address: SocketAddr, protocol: Protocol) -> Result<Sender, ConnectError> {
-        let ending = Ending::default();
-        let stream = TokioIo::new(WithEnding::new(self.dial(address).await?, ending.clone()));
+    pub(crate) async fn connect(
+        &self,
+        hosts: &Hosts,
+        servo: &Servo,
+        protocol: Protocol,
+    ) -> Result<Sender, ConnectError> {
+        let (ending, id) = (Ending::default(), servo.id);
+        let stream = TokioIo::new(WithEnding::new(self.dial(hosts, servo).await?, ending.clone()));
         let ended = move |result: Result<(), hyper::Error>| {
             if let Err(error) = result {
                 // The request's sender gets the error too; this is only for debugging.
-                tracing::debug!(%address, %error, "connection to a servo closed");
+                tracing::debug!(servo = %id, %error, "connection to a servo closed");
             }
         };
         if protocol == Protocol::Http1 {
@@ -322,13 +325,13 @@ impl Pool {
             .await?;
         tokio::task::spawn_local(async move { ended(connection.await) });
         let shared = Shared { sender: sender.clone(), used_at: Instant::now() };
-        self.shared.borrow_mut().insert(address, shared);
+        self.shared.borrow_mut().insert(servo.key(), shared);
         Ok(Sender::Http2(sender))
     }
 
     /// Opens a connection for the fast path.
-    pub(crate) async fn connect_raw(&self, address: SocketAddr) -> Result<RawConnection, ConnectError> {
-        Ok(RawConnection { stream: self.dial(address).await?, answers: 0, answered_at: Instant::now() })
+    pub(crate) async fn connect_raw(&self, hosts: &Hosts, servo: &Servo) -> Result<RawConnection, ConnectError> {
+        Ok(RawConnection { stream: self.dial(hosts, servo).await?, answers: 0, answered_at: Instant::now() })
     }
 }
 
@@ -351,13 +354,6 @@ fn http1_builder() -> http1::Builder {
     builder
 }
 
-pub(crate) async fn dial(address: SocketAddr) -> Result<TcpStream, ConnectError> {
-    let stream =
-        time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await.map_err(|_| ConnectError::Slow)??;
-    listen::configure(&SockRef::from(&stream))?;
-    Ok(stream)
-}
-
 /// Whether an idle connection is open and the servo has sent nothing on it. Asks the kernel only if data has arrived.
 fn is_open(stream: &TcpStream) -> bool {
     let nothing = stream.try_read(&mut [0]);
@@ -371,17 +367,17 @@ fn is_open_now(stream: &TcpStream) -> bool {
 }
 
 /// Returns a connection whose response was read to its end to the pool.
-pub(crate) fn give_back(pool: &Rc<Pool>, address: SocketAddr, sender: Sender) {
+pub(crate) fn give_back(pool: &Rc<Pool>, servo: ServoKey, sender: Sender) {
     // HTTP/2 connections stay in the pool while they are used.
     let Sender::Http1(mut http1) = sender else { return };
     if http1.sender.is_ready() {
-        pool.idle.put(address, http1);
+        pool.idle.put(servo, http1);
     } else if !http1.sender.is_closed() {
         // The connection's own task has not noticed the end of the response yet.
         let pool = pool.clone();
         tokio::task::spawn_local(async move {
             if let Ok(Ok(())) = time::timeout(READY_TIMEOUT, http1.sender.ready()).await {
-                pool.idle.put(address, http1);
+                pool.idle.put(servo, http1);
             }
         });
     }
@@ -390,8 +386,6 @@ pub(crate) fn give_back(pool: &Rc<Pool>, address: SocketAddr, sender: Sender) {
 /// Why there is no connection. Nothing was sent.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectError {
-    #[error("the servo did not accept within {CONNECT_TIMEOUT:?}")]
-    Slow,
     #[error("{0}")]
     Refused(#[from] std::io::Error),
     #[error("{0}")]
@@ -413,7 +407,7 @@ mod tests {
 
     async fn pair() -> (TcpStream, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let ours = dial(listener.local_addr().unwrap()).await.unwrap();
+        let ours = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         (ours, listener.accept().await.unwrap().0)
     }
 

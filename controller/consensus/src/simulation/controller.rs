@@ -11,6 +11,7 @@ use openraft::storage::RaftLogStorage;
 use openraft::vote::RaftLeaderId;
 use openraft::{RaftLogReader, ServerState};
 use pontoon_kit::{Authority, Credentials, Role};
+use pontoon_proto::network::{NetworkReply, NetworkRequest};
 use pontoon_proto::services::peers_server::{self, PeersServer};
 use pontoon_proto::services::raft_server::RaftServer;
 use pontoon_proto::{
@@ -313,6 +314,9 @@ impl peers_server::Peers for PeersStub {
         Ok(Response::new(self.2.now().into()))
     }
     async fn connected(&self, _: Request<ConnectedRequest>) -> Result<Response<ConnectedReply>, Status> {
+        not_here()
+    }
+    async fn network(&self, _: Request<NetworkRequest>) -> Result<Response<NetworkReply>, Status> {
         not_here()
     }
     async fn edge_progress(&self, _: Request<EdgeProgressRequest>) -> Result<Response<EdgeProgress>, Status> {

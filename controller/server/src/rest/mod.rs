@@ -40,6 +40,7 @@ use crate::audit::AuditLog;
 use crate::blobs::{BlobStore, Fetcher, Replicator};
 use crate::history::History;
 use crate::leader::WaitReasons;
+use crate::network::Network;
 use crate::sealing::SealingKeys;
 use crate::sessions::requests::RequestStats;
 use crate::sessions::usage::UsageReports;
@@ -112,6 +113,7 @@ pub struct ApiParts {
     pub logs: Logs,
     pub terminals: Terminals,
     pub tunnels: Tunnels,
+    pub network: Network,
     /// The agents and balancers that are connected here.
     pub connected: ConnectedMachines,
     /// The request counts that those balancers report.

@@ -181,7 +181,8 @@ impl AgentsService {
             admitted = self.admit(&newcomer) => admitted?,
             () = outbox.closed() => return Ok(()),
         }
-        let _connected = self.connected.register(MachineRole::Agent, &peer.id, hello.version.clone());
+        let _connected =
+            self.connected.register(MachineRole::Agent, &peer.id, hello.version.clone(), session::level_of(&headers));
         let guard = self.directory.register(hello.host.clone(), outbox.clone(), capabilities);
         // Read once: the feature level can rise while the registration is being committed.
         let cluster_level = self.feed.look(State::feature_level);

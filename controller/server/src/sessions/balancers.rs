@@ -6,6 +6,7 @@ use std::sync::Arc;
 use pontoon_core::{State, command};
 use pontoon_kit::{CancellationToken, Peer, Role, rpc};
 use pontoon_model::{AppName, BalancerName, EdgeTable, MachineRole, ProcessName, RouteTable, RouteVersion};
+use pontoon_proto::network::KnownHosts;
 use pontoon_proto::services::balancers_server::Balancers;
 use pontoon_proto::{BalancerDirective, BalancerHello, BalancerMessage, SourceReport};
 use pontoon_proto::{legacy, session};
@@ -18,8 +19,8 @@ use super::known::{self, Capabilities};
 use super::requests::RequestStats;
 use super::tails::{TailSource, Tails};
 use super::{
-    ConnectedMachines, ControllersFeed, Heartbeats, LEAVE_GRACE, OUTBOX_CAPACITY, SESSION_TIMEOUT, TableFeed, edge,
-    key_of, peering, push_trust, routes, sources, wait_until_leaderless,
+    ConnectedMachines, ControllersFeed, Heartbeats, HostsFeed, LEAVE_GRACE, OUTBOX_CAPACITY, SESSION_TIMEOUT,
+    TableFeed, edge, key_of, peering, push_trust, routes, sources, wait_until_leaderless,
 };
 use crate::sealing::SealingKeys;
 use crate::trust::TrustUpdates;
@@ -33,6 +34,7 @@ pub struct BalancersService {
     pub feed: StateFeed,
     /// Addresses of the controllers.
     pub controllers: ControllersFeed,
+    pub hosts: HostsFeed,
     pub routes: TableFeed<RouteTable>,
     /// Everything besides the routes: domains, settings of apps, certificates, keys.
     pub edge: TableFeed<EdgeTable>,
@@ -91,12 +93,18 @@ impl BalancersService {
         let mut hello = read_hello(peer, &mut inbound).await?;
         legacy::balancer_hello_from_headers(&mut hello, &headers);
         let capabilities = Capabilities::of(&headers);
-        let _connected = self.connected.register(MachineRole::Balancer, &peer.id, hello.version.clone());
+        let level = session::level_of(&headers);
+        let _connected = self.connected.register(MachineRole::Balancer, &peer.id, hello.version.clone(), level);
         let index = self.register(&hello).await?;
         tracing::info!(balancer = %hello.name, site = %hello.site, have = %hello.have, "a balancer is connected");
         let tail_source = capabilities.request_tails.then(|| self.tails.add_balancer(outbox));
         if capabilities.edge {
             self.heartbeats.note_edge_version(&hello.name, RouteVersion::default());
+        }
+        let (mut hosts, reads_hosts) = (self.hosts.clone(), level > pontoon_model::legacy::LEVEL);
+        if reads_hosts {
+            // Before the routes: without it, the first requests would cross sites in plain text.
+            send_hosts(&mut hosts, outbox).await?;
         }
         let (sources, reported) = watch::channel(None);
         let update = |state: &State, report: &SourceReport| sources::balancer_update(state, &hello.name, report);
@@ -107,6 +115,7 @@ impl BalancersService {
             ended = self.push_edge((index, capabilities.access), outbox), if capabilities.edge => ended,
             ended = push_trust(self.feed.trust(), trust_updates, outbox, BalancerDirective::Trust), if capabilities.trust => ended,
             ended = self.push_controllers(outbox), if capabilities.controllers => ended,
+            ended = push_hosts(hosts, outbox), if reads_hosts => ended,
             () = peering::keep_peer(self.feed.clone(), self.proposer.clone(), &hello.name, hello.reach) => Ok(()),
             () = wait_until_leaderless(self.leadership.clone()) => {
                 // The session ends whether the balancer reads this or not.
@@ -237,6 +246,20 @@ impl BalancersService {
             Status::unavailable(error.to_string())
         })
     }
+}
+
+async fn send_hosts(hosts: &mut HostsFeed, outbox: &Outbox) -> Result<(), Status> {
+    let list = hosts.borrow_and_update().to_vec();
+    send(outbox, BalancerDirective::Hosts(KnownHosts { hosts: list })).await
+}
+
+/// Sends every change of the hosts.
+async fn push_hosts(mut hosts: HostsFeed, outbox: &Outbox) -> Result<(), Status> {
+    while hosts.changed().await.is_ok() {
+        send_hosts(&mut hosts, outbox).await?;
+    }
+    // The node is stopping; sessions end with it.
+    std::future::pending().await
 }
 
 async fn send(outbox: &Outbox, directive: BalancerDirective) -> Result<(), Status> {

@@ -1,28 +1,54 @@
-//! The addresses of the controllers, for agents and balancers: one that knows all of them needs no new configuration
-//! when the controllers are replaced one by one.
+//! Lists that agents and balancers get in their sessions. One that knows all controllers needs no new configuration when they are
+//! replaced one by one; a balancer needs the hosts for its tunnels.
 
 use std::sync::Arc;
 
 use pontoon_core::State;
 use pontoon_kit::CancellationToken;
+use pontoon_proto::network::KnownHost;
 use pontoon_proto::{KnownController, legacy};
 use tokio::sync::watch;
 use tonic::metadata::MetadataMap;
 
 use pontoon_consensus::StateFeed;
 
-/// The newest list of controllers, made once for all sessions.
-pub type ControllersFeed = watch::Receiver<Arc<Vec<KnownController>>>;
+/// The newest list, made once for all sessions.
+type ListFeed<T> = watch::Receiver<Arc<Vec<T>>>;
+pub type ControllersFeed = ListFeed<KnownController>;
+pub type HostsFeed = ListFeed<KnownHost>;
 
-/// Returns the feed of the controllers' addresses and the task that updates it until `shutdown`.
+/// All controllers that have announced themselves and were not removed, and the task that updates them until `shutdown`.
 pub fn publish_controllers(
-    mut feed: StateFeed,
+    feed: StateFeed,
     shutdown: CancellationToken,
 ) -> (ControllersFeed, impl Future<Output = ()>) {
-    let (sender, known) = watch::channel(Arc::new(listed(&feed.snapshot())));
+    publish(feed, shutdown, |state| {
+        state.controllers().map(|row| KnownController { site: row.site.clone(), grpc: row.grpc }).collect()
+    })
+}
+
+/// The same for hosts.
+pub fn publish_hosts(feed: StateFeed, shutdown: CancellationToken) -> (HostsFeed, impl Future<Output = ()>) {
+    publish(feed, shutdown, |state| {
+        let known = |host: &Arc<pontoon_model::Host>| KnownHost {
+            name: host.name.clone(),
+            site: host.site.clone(),
+            servo_ip: host.facts.servo_ip,
+            agent: host.facts.blobs_at,
+        };
+        state.hosts_that_belong().map(known).collect()
+    })
+}
+
+fn publish<T: PartialEq>(
+    mut feed: StateFeed,
+    shutdown: CancellationToken,
+    list: fn(&State) -> Vec<T>,
+) -> (ListFeed<T>, impl Future<Output = ()>) {
+    let (sender, known) = watch::channel(Arc::new(list(&feed.snapshot())));
     let work = async move {
-        loop {
-            let now = listed(&*feed.changed().await);
+        while let Some(state) = shutdown.run_until_cancelled(feed.changed()).await {
+            let now = list(&state);
             sender.send_if_modified(|before| {
                 let changed = **before != now;
                 if changed {
@@ -32,18 +58,7 @@ pub fn publish_controllers(
             });
         }
     };
-    let work = async move {
-        tokio::select! {
-            () = work => {}
-            () = shutdown.cancelled() => {}
-        }
-    };
     (known, work)
-}
-
-/// All controllers that have announced themselves and were not removed.
-fn listed(state: &State) -> Vec<KnownController> {
-    state.controllers().map(|row| KnownController { site: row.site.clone(), grpc: row.grpc }).collect()
 }
 
 /// Which kinds of directives a session's client can decode. An older client would end the session at an unknown one.

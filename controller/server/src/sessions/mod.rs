@@ -31,7 +31,7 @@ pub use balancers::BalancersService;
 pub(crate) use command::Printed;
 pub use connected::ConnectedMachines;
 pub use directory::AgentDirectory;
-pub use known::{ControllersFeed, publish_controllers};
+pub use known::{ControllersFeed, HostsFeed, publish_controllers, publish_hosts};
 pub use logs::{LogError, Logs};
 pub use relay::{Heartbeats, Relay};
 pub use sources::{BalancerSourcesFeed, publish_balancer_sources};

@@ -99,6 +99,7 @@ async fn session(
                     | BalancerDirective::Edge(_)
                     | BalancerDirective::EdgeDelta(_)
                     | BalancerDirective::Piece(_)
+                    | BalancerDirective::Hosts(_)
                     | BalancerDirective::TailWanted { .. }
                     | BalancerDirective::TailUnwanted { .. },
                 ) => {

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use pontoon_api::call;
 use pontoon_kit::{Authority, Credentials, Identity, Role, rpc};
 use pontoon_model::{ControllerId, HostName, MachineRole, ServoId};
+use pontoon_proto::network::NetworkRequest;
 use pontoon_proto::services::agents_client::AgentsClient;
 use pontoon_proto::services::balancers_client::BalancersClient;
 use pontoon_proto::services::enrolment_client::EnrolmentClient;
@@ -55,6 +56,7 @@ const MATRIX: &[(&str, &[&str], MayCall)] = &[
             "OpenTerminal",
             "Tunnel",
             "EdgeProgress",
+            "Network",
             "SealingKeys",
             "Usage",
             "Scaling",
@@ -262,6 +264,7 @@ async fn as_another(cluster: &Cluster, path: &str) -> Option<Result<(), Status>>
         "/pontoon.Peers/Scaling" => {
             peers.scaling(ScalingRequest { from, app: "shop".parse().unwrap() }).await.map(drop)
         }
+        "/pontoon.Peers/Network" => peers.network(NetworkRequest { from }).await.map(drop),
         "/pontoon.Peers/Usage" => peers.usage(UsageRequest { from }).await.map(drop),
         "/pontoon.Peers/EdgeProgress" => peers.edge_progress(EdgeProgressRequest { from }).await.map(drop),
         "/pontoon.Peers/SealingKeys" => peers.sealing_keys(SealingKeysRequest { from, offered: None }).await.map(drop),

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::SystemTime;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio_util::sync::WaitForCancellationFutureOwned;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
 
 use super::credentials::{ConnectionGuard, Credentials};
@@ -69,6 +69,8 @@ pub struct Secured<S> {
     stream: S,
     caller: Caller,
     registration: Option<Registration>,
+    /// For a connection over a detour: completes when it is no longer needed.
+    obsolete: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
 }
 
 struct Registration {
@@ -82,7 +84,12 @@ impl<S> Secured<S> {
             let guard = credentials.register(key);
             Registration { cut: Box::pin(guard.cut.clone().cancelled_owned()), guard }
         });
-        Self { stream, caller, registration }
+        Self { stream, caller, registration, obsolete: None }
+    }
+
+    /// Makes reading fail once `token` is cancelled.
+    pub(super) fn until(self, token: CancellationToken) -> Self {
+        Self { obsolete: Some(Box::pin(token.cancelled_owned())), ..self }
     }
 
     /// The machine at the other end.
@@ -96,7 +103,8 @@ impl<S> Secured<S> {
 
     /// Converts the type of the stream.
     pub(crate) fn map<T>(self, convert: impl FnOnce(S) -> T) -> Secured<T> {
-        Secured { stream: convert(self.stream), caller: self.caller, registration: self.registration }
+        let Self { stream, caller, registration, obsolete } = self;
+        Secured { stream: convert(stream), caller, registration, obsolete }
     }
 }
 
@@ -114,6 +122,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for Secured<S> {
             && registration.cut.as_mut().poll(cx).is_ready()
         {
             let why = "the peer's certificate was revoked";
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, why)));
+        }
+        if self.obsolete.as_mut().is_some_and(|obsolete| obsolete.as_mut().poll(cx).is_ready()) {
+            let why = "the relayed connection was closed, because the direct way works again";
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, why)));
         }
         let read = Pin::new(&mut self.stream).poll_read(cx, buf);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use arc_swap::ArcSwap;
 use rustls::{ClientConfig, ServerConfig, version};
@@ -12,6 +12,7 @@ use rustls_pki_types::pem::PemObject;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::detour::Detour;
 use super::verify::Verifiers;
 use super::{ALPN, provider};
 use crate::pki::{Identity, KeyId, PkiError, certificates};
@@ -42,6 +43,8 @@ struct Shared {
     revoked_here: watch::Sender<bool>,
     /// Serializes changes.
     changing: Mutex<()>,
+    /// Weak, because a detour uses these credentials itself.
+    detour: OnceLock<Weak<dyn Detour>>,
 }
 
 struct Current {
@@ -101,8 +104,18 @@ impl Credentials {
             refusals: watch::Sender::new(0),
             revoked_here: watch::Sender::new(false),
             changing: Mutex::default(),
+            detour: OnceLock::new(),
         };
         Ok(Self { shared: Arc::new(shared) })
+    }
+
+    /// Lets all gRPC channels that use these credentials take `detour`, for as long as it exists. Only the first call counts.
+    pub fn set_detour(&self, detour: Weak<dyn Detour>) {
+        self.shared.detour.get_or_init(|| detour);
+    }
+
+    pub(super) fn detour(&self) -> Option<Arc<dyn Detour>> {
+        self.shared.detour.get()?.upgrade()
     }
 
     /// The current key and certificates.

@@ -12,17 +12,16 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream, client};
 
 use super::connection::{Caller, Secured};
 use super::credentials::Credentials;
+use super::detour::direct_or_detour;
 use crate::pki::{Peer, Role};
+
+/// A TLS connection between two machines, whichever of them opened it.
+pub type Stream = Secured<TlsStream<TcpStream>>;
 
 /// Connects to the machine `id` of `role`, and fails if another machine answers. The caller must set a timeout. The peer may
 /// still refuse this machine's certificate: that is only certain when it has sent something.
-pub async fn dial(
-    address: SocketAddr,
-    role: Role,
-    id: &str,
-    credentials: &Credentials,
-) -> io::Result<Secured<TlsStream<TcpStream>>> {
-    expect(connect(address, role, Some(credentials), credentials.client()).await?, role, id)
+pub async fn dial(address: SocketAddr, role: Role, id: &str, credentials: &Credentials) -> io::Result<Stream> {
+    handshake(TcpStream::connect(address).await?, role, None, credentials).await?.of(id)
 }
 
 /// Like [`dial`], for a `protocol` that the peer may offer beside gRPC (see [`super::incoming_with`]). `None` if it does not.
@@ -32,21 +31,41 @@ pub async fn dial_with(
     role: Role,
     id: &str,
     credentials: &Credentials,
-) -> io::Result<Option<Secured<TlsStream<TcpStream>>>> {
-    let mut config = ClientConfig::clone(&credentials.client());
-    config.alpn_protocols.insert(0, protocol.to_vec());
-    let stream = expect(connect(address, role, Some(credentials), Arc::new(config)).await?, role, id)?;
-    Ok((stream.get_ref().get_ref().1.alpn_protocol() == Some(protocol)).then_some(stream))
+) -> io::Result<Option<Stream>> {
+    let stream = handshake(TcpStream::connect(address).await?, role, Some(protocol), credentials).await?.of(id)?;
+    Ok(stream.speaks(protocol).then_some(stream))
 }
 
-fn expect(
-    stream: Secured<client::TlsStream<TcpStream>>,
+/// The client's handshake with any machine of `role`. It asks for `protocol` first, and then for gRPC.
+pub async fn handshake(
+    stream: TcpStream,
     role: Role,
-    id: &str,
-) -> io::Result<Secured<TlsStream<TcpStream>>> {
-    match stream.caller().peer() {
-        Some(peer) if peer.role == role && peer.id == id => Ok(stream.map(TlsStream::from)),
-        other => Err(refused(format!("expected {role} {id}, but {} answered", name_of(other)))),
+    protocol: Option<&[u8]>,
+    credentials: &Credentials,
+) -> io::Result<Stream> {
+    let mut config = credentials.client();
+    if let Some(protocol) = protocol {
+        Arc::make_mut(&mut config).alpn_protocols.insert(0, protocol.to_vec());
+    }
+    Ok(secure(stream, role, Some(credentials), config).await?.map(TlsStream::from))
+}
+
+impl Stream {
+    /// Fails unless the machine at the other end is called `id`: machines in different sites may have the same address.
+    pub fn of(self, id: &str) -> io::Result<Self> {
+        match self.caller().peer() {
+            Some(peer) if peer.id == id => Ok(self),
+            other => Err(refused(format!("expected {id}, but {} answered", name_of(other)))),
+        }
+    }
+
+    /// Whether both sides have agreed on `protocol`.
+    pub fn speaks(&self, protocol: &[u8]) -> bool {
+        self.get_ref().get_ref().1.alpn_protocol() == Some(protocol)
+    }
+
+    pub fn socket(&self) -> &TcpStream {
+        self.get_ref().get_ref().0
     }
 }
 
@@ -71,11 +90,7 @@ pub async fn meet(address: SocketAddr, role: Role, credentials: &Credentials) ->
 }
 
 /// Accepts a connection of a machine of `role`, and fails for all others. The caller must set a timeout.
-pub async fn accept(
-    stream: TcpStream,
-    role: Role,
-    credentials: &Credentials,
-) -> io::Result<Secured<TlsStream<TcpStream>>> {
+pub async fn accept(stream: TcpStream, role: Role, credentials: &Credentials) -> io::Result<Stream> {
     let stream = TlsAcceptor::from(credentials.server()).accept(stream).await?;
     let caller = Caller::of(stream.get_ref().1.peer_certificates()).map_err(io::Error::other)?;
     match caller.peer() {
@@ -84,15 +99,32 @@ pub async fn accept(
     }
 }
 
-/// Connects to a machine of `role`, using `config`. The connection is registered with `credentials`, so that it ends when the
-/// peer is revoked.
+/// Connects to a machine of `role`, using `config`; to a controller also over the detour of `credentials`.
 pub(crate) async fn connect(
     address: SocketAddr,
     role: Role,
     credentials: Option<&Credentials>,
     config: Arc<ClientConfig>,
 ) -> io::Result<Secured<client::TlsStream<TcpStream>>> {
-    let stream = TcpStream::connect(address).await?;
+    let direct = async { secure(TcpStream::connect(address).await?, role, credentials, config.clone()).await };
+    let detour = credentials.filter(|_| role == Role::Controller).and_then(Credentials::detour);
+    let Some((head_start, detour)) = detour.and_then(|detour| Some((detour.head_start(address)?, detour))) else {
+        return direct.await;
+    };
+    let detour = async {
+        let (stream, is_obsolete) = detour.open(address).await?;
+        Ok(secure(stream, role, credentials, config.clone()).await?.until(is_obsolete))
+    };
+    direct_or_detour(direct, head_start, detour).await
+}
+
+/// The client's handshake. The connection is registered with `credentials`, so that it ends when the peer is revoked.
+async fn secure(
+    stream: TcpStream,
+    role: Role,
+    credentials: Option<&Credentials>,
+    config: Arc<ClientConfig>,
+) -> io::Result<Secured<client::TlsStream<TcpStream>>> {
     stream.set_nodelay(true)?;
     let name = ServerName::try_from(role.domain()).map_err(io::Error::other)?;
     let stream = TlsConnector::from(config).connect(name, stream).await?;

@@ -7,15 +7,16 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::connection::{Caller, Secured};
 use super::credentials::Credentials;
+use super::direct::Stream;
 use crate::source::source_of;
 
 /// Timeout of a handshake. It needs two round trips.
@@ -34,74 +35,111 @@ const WAITING: usize = 64;
 /// Pause after `accept` failed, for example because there are no file descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The connections of `listener` after their handshake, verified with the current `credentials`. Clients without a certificate
-/// are accepted as anonymous. Drop the stream to stop listening.
-pub fn incoming(listener: TcpListener, credentials: Credentials) -> ReceiverStream<Accepted> {
-    incoming_with(None, listener, credentials)
+/// The first byte of a TLS connection: the type of a handshake record.
+const TLS_HANDSHAKE: u8 = 0x16;
+
+/// What a server does besides accepting gRPC connections.
+#[derive(Default)]
+pub struct Extras {
+    /// Offered through ALPN. The caller must take those connections out of the stream.
+    pub protocols: &'static [&'static [u8]],
+    /// Connections that this machine has opened for others, who then act as the client.
+    pub callbacks: Option<mpsc::Receiver<TcpStream>>,
+    /// Gets the connections that do not begin with TLS. It has the time and the permit of a handshake.
+    pub not_tls: Option<NotTls>,
 }
 
-/// Like [`incoming`], and also offers `protocol` through ALPN. The caller must take those connections out of the stream.
+type NotTls = Arc<dyn Fn(TcpStream) -> BoxFuture<'static, ()> + Send + Sync>;
+
+/// The connections of `listener` after their handshake, verified with the current `credentials`. Clients without a certificate
+/// are accepted as anonymous. Drop the stream to stop listening.
+pub fn incoming(listener: TcpListener, credentials: Credentials) -> ReceiverStream<io::Result<Stream>> {
+    incoming_with(Extras::default(), Some(listener), credentials)
+}
+
+/// Like [`incoming`], with `extras`.
 pub fn incoming_with(
-    protocol: Option<&'static [u8]>,
-    listener: TcpListener,
+    extras: Extras,
+    listener: Option<TcpListener>,
     credentials: Credentials,
-) -> ReceiverStream<Accepted> {
+) -> ReceiverStream<io::Result<Stream>> {
     let (sender, receiver) = mpsc::channel(WAITING);
-    tokio::spawn(accept(protocol, listener, credentials, sender));
+    let Extras { protocols, callbacks, not_tls } = extras;
+    tokio::spawn(Arc::new(Acceptor { protocols, not_tls, credentials, sender }).run(listener, callbacks));
     ReceiverStream::new(receiver)
 }
 
-type Accepted = io::Result<Secured<TlsStream<TcpStream>>>;
-type Sender = mpsc::Sender<Accepted>;
+struct Acceptor {
+    protocols: &'static [&'static [u8]],
+    not_tls: Option<NotTls>,
+    credentials: Credentials,
+    sender: mpsc::Sender<io::Result<Stream>>,
+}
 
-async fn accept(protocol: Option<&'static [u8]>, listener: TcpListener, credentials: Credentials, sender: Sender) {
-    let (permits, sources) = (Arc::new(Semaphore::new(HANDSHAKES)), Arc::new(HandshakesBySource::default()));
-    loop {
-        let Ok(permit) = permits.clone().acquire_owned().await else { return };
-        let accepted = tokio::select! {
-            () = sender.closed() => return,
-            accepted = listener.accept() => accepted,
-        };
-        match accepted {
-            Ok((stream, from)) => match sources.acquire(from.ip()) {
-                Some(source_permit) => {
-                    let permits = (permit, source_permit);
-                    tokio::spawn(handshake(protocol, stream, credentials.clone(), sender.clone(), permits));
+impl Acceptor {
+    async fn run(self: Arc<Self>, listener: Option<TcpListener>, mut callbacks: Option<mpsc::Receiver<TcpStream>>) {
+        let (permits, sources) = (Arc::new(Semaphore::new(HANDSHAKES)), Arc::new(HandshakesBySource::default()));
+        loop {
+            let Ok(permit) = permits.clone().acquire_owned().await else { return };
+            let accepted = tokio::select! {
+                () = self.sender.closed() => return,
+                Some(accepted) = OptionFuture::from(listener.as_ref().map(TcpListener::accept)) => accepted,
+                Some(Some(stream)) = OptionFuture::from(callbacks.as_mut().map(mpsc::Receiver::recv)) => {
+                    // The other end of the socket is a relay, so the caller's address is not known.
+                    tokio::spawn(self.clone().serve(stream, None, (permit, None)));
+                    continue;
                 }
-                None => tracing::debug!(%from, "refused a connection: too many handshakes from its address"),
-            },
-            Err(error) => {
-                tracing::debug!(%error, "cannot accept a connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+            };
+            match accepted {
+                Ok((stream, from)) => match sources.acquire(from.ip()) {
+                    Some(source) => {
+                        drop(tokio::spawn(self.clone().serve(stream, Some(from.ip()), (permit, Some(source)))))
+                    }
+                    None => tracing::debug!(%from, "refused a connection: too many handshakes from its address"),
+                },
+                Err(error) => {
+                    tracing::debug!(%error, "cannot accept a connection");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
             }
         }
     }
-}
 
-async fn handshake(
-    protocol: Option<&'static [u8]>,
-    stream: TcpStream,
-    credentials: Credentials,
-    sender: Sender,
-    _permits: (OwnedSemaphorePermit, SourcePermit),
-) {
-    // Responses are written at once, so Nagle's algorithm would only delay them.
-    let _ = stream.set_nodelay(true);
-    let from = stream.peer_addr().ok();
-    let mut config = credentials.server();
-    if let Some(protocol) = protocol {
-        Arc::make_mut(&mut config).alpn_protocols.insert(0, protocol.to_vec());
+    async fn serve(
+        self: Arc<Self>,
+        stream: TcpStream,
+        from: Option<IpAddr>,
+        _permits: (OwnedSemaphorePermit, Option<SourcePermit>),
+    ) {
+        match timeout(HANDSHAKE, self.handshake(stream, from)).await {
+            // Fails if the server is stopping.
+            Ok(Ok(Some(secured))) => drop(self.sender.send(Ok(secured)).await),
+            Ok(Ok(None)) => {}
+            Ok(Err(error)) => tracing::debug!(?from, %error, "a TLS handshake failed"),
+            Err(_) => tracing::debug!(?from, "a TLS handshake timed out"),
+        }
     }
-    let secured = match timeout(HANDSHAKE, TlsAcceptor::from(config).accept(stream)).await {
-        Ok(Ok(stream)) => match Caller::of(stream.get_ref().1.peer_certificates()) {
-            Ok(caller) => Secured::new(stream, caller.at(from.map(|from| from.ip())), Some(&credentials)),
-            Err(error) => return tracing::debug!(?from, %error, "refused a connection"),
-        },
-        Ok(Err(error)) => return tracing::debug!(?from, %error, "a TLS handshake failed"),
-        Err(_) => return tracing::debug!(?from, "a TLS handshake timed out"),
-    };
-    // Fails if the server is stopping.
-    let _ = sender.send(Ok(secured)).await;
+
+    /// `None` if the connection went to `not_tls`.
+    async fn handshake(&self, stream: TcpStream, from: Option<IpAddr>) -> io::Result<Option<Stream>> {
+        // Responses are written at once, so Nagle's algorithm would only delay them.
+        let _ = stream.set_nodelay(true);
+        if let Some(not_tls) = &self.not_tls {
+            let mut first = [TLS_HANDSHAKE];
+            stream.peek(&mut first).await?;
+            if first != [TLS_HANDSHAKE] {
+                not_tls(stream).await;
+                return Ok(None);
+            }
+        }
+        let mut config = self.credentials.server();
+        for protocol in self.protocols {
+            Arc::make_mut(&mut config).alpn_protocols.insert(0, protocol.to_vec());
+        }
+        let stream = TlsAcceptor::from(config).accept(stream).await?;
+        let caller = Caller::of(stream.get_ref().1.peer_certificates()).map_err(io::Error::other)?;
+        Ok(Some(Secured::new(stream.into(), caller.at(from), Some(&self.credentials))))
+    }
 }
 
 /// The number of handshakes in progress for each source. Sources without any are removed.

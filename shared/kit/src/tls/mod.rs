@@ -2,6 +2,7 @@
 
 mod connection;
 mod credentials;
+mod detour;
 mod direct;
 mod failure;
 mod incoming;
@@ -15,10 +16,11 @@ use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring};
 
 pub use connection::{Caller, Secured};
 pub use credentials::{Credentials, Trust};
+pub use detour::{Detour, direct_or_detour};
 pub(crate) use direct::connect;
-pub use direct::{Met, accept, dial, dial_with, meet};
+pub use direct::{Met, Stream, accept, dial, dial_with, handshake, meet};
 pub use failure::TlsFailure;
-pub use incoming::{incoming, incoming_with};
+pub use incoming::{Extras, incoming, incoming_with};
 pub use pinned::{PinnedChannelError, pinned_channel};
 pub use succession::followed;
 

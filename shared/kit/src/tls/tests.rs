@@ -13,7 +13,7 @@ use crate::pki::{Authority, Identity, Role};
 
 const PATIENCE: Duration = Duration::from_secs(5);
 
-type Accepted = ReceiverStream<std::io::Result<Server>>;
+type Accepted = ReceiverStream<std::io::Result<Stream>>;
 
 async fn serve(credentials: &Credentials) -> (SocketAddr, Accepted) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -24,7 +24,6 @@ fn credentials(authority: &Authority, role: Role, id: &str) -> Credentials {
     Credentials::new(authority.issue(role, id).unwrap()).unwrap()
 }
 
-type Server = Secured<tokio_rustls::server::TlsStream<TcpStream>>;
 type Client = tokio_rustls::client::TlsStream<TcpStream>;
 
 /// Connects, and waits until the server has accepted or closed the connection: in TLS 1.3 a client learns only after its part
@@ -33,7 +32,7 @@ async fn dial(
     address: SocketAddr,
     credentials: &Credentials,
     accepted: &mut Accepted,
-) -> std::io::Result<(Server, Client)> {
+) -> std::io::Result<(Stream, Client)> {
     let stream = TcpStream::connect(address).await?;
     let name = rustls_pki_types::ServerName::try_from(Role::Controller.domain()).unwrap();
     let mut client = tokio_rustls::TlsConnector::from(credentials.client()).connect(name, stream).await?;

@@ -66,6 +66,9 @@ pub struct HostFacts {
     /// The last clone of this host that was refused.
     #[since(5)]
     pub refused_clone: Option<HostClone>,
+    /// The address of its servos. Only agents that accept tunnels from balancers say it.
+    #[since(5)]
+    pub servo_ip: Option<IpAddr>,
 }
 
 /// A second machine with the name and key of a host, such as one that was started from a copy of its disk.
