@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use pontoon_kit::clock;
 use pontoon_model::{AppName, BalancerName, ControllerId, MemoryBytes, RouteVersion};
 use pontoon_proto::legacy::RELEASE_STORAGE;
+use pontoon_proto::network::{NetworkReply, NetworkRequest};
 use pontoon_proto::services::peers_client::PeersClient;
 use pontoon_proto::{
     ConnectedReply, ConnectedRequest, DescribeRequest, EdgeProgressRequest, HistoryReply, HistoryRequest,
@@ -86,6 +87,14 @@ where
 pub(crate) async fn connected_all(from: ControllerId, others: &[Peer]) -> Vec<ConnectedReply> {
     let ask = |mut client: PeersClient<Link>, _| async move {
         Ok(client.connected(ConnectedRequest { from }).await?.into_inner())
+    };
+    ask_all(others, ask).await
+}
+
+/// What the relays of `others` know.
+pub(crate) async fn network_all(from: ControllerId, others: &[Peer]) -> Vec<NetworkReply> {
+    let ask = |mut client: PeersClient<Link>, _| async move {
+        Ok(client.network(NetworkRequest { from }).await?.into_inner())
     };
     ask_all(others, ask).await
 }

@@ -407,6 +407,9 @@ generate::endpoints! {
         /// The balancers.
         ListBalancers: GET "/v1/balancers", Read,
             list_balancers() => List<Balancer>;
+        /// Which machines reach each other, directly or through a relay, with round trips.
+        ShowNetwork: GET "/v1/network", Read,
+            show_network() => network::Network;
         /// The versions of all machines, and what blocks an upgrade of Pontoon.
         CheckUpgrade: GET "/v1/upgrade", Read,
             check_upgrade() => Upgrade;

@@ -20,6 +20,7 @@ pub mod log_drains;
 pub mod log_filter;
 pub mod manifest;
 pub mod media;
+pub mod network;
 pub mod openapi;
 pub mod outages;
 pub mod pools;

@@ -48,6 +48,9 @@ pub enum ProblemKind {
     ControllerLagging,
     ControllerClockBehind,
     ControllerTiming,
+    ControllerNotVoting,
+    /// The subject is the site.
+    SiteRelaysQuorum,
     NoHosts,
     HostSuspect,
     HostLost,
@@ -56,6 +59,9 @@ pub enum ProblemKind {
     HostPortsOpen,
     HostCloned,
     BalancerDisconnected,
+    /// The subject is the host.
+    ServosUnreachable,
+    PlainBetweenSites,
     AppServosMissing,
     /// The subject is `APP/PROCESS`, for process types other than `web`.
     ProcessServosMissing,

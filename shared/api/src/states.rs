@@ -56,6 +56,16 @@ macro_rules! open_enums {
 }
 
 open_enums! {
+    /// How one machine reaches another. All but `plain` are encrypted from end to end.
+    NetworkWay {
+        Direct = "direct",
+        /// From a balancer straight to the servos of a host, without TLS.
+        Plain = "plain",
+        /// Directly, over connections that the other machine opens.
+        Reverse = "reverse",
+        Relayed = "relayed",
+        Unreachable = "unreachable",
+    }
     BuildState {
         Queued = "queued",
         Running = "running",

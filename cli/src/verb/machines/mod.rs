@@ -14,6 +14,7 @@ pub(crate) mod init;
 #[cfg(feature = "server")]
 pub(crate) mod join;
 mod machine;
+mod network;
 mod reboot;
 #[cfg(feature = "server")]
 mod reconnect;
@@ -51,6 +52,8 @@ pub enum Command {
     /// Run a balancer, or join this machine to a cluster as a balancer
     #[cfg(feature = "server")]
     Balancer(roles::BalancerArgs),
+    /// Show which machines reach each other, directly or through a relay, with round trips
+    Network,
     /// List all machines of the cluster and their certificates
     Machines,
     /// Revoke a machine's certificate, which removes it from the cluster
@@ -74,6 +77,7 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
         Command::Balancers => Session::run(global, async |session| balancers::run(session).await),
         #[cfg(feature = "server")]
         Command::Balancer(args) => roles::balancer(args, global.output),
+        Command::Network => Session::run(global, async |session| network::run(session).await),
         Command::Machines => Session::run(global, async |session| machine::list(session).await),
         Command::Revoke(args) => Session::run(global, async |session| machine::revoke(session, &args).await),
         Command::Ca(verb) => Session::run(global, async |session| ca::run(session, verb).await),

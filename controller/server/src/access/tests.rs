@@ -173,6 +173,7 @@ const MATRIX: &[(&str, &str, &str)] = &[
     ("POST", "/v1/ca/rotate", "yes no no no"),
     ("POST", "/v1/ca/retire", "yes no no no"),
     ("GET", "/v1/balancers", "yes yes no no"),
+    ("GET", "/v1/network", "yes yes no no"),
     ("GET", "/v1/routes", "yes yes yes yes"),
     ("GET", "/v1/token", "yes yes yes yes"),
     ("GET", "/v1/tokens", "yes no no no"),

@@ -15,8 +15,9 @@ use pontoon_proto::RequestCounts;
 
 use super::{log_drain, webhook};
 use crate::data::{backup, replication, volumes};
+use crate::machines::network::Graph;
 use crate::machines::problems::controllers::ThisController;
-use crate::machines::problems::{balancers, controllers, hosts};
+use crate::machines::problems::{balancers, controllers, hosts, network};
 use crate::scaling::pools;
 use crate::{apps, traffic};
 
@@ -29,6 +30,7 @@ pub(crate) struct MachineReports {
     /// The apps' responses of the last five minutes.
     pub(crate) responses: BTreeMap<AppName, RequestCounts>,
     pub(crate) volumes: Vec<Volume>,
+    pub(crate) network: Graph,
 }
 
 /// The apps to look at, and what has been worked out about them.
@@ -54,6 +56,7 @@ pub(crate) fn of_cluster(
     if controllers::spare_voters(&reports.controllers).is_some() {
         problems.extend(balancers::disconnected(state, &reports.balancers));
     }
+    problems.extend(network::all(state, &reports.controllers, &reports.network));
     problems.extend(backup::problems::all(state, now));
     problems.extend(traffic::problems::all(state, now, acme_by_dns));
     problems.extend(log_drain::problems::all(state));

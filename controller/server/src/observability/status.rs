@@ -16,6 +16,7 @@ use pontoon_proto::RequestCounts;
 use super::problems::{self, AppFacts, MachineReports, ProblemTimes};
 use crate::data::volumes;
 use crate::machines::controllers;
+use crate::machines::network::Graph;
 use crate::machines::problems::controllers::{ThisController, no_leader};
 use crate::peers::{connected_all, requests_all};
 use crate::rest::Api;
@@ -44,14 +45,14 @@ pub(crate) async fn problems(api: &Api, times: &ProblemTimes) -> Vec<Problem> {
     summary(api, times, &Caller::of_the_cluster(), &state, &reports).problem_details
 }
 
-/// Only the controllers and the connected balancers.
+/// Only the controllers, the connected balancers and the network.
 pub(super) async fn gather_machines(api: &Api, state: &State) -> MachineReports {
     let others = api.members.peers.others();
-    let (controllers, connected) =
-        tokio::join!(controllers::rows(api, state), connected_all(api.consensus.id(), &others));
+    let (controllers, connected, network) =
+        tokio::join!(controllers::rows(api, state), connected_all(api.consensus.id(), &others), Graph::gather(api));
     let machines = connected.into_iter().chain([api.connected.list()]).flat_map(|reply| reply.machines);
     let balancers = machines.filter(|machine| machine.role == MachineRole::Balancer).map(|machine| machine.name);
-    MachineReports { controllers, balancers: balancers.collect(), ..MachineReports::default() }
+    MachineReports { controllers, balancers: balancers.collect(), network, ..MachineReports::default() }
 }
 
 /// Asks all controllers, which takes a second if one does not answer.

@@ -194,6 +194,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::RotateCa => route(endpoint, machines::trust::rotate_ca),
         Endpoint::RetireCa => route(endpoint, machines::trust::retire_ca),
         Endpoint::ListBalancers => route(endpoint, machines::balancers::list),
+        Endpoint::ShowNetwork => route(endpoint, machines::network::show),
         Endpoint::ListRoutes => route(endpoint, machines::balancers::routes),
         Endpoint::ShowOwnToken => route(endpoint, access::tokens::own),
         Endpoint::ListTokens => route(endpoint, access::tokens::list),

@@ -3,3 +3,4 @@
 pub(crate) mod balancers;
 pub(crate) mod controllers;
 pub(crate) mod hosts;
+pub(crate) mod network;

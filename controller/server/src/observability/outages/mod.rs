@@ -21,6 +21,7 @@ use pontoon_model::{HostName, SiteName, Timestamp};
 use super::problems::MachineReports;
 use super::status;
 use crate::machines::problems::controllers::is_voter;
+use crate::machines::problems::network;
 use crate::rest::Api;
 use crate::rest::error::ApiResult;
 use crate::rest::extract::{Json, Snapshot};
@@ -78,7 +79,7 @@ fn examine(state: &State, reports: &MachineReports, names: &Resolved, now: Times
 }
 
 fn gaps(state: &State, reports: &MachineReports, names: &Resolved, failure: &Failure<'_>, now: Timestamp) -> Vec<Gap> {
-    let mut gaps = Vec::from_iter(quorum(&reports.controllers, failure));
+    let mut gaps = Vec::from_iter(quorum(&reports.controllers, failure).or_else(|| cut_off(reports, failure)));
     let hosts = state.hosts_that_belong().filter(|host| failure.hits(&host.site, host.name.as_str()));
     let outage = outage::Outage { hosts: hosts.map(|host| host.name.clone()).collect(), has_quorum: gaps.is_empty() };
     let serving = state.balancers().filter(|row| reports.balancers.contains(row.name.as_str()));
@@ -128,4 +129,18 @@ fn quorum(rows: &[Controller], failure: &Failure<'_>) -> Option<Gap> {
         "{left} of {all} controllers are left, which is no quorum: nothing is restarted, failed over or changed"
     );
     Some(Gap { next_step: Some(next_step), ..gap(GapKind::Quorum, Critical, Problem::CLUSTER, message) })
+}
+
+/// Enough controllers are left, but the failed one was their relay.
+fn cut_off(reports: &MachineReports, failure: &Failure<'_>) -> Option<Gap> {
+    let voters =
+        network::cut_off_voters(&reports.controllers, &reports.network, |row| failure.hits(&row.site, &row.name))?;
+    let message = format!(
+        "the controllers {} do not reach each other, so there is no quorum: nothing is restarted, failed over or changed",
+        voters.join(", ")
+    );
+    Some(Gap {
+        next_step: Some(network::open_a_port(&voters)),
+        ..gap(GapKind::Quorum, Critical, Problem::CLUSTER, message)
+    })
 }

@@ -1,0 +1,93 @@
+use pontoon_model::{Capacity, HostFacts, Incarnation, RuntimeKind, Timestamp};
+use pontoon_proto::network::{NetworkReply, Path, Presence, PresentMachine, Way};
+
+use super::*;
+use crate::machines::problems::controllers::tests::row;
+
+fn machine(role: MachineRole, name: &str, paths: Vec<Path>) -> PresentMachine {
+    PresentMachine { role, name: name.into(), round_trip: None, presence: Presence { paths, ..Presence::default() } }
+}
+
+fn path(role: MachineRole, name: &str, way: Option<Way>) -> Path {
+    Path { role, name: name.into(), way, round_trip: None }
+}
+
+/// Controllers with one-letter names, each in a site of its own. Only those in `open` can be dialled.
+fn sites_at_risk(all: &str, open: &str) -> Vec<String> {
+    let names = |letters: &str| letters.chars().map(String::from).collect::<Vec<_>>();
+    let controller = |from: &String| {
+        let way = |to: &String| match (open.contains(to), open.contains(from)) {
+            (true, _) => Way::Direct,
+            (false, true) => Way::Reverse,
+            (false, false) => Way::Relayed(open[..1].to_owned()),
+        };
+        let others = names(all).into_iter().filter(|to| to != from);
+        machine(
+            MachineRole::Controller,
+            from,
+            others.map(|to| path(MachineRole::Controller, &to, Some(way(&to)))).collect(),
+        )
+    };
+    let reply = |name: String| NetworkReply {
+        machines: names(if open.contains(&name) { all } else { &name }).iter().map(controller).collect(),
+        controller: name,
+        released_balancers: Vec::new(),
+    };
+    let rows: Vec<_> = names(all).iter().map(|name| row(name, name, "voter")).collect();
+    let graph = Graph::new(names(all).into_iter().map(reply));
+    sites_that_relay_the_quorum(&rows, &graph).into_iter().map(|problem| problem.subject).collect()
+}
+
+#[test]
+fn it_takes_two_reachable_controllers_to_survive_any_site() {
+    assert_eq!(sites_at_risk("abc", "a"), ["a"]);
+    assert_eq!(sites_at_risk("abcde", "b"), ["b"]);
+    for (all, open) in [("abc", "ab"), ("abc", "abc"), ("abcde", "ab"), ("a", "a"), ("ab", "a")] {
+        assert_eq!(sites_at_risk(all, open), Vec::<String>::new(), "{open} of {all}");
+    }
+}
+
+fn host(name: &str, site: &str, is_upgraded: bool) -> Host {
+    Host {
+        name: name.parse().unwrap(),
+        site: site.parse().unwrap(),
+        registered_at: Timestamp(0),
+        version: 0,
+        generation: 0,
+        incarnation: Incarnation(1),
+        state: HostState::Up,
+        capacity: Capacity::default(),
+        runtime: RuntimeKind::Docker,
+        facts: HostFacts { servo_ip: is_upgraded.then(|| [10, 0, 0, 1].into()), ..HostFacts::default() },
+    }
+}
+
+#[test]
+fn a_host_is_reported_if_every_balancer_that_tries_fails() {
+    let balancer = |name, ways: &[(&str, Option<Way>)]| {
+        machine(
+            MachineRole::Balancer,
+            name,
+            ways.iter().map(|(host, way)| path(MachineRole::Agent, host, way.clone())).collect(),
+        )
+    };
+    let machines = vec![balancer("x", &[("half", None), ("none", None)]), balancer("y", &[("half", Some(Way::Plain))])];
+    let graph = Graph::new([NetworkReply { machines, ..NetworkReply::default() }]);
+    let hosts = ["half", "none", "idle"].map(|name| host(name, "s", true));
+    let problems = unreachable_servos(&hosts.each_ref(), &graph);
+    assert_eq!(problems.iter().map(|problem| &problem.subject).collect::<Vec<_>>(), ["none"]);
+}
+
+#[test]
+fn released_machines_are_named_only_if_their_requests_can_cross_sites() {
+    let graph = Graph::new([NetworkReply { released_balancers: vec!["old".into()], ..NetworkReply::default() }]);
+    let (a, b) = ("a".parse().unwrap(), "b".parse().unwrap());
+    let (old, new) = (host("h1", "a", false), host("h2", "a", true));
+    let named = |hosts: &[&Host], balancers: &[_]| {
+        plain_between_sites(hosts, balancers, &graph)
+            .map(|problem| problem.message.split_once(": ").unwrap().1.to_owned())
+    };
+    assert_eq!(named(&[&old, &new], &[("old", &a)]), None);
+    assert_eq!(named(&[&new], &[("new", &b)]), None);
+    assert_eq!(named(&[&old, &new], &[("old", &b), ("new", &a)]).unwrap(), "host h1, balancer old");
+}
