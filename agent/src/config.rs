@@ -2,11 +2,11 @@
 
 use std::fmt;
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
-use pontoon_kit::Network;
+use pontoon_kit::{HostPort, Network};
 use pontoon_model::{HostName, MemoryBytes, SiteName};
 use serde::Deserialize;
 
@@ -30,7 +30,7 @@ pub struct Config {
     /// The folder with `ca.pem`, `cert.pem` and `key.pem`.
     pub tls_dir: PathBuf,
     /// The controllers' gRPC addresses, nearest first.
-    pub controllers: Vec<SocketAddr>,
+    pub controllers: Vec<HostPort>,
     #[serde(default)]
     pub runtime: RuntimeChoice,
     /// The address on which servos listen for balancers.

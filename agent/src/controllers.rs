@@ -60,6 +60,7 @@ pub enum TransferError {
 }
 
 /// The known controllers, with a reused connection to each.
+#[derive(Debug)]
 pub(crate) struct Controllers {
     pub(crate) list: ControllerList,
     pub(crate) credentials: Credentials,
@@ -70,9 +71,9 @@ pub(crate) struct Controllers {
 }
 
 impl Controllers {
-    pub(crate) fn new(config: &Config, relays: Relays, blobs_at: Option<SocketAddr>) -> Self {
-        let list = ControllerList::open(&config.data_dir, &config.site, &config.controllers);
-        Self { list, credentials: relays.credentials().clone(), relays, blobs_at, channels: Mutex::default() }
+    pub(crate) fn new(config: &Config, relays: Relays, blobs_at: Option<SocketAddr>) -> std::io::Result<Self> {
+        let list = ControllerList::open(&config.data_dir, &config.site, &config.controllers)?;
+        Ok(Self { list, credentials: relays.credentials().clone(), relays, blobs_at, channels: Mutex::default() })
     }
 
     pub(crate) fn client(&self, address: SocketAddr) -> Result<Client, String> {

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_enrol::{ASK_EVERY, Renewal, watch_revocations};
-use pontoon_kit::{CancellationToken, Credentials, FolderLock, Identity, LockError, OwnAddress, PkiError, clock, file};
+use pontoon_kit::{
+    CancellationToken, Credentials, FolderLock, HostPort, Identity, LockError, OwnAddress, PkiError, clock, file,
+};
 use pontoon_model::{Capacity, Digest, HostName, Incarnation, MemoryBytes, RuntimeKind};
 use pontoon_proto::network::Callee;
 use pontoon_proto::{AgentHello, HostUsage};
@@ -77,6 +79,8 @@ pub enum AgentError {
          its own `data_dir` and name"
     ))]
     Lock(#[from] LockError),
+    #[error("no address of a controller is known; check `controllers` in the configuration, and this machine's DNS")]
+    NoController(#[source] io::Error),
     #[error("cannot use the journal")]
     Journal(#[from] JournalError),
     #[error(transparent)]
@@ -123,7 +127,7 @@ async fn start(
     // Before the runtime, which removes leftovers: they could belong to another running agent.
     let lock = FolderLock::take(&folders.data).await?;
     let own = OwnAddress::new(config.listen_ip, &folders.data);
-    config.listen_ip = own.find(address, &config.controllers);
+    config.listen_ip = own.find(address, &Vec::from_iter(config.controllers.iter().filter_map(HostPort::literal)));
     let runtime = open_runtime(&config, &folders, in_docker).await?;
     run_on(config, own, folders, lock, runtime, shutdown).await
 }
@@ -157,7 +161,7 @@ async fn run_on(
     let listener = neighbours::listen(&config).await;
     let blobs_at = listener.as_ref().and_then(|listener| listener.local_addr().ok());
     let (relays, callbacks) = Relays::new(&credentials, None);
-    let controllers = Arc::new(Controllers::new(&config, relays.clone(), blobs_at));
+    let controllers = Arc::new(Controllers::new(&config, relays.clone(), blobs_at).map_err(AgentError::NoController)?);
     let failed = |source| AgentError::DataFolder { path: folders.blobs.clone(), source };
     let blobs = Arc::new(Blobs::new(folders.blobs.clone(), Arc::clone(&controllers)).map_err(failed)?);
 
@@ -218,8 +222,9 @@ async fn run_on(
     let instance = Instance::new(&folders.data, config.listen_ip);
     relays.answer_as((!instance.is_clone()).then(|| Callee::Agent(config.name.clone())));
     let known = controllers.list.clone();
-    let relaying = parts_end.clone().run_until_cancelled_owned(relays.run(move || known.addresses()));
-    parts.spawn(async { relaying.await.unwrap_or_default() });
+    let connecting = futures_util::future::join(known.clone().follow_names(), relays.run(move || known.addresses()));
+    let connecting = parts_end.clone().run_until_cancelled_owned(connecting);
+    parts.spawn(async { connecting.await.map_or((), drop) });
     let session = Session {
         servo_ip: config.listen_ip,
         host: config.name.clone(),

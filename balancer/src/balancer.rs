@@ -97,7 +97,9 @@ impl Balancer {
         let (relays, callbacks) = Relays::new(&credentials, None);
         let hosts =
             Arc::new(Hosts::open(&config.data_dir, config.site.clone(), config.plain_between_sites, relays.clone()));
-        let controllers = ControllerList::open(&config.data_dir, &config.site, &config.controllers);
+        let controllers = ControllerList::open(&config.data_dir, &config.site, &config.controllers)
+            .map_err(BalancerError::NoController)?;
+        tasks.spawn(run_until(controllers.clone().follow_names(), &signals.running, &signals));
         let all = controllers.clone();
         let known = move || all.addresses();
         // Until the end, because requests in flight may need a relay.
@@ -203,7 +205,7 @@ impl Balancer {
         tasks.spawn(run_until_stopped(looking, signals.running.clone()));
         tasks.spawn(run_until_stopped(renewing.keep(known, signals.alone.clone()), signals.running.clone()));
         let listen = config.listen_advertised.unwrap_or(address);
-        let own_address = OwnAddress::new(listen.ip(), &config.data_dir);
+        let own_address = OwnAddress::new(listen.ip(), &config.data_dir).advertising(config.advertise);
         let session = Session {
             name: config.name,
             site: config.site,

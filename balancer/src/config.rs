@@ -6,6 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use pontoon_kit::{HostPort, IpOrName};
 use pontoon_model::{BalancerName, SiteName};
 use serde::Deserialize;
 
@@ -28,12 +29,16 @@ pub struct Config {
     /// Folder with `ca.pem`, `cert.pem` and `key.pem`.
     pub tls_dir: PathBuf,
     /// gRPC addresses of the controllers, nearest first.
-    pub controllers: Vec<SocketAddr>,
+    pub controllers: Vec<HostPort>,
     /// Address for HTTP; port 0 selects a free one.
     pub listen: SocketAddr,
     /// Address at which users reach `listen`, if different (e.g. because that is 0.0.0.0).
     #[serde(default)]
     pub listen_advertised: Option<SocketAddr>,
+    /// The public IP address or host name of this machine, such as that of a router that forwards ports to it. It replaces the
+    /// IP address of `listen_advertised`, and that of `peer_advertised` if it is the same.
+    #[serde(default)]
+    pub advertise: Option<IpOrName>,
     /// Address for HTTPS; off if not given. Certificates come from the controllers.
     #[serde(default)]
     pub listen_tls: Option<SocketAddr>,
@@ -124,7 +129,7 @@ impl Config {
         if self.controllers.iter().collect::<BTreeSet<_>>().len() != self.controllers.len() {
             return invalid("controllers names the same address twice".into());
         }
-        if let Some(address) = self.controllers.iter().find(|address| address.port() == 0) {
+        if let Some(address) = self.controllers.iter().find(|address| address.port == 0) {
             return invalid(format!("the controller address {address} has no port"));
         }
         if let Some(workers) = self.workers.filter(|&workers| workers == 0 || workers > MAX_WORKERS) {

@@ -10,6 +10,8 @@ use crate::handover::HandoverError;
 /// Why a balancer cannot run.
 #[derive(Debug, thiserror::Error)]
 pub enum BalancerError {
+    #[error("no address of a controller is known; check `controllers` in the configuration, and this machine's DNS")]
+    NoController(#[source] std::io::Error),
     #[error("cannot listen on {address}; is another program, or another balancer, using it?")]
     Listen { address: SocketAddr, source: io::Error },
     /// The sockets from systemd cannot be used.

@@ -1,6 +1,6 @@
 //! The session with a controller, which sends tables and receives acknowledgements.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -94,6 +94,8 @@ enum Ended {
     Slow,
     #[error("the controller refused or the connection broke: {}", .0.message())]
     Status(#[from] tonic::Status),
+    #[error("this balancer's advertised name now leads to {0}")]
+    Moved(IpAddr),
     #[error("the controller closed the session")]
     Closed,
     #[error("this controller has lost its connection to the other controllers")]
@@ -148,13 +150,16 @@ impl Session {
     }
 
     async fn open_and_run(&self, controller: SocketAddr) -> Ended {
-        match self.open(controller).await {
+        let own_ip = self.own_address.find(None, &self.controllers.addresses());
+        match self.open(controller, own_ip).await {
             Ok(opened) => {
                 self.link.set(Some(controller));
                 tracing::info!(%controller, version = %self.table.version(), "session opened");
-                let ended = match self.run_session(opened).await {
-                    Ok(never) => match never {},
-                    Err(ended) => ended,
+                // The loss of an own address ends the session by itself.
+                let moved = self.own_address.changed(own_ip, Vec::new);
+                let ended = tokio::select! {
+                    Err(ended) = self.run_session(opened) => ended,
+                    to = moved, if self.own_address.is_advertised() => Ended::Moved(to),
                 };
                 self.tails.end_all();
                 ended
@@ -163,13 +168,12 @@ impl Session {
         }
     }
 
-    async fn open(&self, controller: SocketAddr) -> Result<OpenSession, Ended> {
+    async fn open(&self, controller: SocketAddr, own_ip: IpAddr) -> Result<OpenSession, Ended> {
         let channel = rpc::channel(controller, Role::Controller, &self.credentials)?;
         let mut client = BalancersClient::new(channel)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
         let (outgoing, messages) = mpsc::channel(MAX_QUEUED_MESSAGES);
-        let own_ip = self.own_address.find(None, &self.controllers.addresses());
         let current = |address: SocketAddr| match address.ip() == self.listen.ip() {
             true => SocketAddr::new(own_ip, address.port()),
             false => address,

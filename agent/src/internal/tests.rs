@@ -128,7 +128,7 @@ impl Scene {
             );
             let config: Config = toml::from_str(&text).unwrap();
             let credentials = Credentials::new(authority.issue(Role::Agent, name).unwrap()).unwrap();
-            let controllers = Arc::new(Controllers::new(&config, pontoon_relay::Relays::new(&credentials, None).0, None));
+            let controllers = Arc::new(Controllers::new(&config, pontoon_relay::Relays::new(&credentials, None).0, None).unwrap());
             Arc::new(Internal::new(&config, Arc::clone(&runtime), controllers, InFlight::default()))
         });
         let probing = Arc::clone(&a);

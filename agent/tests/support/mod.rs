@@ -62,7 +62,7 @@ impl Host {
             cluster: format!("test-{:08x}", rand::random::<u32>()),
             data_dir: folder.path().join("data"),
             tls_dir,
-            controllers: controllers.to_vec(),
+            controllers: controllers.iter().map(|address| (*address).into()).collect(),
             runtime,
             listen_ip: [127, 0, 0, 1].into(),
             ports: ports.to_owned().try_into().unwrap(),

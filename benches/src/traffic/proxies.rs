@@ -235,6 +235,8 @@ pub(crate) fn serve_balancer(args: &[String]) -> Result<()> {
         tls_dir: folder.join("balancer-tls"),
         // Nobody listens there: the balancer uses the table that it is given below.
         controllers: vec!["127.0.0.1:1".parse()?],
+        advertise: None,
+        plain_between_sites: false,
         listen: plain.parse()?,
         listen_advertised: None,
         listen_tls: Some(tls.parse()?),

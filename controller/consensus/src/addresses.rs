@@ -23,6 +23,8 @@ struct LearnedAddresses {
     member: Option<SocketAddr>,
     /// Announced by the controller itself.
     announced: Option<SocketAddr>,
+    /// What its host name leads to. Only a candidate: this machine's resolver may be behind.
+    resolved: Option<SocketAddr>,
     /// The address in use, once another one has failed.
     current: Option<SocketAddr>,
 }
@@ -45,6 +47,10 @@ impl Addresses {
 
     pub(super) fn announce(&self, id: u64, address: SocketAddr) {
         self.lock().entry(id).or_default().announced = Some(address);
+    }
+
+    pub(super) fn set_resolved(&self, id: u64, address: SocketAddr) {
+        self.lock().entry(id).or_default().resolved = Some(address);
     }
 
     /// Updates the addresses that come from the membership.
@@ -80,10 +86,11 @@ impl Addresses {
         let belongs_to_another = |address: &SocketAddr| {
             learned.iter().any(|(other, learned)| *other != id && learned.member == Some(*address))
         };
-        let LearnedAddresses { member, announced, .. } = learned.get(&id).copied().unwrap_or_default();
+        let LearnedAddresses { member, announced, resolved, .. } = learned.get(&id).copied().unwrap_or_default();
         let mut known = Vec::new();
-        for address in
-            [configured.filter(|address| !belongs_to_another(address)), member, announced].into_iter().flatten()
+        for address in [configured.filter(|address| !belongs_to_another(address)), member, announced, resolved]
+            .into_iter()
+            .flatten()
         {
             if !known.contains(&address) {
                 known.push(address);

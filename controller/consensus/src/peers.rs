@@ -96,6 +96,11 @@ impl Peers {
         self.reach(id).ok()
     }
 
+    /// Tries `address` for `id` too, when its other addresses fail.
+    pub fn note_resolved(&self, id: ControllerId, address: SocketAddr) {
+        self.shared.connections.inner.addresses.set_resolved(id.0, address);
+    }
+
     /// Whether this controller is a voter and no change of the membership is pending for it.
     pub fn is_voter(&self) -> bool {
         let metrics = self.shared.raft.metrics();

@@ -188,6 +188,7 @@ fn commands() -> Vec<Command> {
             site: name("east"),
             grpc: "127.0.0.1:7710".parse().unwrap(),
             rest: "127.0.0.1:7700".parse().unwrap(),
+            dns_name: None,
         }
         .into(),
         ChangeSettings { base_domain: "example.org".into() }.into(),
@@ -815,7 +816,10 @@ fn commands_with_later_fields() -> Vec<Command> {
     let refused_clone = Some(HostClone { address: None, seen_at: Timestamp(9) });
     let facts =
         HostFacts { instance: Some(Digest([1; 32])), refused_clone, servo_ip: Some([10, 0, 0, 1].into()), ..facts() };
+    let (grpc, dns_name) = ("127.0.0.1:7710".parse().unwrap(), Some("home.example.org".to_owned()));
     vec![
+        RegisterController { id: ControllerId(6), name: name("c"), site: name("east"), grpc, rest: grpc, dns_name }
+            .into(),
         BuildSource {
             app: app(),
             source: blob(),
@@ -990,6 +994,7 @@ fn golden_bytes_of_every_row() {
         grpc: "127.0.0.1:7710".parse().unwrap(),
         rest: "127.0.0.1:7700".parse().unwrap(),
         version: 2,
+        dns_name: None,
     };
     row(&mut text, "Controller", &controller);
     let outcome = BuildOutcome::Failed { reason: "why".into(), last_lines: vec!["boom".into()] };

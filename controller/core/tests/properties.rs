@@ -434,6 +434,7 @@ fn take(world: &mut World, step: &Step) {
             site: site(n),
             grpc: "127.0.0.1:7710".parse().unwrap(),
             rest: "127.0.0.1:7700".parse().unwrap(),
+            dns_name: None,
         })),
         Step::Leave(id) => {
             world.apply(RemoveController { id: ControllerId(id) }).unwrap();

@@ -147,7 +147,7 @@ fn step(world: &mut World, line: &str) -> Result<String, String> {
         ["controller", name, id, site] => {
             let (id, name, site) = (ControllerId(id.parse().unwrap()), name.parse().unwrap(), site.parse().unwrap());
             let (grpc, rest) = ("127.0.0.1:7711".parse().unwrap(), "127.0.0.1:7700".parse().unwrap());
-            say = done(world.apply(RegisterController { id, name, site, grpc, rest }))?;
+            say = done(world.apply(RegisterController { id, name, site, grpc, rest, dns_name: None }))?;
             say += &controllers_text(world);
         }
         ["remove-controller", id] => {

@@ -129,7 +129,7 @@ fn a_machine_with_a_token_for_one_site_cannot_register_in_another() {
             MachineRole::Balancer => RegisterBalancer { name: name.parse().unwrap(), site, listen }.into(),
             MachineRole::Controller => {
                 let (id, name) = (ControllerId(9), name.parse().unwrap());
-                RegisterController { id, name, site, grpc: listen, rest: listen }.into()
+                RegisterController { id, name, site, grpc: listen, rest: listen, dns_name: None }.into()
             }
         }
     };

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use pontoon_core::CERTIFICATE_LIFE;
-use pontoon_kit::Network;
+use pontoon_kit::{IpOrName, Network};
 use pontoon_model::{ControllerId, ControllerName, MemoryBytes, SiteName};
 use serde::Deserialize;
 
@@ -38,6 +38,10 @@ pub struct Config {
     pub rest_tls: Option<RestTls>,
     /// Address for controllers, agents and balancers.
     pub grpc: SocketAddr,
+    /// The public IP address or host name of this machine, such as that of a router that forwards ports to it. It replaces the IP
+    /// address of its own entry in `members`.
+    #[serde(default)]
+    pub advertise: Option<IpOrName>,
     /// Folder with `ca.pem`, `cert.pem` and `key.pem`.
     pub tls_dir: PathBuf,
     /// File with the first API token, or its hash as `sha256:HEX`.

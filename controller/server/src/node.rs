@@ -31,7 +31,7 @@ use crate::config::Config;
 use crate::error::ControllerError;
 use crate::history::{Historian, History};
 use crate::leader::{LeaderMemory, Planner, Runner, WaitReasons};
-use crate::machines::address::{Advertised, Advertising, announce};
+use crate::machines::address::{Advertised, Advertising, announce, follow_names};
 use crate::machines::enrolment::EnrolmentService;
 use crate::network::Network;
 use crate::observability::alerts::Alerts;
@@ -500,6 +500,7 @@ impl Parts {
             }
         };
         tasks.spawn("the list of relays", until(self.stopping.clone(), updating));
+        tasks.spawn("the names of controllers", until(self.stopping.clone(), follow_names(self.consensus.clone())));
         let measuring = self.network.clone().report_paths(self.consensus.id(), self.peers.clone());
         tasks.spawn("the measurement of paths", until(self.stopping.clone(), measuring));
     }

@@ -1,11 +1,15 @@
 //! The controllers that an agent or balancer knows. It has a session with one of them, and tries the next if that fails.
 
+use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use pontoon_kit::HostPort;
+use pontoon_kit::address::RESOLVE_INTERVAL;
 use pontoon_model::SiteName;
-use pontoon_proto::KnownControllers;
+use pontoon_proto::{KnownController, KnownControllers};
 
 use crate::ControllersFile;
 
@@ -13,13 +17,18 @@ use crate::ControllersFile;
 #[derive(Debug, Clone)]
 pub struct ControllerList {
     site: SiteName,
-    configured: Vec<SocketAddr>,
+    configured: Vec<HostPort>,
     remembered: ControllersFile,
     order: Arc<Mutex<Order>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Order {
+    /// The last list from a controller.
+    told: KnownControllers,
+    /// The last answer for each host name.
+    resolved: BTreeMap<HostPort, Vec<SocketAddr>>,
+    /// Never empty.
     addresses: Vec<SocketAddr>,
     /// Index of the current address; may be past the end, which wraps around.
     at: usize,
@@ -27,12 +36,20 @@ struct Order {
 
 impl ControllerList {
     /// The last list from a controller, which is stored in `data_dir`, and the addresses in the configuration. There must be at
-    /// least one of the latter.
-    pub fn open(data_dir: &Path, site: &SiteName, configured: &[SocketAddr]) -> Self {
+    /// least one of the latter. Only if no IP address is known, it waits for the resolver, and fails without an answer.
+    pub fn open(data_dir: &Path, site: &SiteName, configured: &[HostPort]) -> io::Result<Self> {
         let remembered = ControllersFile::in_folder(data_dir);
-        let addresses = remembered.load().in_order(site, configured);
-        let order = Arc::new(Mutex::new(Order { addresses, at: 0 }));
-        Self { site: site.clone(), configured: configured.to_vec(), remembered, order }
+        let mut order = Order { told: remembered.load(), ..Order::default() };
+        let (mut names, mut failure) = (configured.iter(), io::Error::other("no controller is configured"));
+        while order.listed(site, configured).is_empty() {
+            let Some(name) = names.next() else { return Err(failure) };
+            match name.resolve() {
+                Ok(found) => drop(order.resolved.insert(name.clone(), found)),
+                Err(error) => failure = error,
+            }
+        }
+        order.addresses = order.listed(site, configured);
+        Ok(Self { site: site.clone(), configured: configured.to_vec(), remembered, order: Arc::new(Mutex::new(order)) })
     }
 
     pub fn current(&self) -> SocketAddr {
@@ -55,13 +72,34 @@ impl ControllerList {
 
     /// Uses a new list from a controller, and stores it for the next start. The current address stays.
     pub async fn learn(&self, told: KnownControllers) {
-        let addresses = told.in_order(&self.site, &self.configured);
-        let changed = self.lock().replace(&addresses);
-        if changed {
+        self.change(|order| order.told = told.clone());
+        self.remembered.save(told).await;
+    }
+
+    /// Resolves the configured and the advertised host names again and again. Never returns.
+    pub async fn follow_names(self) {
+        loop {
+            let mut names: Vec<_> = self.lock().told.known.iter().filter_map(dns_address).collect();
+            names.extend(self.configured.iter().filter(|address| address.literal().is_none()).cloned());
+            for name in &names {
+                match name.lookup().await {
+                    Ok(found) => self.change(|order| drop(order.resolved.insert(name.clone(), found))),
+                    Err(error) => tracing::debug!(%error, "a controller keeps its last address"),
+                }
+            }
+            self.change(|order| order.resolved.retain(|name, _| names.contains(name)));
+            tokio::time::sleep(RESOLVE_INTERVAL).await;
+        }
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Order)) {
+        let mut order = self.lock();
+        change(&mut order);
+        let addresses = order.listed(&self.site, &self.configured);
+        if !addresses.is_empty() && order.replace(&addresses) {
             let controllers: Vec<_> = addresses.iter().map(ToString::to_string).collect();
             tracing::info!(controllers = controllers.join(", "), "the controllers' addresses have changed");
         }
-        self.remembered.save(told).await;
     }
 
     fn lock(&self) -> MutexGuard<'_, Order> {
@@ -69,7 +107,20 @@ impl ControllerList {
     }
 }
 
+/// The host name and port of a controller that advertises a name.
+fn dns_address(controller: &KnownController) -> Option<HostPort> {
+    Some(HostPort { host: controller.dns_name.as_ref()?.parse().ok()?, port: controller.grpc.port() })
+}
+
 impl Order {
+    fn listed(&self, site: &SiteName, configured: &[HostPort]) -> Vec<SocketAddr> {
+        let mut resolved: Vec<_> = self.resolved.values().flatten().copied().collect();
+        // Resolvers rotate their answers.
+        resolved.sort_unstable();
+        resolved.extend(configured.iter().filter_map(HostPort::literal));
+        self.told.in_order(site, &resolved)
+    }
+
     /// Returns whether the list has changed.
     fn replace(&mut self, addresses: &[SocketAddr]) -> bool {
         if self.addresses == addresses {
@@ -85,8 +136,6 @@ impl Order {
 
 #[cfg(test)]
 mod tests {
-    use pontoon_proto::KnownController;
-
     use super::*;
 
     fn address(port: u16) -> SocketAddr {
@@ -94,14 +143,21 @@ mod tests {
     }
 
     fn told(ports: &[(&str, u16)]) -> KnownControllers {
-        let known = |(site, port): &(&str, u16)| KnownController { site: site.parse().unwrap(), grpc: address(*port) };
+        let known = |(site, port): &(&str, u16)| KnownController {
+            site: site.parse().unwrap(),
+            grpc: address(*port),
+            dns_name: None,
+        };
         KnownControllers { known: ports.iter().map(known).collect() }
     }
 
     #[tokio::test]
     async fn a_new_list_is_used_at_once_and_at_the_next_start_and_the_current_one_stays() {
         let folder = tempfile::tempdir().unwrap();
-        let open = || ControllerList::open(folder.path(), &"east".parse().unwrap(), &[address(1), address(2)]);
+        let open = || {
+            ControllerList::open(folder.path(), &"east".parse().unwrap(), &[1, 2].map(|port| address(port).into()))
+                .unwrap()
+        };
         let list = open();
         assert_eq!(list.current(), address(1));
         list.learn(told(&[("west", 1), ("east", 3)])).await;
@@ -114,9 +170,25 @@ mod tests {
         assert_eq!(open().current(), address(3), "its own site comes first");
     }
 
+    #[tokio::test]
+    async fn a_controller_is_found_by_its_name_when_its_known_address_is_out_of_date() {
+        let (folder, site) = (tempfile::tempdir().unwrap(), "east".parse().unwrap());
+        let list = ControllerList::open(folder.path(), &site, &["localhost:1".parse().unwrap()]).unwrap();
+        assert!(list.addresses().contains(&address(1)));
+        let moved = KnownController { site, grpc: "192.0.2.1:2".parse().unwrap(), dns_name: Some("localhost".into()) };
+        list.learn(KnownControllers { known: vec![moved] }).await;
+        tokio::spawn(list.clone().follow_names());
+        let found = async {
+            while !list.addresses().contains(&address(2)) {
+                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(RESOLVE_INTERVAL, found).await.unwrap();
+    }
+
     #[test]
     fn after_one_that_is_gone_from_the_list_comes_the_first() {
-        let mut order = Order { addresses: [1, 2].map(address).to_vec(), at: 1 };
+        let mut order = Order { addresses: [1, 2].map(address).to_vec(), at: 1, ..Order::default() };
         assert!(order.replace(&[4, 5, 6].map(address)));
         assert!(!order.replace(&[4, 5, 6].map(address)));
         order.at += 1;

@@ -61,7 +61,11 @@ mod tests {
         let remembered = ControllersFile::in_folder(folder.path());
         assert_eq!(remembered.load(), KnownControllers::default());
         let told = KnownControllers {
-            known: vec![KnownController { site: "east".parse().unwrap(), grpc: "127.0.0.1:1".parse().unwrap() }],
+            known: vec![KnownController {
+                site: "east".parse().unwrap(),
+                grpc: "127.0.0.1:1".parse().unwrap(),
+                dns_name: None,
+            }],
         };
         remembered.save(told.clone()).await;
         assert_eq!(ControllersFile::in_folder(folder.path()).load(), told);

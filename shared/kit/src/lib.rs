@@ -2,6 +2,7 @@
 //!
 //! The client uses this crate on macOS and Windows, too. Parts for the roles, which run on Linux, are `cfg(unix)`.
 
+pub mod address;
 pub mod backoff;
 pub mod clock;
 pub mod dockerfile;
@@ -24,6 +25,7 @@ pub mod telemetry;
 pub mod text;
 pub mod tls;
 
+pub use address::{HostPort, IpOrName};
 pub use backoff::Backoff;
 #[cfg(unix)]
 pub use lock::{FolderLock, LockError};

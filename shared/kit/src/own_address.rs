@@ -1,12 +1,15 @@
 //! The address at which others reach this machine: the one in its configuration, unless the machine had it and lost it, as after a new
-//! DHCP lease. Then it is the address from which the machine reaches the controllers.
+//! DHCP lease. Then it is the address from which the machine reaches the controllers. A machine that advertises a host name
+//! has the address of that name instead.
 
 use std::fs;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::file;
+use crate::address::RESOLVE_INTERVAL;
+use crate::{IpOrName, file};
 
 /// Interval at which the machine's addresses are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -16,17 +19,48 @@ pub struct OwnAddress {
     configured: IpAddr,
     /// Holds the configured address once this machine had it. One that it never had belongs to a NAT or a tunnel, and stays.
     file: PathBuf,
+    advertised: Option<IpOrName>,
 }
 
 impl OwnAddress {
     pub fn new(configured: IpAddr, data_dir: &Path) -> Self {
-        Self { configured, file: data_dir.join("address") }
+        Self { configured, file: data_dir.join("address"), advertised: None }
+    }
+
+    /// With `advertised`, that counts instead of the machine's own addresses.
+    pub fn advertising(self, advertised: Option<IpOrName>) -> Self {
+        Self { advertised, ..self }
+    }
+
+    pub fn is_advertised(&self) -> bool {
+        self.advertised.is_some()
+    }
+
+    /// Has the last address of the advertised name, so that a start need not wait for the resolver.
+    fn resolved_file(&self) -> PathBuf {
+        self.file.with_file_name("resolved-address")
+    }
+
+    /// Stores the address of the advertised name. If it has several, `current` stays, and its family is preferred.
+    fn resolve(&self, current: IpAddr) -> io::Result<()> {
+        let Some(name @ IpOrName::Name(_)) = &self.advertised else { return Ok(()) };
+        let found =
+            name.resolve()?.into_iter().min_by_key(|ip| (*ip != current, ip.is_ipv4() != current.is_ipv4(), *ip));
+        match found.filter(|found| Some(*found) != read_address(&self.resolved_file())) {
+            Some(found) => file::replace(&self.resolved_file(), format!("{found}\n").as_bytes(), 0o600),
+            None => Ok(()),
+        }
     }
 
     /// The current address. `before` is the last result, if any; `controllers` are other machines to reach.
     pub fn find(&self, before: Option<IpAddr>, controllers: &[SocketAddr]) -> IpAddr {
         let configured = self.configured;
-        let noted = fs::read_to_string(&self.file).ok().and_then(|text| text.trim().parse().ok());
+        match &self.advertised {
+            Some(IpOrName::Ip(ip)) => return *ip,
+            Some(IpOrName::Name(_)) => return read_address(&self.resolved_file()).unwrap_or(configured),
+            None => {}
+        }
+        let noted = read_address(&self.file);
         if noted != Some(configured) && is_local(configured) {
             let written = file::replace(&self.file, format!("{configured}\n").as_bytes(), 0o600);
             if let Err(error) = written {
@@ -38,17 +72,25 @@ impl OwnAddress {
 
     /// Waits until [`Self::find`] returns another address than `current`, and returns it.
     pub async fn changed(&self, current: IpAddr, controllers: impl Fn() -> Vec<SocketAddr>) -> IpAddr {
+        let (mut pause, mut has_warned) = (CHECK_INTERVAL, false);
         loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            tokio::time::sleep(pause).await;
+            pause = if self.is_advertised() { RESOLVE_INTERVAL } else { CHECK_INTERVAL };
             let (this, controllers) = (self.clone(), controllers());
-            let found = tokio::task::spawn_blocking(move || this.find(Some(current), &controllers)).await;
-            if let Ok(found) = found
-                && found != current
-            {
-                return found;
+            let finding = move || this.resolve(current).map(|()| this.find(Some(current), &controllers));
+            match tokio::task::spawn_blocking(finding).await {
+                Ok(Ok(found)) if found != current => return found,
+                Ok(Err(error)) if !std::mem::replace(&mut has_warned, true) => {
+                    tracing::warn!(%error, "this machine keeps advertising {current}; check `advertise` in its configuration");
+                }
+                _ => {}
             }
         }
     }
+}
+
+fn read_address(file: &Path) -> Option<IpAddr> {
+    fs::read_to_string(file).ok()?.trim().parse().ok()
 }
 
 fn choose(
@@ -104,6 +146,19 @@ mod tests {
             let chosen = choose(configured, noted, before, |ip| local.contains(&ip), || local.last().copied());
             assert_eq!(chosen, wanted, "{why}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_advertised_name_replaces_the_configured_address_also_at_the_next_start() {
+        let (folder, configured) = (tempfile::tempdir().unwrap(), IpAddr::from([192, 0, 2, 1]));
+        let open = |name: Option<&str>| {
+            OwnAddress::new(configured, folder.path()).advertising(name.map(|name| name.parse().unwrap()))
+        };
+        assert_eq!(open(Some("localhost")).find(None, &[]), configured);
+        assert_eq!(open(Some("localhost")).changed(configured, Vec::new).await, Ipv4Addr::LOCALHOST);
+        assert_eq!(open(Some("localhost")).find(None, &[]), Ipv4Addr::LOCALHOST);
+        assert_eq!(open(Some("192.0.2.9")).find(None, &[]), IpAddr::from([192, 0, 2, 9]));
+        assert_eq!(open(None).find(None, &[]), configured);
     }
 
     #[test]

@@ -156,7 +156,7 @@ fn tunnels(text: &mut String) {
 }
 
 fn known() -> KnownController {
-    KnownController { site: name("east"), grpc: "127.0.0.1:7711".parse().unwrap() }
+    KnownController { site: name("east"), grpc: "127.0.0.1:7711".parse().unwrap(), dns_name: None }
 }
 
 fn trust() -> TrustUpdate {
@@ -613,6 +613,8 @@ fn network(text: &mut String) {
     let hosts = KnownHosts { hosts: vec![host] };
     message(text, "KnownHosts", &hosts);
     message(text, "BalancerDirective::Hosts", &BalancerDirective::Hosts(hosts));
+    let named = KnownController { dns_name: Some("home.example.org".into()), ..known() };
+    message(text, "KnownControllers", &KnownControllers { known: vec![named] });
     message(text, "ServoRequest", &ServoRequest { servo: ServoId(3), address });
     [ServoReply::Connected, ServoReply::Refused].iter().for_each(|one| message(text, "ServoReply", one));
 }

@@ -6,11 +6,15 @@ use pontoon_model::{SiteName, wire};
 use serde::{Deserialize, Serialize};
 
 /// The address of a controller.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownController {
     pub site: SiteName,
     /// For agents and balancers.
     pub grpc: SocketAddr,
+    /// A host name that leads to `grpc`, also when that changes.
+    #[since(5)]
+    pub dns_name: Option<String>,
 }
 
 /// The controllers that an agent or balancer knows. It stores them on disk.
@@ -46,6 +50,7 @@ mod tests {
         let known = |site: &str, port| KnownController {
             site: site.parse().unwrap(),
             grpc: SocketAddr::from(([127, 0, 0, 1], port)),
+            dns_name: None,
         };
         let listed = KnownControllers { known: vec![known("west", 1), known("east", 2), known("east", 3)] };
         let configured: Vec<SocketAddr> = [9, 1].map(|port| SocketAddr::from(([127, 0, 0, 1], port))).into();

@@ -37,7 +37,7 @@ async fn it_reports_how_others_reach_it() {
         ("b4", None, None, Some(false), Some("")),
     ] {
         let site = Site::start_as(&authority, name, "here", |config| {
-            config.controllers = vec![controller.address];
+            config.controllers = vec![controller.address.into()];
             config.peer_listen = listen;
             config.peer_advertised = elsewhere.map(|address| address.parse().unwrap());
             config.dial_out = dial_out;

@@ -47,7 +47,7 @@ fn the_roles_read_what_is_written() {
     assert_eq!(token.trim(), files.context.token);
 
     let agent = pontoon_agent::Config::load(&files.agents[0].config).unwrap();
-    assert_eq!(agent.controllers[0].port(), 7711, "the controller of the same site comes first");
+    assert_eq!(agent.controllers[0].port, 7711, "the controller of the same site comes first");
     assert_eq!((agent.memory, agent.stop_servos_on_exit), (Some(MemoryBytes::mib(512)), true));
     assert_eq!(agent.cluster, files.cluster);
 

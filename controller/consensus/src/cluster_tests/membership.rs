@@ -105,6 +105,7 @@ impl Cluster {
             site: "x".parse().unwrap(),
             grpc: member.grpc,
             rest: member.grpc,
+            dns_name: None,
         };
         self.consensus(at).proposer().propose(row.into()).await.unwrap();
     }

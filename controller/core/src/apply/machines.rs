@@ -229,6 +229,7 @@ impl State {
             site: command.site.clone(),
             grpc: command.grpc,
             rest: command.rest,
+            dns_name: command.dns_name.clone(),
             version: 0,
         };
         self.put_controller(controller);

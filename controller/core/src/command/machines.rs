@@ -123,6 +123,9 @@ pub struct RegisterController {
     pub grpc: SocketAddr,
     /// For API clients.
     pub rest: SocketAddr,
+    /// A host name that leads to `grpc`, also when that changes.
+    #[since(5)]
+    pub dns_name: Option<String>,
 }
 
 /// Removes the row of a controller that left for good. Succeeds if there is none.

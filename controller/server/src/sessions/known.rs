@@ -23,7 +23,10 @@ pub fn publish_controllers(
     shutdown: CancellationToken,
 ) -> (ControllersFeed, impl Future<Output = ()>) {
     publish(feed, shutdown, |state| {
-        state.controllers().map(|row| KnownController { site: row.site.clone(), grpc: row.grpc }).collect()
+        state
+            .controllers()
+            .map(|row| KnownController { site: row.site.clone(), grpc: row.grpc, dns_name: row.dns_name.clone() })
+            .collect()
     })
 }
 

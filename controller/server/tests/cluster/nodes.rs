@@ -136,6 +136,7 @@ impl Cluster {
     pub fn config(&self, node: usize) -> Config {
         let folder = self.data(node);
         Config {
+            advertise: None,
             fixed_addresses: false,
             join: false,
             voter: true,

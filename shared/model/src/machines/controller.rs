@@ -19,4 +19,7 @@ pub struct Controller {
     pub rest: SocketAddr,
     /// Raft index of the last change of this row.
     pub version: u64,
+    /// A host name that leads to `grpc`, also when that changes.
+    #[since(5)]
+    pub dns_name: Option<String>,
 }

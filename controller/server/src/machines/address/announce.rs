@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pontoon_core::{Command, command};
-use pontoon_kit::Backoff;
+use pontoon_kit::{Backoff, IpOrName};
 use pontoon_model::ControllerId;
 use tokio::sync::watch;
 
@@ -26,7 +26,8 @@ pub(crate) async fn announce(
     loop {
         let Advertised { grpc, rest } = *advertised.borrow_and_update();
         let (name, site) = (config.name.clone(), config.site.clone());
-        let controller = command::RegisterController { id, name, site, grpc, rest };
+        let dns_name = config.advertise.as_ref().and_then(IpOrName::name).map(str::to_owned);
+        let controller = command::RegisterController { id, name, site, grpc, rest, dns_name };
         commit(&config, controller, &proposer, &feed, &mut leadership).await;
         if advertised.changed().await.is_err() {
             return;

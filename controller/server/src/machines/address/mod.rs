@@ -1,6 +1,7 @@
 //! The addresses at which others reach this controller, and how they learn them.
 
 mod announce;
+mod names;
 mod reconnect;
 
 use std::net::{IpAddr, SocketAddr};
@@ -10,6 +11,7 @@ use tokio::sync::watch;
 
 use crate::config::Config;
 pub(crate) use announce::announce;
+pub(crate) use names::follow_names;
 pub use reconnect::reconnect;
 
 /// The addresses that this controller announces.
@@ -30,8 +32,9 @@ pub(crate) struct Advertising {
 impl Advertising {
     pub(crate) fn new(config: &Config) -> Self {
         let configured = Advertised { grpc: config.grpc_address(), rest: config.rest_address() };
-        let listens_everywhere = config.grpc.ip().is_unspecified();
-        let own = listens_everywhere.then(|| OwnAddress::new(configured.grpc.ip(), &config.data_dir));
+        let can_move = config.grpc.ip().is_unspecified() || config.advertise.is_some();
+        let own = can_move
+            .then(|| OwnAddress::new(configured.grpc.ip(), &config.data_dir).advertising(config.advertise.clone()));
         Self { configured, own }
     }
 
