@@ -209,6 +209,8 @@ pub fn join(args: &ControllerJoin, format: Format) -> anyhow::Result<()> {
     let own = Member { id: new_id(), name: name.clone(), grpc: SocketAddr::new(ip, args.listen.grpc_port) };
     let file = |admitted: &Admitted| {
         let known = admitted.controllers.iter().filter(|contact| contact.name != name);
+        let taken: Vec<_> = known.clone().map(|contact| contact.grpc).collect();
+        let own = Member { grpc: unique_address(own.grpc, &taken), ..own.clone() };
         let known = known.map(|contact| Member { id: contact.id, name: contact.name.clone(), grpc: contact.grpc });
         let mut members: Vec<Member> = std::iter::once(own.clone()).chain(known).collect();
         if members.len() == 1 {
@@ -222,6 +224,13 @@ pub fn join(args: &ControllerJoin, format: Format) -> anyhow::Result<()> {
         })
     };
     place.join(name.as_str(), &args.join.site, file, check_controller, format)
+}
+
+/// Controllers in two homes may have the same private address, so the default port gives way to the next free one.
+fn unique_address(wanted: SocketAddr, taken: &[SocketAddr]) -> SocketAddr {
+    let mut addresses = (GRPC_PORT..=u16::MAX).map(|port| SocketAddr::new(wanted.ip(), port));
+    let may_change = wanted.port() == GRPC_PORT && !wanted.ip().is_loopback();
+    addresses.find(|address| !taken.contains(address)).filter(|_| may_change).unwrap_or(wanted)
 }
 
 /// Any valid name but `name`.
@@ -247,7 +256,7 @@ pub(crate) fn controller_file<'a>(
         rest: SocketAddr::new(listen_ip, listen.rest_port),
         rest_advertised: (listen_ip != ip).then(|| SocketAddr::new(ip, listen.rest_port)),
         rest_tls: (!listen.plain_http).then_some("cluster"),
-        grpc: SocketAddr::new(listen_ip, listen.grpc_port),
+        grpc: SocketAddr::new(listen_ip, own.grpc.port()),
         tls_dir: "tls".into(),
         token_file: None,
         base_domain: None,
