@@ -23,7 +23,7 @@ readonly seeds=10
 # They need a second binary, so they are a job.
 readonly upgrade_tests='test(/^upgrade::/)'
 # Each takes about as long as a slice may, so they are a job, too.
-readonly lab_tests='(kind(test) & package(pontoon-testbed) & test(/^(disaster|lab|replica|replication)::/))'
+readonly lab_tests='(kind(test) & package(pontoon-testbed) & test(/^(disaster|lab|nat|replica|replication)::/))'
 readonly long_tests="(not default()) - $upgrade_tests - $lab_tests"
 slice=
 failed=()

@@ -21,6 +21,7 @@ mod links;
 mod logs;
 mod maintenance;
 mod moving;
+mod nat;
 mod openapi;
 mod point_in_time;
 mod pools;

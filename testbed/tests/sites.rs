@@ -42,9 +42,17 @@ fn an_app_of_another_site_is_reached_through_its_balancer_and_without_it() -> Re
     let load = Load::start(&[cluster.listen[WEST]], HOST, "/");
     until_sent(&load, 200)?;
     cluster.balancers[EAST].kill()?;
-    // The balancer connects to the servo directly.
     until_sent(&load, 200)?;
     load.stop_without_failure()?;
+    until("the tunnel to the host to be shown", PATIENCE, || {
+        let network = cluster.run(&["network"])?.ok()?;
+        let has_row = |to: &str, way: &str| {
+            let is_it = |line: &&str| line.starts_with("balancer balancer-west") && line.contains(to);
+            network.lines().find(is_it).is_some_and(|line| line.contains(way) && !line.contains("ENCRYPTED"))
+        };
+        ensure!(has_row("host host-east", "direct") && has_row("balancer balancer-east", "unreachable"), "{network}");
+        Ok(())
+    })?;
     let before = through_east()?;
     cluster.balancers[EAST].restart()?;
     until_through_east(&cluster, before)

@@ -12,7 +12,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::machines::in_parallel;
-use super::{Hardware, Machines, Site, images};
+use super::{Hardware, Home, Machines, Site, images};
 use crate::cluster::{Output, PATIENCE, output_of};
 use crate::{binary, until};
 
@@ -33,6 +33,8 @@ pub struct Options {
     pub spare_host: bool,
     /// Gives each agent's data folder a disk of this size, which [`Machines::disk`] can fill.
     pub disk_mib: Option<u64>,
+    /// The sites that are a [`Home`]. Not [`Site::A`], through which the others join.
+    pub homes: Vec<Site>,
 }
 
 /// A program of Pontoon on a machine.
@@ -85,7 +87,8 @@ impl Lab {
         ];
         let sites = Site::THREE.into_iter().chain(options.spare_host.then_some(Site::D)).collect();
         let small_disk = options.disk_mib.map(|mib| (AGENT_DATA, mib));
-        let machines = Machines::start(&Hardware { image, sites, volumes, small_disk })?;
+        let machines = Machines::start(&Hardware { image: image.clone(), sites, volumes, small_disk })?;
+        options.homes.iter().try_for_each(|site| Home::of(&machines, *site).create(&image))?;
         let mut lab = Self { machines, token: String::new(), avoided: Mutex::default(), folder };
         lab.create_cluster().inspect_err(|_| lab.print_logs())?;
         Ok(lab)
@@ -124,15 +127,15 @@ impl Lab {
     }
 
     fn join_others(&self) -> Result<()> {
-        for site in Site::A.others() {
+        for (before, site) in Site::A.others().into_iter().enumerate() {
             self.join(site, Role::Controller)?;
+            until(&format!("controller {site} to vote"), PATIENCE, || {
+                let controllers = self.json(&["controllers"])?;
+                let voters = controllers.as_array().into_iter().flatten().filter(|one| one["role"] == "voter");
+                ensure!(voters.count() > before, "{controllers}");
+                Ok(())
+            })?;
         }
-        until("two voters besides the leader", PATIENCE, || {
-            let controllers = self.json(&["controllers"])?;
-            let voters = controllers.as_array().into_iter().flatten().filter(|one| one["role"] == "voter");
-            ensure!(voters.count() == 2, "{controllers}");
-            Ok(())
-        })?;
         in_parallel(self.machines.sites(), |site| self.join(site, Role::Agent))?;
         self.until_hosts_up()
     }
@@ -144,6 +147,9 @@ impl Lab {
         let network = self.machines.network();
         let (first, name) = (network.address(Site::A), site.name());
         let mut script = format!("pontoon {role} join {first}:{GRPC_PORT} --token {token} --site {name}");
+        if role == Role::Balancer {
+            script += " --peer-listen 0.0.0.0:7720";
+        }
         if role == Role::Agent {
             let (test, config) = (network.test_address(site), format!("{AGENT_DATA}/config.toml"));
             script += &format!(" --runtime docker --memory 4G; sed -i '1i allow_from = [\"{test}\"]' {config}");
@@ -268,7 +274,7 @@ impl Lab {
     /// Prints the end of the roles' logs, for a failed test. `PONTOON_LAB_LOGS` names a folder that gets all of them.
     pub fn print_logs(&self) {
         for &site in self.machines.sites() {
-            for role in [Role::Controller, Role::Agent] {
+            for role in [Role::Controller, Role::Agent, Role::Balancer] {
                 let Ok(log) = fs::read_to_string(self.machines.logs(site).join(format!("{role}.log"))) else {
                     continue;
                 };

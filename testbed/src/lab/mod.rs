@@ -9,6 +9,7 @@
 mod cluster;
 mod database;
 mod fault;
+mod home;
 pub mod images;
 mod journal;
 pub mod ledger;
@@ -19,6 +20,7 @@ mod site;
 pub use cluster::{Lab, Options, Role};
 pub use database::{Database, Member, MemberRole, Replication};
 pub use fault::{Fault, Leader, Outcome, Target};
+pub use home::Home;
 pub use journal::{Journal, Written};
 pub use machines::{Hardware, Machines};
 pub use network::Network;

@@ -77,11 +77,15 @@ impl Network {
         Ipv4Addr::new(10, self.second_byte, site.number(), last_byte)
     }
 
-    fn subnet(&self, site: Site) -> String {
+    pub(super) fn router(&self) -> &str {
+        &self.router
+    }
+
+    pub(super) fn subnet(&self, site: Site) -> String {
         format!("{}/24", self.in_site(site, 0))
     }
 
-    fn on_router(&self, script: &str) -> Result<String> {
+    pub(super) fn on_router(&self, script: &str) -> Result<String> {
         docker(&["exec", &self.router, "sh", "-ec", script])
     }
 
@@ -111,6 +115,19 @@ impl Network {
     pub fn drop_connections(&self, from: Site, to: Site) -> Result<()> {
         let (from, to) = (self.subnet(from), self.subnet(to));
         self.on_router(&format!("iptables -A CUT -m conntrack --ctorigsrc {from} --ctorigdst {to} -j DROP")).map(drop)
+    }
+
+    /// The TCP packets that pass the router during `action`, as text.
+    pub fn capture(&self, action: impl FnOnce() -> Result<()>) -> Result<String> {
+        let tcpdump = "echo $$ >/run/capture.pid; exec tcpdump -i any -nn -A -l --immediate-mode tcp >/run/capture 2>/run/capture.log";
+        self.on_router("rm -f /run/capture*")?;
+        docker(&["exec", "--detach", &self.router, "sh", "-c", tcpdump])?;
+        until("tcpdump to listen", Duration::from_secs(30), || {
+            self.on_router("grep listening /run/capture.log").map(drop)
+        })?;
+        let done = action();
+        let packets = self.on_router("kill $(cat /run/capture.pid); cat /run/capture");
+        done.and(packets)
     }
 
     /// Ends all cuts.

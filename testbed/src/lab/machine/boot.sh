@@ -3,6 +3,7 @@
 set -eu
 mount -o remount,rw /proc/sys
 ip route replace default via "$ROUTER"
+[ ! -e /etc/lab-home ] || sh /lab/home.sh
 iptables -N LAB
 iptables -I INPUT -j LAB
 iptables -I OUTPUT -j LAB
