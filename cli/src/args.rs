@@ -58,9 +58,26 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     number.checked_mul(seconds).map(Duration::from_secs).ok_or_else(invalid)
 }
 
+/// Parses the domain below which apps get their default host names.
+pub fn parse_base_domain(text: &str) -> Result<String, String> {
+    let domain = text.parse::<pontoon_model::Domain>().map_err(|error| error.to_string())?.to_string();
+    if domain.contains(['*', '/']) {
+        return Err("a base domain has no wildcard and no path; write for example apps.example.org".to_owned());
+    }
+    Ok(domain)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_base_domain_is_a_plain_host_name() {
+        assert_eq!(parse_base_domain("Apps.Example.org").as_deref(), Ok("apps.example.org"));
+        for bad in ["", "*.example.org", "example.org/apps", "a b.org", "https://example.org"] {
+            assert!(parse_base_domain(bad).is_err(), "{bad}");
+        }
+    }
 
     #[test]
     fn times_are_a_number_and_a_unit() {

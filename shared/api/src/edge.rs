@@ -16,6 +16,14 @@ pub struct AddDomain {
     pub domain: String,
 }
 
+/// Changes the base domain.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetBaseDomain {
+    /// In lower case, for example `apps.example.org`.
+    pub base_domain: String,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DomainAdded {
     #[serde(flatten)]

@@ -204,6 +204,9 @@ generate::endpoints! {
         /// Removes a domain from an app.
         RemoveDomain: DELETE "/v1/apps/{app}/domains", OwnApp,
             remove_domain(app: &AppName), query DomainQuery => Changed;
+        /// Changes the base domain, and with it the default host name of every app.
+        SetBaseDomain: PUT "/v1/base-domain", Admin,
+            set_base_domain(), body edge::SetBaseDomain => Changed;
         /// Whether a host name resolves to the balancers, as seen from this controller.
         CheckDns: GET "/v1/dns/{name}", Any,
             check_dns(name: &str) => dns::DnsCheck;

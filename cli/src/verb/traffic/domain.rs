@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use pontoon_api::edge::{AddDomain, Domain};
+use pontoon_api::edge::{AddDomain, Domain, SetBaseDomain};
 use pontoon_api::query::{AppQuery, DomainQuery};
 use pontoon_api::{Balancer, call};
 
-use crate::args::{AppArg, Format};
+use crate::args::{AppArg, Format, parse_base_domain};
 use crate::error::Usage;
 use crate::output::{self, age, table};
 use crate::session::{Session, app_of};
@@ -23,6 +23,12 @@ pub enum Verb {
     /// Check whether a domain's DNS records point to the cluster
     Check {
         /// Domain to check, e.g. shop.example.org
+        domain: String,
+    },
+    /// Change the base domain; every app moves to APP.DOMAIN at once
+    Base {
+        /// The new base domain, e.g. apps.example.org
+        #[arg(value_parser = parse_base_domain)]
         domain: String,
     },
     /// List the domains of all apps, or of one
@@ -56,6 +62,13 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             output::print(session.format, &check, |check| check.text.clone())?;
             if check.leads_here { Ok(()) } else { bail!("the DNS records do not point to a known balancer") }
         }
+        Verb::Base { domain } => {
+            let request = SetBaseDomain { base_domain: domain.clone() };
+            let changed = session.client.send(call::set_base_domain(&request)).await?;
+            output::print(session.format, &changed, |_| format!("apps are now served at APP.{domain}"))?;
+            note_records(session, &format!("*.{domain}")).await;
+            Ok(())
+        }
         Verb::List { app } => {
             let domains = session.client.send(call::list_domains(&AppQuery { app: app.app.clone() })).await?;
             Ok(output::print(session.format, &domains, |all| list(all))?)
@@ -71,12 +84,16 @@ async fn add(session: &Session, args: &DomainArgs) -> anyhow::Result<()> {
         true => format!("{app} already has the domain {domain}; nothing changed"),
         false => format!("{app} is now served at {domain}"),
     })?;
+    note_records(session, domain.host()).await;
+    Ok(())
+}
+
+async fn note_records(session: &Session, host: &str) {
     if session.format == Format::Table {
         // A token for one app may not list the balancers; the records are then described in general.
         let balancers = session.client.send(call::list_balancers()).await.unwrap_or_default();
-        output::note(&records(domain.host(), &balancers));
+        output::note(&records(host, &balancers));
     }
-    Ok(())
 }
 
 /// Parses a domain here, so that an invalid one is wrong usage (exit code 2).

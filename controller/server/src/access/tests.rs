@@ -137,6 +137,7 @@ const MATRIX: &[(&str, &str, &str)] = &[
     ("GET", "/v1/domains", "yes yes yes yes"),
     ("POST", "/v1/apps/{app}/domains", "yes no yes no"),
     ("DELETE", "/v1/apps/{app}/domains", "yes no yes no"),
+    ("PUT", "/v1/base-domain", "yes no no no"),
     ("GET", "/v1/apps/{app}/traffic", "yes yes yes no"),
     ("PATCH", "/v1/apps/{app}/traffic", "yes no yes no"),
     ("GET", "/v1/apps/{app}/access", "yes yes yes no"),

@@ -120,6 +120,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::ListDomains => route(endpoint, traffic::edge::domains),
         Endpoint::AddDomain => route(endpoint, traffic::edge::add_domain),
         Endpoint::RemoveDomain => route(endpoint, traffic::edge::remove_domain),
+        Endpoint::SetBaseDomain => route(endpoint, traffic::edge::set_base_domain),
         Endpoint::CheckDns => route(endpoint, traffic::dns::check),
         Endpoint::ShowTraffic => route(endpoint, traffic::edge::traffic),
         Endpoint::ChangeTraffic => route(endpoint, traffic::edge::change_traffic),

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::ErrorCode;
-use pontoon_api::edge::{AddDomain, Certificate, ChangeTraffic, Domain, DomainAdded, PutCertificate, Traffic};
+use pontoon_api::edge::{
+    AddDomain, Certificate, ChangeTraffic, Domain, DomainAdded, PutCertificate, SetBaseDomain, Traffic,
+};
 use pontoon_api::query::{AppQuery, DomainQuery};
 use pontoon_core::{State, command, view};
 use pontoon_kit::clock;
@@ -92,6 +94,14 @@ pub(crate) async fn remove_domain(
     Query(DomainQuery { domain }): Query<DomainQuery>,
 ) -> ApiResult<impl IntoResponse> {
     api.change(key, command::RemoveDomain { app, domain: parse(&domain)? }).await
+}
+
+pub(crate) async fn set_base_domain(
+    Context(api): Context<Api>,
+    key: Key,
+    Json(SetBaseDomain { base_domain }): Json<SetBaseDomain>,
+) -> ApiResult<impl IntoResponse> {
+    api.change(key, command::ChangeSettings { base_domain }).await
 }
 
 fn parse(domain: &str) -> ApiResult<model::Domain> {

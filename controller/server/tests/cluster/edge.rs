@@ -151,3 +151,32 @@ async fn balancers_learn_of_each_other_even_before_the_feature_level_rises() {
     drop((first, second));
     cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_keeps_the_base_domain_unless_the_configuration_has_a_new_one() {
+    let mut cluster = Cluster::start(1).await;
+    let committed = cluster.data_dir(0).join("base-domain");
+    let until_configured = async |domain: &str| {
+        let is_committed = || std::fs::read_to_string(&committed).is_ok_and(|text| text == domain);
+        until("the configured base domain", async || is_committed().then_some(()).ok_or(String::new())).await;
+    };
+    until_configured("localhost").await;
+    cluster.send(0, call::set_base_domain(&from_json(json!({ "base_domain": "apps.example.org" })))).await;
+
+    cluster.stop(0).await;
+    cluster.launch_as(0, |config| config.site = parsed("moved"));
+    until("the controller has announced itself", async || {
+        let controllers = cluster.try_send(0, call::list_controllers()).await?;
+        (controllers[0]["site"] == "moved").then_some(()).ok_or(controllers.to_string())
+    })
+    .await;
+    // The base domain would follow the announcement at once, and so come before this change.
+    cluster.send(0, create_app("shop")).await;
+    assert_eq!(cluster.send(0, call::show_status()).await["base_domain"], "apps.example.org");
+
+    cluster.stop(0).await;
+    cluster.launch_as(0, |config| config.base_domain = Some("edited.example.org".into()));
+    until_configured("edited.example.org").await;
+    assert_eq!(cluster.send(0, call::show_status()).await["base_domain"], "edited.example.org");
+    cluster.stop_all().await;
+}

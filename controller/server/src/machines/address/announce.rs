@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pontoon_core::{Command, command};
-use pontoon_kit::{Backoff, IpOrName};
+use pontoon_kit::{Backoff, IpOrName, file};
 use pontoon_model::ControllerId;
 use tokio::sync::watch;
 
@@ -13,6 +13,10 @@ use pontoon_consensus::{Leadership, Proposer, StateFeed};
 
 /// First and longest pause between tries.
 const RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
+
+/// In the data folder: the `base_domain` of the configuration when it was last committed. Each value is committed once,
+/// so that a restart does not undo a later change through the API.
+const COMMITTED_BASE_DOMAIN: &str = "base-domain";
 
 /// Announces this controller, and again whenever `advertised` changes.
 pub(crate) async fn announce(
@@ -45,8 +49,10 @@ async fn commit(
 ) {
     let mut backoff = Backoff::new(RETRY.0, RETRY.1);
     // A controller that joins does not change the cluster's settings.
-    let wanted = config.base_domain.clone().filter(|_| !config.join);
-    let settings = wanted.map(|base_domain| command::ChangeSettings { base_domain });
+    let committed = config.data_dir.join(COMMITTED_BASE_DOMAIN);
+    let is_new = |wanted: &String| !std::fs::read_to_string(&committed).is_ok_and(|before| before == *wanted);
+    let wanted = config.base_domain.clone().filter(|wanted| !config.join && is_new(wanted));
+    let settings = wanted.clone().map(|base_domain| command::ChangeSettings { base_domain });
     for command in [Command::from(controller)].into_iter().chain(settings.map(Command::from)) {
         loop {
             if leadership.wait_for(|now| now.leader.is_some()).await.is_err() {
@@ -67,5 +73,8 @@ async fn commit(
             }
             tokio::time::sleep(backoff.wait()).await;
         }
+    }
+    if let Some(Err(error)) = wanted.map(|wanted| file::replace(&committed, wanted.as_bytes(), 0o600)) {
+        tracing::warn!(%error, file = %committed.display(), "cannot record the base domain; the next start sets it again");
     }
 }
