@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Writes a Debian package and an archive for each architecture into target/package. On Debian it installs what compiling for another
-# architecture needs; elsewhere it says what is missing.
+# Writes a Debian package and an archive for each architecture into target/package, with SHA256SUMS and install.sh: that folder is a
+# release. On Debian it installs what compiling for another architecture needs; elsewhere it says what is missing.
 #
 # usage: packaging/build.sh [ARCHITECTURE]...     amd64 and arm64, unless some are named
 #
@@ -149,6 +149,8 @@ main() {
         make_deb "$architecture"
         make_archive "$architecture"
     done
+    install -m 0755 packaging/install.sh "$out/"
+    (cd "$out" && sha256sum pontoon_"$version"-*.deb pontoon-"$version"-*.tar.gz >SHA256SUMS)
     ls -sh "$out"/*"$version"*
 }
 
