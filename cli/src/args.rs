@@ -1,5 +1,6 @@
 //! Arguments that commands of several features share.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -67,6 +68,20 @@ pub fn parse_base_domain(text: &str) -> Result<String, String> {
     Ok(domain)
 }
 
+/// Parses an address that other machines can connect to.
+pub fn parse_advertised(text: &str) -> Result<IpAddr, String> {
+    let ip: IpAddr = text.parse().map_err(|_| "it is not an IP address; write for example 10.0.0.5".to_owned())?;
+    let kind = match ip.to_canonical() {
+        ip if ip.is_unspecified() => "stands for all addresses of a machine",
+        ip if ip.is_multicast() => "is a multicast address",
+        IpAddr::V4(ip) if ip.is_broadcast() => "is the broadcast address",
+        _ => return Ok(ip),
+    };
+    Err(format!(
+        "{ip} {kind}, so other machines cannot connect to it; use the address at which other machines reach this one"
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -86,6 +101,25 @@ mod tests {
         }
         for bad in ["", "s", "30", "1.5h", "-1d", "1y", "1é", "99999999999999999w"] {
             assert!(parse_duration(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn an_advertised_address_must_be_of_one_machine() {
+        for good in ["10.0.0.5", "127.0.0.1", "::1", "2001:db8::5"] {
+            assert_eq!(parse_advertised(good).unwrap().to_string(), good);
+        }
+        for (bad, part) in [
+            ("0.0.0.0", "all addresses"),
+            ("::", "all addresses"),
+            ("::ffff:0.0.0.0", "all addresses"),
+            ("224.0.0.1", "multicast"),
+            ("ff02::1", "multicast"),
+            ("255.255.255.255", "broadcast"),
+            ("here", "not an IP address"),
+        ] {
+            let error = parse_advertised(bad).unwrap_err();
+            assert!(error.contains(part), "{bad}: {error}");
         }
     }
 }

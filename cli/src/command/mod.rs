@@ -65,7 +65,7 @@ enum Other {
     Dev(dev::DevArgs),
     /// Commands that the client-only binary lacks: hidden, and refused with an explanation.
     #[cfg(not(feature = "server"))]
-    #[command(name = "dev", aliases = ["agent", "balancer", "images", "restore"], hide = true, disable_help_flag = true)]
+    #[command(name = "dev", aliases = ["agent", "balancer", "images", "restore", "setup"], hide = true, disable_help_flag = true)]
     ServerOnly(ServerOnly),
     /// Print the version
     Version,

@@ -108,7 +108,7 @@ pub fn run(args: ControllerArgs, global: &GlobalArgs) -> anyhow::Result<()> {
 fn run_here(verb: ServerVerb, format: Format) -> anyhow::Result<()> {
     match verb {
         ServerVerb::Init(args) => init::init(&args, format),
-        ServerVerb::Join(args) => init::join(&args, format),
+        ServerVerb::Join(args) => init::join(&args)?.print(format),
         ServerVerb::Reconnect(args) => block_on(reconnect::run(&args, format)),
         ServerVerb::Recover(args) => block_on(recover::run(&args)),
         ServerVerb::Fingerprint(args) => fingerprint::run(&args, format),
@@ -169,7 +169,7 @@ fn print(format: Format, done: &MembershipChanged, message: &str) -> anyhow::Res
 
 /// Repeats a request until the change is done, and prints its progress. With `gone_is_done`, "not found" counts as
 /// done.
-async fn until_done(
+pub(super) async fn until_done(
     gone_is_done: bool,
     request: impl AsyncFn() -> Result<MembershipChanged, ClientError>,
 ) -> anyhow::Result<MembershipChanged> {

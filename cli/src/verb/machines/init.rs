@@ -7,14 +7,14 @@ use anyhow::Context as _;
 use clap::Args;
 use pontoon_controller::access::first_token::{FIRST_LINK_LIFE, first_link_file};
 use pontoon_enrol::Admitted;
-use pontoon_kit::pki::{LIFE, new_api_token};
+use pontoon_kit::pki::{Fingerprint, LIFE, new_api_token};
 use pontoon_kit::{Authority, Identity, Role, file};
 use pontoon_model::{ControllerId, ControllerName, Digest, SiteName};
 use serde_json::json;
 
-use super::join::{JoinArgs, Kept, Place, check_text, folder_of, make_folder, name_or_host};
+use super::join::{JoinArgs, Joined, Kept, Place, check_text, folder_of, make_folder, name_or_host};
 use super::start;
-use crate::args::Format;
+use crate::args::{Format, parse_advertised};
 use crate::client::{GRPC_PORT, REST_PORT};
 use crate::output;
 use crate::role::check_controller;
@@ -43,6 +43,11 @@ pub struct ListenArgs {
 }
 
 impl ListenArgs {
+    /// The default ports, with TLS.
+    pub(super) fn new(advertise: Option<IpAddr>) -> Self {
+        Self { advertise, grpc_port: GRPC_PORT, rest_port: REST_PORT, plain_http: false }
+    }
+
     /// Address of the REST API.
     pub(crate) fn rest(&self, ip: IpAddr) -> SocketAddr {
         SocketAddr::new(ip, self.rest_port)
@@ -54,33 +59,33 @@ impl ListenArgs {
 pub struct InitArgs {
     /// Name of the controller [default: this machine's host name]
     #[arg(long)]
-    name: Option<String>,
+    pub(super) name: Option<String>,
     /// Site of this machine; a site is a failure domain, such as a data centre
     #[arg(long, default_value = "main")]
-    site: SiteName,
+    pub(super) site: SiteName,
     /// Name of the cluster [default: a random one]
     #[arg(long, value_parser = parse_cluster)]
-    cluster: Option<String>,
+    pub(super) cluster: Option<String>,
     /// Base domain: each app is served at APP.DOMAIN
     #[arg(long, value_name = "DOMAIN", default_value = "localhost")]
-    base_domain: String,
+    pub(super) base_domain: String,
     /// Folder for keys, configuration and data [default: /var/lib/pontoon/controller]
     #[arg(long, value_name = "DIR")]
-    data_dir: Option<PathBuf>,
+    pub(super) data_dir: Option<PathBuf>,
     #[command(flatten)]
-    listen: ListenArgs,
+    pub(super) listen: ListenArgs,
 }
 
 /// Arguments of `controller join`.
 #[derive(Debug, Args)]
 pub struct ControllerJoin {
     #[command(flatten)]
-    join: JoinArgs,
+    pub(super) join: JoinArgs,
     /// Join as a learner, which does not vote until you run `pontoon controller promote`
     #[arg(long)]
-    learner: bool,
+    pub(super) learner: bool,
     #[command(flatten)]
-    listen: ListenArgs,
+    pub(super) listen: ListenArgs,
 }
 
 /// Longest name of a cluster that an agent's configuration accepts: agents put it into container labels.
@@ -98,28 +103,19 @@ fn parse_cluster(text: &str) -> Result<String, String> {
     ))
 }
 
-/// Parses an address that other machines can connect to.
-pub(super) fn parse_advertised(text: &str) -> Result<IpAddr, String> {
-    let ip: IpAddr = text.parse().map_err(|_| "it is not an IP address; write for example 10.0.0.5".to_owned())?;
-    let kind = match ip.to_canonical() {
-        ip if ip.is_unspecified() => "stands for all addresses of a machine",
-        ip if ip.is_multicast() => "is a multicast address",
-        IpAddr::V4(ip) if ip.is_broadcast() => "is the broadcast address",
-        _ => return Ok(ip),
-    };
-    Err(format!(
-        "{ip} {kind}, so other machines cannot connect to it; use the address at which other machines reach this one"
-    ))
+/// A new cluster, whose controller has not started yet.
+pub(super) struct Founded {
+    cluster: String,
+    own: Member,
+    fingerprint: Fingerprint,
+    /// The first admin token.
+    pub(super) token: String,
+    /// The token of the dashboard's sign-in link.
+    link: String,
 }
 
-/// Creates a cluster with one controller.
-pub fn init(args: &InitArgs, format: Format) -> anyhow::Result<()> {
-    let folder = folder_of(args.data_dir.as_deref(), Role::Controller)?;
-    let path = folder.join("config.toml");
-    if let Some(kept) = Kept::at(&path)? {
-        kept.needs_certificate(Role::Controller, &folder)?;
-        return reissue_certificate(&kept, &folder, format);
-    }
+/// Writes the keys and the configuration of a new cluster's first controller into `folder`.
+pub(super) fn found(args: &InitArgs, folder: &Path) -> anyhow::Result<Founded> {
     let name: ControllerName = name_or_host(args.name.as_deref())?;
     let ip = args.listen.advertise.unwrap_or_else(own_address);
     let cluster = args.cluster.clone().unwrap_or_else(|| format!("pontoon-{:08x}", rand::random::<u32>()));
@@ -132,7 +128,7 @@ pub fn init(args: &InitArgs, format: Format) -> anyhow::Result<()> {
     });
     // Before anything is written.
     check_text(&text, check_controller)?;
-    make_folder(&folder)?;
+    make_folder(folder)?;
     make_folder(&folder.join("data"))?;
     let authority = Authority::load_or_create(&folder.join("ca"))?;
     let tls = folder.join("tls");
@@ -141,9 +137,20 @@ pub fn init(args: &InitArgs, format: Format) -> anyhow::Result<()> {
     }
     let token_file = folder.join("token");
     let (token, link) = (make_token(&token_file)?, make_token(&first_link_file(&token_file))?);
-    write(&path, &text)?;
-    let rest = args.listen.rest(ip);
-    let fingerprint = authority.fingerprint()?;
+    write(&folder.join("config.toml"), &text)?;
+    Ok(Founded { cluster, own, fingerprint: authority.fingerprint()?, token, link })
+}
+
+/// Creates a cluster with one controller.
+pub fn init(args: &InitArgs, format: Format) -> anyhow::Result<()> {
+    let folder = folder_of(args.data_dir.as_deref(), Role::Controller)?;
+    let path = folder.join("config.toml");
+    if let Some(kept) = Kept::at(&path)? {
+        kept.needs_certificate(Role::Controller, &folder)?;
+        return reissue_certificate(&kept, &folder, format);
+    }
+    let Founded { cluster, own, fingerprint, token, link } = found(args, &folder)?;
+    let (name, rest) = (&own.name, args.listen.rest(own.grpc.ip()));
     let (url, login) = match args.listen.plain_http {
         true => (format!("http://{rest}"), format!("pontoon login http://{rest}")),
         false => (format!("https://{rest}"), format!("pontoon login https://{rest} --fingerprint {fingerprint}")),
@@ -202,7 +209,7 @@ fn reissue_certificate(kept: &Kept, folder: &Path, format: Format) -> anyhow::Re
 }
 
 /// Joins this machine to a cluster as a controller.
-pub fn join(args: &ControllerJoin, format: Format) -> anyhow::Result<()> {
+pub fn join(args: &ControllerJoin) -> anyhow::Result<Joined> {
     let place = Place::of(&args.join, Role::Controller)?;
     let name: ControllerName = place.name(&args.join)?;
     let ip = args.listen.advertise.unwrap_or(place.own_ip);
@@ -223,7 +230,7 @@ pub fn join(args: &ControllerJoin, format: Format) -> anyhow::Result<()> {
             ..controller_file(&own, &args.join.site, &args.listen, ip, &members)
         })
     };
-    place.join(name.as_str(), &args.join.site, file, check_controller, format)
+    place.join(name.as_str(), &args.join.site, file, check_controller)
 }
 
 /// Controllers in two homes may have the same private address, so the default port gives way to the next free one.
@@ -301,25 +308,6 @@ mod tests {
         for bad in ["", "-a", "a b", "a\nb", "\x1b[31ma", "Home", "a_b", "a.b", "\u{e4}", longer.as_str()] {
             let error = parse_cluster(bad).unwrap_err();
             assert!(error.contains("1 to 40 of a-z, 0-9 and -"), "{bad:?}: {error}");
-        }
-    }
-
-    #[test]
-    fn an_advertised_address_must_be_of_one_machine() {
-        for good in ["10.0.0.5", "127.0.0.1", "::1", "2001:db8::5"] {
-            assert_eq!(parse_advertised(good).unwrap().to_string(), good);
-        }
-        for (bad, part) in [
-            ("0.0.0.0", "all addresses"),
-            ("::", "all addresses"),
-            ("::ffff:0.0.0.0", "all addresses"),
-            ("224.0.0.1", "multicast"),
-            ("ff02::1", "multicast"),
-            ("255.255.255.255", "broadcast"),
-            ("here", "not an IP address"),
-        ] {
-            let error = parse_advertised(bad).unwrap_err();
-            assert!(error.contains(part), "{bad}: {error}");
         }
     }
 }

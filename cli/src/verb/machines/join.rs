@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::io;
-use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -27,6 +27,7 @@ use crate::small_file::{self, MOST_TOML};
 
 /// Timeout of the first connection to the controller.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const SERVO_PORTS: &str = "20000-29999";
 
 /// The options that `join` has for every role.
 #[derive(Debug, Args)]
@@ -57,7 +58,7 @@ pub struct AgentJoin {
     #[arg(long)]
     listen_ip: Option<IpAddr>,
     /// Range of ports for servos
-    #[arg(long, default_value = "20000-29999")]
+    #[arg(long, default_value = SERVO_PORTS)]
     ports: String,
     /// Runtime of servos: auto, docker or process
     #[arg(long, default_value = "auto")]
@@ -65,6 +66,13 @@ pub struct AgentJoin {
     /// Memory for servos, e.g. 2G [default: all memory of the machine]
     #[arg(long)]
     memory: Option<String>,
+}
+
+impl AgentJoin {
+    /// An agent that waits for Docker, instead of running apps as processes without it.
+    pub(super) fn with_docker(join: JoinArgs) -> Self {
+        Self { join, listen_ip: None, ports: SERVO_PORTS.to_owned(), runtime: "docker".to_owned(), memory: None }
+    }
 }
 
 /// Arguments of `balancer join`.
@@ -90,10 +98,56 @@ pub struct BalancerJoin {
     /// between sites
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     dial_out: Option<bool>,
+    /// Address at which users reach the balancer, if not the local one that reaches the controller.
+    #[arg(skip)]
+    advertise: Option<IpAddr>,
+}
+
+impl BalancerJoin {
+    /// A balancer that listens on all addresses for HTTP, HTTPS and peers.
+    pub(super) fn with_ports(join: JoinArgs, [http, https, peer]: [u16; 3], advertise: Option<IpAddr>) -> Self {
+        let everywhere = |port| SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
+        Self {
+            join,
+            listen: everywhere(http),
+            listen_tls: Some(everywhere(https)),
+            peer_listen: Some(everywhere(peer)),
+            peer_advertised: None,
+            dial_out: None,
+            advertise,
+        }
+    }
+}
+
+/// A role that has joined, and has not started yet.
+pub struct Joined {
+    role: Role,
+    name: String,
+    cluster: String,
+    config: PathBuf,
+    warning: Option<String>,
+}
+
+impl Joined {
+    /// Prints the command that starts the role.
+    pub(super) fn print(&self, format: Format) -> anyhow::Result<()> {
+        let Self { role, name, cluster, config, warning } = self;
+        let joined = json!({ "role": role.label(), "name": name, "cluster": cluster, "config": config });
+        output::print(format, &joined, |_| {
+            format!(
+                "{role} {name} has joined cluster {cluster}; start it with\n\n    {}",
+                start::command(*role, config)
+            )
+        })?;
+        if let Some(warning) = warning {
+            output::note(&format!("\nwarning: {warning}"));
+        }
+        Ok(())
+    }
 }
 
 /// Joins this machine to a cluster as a host.
-pub fn agent(args: &AgentJoin, format: Format) -> anyhow::Result<()> {
+pub fn agent(args: &AgentJoin) -> anyhow::Result<Joined> {
     let place = Place::of(&args.join, Role::Agent)?;
     let name: HostName = place.name(&args.join)?;
     let listen_ip = args.listen_ip.unwrap_or(place.own_ip);
@@ -112,16 +166,16 @@ pub fn agent(args: &AgentJoin, format: Format) -> anyhow::Result<()> {
             stop_servos_on_exit: false,
         })
     };
-    place.join(name.as_str(), &args.join.site, file, check_agent, format)?;
-    if place.kept.is_none() && is_public(listen_ip) {
-        output::note(&format!(
-            "\nwarning: apps on this host will listen on the public address {listen_ip}, ports {}, without TLS. The agent's firewall lets only \
+    let joined = place.join(name.as_str(), &args.join.site, file, check_agent)?;
+    let warning = (place.kept.is_none() && is_public(listen_ip)).then(|| {
+        format!(
+            "apps on this host will listen on the public address {listen_ip}, ports {}, without TLS. The agent's firewall lets only \
              your balancers connect (`pontoon hosts` warns if it cannot), but the traffic can be read in transit. If there is a \
              private network or VPN, set --listen-ip to an address in it",
             args.ports
-        ));
-    }
-    Ok(())
+        )
+    });
+    Ok(Joined { warning, ..joined })
 }
 
 /// Whether a listener on this address may be reachable from the internet. An unspecified one includes public addresses.
@@ -130,10 +184,11 @@ fn is_public(ip: IpAddr) -> bool {
 }
 
 /// Joins this machine to a cluster as a balancer.
-pub fn balancer(args: &BalancerJoin, format: Format) -> anyhow::Result<()> {
+pub fn balancer(args: &BalancerJoin) -> anyhow::Result<Joined> {
     let place = Place::of(&args.join, Role::Balancer)?;
     let name: BalancerName = place.name(&args.join)?;
     let everywhere = args.listen.ip().is_unspecified();
+    let own_ip = args.advertise.unwrap_or(place.own_ip);
     let file = |admitted: &Admitted| {
         toml_of(&BalancerFile {
             name: &name,
@@ -144,12 +199,12 @@ pub fn balancer(args: &BalancerJoin, format: Format) -> anyhow::Result<()> {
             listen: args.listen,
             listen_tls: args.listen_tls,
             peer_listen: args.peer_listen,
-            peer_advertised: args.peer_advertised.or_else(|| own_peer_address(args.peer_listen, place.own_ip)),
+            peer_advertised: args.peer_advertised.or_else(|| own_peer_address(args.peer_listen, own_ip)),
             dial_out: args.dial_out,
-            listen_advertised: everywhere.then(|| SocketAddr::new(place.own_ip, args.listen.port())),
+            listen_advertised: everywhere.then(|| SocketAddr::new(own_ip, args.listen.port())),
         })
     };
-    place.join(name.as_str(), &args.join.site, file, check_balancer, format)
+    place.join(name.as_str(), &args.join.site, file, check_balancer)
 }
 
 /// The advertised address of a peer listener on all addresses: the local address that reaches the controller.
@@ -192,7 +247,7 @@ pub(super) struct Kept {
     site: SiteName,
     pub(super) tls: PathBuf,
     /// Why its key and certificate cannot be used, if they cannot.
-    broken: Option<PkiError>,
+    pub(super) broken: Option<PkiError>,
 }
 
 impl Kept {
@@ -280,9 +335,7 @@ impl Place {
         let config = folder.join("config.toml");
         let kept = Kept::at(&config)?;
         let address = address_of(&args.address)?;
-        let connection = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT);
-        let connection = connection.map_err(|error| unreachable(address, &error))?;
-        let own_ip = connection.local_addr().with_context(|| format!("cannot connect to {address}"))?.ip();
+        let own_ip = connect(address)?;
         if let Some(kept) = &kept {
             match block_on(async { is_revoked(address, &token, &kept.tls).await.map_err(explain) })? {
                 true => kept.replace_revoked_key(role, &folder)?,
@@ -311,7 +364,7 @@ impl Place {
         }
     }
 
-    /// Joins the cluster, writes the configuration that `file` makes, and prints the next step. The configuration is
+    /// Joins the cluster, and writes the configuration that `file` makes. The configuration is
     /// checked before joining as well, so that an invalid option does not use up the token.
     pub(super) fn join(
         &self,
@@ -319,11 +372,10 @@ impl Place {
         site: &SiteName,
         file: impl Fn(&Admitted) -> String,
         check: impl Fn(&Path) -> anyhow::Result<()>,
-        format: Format,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Joined> {
         if let Some(kept) = &self.kept {
             let admitted = self.enrol(name, &kept.site, &kept.tls)?;
-            return self.finish(name, None, &admitted, check, format);
+            return self.finish(name, None, &admitted, check);
         }
         let placeholder = Admitted {
             certificate: String::new(),
@@ -347,7 +399,7 @@ impl Place {
             ))
             .into());
         }
-        self.finish(name, Some(&text), &admitted, check, format)
+        self.finish(name, Some(&text), &admitted, check)
     }
 
     fn enrol(&self, name: &str, site: &SiteName, tls: &Path) -> anyhow::Result<Admitted> {
@@ -367,8 +419,7 @@ impl Place {
         config: Option<&str>,
         admitted: &Admitted,
         check: impl FnOnce(&Path) -> anyhow::Result<()>,
-        format: Format,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Joined> {
         let Self { role, folder, .. } = self;
         if config.is_some() {
             make_folder(&folder.join("data"))?;
@@ -380,19 +431,25 @@ impl Place {
         }
         check(&path)
             .with_context(|| format!("{} is not valid; correct it before you start the {role}", path.display()))?;
-        let joined = json!({ "role": role.label(), "name": name, "cluster": admitted.cluster, "config": path });
-        Ok(output::print(format, &joined, |_| {
-            format!(
-                "{role} {name} has joined cluster {}; start it with\n\n    {}",
-                admitted.cluster,
-                start::command(*role, &path)
-            )
-        })?)
+        Ok(Joined {
+            role: *role,
+            name: name.to_owned(),
+            cluster: admitted.cluster.clone(),
+            config: path,
+            warning: None,
+        })
     }
 }
 
+/// Checks that something listens at a controller's address, and returns the local address that reaches it.
+pub(super) fn connect(address: SocketAddr) -> anyhow::Result<IpAddr> {
+    let connection = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT);
+    let connection = connection.map_err(|error| unreachable(address, &error))?;
+    Ok(connection.local_addr().with_context(|| format!("cannot connect to {address}"))?.ip())
+}
+
 /// Resolves `HOST:PORT` to its first address.
-fn address_of(text: &str) -> anyhow::Result<SocketAddr> {
+pub(super) fn address_of(text: &str) -> anyhow::Result<SocketAddr> {
     if let Some((_, rest)) = text.split_once("://") {
         let host = rest.trim_end_matches('/').rsplit_once(':').map_or(rest, |(host, _)| host);
         return Err(Usage(format!(

@@ -11,6 +11,7 @@ mod host;
 mod hosts;
 #[cfg(feature = "server")]
 pub(crate) mod init;
+mod install;
 #[cfg(feature = "server")]
 pub(crate) mod join;
 mod machine;
@@ -34,6 +35,12 @@ use crate::session::Session;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Add machines to a cluster over SSH, or remove them
+    #[command(subcommand)]
+    Machine(install::Verb),
+    /// Create a cluster on this machine, or join one, and start all roles
+    #[cfg(feature = "server")]
+    Setup(install::setup::SetupArgs),
     /// List the hosts
     Hosts,
     /// Drain, reboot, label, rebalance or remove hosts
@@ -68,6 +75,9 @@ pub enum Command {
 /// Returns the exit code.
 pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
     match command {
+        Command::Machine(verb) => install::run(verb, global),
+        #[cfg(feature = "server")]
+        Command::Setup(args) => install::setup::run(&args, global.output),
         Command::Hosts => Session::run(global, async |session| hosts::run(session).await),
         Command::Host(verb) => Session::run(global, async |session| host::run(session, verb).await),
         #[cfg(feature = "server")]

@@ -11,7 +11,7 @@ use pontoon_model::HostName;
 use tokio::time::{Instant, sleep};
 
 use super::host::{DrainArgs, drain};
-use super::ssh::{self, Ssh};
+use super::ssh::{self, Destination, Ssh};
 use crate::args::parse_duration;
 use crate::client::Client;
 use crate::progress::Progress;
@@ -25,7 +25,7 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 #[derive(Debug, Args)]
 pub struct RebootArgs {
-    /// Names of hosts, as in `pontoon hosts`; they must also be SSH host names, for example from ~/.ssh/config
+    /// Names of hosts, as in `pontoon hosts`
     #[arg(required_unless_present = "all", conflicts_with = "all", value_name = "HOST")]
     hosts: Vec<HostName>,
     /// Reboot all hosts that are up
@@ -41,6 +41,7 @@ pub struct RebootArgs {
 /// A host and how its machine was started last.
 struct Machine {
     host: HostName,
+    address: Destination,
     boot: String,
     /// Whether somebody has drained it before, so that it stays drained.
     stays_drained: bool,
@@ -49,15 +50,17 @@ struct Machine {
 pub async fn run(session: &Session, args: RebootArgs) -> anyhow::Result<()> {
     let mut machines = Vec::new();
     let here = std::fs::read_to_string(BOOT_ID).ok();
-    for host in chosen(&session.client.send(call::list_hosts()).await?, &args)? {
-        let boot = args.ssh.run(host.name.as_str(), &format!("cat {BOOT_ID}")).await?;
+    let hosts = session.client.send(call::list_hosts()).await?;
+    for host in chosen(&hosts, &args)? {
+        let address = Destination::of(host.name.as_str(), &hosts)?;
+        let boot = args.ssh.run(&address, &format!("cat {BOOT_ID}")).await?;
         if here.as_deref().map(str::trim) == Some(&boot) {
             bail!(
                 "{} is this machine, so rebooting it would kill this command: run it elsewhere, or name the other hosts",
                 host.name
             );
         }
-        machines.push(Machine { host: host.name.clone(), boot, stays_drained: host.state != HostState::Up });
+        machines.push(Machine { host: host.name.clone(), address, boot, stays_drained: host.state != HostState::Up });
     }
     for machine in &machines {
         reboot(session, machine, &args).await?;
@@ -92,11 +95,11 @@ async fn reboot(session: &Session, machine: &Machine, args: &RebootArgs) -> anyh
     progress.now(&format!("restarting {host}"));
     let back = async {
         // An error may only mean that the machine went down before the command had ended.
-        let said = args.ssh.run(host.as_str(), &ssh::as_root("systemctl reboot", &[])).await.err();
+        let said = args.ssh.run(&machine.address, &ssh::as_root("systemctl reboot", &[])).await.err();
         let until = Instant::now() + args.timeout;
         loop {
             let restarted =
-                args.ssh.run(host.as_str(), &format!("cat {BOOT_ID}")).await.is_ok_and(|now| now != machine.boot);
+                args.ssh.run(&machine.address, &format!("cat {BOOT_ID}")).await.is_ok_and(|now| now != machine.boot);
             if restarted && connected(client).await.is_ok_and(|now| before.is_subset(&now)) {
                 return Ok(());
             }

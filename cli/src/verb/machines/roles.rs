@@ -54,14 +54,14 @@ pub enum BalancerVerb {
 
 pub(super) fn agent(args: AgentArgs, format: Format) -> anyhow::Result<()> {
     match args.verb {
-        Some(AgentVerb::Join(join)) => join::agent(&join, format),
+        Some(AgentVerb::Join(join)) => join::agent(&join)?.print(format),
         None => run_or_check("agent", &args.role, role::agent, role::check_agent_with_files),
     }
 }
 
 pub(super) fn balancer(args: BalancerArgs, format: Format) -> anyhow::Result<()> {
     match args.verb {
-        Some(BalancerVerb::Join(join)) => join::balancer(&join, format),
+        Some(BalancerVerb::Join(join)) => join::balancer(&join)?.print(format),
         Some(BalancerVerb::Reload(reload)) => {
             let process = role::reload_balancer(&reload.config)?;
             Ok(output::print(format, &serde_json::json!({ "process": process }), |_| {

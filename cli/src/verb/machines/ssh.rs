@@ -1,63 +1,277 @@
 //! Commands on the cluster's machines, over SSH.
 
+use std::fmt;
+use std::net::IpAddr;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Output, Stdio};
+use std::str::FromStr;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow};
 use clap::Args;
+use pontoon_api::Host;
+use pontoon_kit::shell;
+use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use crate::output;
+
 /// How long a short command may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+pub const PATIENCE: Duration = Duration::from_secs(30);
+/// The label of a host in which `machine add` stores its SSH address.
+pub const ADDRESS_LABEL: &str = "pontoon/ssh";
+/// Exit code of `ssh` for its own errors.
+const SSH_FAILED: i32 = 255;
+/// Exit code of [`as_root`] if it cannot become root: `EX_NOPERM` of sysexits.h.
+const NOT_ROOT: i32 = 77;
+
+/// `[USER@]HOST[:PORT]`. The host may be a name from `~/.ssh/config`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Destination {
+    user: Option<String>,
+    host: String,
+    port: Option<u16>,
+}
+
+impl Destination {
+    /// The address that `machine add` has stored for the machine `name`.
+    pub fn stored(name: &str, hosts: &[Host]) -> anyhow::Result<Option<Self>> {
+        let host = hosts.iter().find(|host| host.name.as_str() == name);
+        let Some(label) = host.and_then(|host| host.labels.get(ADDRESS_LABEL)) else { return Ok(None) };
+        label.parse().map(Some).map_err(|why| {
+            anyhow!(
+                "the label {ADDRESS_LABEL} of host {name} is not valid: {why}. Correct it with `pontoon host label`"
+            )
+        })
+    }
+
+    /// The stored address of the machine `name`, else the name itself.
+    pub fn of(name: &str, hosts: &[Host]) -> anyhow::Result<Self> {
+        Self::stored(name, hosts)?.map_or_else(|| name.parse().map_err(anyhow::Error::msg), Ok)
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        let user = self.user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
+        let port = self.port.into_iter().flat_map(|port| ["-p".to_owned(), port.to_string()]);
+        port.chain([format!("{user}{}", self.host)]).collect()
+    }
+}
+
+impl FromStr for Destination {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let invalid =
+            || "write [USER@]HOST[:PORT], for example root@203.0.113.5 or admin@[2001:db8::5]:2222".to_owned();
+        let (user, rest) = text.rsplit_once('@').map_or((None, text), |(user, rest)| (Some(user), rest));
+        let (host, port) = match rest.rsplit_once(':') {
+            Some((host, port)) if host.ends_with(']') || !host.contains(':') => (host, Some(port)),
+            _ => (rest, None),
+        };
+        let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        // `ssh` would take a leading `-` for an option, and passes names to the shell of a ProxyCommand.
+        let is_plain = |word: &str| {
+            let fits = |c: char| c.is_ascii_alphanumeric() || "-_.@".contains(c);
+            !word.is_empty() && !word.starts_with('-') && word.chars().all(fits)
+        };
+        if !(user.is_none_or(is_plain) && (is_plain(host) || host.parse::<IpAddr>().is_ok())) {
+            return Err(invalid());
+        }
+        let port = port.map(|port| port.parse().ok().filter(|port| *port != 0).ok_or_else(invalid)).transpose()?;
+        Ok(Self { user: user.map(str::to_owned), host: host.to_owned(), port })
+    }
+}
+
+impl fmt::Display for Destination {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(user) = &self.user {
+            write!(f, "{user}@")?;
+        }
+        match self.port {
+            Some(port) if self.host.contains(':') => write!(f, "[{}]:{port}", self.host),
+            Some(port) => write!(f, "{}:{port}", self.host),
+            None => f.write_str(&self.host),
+        }
+    }
+}
+
+/// The standard input of a command.
+#[derive(Clone, Copy)]
+pub enum Input<'a> {
+    None,
+    File(&'a Path),
+    /// For secrets, which other users could read in a command line.
+    Text(&'a str),
+}
 
 #[derive(Debug, Clone, Args)]
 pub struct Ssh {
     /// SSH command with its options, e.g. `ssh -l admin`
     #[arg(long = "ssh", value_name = "COMMAND", default_value = "ssh")]
     command: String,
+    #[arg(skip)]
+    accepts_new_key: bool,
+}
+
+/// How `ssh` reaches a machine, by its configuration.
+pub struct Route {
+    /// Saves an unknown host key, where `ssh` alone would ask.
+    pub ssh: Ssh,
+    /// The name or address that is dialled; `None` through a proxy.
+    pub host: Option<String>,
 }
 
 impl Ssh {
     /// What a short command prints on a machine.
-    pub async fn run(&self, machine: &str, line: &str) -> anyhow::Result<String> {
-        self.feed(machine, line, None, PATIENCE).await
+    pub async fn run(&self, machine: &Destination, line: &str) -> anyhow::Result<String> {
+        self.feed(machine, line, Input::None, PATIENCE).await
     }
 
     /// What a command prints that reads `input`.
     pub async fn feed(
         &self,
-        machine: &str,
+        machine: &Destination,
         line: &str,
-        input: Option<&Path>,
+        input: Input<'_>,
         patience: Duration,
     ) -> anyhow::Result<String> {
-        let ssh = &self.command;
-        let mut words = ssh.split_whitespace();
-        let program = words.next().context("--ssh is empty")?;
-        let input = match input {
-            Some(path) => std::fs::File::open(path).with_context(|| format!("cannot read {}", path.display()))?.into(),
-            None => Stdio::null(),
-        };
-        let mut command = Command::new(program);
-        command.args(words).args(["-o", "BatchMode=yes", "-o", "ConnectTimeout=10", machine, line]);
-        command.stdin(input).kill_on_drop(true);
-        let output = timeout(patience, command.output())
-            .await
-            .with_context(|| format!("`{ssh} {machine}` has not answered within {} s", patience.as_secs()))?
-            .with_context(|| format!("cannot start {program}"))?;
-        if !output.status.success() {
-            let why = String::from_utf8_lossy(&output.stderr);
-            bail!("`{ssh} {machine}` failed with {}: {}", output.status, why.trim());
+        let mut command = self.command()?;
+        command.args(["-o", "BatchMode=yes", "-o", "ConnectTimeout=10"]);
+        if self.accepts_new_key {
+            command.args(["-o", "StrictHostKeyChecking=accept-new"]);
         }
-        Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+        command.args(machine.arguments()).arg(line);
+        self.stdout(machine, command, input, patience).await
+    }
+
+    /// Evaluates the SSH configuration for a machine, without connecting.
+    pub async fn route(&self, machine: &Destination) -> anyhow::Result<Route> {
+        let mut command = self.command()?;
+        command.arg("-G").args(machine.arguments());
+        let options = self.stdout(machine, command, Input::None, PATIENCE).await?;
+        let option = |name: &str| options.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        let is_direct = option("proxyjump").or(option("proxycommand")).is_none();
+        Ok(Route {
+            ssh: Self {
+                command: self.command.clone(),
+                accepts_new_key: option("stricthostkeychecking") == Some("ask"),
+            },
+            host: option("hostname").filter(|_| is_direct).map(str::to_owned),
+        })
+    }
+
+    fn command(&self) -> anyhow::Result<Command> {
+        let mut words = self.command.split_whitespace();
+        let mut command = Command::new(words.next().context("--ssh is empty")?);
+        command.args(words);
+        Ok(command)
+    }
+
+    async fn stdout(
+        &self,
+        machine: &Destination,
+        command: Command,
+        input: Input<'_>,
+        patience: Duration,
+    ) -> anyhow::Result<String> {
+        let ssh = format!("{} {}", self.command, machine.arguments().join(" "));
+        let output = output_of(command, &ssh, input, patience).await?;
+        let said = String::from_utf8_lossy(&output.stderr);
+        if self.accepts_new_key && said.contains("Permanently added") {
+            output::note(&format!("the SSH host key of {} was not known; it is now in known_hosts", machine.host));
+        }
+        if output.status.success() {
+            return Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned());
+        }
+        let known = explain(machine, &ssh, output.status.code(), &said);
+        Err(anyhow!(known.unwrap_or_else(|| format!("`{ssh}` failed with {}: {}", output.status, said.trim()))))
     }
 }
 
-/// A command that runs a shell script as root, with sudo if necessary. The script must be free of single quotes.
+/// Runs a command to its end. `name` stands for it in errors.
+pub async fn output_of(
+    mut command: Command,
+    name: &str,
+    input: Input<'_>,
+    patience: Duration,
+) -> anyhow::Result<Output> {
+    let stdin = match input {
+        Input::File(path) => {
+            std::fs::File::open(path).with_context(|| format!("cannot read {}", path.display()))?.into()
+        }
+        Input::Text(_) => Stdio::piped(),
+        Input::None => Stdio::null(),
+    };
+    command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+    let mut child = command.spawn().with_context(|| format!("cannot start `{name}`"))?;
+    let ended = async {
+        if let (Input::Text(text), Some(mut stdin)) = (input, child.stdin.take()) {
+            // A command that has ended without reading reports why.
+            let _ = stdin.write_all(text.as_bytes()).await;
+        }
+        child.wait_with_output().await
+    };
+    let ended = timeout(patience, ended).await;
+    let ended = ended.map_err(|_| anyhow!("`{name}` has not answered within {} s", patience.as_secs()))?;
+    ended.with_context(|| format!("cannot read the output of `{name}`"))
+}
+
+/// The common failures, with what to do about them.
+fn explain(machine: &Destination, ssh: &str, code: Option<i32>, said: &str) -> Option<String> {
+    let host = &machine.host;
+    match code? {
+        NOT_ROOT => Some(format!(
+            "{machine} cannot become root ({}): log in as root, or let this user run sudo without a password",
+            said.trim().lines().last().unwrap_or_default()
+        )),
+        SSH_FAILED if said.contains("REMOTE HOST IDENTIFICATION HAS CHANGED") => Some(format!(
+            "the SSH host key of {host} is not the one in known_hosts: the machine was reinstalled, or another one answers at \
+             this address. `{ssh}` shows the new key; if it is right, remove the old one with `ssh-keygen -R`"
+        )),
+        SSH_FAILED if said.contains("Host key verification failed") => Some(format!(
+            "the SSH host key of {host} is not in known_hosts: check the key and add it, for example by running `{ssh}` once"
+        )),
+        SSH_FAILED if said.contains("Permission denied (") => Some(format!(
+            "{machine} accepts none of your SSH keys, and a password cannot be used: check the user name, load your key with \
+             `ssh-add`, or install it with `ssh-copy-id`"
+        )),
+        _ => None,
+    }
+}
+
+/// A command that runs a shell script as root, with sudo if necessary.
 pub fn as_root(script: &str, arguments: &[&str]) -> String {
-    let run = format!("sh -c '{script}' pontoon {}", arguments.join(" "));
     // `-n`: a question for a password could not be answered.
-    format!("if [ \"$(id -u)\" = 0 ]; then {run}; else sudo -n {run}; fi")
+    let root = format!(r#"[ "$(id -u)" != 0 ] || exec "$@"; sudo -n true || exit {NOT_ROOT}; exec sudo -n "$@""#);
+    let words = ["sh", "-c", &root, "pontoon", "sh", "-c", script, "pontoon"];
+    shell::line(&words.iter().chain(arguments).map(|word| (*word).to_owned()).collect::<Vec<_>>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_becomes_the_arguments_of_ssh() {
+        for (text, arguments) in [
+            ("attic", "attic"),
+            ("root@203.0.113.5", "root@203.0.113.5"),
+            ("me@corp@pi.example.org:2222", "-p 2222 me@corp@pi.example.org"),
+            ("root@2001:db8::5", "root@2001:db8::5"),
+            ("root@[2001:db8::5]:2222", "-p 2222 root@2001:db8::5"),
+        ] {
+            let address: Destination = text.parse().unwrap();
+            assert_eq!((address.arguments().join(" ").as_str(), address.to_string().as_str()), (arguments, text));
+        }
+    }
+
+    #[test]
+    fn an_address_cannot_be_an_option_or_a_command() {
+        for bad in
+            ["", "-v", "-l@pi", "root@", "@pi", "pi:", "pi:0", "pi:70000", "a b", "pi;ls", "$(id)@pi", "ssh://pi"]
+        {
+            assert!(bad.parse::<Destination>().is_err(), "{bad}");
+        }
+    }
 }

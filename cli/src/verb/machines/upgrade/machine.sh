@@ -1,4 +1,4 @@
-# Run by `pontoon upgrade` on each machine, as root. There must be no single quotes in it.
+# Run by `pontoon upgrade` on each machine, as root.
 #
 # about ROLE                      prints the architecture, who installed the program, its path, and a name for the machine
 # install program|package PATH    replaces the program with that from stdin; the former stays beside it

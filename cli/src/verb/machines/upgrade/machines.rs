@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use pontoon_api::states::{ControllerRole, Role};
-use pontoon_api::{RunningVersion, Upgrade, call};
+use pontoon_api::{Host, RunningVersion, Upgrade, call};
 use tokio::time::{Instant, sleep};
 
 use super::UpgradeArgs;
@@ -14,7 +14,7 @@ use crate::client::Client;
 use crate::output::{self, counted};
 use crate::progress::Progress;
 use crate::session::Session;
-use crate::verb::machines::ssh::{self, Ssh};
+use crate::verb::machines::ssh::{self, Destination, Input, Ssh};
 use crate::wait::unless_interrupted;
 
 const SCRIPT: &str = include_str!("machine.sh");
@@ -27,8 +27,9 @@ type NamedRole = (Role, String);
 struct Machine<'a> {
     /// Tells machines apart that have several roles with different names.
     id: String,
-    /// The name of its first role, by which SSH knows it.
+    /// The name of its first role.
     name: String,
+    address: Destination,
     roles: Vec<NamedRole>,
     /// Where its program is.
     program: String,
@@ -44,7 +45,8 @@ pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
         let found = before.obstacles.join("\nblocker: ");
         bail!("nothing was changed.\nblocker: {found}\nadd --force to upgrade anyway");
     }
-    let machines = survey(&args.ssh, in_order(client, &before).await?, &releases).await?;
+    let hosts = client.send(call::list_hosts()).await?;
+    let machines = survey(&args.ssh, &hosts, in_order(client, &before).await?, &releases).await?;
     let progress = Progress::start();
     for machine in &machines {
         progress.now(&format!("upgrading {}", machine.name));
@@ -76,11 +78,17 @@ async fn in_order(client: &Client, now: &Upgrade) -> anyhow::Result<Vec<NamedRol
 }
 
 /// Looks at every machine before anything is changed.
-async fn survey<'a>(ssh: &Ssh, roles: Vec<NamedRole>, releases: &'a [Release]) -> anyhow::Result<Vec<Machine<'a>>> {
+async fn survey<'a>(
+    ssh: &Ssh,
+    hosts: &[Host],
+    roles: Vec<NamedRole>,
+    releases: &'a [Release],
+) -> anyhow::Result<Vec<Machine<'a>>> {
     let mut machines: Vec<Machine<'_>> = Vec::new();
     for role in roles {
         let name = &role.1;
-        let said = ssh.run(name, &ssh::as_root(SCRIPT, &["about", role.0.as_str()])).await?;
+        let address = Destination::of(name, hosts)?;
+        let said = ssh.run(&address, &ssh::as_root(SCRIPT, &["about", role.0.as_str()])).await?;
         let [architecture, kind, program, id] = said.split_whitespace().collect::<Vec<_>>()[..] else {
             bail!("{name} sent an unexpected description of itself: {said}");
         };
@@ -90,7 +98,7 @@ async fn survey<'a>(ssh: &Ssh, roles: Vec<NamedRole>, releases: &'a [Release]) -
         }
         let release = if releases.is_empty() { None } else { Some(choose(releases, name, architecture, kind)?) };
         let (id, name, program) = (id.to_owned(), name.clone(), program.to_owned());
-        machines.push(Machine { id, name, roles: vec![role], program, release });
+        machines.push(Machine { id, name, address, roles: vec![role], program, release });
     }
     Ok(machines)
 }
@@ -111,21 +119,21 @@ async fn upgrade(
     before: &Upgrade,
     machine: &Machine<'_>,
 ) -> anyhow::Result<String> {
-    let Machine { name, program, release, .. } = machine;
+    let Machine { name, address, program, release, .. } = machine;
     let swap = ssh::as_root(SCRIPT, &["swap", program]);
     // What fails here leaves the program as it is.
     match release {
         Some(release) => {
             let install = ssh::as_root(SCRIPT, &["install", release.kind.word(), program]);
-            args.ssh.feed(name, &install, Some(&release.path), args.timeout).await?;
+            args.ssh.feed(address, &install, Input::File(&release.path), args.timeout).await?;
         }
-        None => drop(args.ssh.run(name, &swap).await?),
+        None => drop(args.ssh.run(address, &swap).await?),
     }
     let Err(why) = restart(client, args, before, machine).await else {
-        return args.ssh.run(name, &format!("{program} --version")).await;
+        return args.ssh.run(address, &format!("{program} --version")).await;
     };
     let again = async {
-        args.ssh.run(name, &swap).await?;
+        args.ssh.run(address, &swap).await?;
         restart(client, args, before, machine).await
     };
     match again.await {
@@ -141,7 +149,9 @@ async fn upgrade(
 /// Restarts the machine's roles, and waits until the cluster has them again.
 async fn restart(client: &Client, args: &UpgradeArgs, before: &Upgrade, machine: &Machine<'_>) -> anyhow::Result<()> {
     let (name, until) = (&machine.name, Instant::now() + args.timeout);
-    args.ssh.feed(name, &ssh::as_root(SCRIPT, &["restart", &machine.program]), None, args.timeout).await?;
+    args.ssh
+        .feed(&machine.address, &ssh::as_root(SCRIPT, &["restart", &machine.program]), Input::None, args.timeout)
+        .await?;
     loop {
         let missing = match client.send(call::check_upgrade()).await {
             Ok(now) => missing(before, &now, &machine.roles),
@@ -204,10 +214,5 @@ mod tests {
             refused,
             "attic was installed from the archive, and needs its bin/pontoon for x86_64; nothing was changed"
         );
-    }
-
-    #[test]
-    fn the_script_fits_between_single_quotes() {
-        assert!(!SCRIPT.contains('\''));
     }
 }

@@ -2,7 +2,7 @@
 //! whether that could be done.
 
 mod check;
-mod files;
+pub(super) mod files;
 mod machines;
 
 use std::path::PathBuf;

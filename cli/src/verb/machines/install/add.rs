@@ -1,0 +1,234 @@
+//! `pontoon machine add`: checks a machine over SSH, installs Pontoon and Docker, and runs `pontoon setup` there.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use clap::Args;
+use pontoon_api::call;
+use pontoon_kit::network::is_public;
+use pontoon_model::MachineRole;
+use serde::Deserialize;
+
+use super::layout::Layout;
+use super::package::PackageArgs;
+use super::preflight::{Facts, Flag};
+use super::remote::Remote;
+use super::token::{SetupToken, TOKEN_LIFE, contacts};
+use super::{CONTINUES, Login, Machine, MachineArgs, Roles, about_base_domain, listed, ready, save_context};
+use crate::args::{Format, GlobalArgs};
+use crate::client::{Client, REST_PORT};
+use crate::context::{self, Context, ContextError};
+use crate::error::Usage;
+use crate::progress::Progress;
+use crate::runtime::block_on;
+use crate::session::Session;
+use crate::verb::machines::ssh::{ADDRESS_LABEL, Destination, Input, Ssh};
+use crate::{labels, output, wait};
+
+#[derive(Debug, Args)]
+pub struct AddArgs {
+    /// SSH address of root, or of a user who may run sudo without a password; names from ~/.ssh/config work too
+    #[arg(value_name = "[USER@]HOST[:PORT]")]
+    address: Destination,
+    #[command(flatten)]
+    package: PackageArgs,
+    #[command(flatten)]
+    machine: MachineArgs,
+    /// Create a new cluster even though you are logged in to one; --context names the login
+    #[arg(long)]
+    new_cluster: bool,
+    #[command(flatten)]
+    ssh: Ssh,
+}
+
+pub(super) fn run(args: &AddArgs, global: &GlobalArgs) -> anyhow::Result<()> {
+    let context = global.context.as_deref();
+    if args.new_cluster || matches!(Context::choose(context), Err(ContextError::Missing { .. })) {
+        context.map(context::check_name).transpose().map_err(|error| Usage(error.to_string()))?;
+        return block_on(wait::unless_interrupted(create_cluster(args, context, global.output), CONTINUES));
+    }
+    Session::run(global, async |session| wait::unless_interrupted(join_cluster(session, args), CONTINUES).await)
+}
+
+async fn create_cluster(args: &AddArgs, context_name: Option<&str>, format: Format) -> anyhow::Result<()> {
+    let options = &args.machine;
+    let roles = options.roles_of_first()?;
+    // Before there is a token to lose.
+    context::Contexts::load(&context::Contexts::default_path()?)?;
+    let remote = Remote::inspect(&args.ssh, &args.address, &[], options.timeout).await?;
+    let facts = &remote.facts;
+    facts.check_system()?;
+    let mut machine = facts.machine(options.name.as_ref(), options.site.as_ref())?;
+    ensure!(
+        machine.roles.is_empty() || (facts.has(Flag::Founding) && facts.has(Flag::AwaitsLogin)),
+        "{0} already belongs to a cluster, as {1}: log in to that cluster with `pontoon login`, and use it, or free the machine \
+         with `pontoon machine remove {1}`",
+        args.address,
+        machine.name
+    );
+    machine.roles.extend(roles);
+    facts.check_new_roles(&machine.roles)?;
+    let package = args.package.choose(&args.address.to_string(), facts)?;
+
+    let progress = Progress::start();
+    let advertise = options.advertise.or(remote.dialled_ip().await);
+    let created = async {
+        remote.install(package.as_ref(), &machine, &progress).await?;
+        let mut arguments = setup_options(&machine, advertise, options.timeout);
+        arguments.extend(options.base_domain.iter().map(|domain| format!("--base-domain={domain}")));
+        let login = read_login(&setup(&remote, "found", &arguments, Input::None).await?)?;
+        let name = context_name.unwrap_or(&login.cluster);
+        save_context(name, login.context())?;
+        remote.step(&["logged-in"], Input::None).await?;
+        progress.step(&format!("created cluster {}, and logged in as context {name}", login.cluster));
+        Ok::<_, anyhow::Error>(login)
+    };
+    let login = created.await.with_context(|| machine.unfinished_message())?;
+    let client = Client::new(&login.context())?;
+    let status = client.send(call::show_status()).await.with_context(|| {
+        format!(
+            "the cluster runs, but cannot be reached from here: open port {REST_PORT} of {}, then repeat this command{}",
+            machine.name,
+            if args.new_cluster { " without --new-cluster" } else { "" }
+        )
+    })?;
+    store_address(&client, &machine, &args.address).await?;
+    drop(progress);
+    report(&client, &machine, &status.base_domain, format).await
+}
+
+/// From the output of `pontoon setup`, which may follow that of a shell's profile.
+fn read_login(said: &str) -> anyhow::Result<Login> {
+    #[derive(Deserialize)]
+    struct Report {
+        login: Login,
+    }
+    let json = said.rfind("\n{").map_or(said, |at| &said[at..]);
+    Ok(serde_json::from_str::<Report>(json).context("cannot read the output of `pontoon setup`")?.login)
+}
+
+async fn join_cluster(session: &Session, args: &AddArgs) -> anyhow::Result<()> {
+    let (client, options) = (&session.client, &args.machine);
+    let base_domain = client.send(call::show_status()).await?.base_domain;
+    options.check_base_domain(&base_domain)?;
+    let machine = join(client, args, &args.address, Some(options)).await?;
+    if options.roles.is_empty()
+        && machine.has(MachineRole::Controller)
+        && let Some(fifth) = Layout::fetch(client).await?.fifth()
+    {
+        output::note(&format!("the cluster now has five sites, so {fifth} gets a controller too"));
+        let fifth = join(client, args, fifth, None).await.context("the cluster is left with four controllers")?;
+        output::note(&fifth.up_message());
+    }
+    report(client, &machine, &base_domain, session.format).await
+}
+
+/// Gives a machine the roles that it lacks. `options` are absent for a machine that the user has not named.
+async fn join(
+    client: &Client,
+    args: &AddArgs,
+    address: &Destination,
+    options: Option<&MachineArgs>,
+) -> anyhow::Result<Machine> {
+    let timeout = args.machine.timeout;
+    let grpc: Vec<String> = contacts(client).await?.into_iter().map(|one| one.grpc).collect();
+    let remote = Remote::inspect(&args.ssh, address, &grpc, timeout).await?;
+    let facts = &remote.facts;
+    facts.check_system()?;
+    remote.check_cluster(client).await?;
+    let mut machine = options.map_or_else(
+        || facts.machine(None, None),
+        |options| facts.machine(options.name.as_ref(), options.site.as_ref()),
+    )?;
+    check_membership(client, &machine, facts, address).await?;
+    ensure!(
+        !facts.has(Flag::NoRoute) || machine.has(MachineRole::Controller),
+        "{address} reaches no controller at {}: open that port in their firewalls, or forward it in their router",
+        grpc.join(" or ")
+    );
+    let roles: Roles = match options.and_then(MachineArgs::roles) {
+        Some(roles) => roles,
+        None => Layout::fetch(client).await?.roles(&machine.site),
+    };
+    machine.roles.extend(roles);
+    facts.check_new_roles(&machine.roles)?;
+    let package = args.package.choose(&address.to_string(), facts)?;
+
+    // A cloud machine often has only a private address of its own. In a private network, that is the right one.
+    let is_private = |grpc: &String| grpc.parse::<SocketAddr>().is_ok_and(|address| !is_public(address.ip()));
+    let public = remote.dialled_ip().await.filter(|ip| is_public(*ip) && !grpc.iter().all(is_private));
+    let arguments = setup_options(&machine, options.and_then(|options| options.advertise).or(public), timeout);
+    let progress = Progress::start();
+    let joined = async {
+        remote.install(package.as_ref(), &machine, &progress).await?;
+        let token = SetupToken::create(client, grpc, &machine.site, &machine.roles, TOKEN_LIFE).await?;
+        setup(&remote, "join", &arguments, Input::Text(&token.to_string())).await?;
+        ready::wait(client, &machine, remote.is_learner(), timeout, &progress).await?;
+        store_address(client, &machine, address).await
+    };
+    joined.await.with_context(|| {
+        format!(
+            "{}, and `pontoon machine remove {} --address {address}` undoes it",
+            machine.unfinished_message(),
+            machine.name
+        )
+    })?;
+    Ok(machine)
+}
+
+/// Refuses a name that another machine has, and a controller that the cluster has removed.
+async fn check_membership(
+    client: &Client,
+    machine: &Machine,
+    facts: &Facts,
+    address: &Destination,
+) -> anyhow::Result<()> {
+    let (name, all) = (&machine.name, client.send(call::list_machines()).await?);
+    let roles: Roles = all.iter().filter(|one| one.name == name.as_str()).map(|one| one.role).collect();
+    if !roles.is_empty() && !facts.has(Flag::Key) {
+        bail!(
+            "the cluster already has a machine named {name}: choose another name for {address} with --name, or run `pontoon \
+             machine remove {name} --no-ssh` if that one is gone or was reinstalled"
+        );
+    }
+    if machine.has(MachineRole::Controller) && !roles.contains(&MachineRole::Controller) {
+        bail!(
+            "{address} still has the data of controller {name}, which was removed from the cluster: run `pontoon machine remove \
+             {name} --address {address}` first"
+        );
+    }
+    Ok(())
+}
+
+fn setup_options(machine: &Machine, advertise: Option<IpAddr>, timeout: Duration) -> Vec<String> {
+    let Machine { name, site, roles } = machine;
+    let always = [
+        format!("--name={name}"),
+        format!("--site={site}"),
+        format!("--roles={}", listed(roles, ",")),
+        // Less than SSH waits, so that the error of `setup` arrives.
+        format!("--timeout={}s", (timeout * 9 / 10).as_secs()),
+    ];
+    always.into_iter().chain(advertise.map(|ip| format!("--advertise={ip}"))).collect()
+}
+
+async fn setup(remote: &Remote, step: &str, options: &[String], input: Input<'_>) -> anyhow::Result<String> {
+    remote.step(&std::iter::once(step).chain(options.iter().map(String::as_str)).collect::<Vec<_>>(), input).await
+}
+
+/// For `upgrade`, `host reboot` and `machine remove`. Only hosts have labels.
+async fn store_address(client: &Client, machine: &Machine, address: &Destination) -> anyhow::Result<()> {
+    if machine.has(MachineRole::Agent) {
+        let change = labels::change(vec![labels::Change::Set(ADDRESS_LABEL.to_owned(), address.to_string())])?;
+        client.send(call::label_host(&machine.name, &change)).await?;
+    }
+    Ok(())
+}
+
+async fn report(client: &Client, machine: &Machine, base_domain: &str, format: Format) -> anyhow::Result<()> {
+    let summary = Layout::fetch(client).await?.summary();
+    Ok(output::print(format, machine, |_| {
+        format!("{}\n\n{summary}\n{}", machine.up_message(), about_base_domain(base_domain))
+    })?)
+}

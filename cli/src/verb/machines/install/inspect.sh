@@ -1,0 +1,53 @@
+# shellcheck shell=sh
+# Prints facts about a machine for preflight.rs, one per line: a word and its value. Changes nothing.
+#
+# usage: inspect.sh [HOST:PORT]...     also tries whether the machine reaches one of these controllers
+PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin
+
+has() { command -v "$1" >/dev/null 2>&1; }
+
+# The first value of a key in a configuration file.
+value() { sed -n "s/^$1 *= *\"\{0,1\}\([^\" ]*\).*/\1/p" "$2" | head -n 1; }
+
+echo "user $(id -u)"
+echo "kernel $(uname -s)"
+echo "hostname $(uname -n)"
+echo "time $(date +%s)"
+# Not the kernel's: a 32-bit Raspberry Pi OS runs on a 64-bit kernel.
+if has dpkg; then echo "architecture $(dpkg --print-architecture)"; else echo "architecture $(uname -m)"; fi
+getconf GNU_LIBC_VERSION 2>/dev/null
+df -Pk /var/lib | awk 'NR == 2 { print "free-kib", $4 }'
+[ ! -d /run/systemd/system ] || echo "has systemd"
+! has apt-get || echo "has apt"
+! { has dockerd || [ -S /run/docker.sock ]; } || echo "has docker"
+! { pontoon setup --help && systemctl cat pontoon-controller; } >/dev/null 2>&1 || echo "has pontoon"
+[ ! -e /var/lib/pontoon/awaits-login ] || echo "has awaits-login"
+
+# 0A is the state LISTEN.
+cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | awk '$4 == "0A" { sub(/.*:/, "", $2); print "listening", $2 }'
+ss -Hltnp 2>/dev/null | sed -n 's/^[^:]*:\([^ ]*:\)\{0,1\}\([0-9][0-9]*\) .*users:(("\([^"]*\)".*/listener \2 \3/p'
+
+for role in controller agent balancer; do
+    folder=/var/lib/pontoon/$role
+    [ ! -e $folder/tls/key.pem ] || echo "has key"
+    config=/etc/pontoon/$role.toml
+    [ -e $config ] || config=$folder/config.toml
+    [ -e $config ] || continue
+    echo "role $role $(value name $config) $(value site $config)"
+    ! grep -q '^\[founding\]' $config || echo "has founding"
+    [ "$(value voter $config)" != false ] || echo "has learner"
+    [ ! -r $folder/tls/ca.pem ] || awk -v role=$role '
+        /^-----BEGIN/ { text = ""; next }
+        /^-----END/ { print "authority", role, text; next }
+        { text = text $0 }' $folder/tls/ca.pem
+done
+
+# Before anything is installed, bash is the one program that can be expected to open a connection.
+if [ $# -gt 0 ] && has bash; then
+    for address; do
+        host=$(echo "${address%:*}" | tr -d '[]')
+        # shellcheck disable=SC2016 # bash expands them
+        if timeout 4 bash -c ': <"/dev/tcp/$0/$1"' "$host" "${address##*:}" 2>/dev/null; then exit 0; fi
+    done
+    echo "has no-route"
+fi

@@ -1,0 +1,257 @@
+//! Checks a machine before anything is changed on it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use data_encoding::BASE64;
+use pontoon_kit::clock;
+use pontoon_model::{Digest, HostName, MachineRole, SiteName};
+
+use super::{BALANCER_PORTS, Machine, Roles, default_site};
+use crate::client::{GRPC_PORT, REST_PORT};
+use crate::output;
+
+pub(super) const INSPECT: &str = include_str!("inspect.sh");
+/// The oldest C library that released binaries start with.
+const GLIBC: (u32, u32) = (2, 34);
+/// Docker, Pontoon and the smallest base images take about half of it.
+const FREE_GIB: u64 = 2;
+/// Far more than a clock without NTP drifts, and less than the time by which certificates are backdated.
+const CLOCK_OFFSET: Duration = Duration::from_secs(3600);
+const SUPPORTED: &str = "Pontoon needs 64-bit Linux with systemd, such as Debian 12, Ubuntu 22.04 or newer";
+
+/// Something that a machine has or has not.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Flag {
+    Systemd,
+    Apt,
+    Docker,
+    /// A version that has `pontoon setup`, with its systemd units.
+    Pontoon,
+    /// The key of a role, which it creates before it joins.
+    Key,
+    /// It has created its cluster.
+    Founding,
+    /// `machine add` has created a cluster on it, and has not logged in yet.
+    AwaitsLogin,
+    /// Its controller is configured not to vote.
+    Learner,
+    /// It reaches none of the controllers.
+    NoRoute,
+}
+
+/// The output of `inspect.sh`. Other lines, as from a shell's profile, are ignored.
+pub(super) struct Facts {
+    /// What messages call the machine.
+    label: String,
+    text: String,
+}
+
+impl Facts {
+    pub(super) fn new(label: &str, text: String) -> Self {
+        Self { label: label.to_owned(), text }
+    }
+
+    fn all<'a>(&'a self, word: &'a str) -> impl Iterator<Item = &'a str> {
+        self.text.lines().filter_map(move |line| line.strip_prefix(word)?.strip_prefix(' '))
+    }
+
+    fn one<'a>(&'a self, word: &'a str) -> &'a str {
+        self.all(word).next().unwrap_or("unknown")
+    }
+
+    pub(super) fn has(&self, flag: Flag) -> bool {
+        let word = match flag {
+            Flag::Systemd => "systemd",
+            Flag::Apt => "apt",
+            Flag::Docker => "docker",
+            Flag::Pontoon => "pontoon",
+            Flag::Key => "key",
+            Flag::Founding => "founding",
+            Flag::AwaitsLogin => "awaits-login",
+            Flag::Learner => "learner",
+            Flag::NoRoute => "no-route",
+        };
+        self.all("has").any(|found| found == word)
+    }
+
+    /// As Debian calls it.
+    pub(super) fn architecture(&self) -> &str {
+        match self.one("architecture") {
+            "x86_64" => "amd64",
+            "aarch64" => "arm64",
+            other => other,
+        }
+    }
+
+    /// The name and site in the configuration of each role.
+    fn configured(&self) -> BTreeMap<MachineRole, (&str, &str)> {
+        let roles = self.all("role").filter_map(|line| {
+            let (role, rest) = line.split_once(' ')?;
+            Some((role.parse().ok()?, rest.split_once(' ')?))
+        });
+        roles.collect()
+    }
+
+    /// The roles that are set up already.
+    pub(super) fn roles(&self) -> Roles {
+        self.configured().into_keys().collect()
+    }
+
+    /// Whether Pontoon can run here at all.
+    pub(super) fn check_system(&self) -> anyhow::Result<()> {
+        let (label, kernel, architecture) = (&self.label, self.one("kernel"), self.architecture());
+        ensure!(kernel == "Linux", "{label} runs {kernel}; {SUPPORTED}");
+        ensure!(["amd64", "arm64"].contains(&architecture), "{label} has the architecture {architecture}; {SUPPORTED}");
+        ensure!(self.has(Flag::Systemd), "{label} does not run systemd; {SUPPORTED}");
+        let glibc = self.all("glibc").next().with_context(|| format!("{label} has no glibc; {SUPPORTED}"))?;
+        let mut numbers = glibc.split('.').map(|number| number.parse().unwrap_or(0));
+        let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
+        ensure!(
+            version >= GLIBC,
+            "{label} has glibc {glibc}, which is older than {}.{}; {SUPPORTED}",
+            GLIBC.0,
+            GLIBC.1
+        );
+        ensure!(self.one("user") == "0", "only root can set up {label}: run this with sudo");
+        let offset = self.one("time").parse().map_or(0, |time: u64| time.abs_diff(clock::unix_millis() / 1000));
+        ensure!(
+            offset <= CLOCK_OFFSET.as_secs(),
+            "the clocks of {label} and this machine differ by {}, so certificates may not be valid: correct the wrong one, for \
+             example with `timedatectl set-ntp true`",
+            output::short(Duration::from_secs(offset))
+        );
+        Ok(())
+    }
+
+    /// Refuses a machine with a role that trusts none of the cluster's `authorities`.
+    pub(super) fn check_cluster(&self, authorities: &[Digest]) -> anyhow::Result<()> {
+        for (role, (name, _)) in self.configured() {
+            let own = self.all("authority").filter_map(|line| line.strip_prefix(role.label()));
+            let mut own = own.filter_map(|text| BASE64.decode(text.trim().as_bytes()).ok());
+            ensure!(
+                own.any(|certificate| authorities.contains(&Digest::of(&certificate))),
+                "{} is {role} {name} of another cluster: log in to that cluster and run `pontoon machine remove {name}` first. If \
+                 that cluster is gone, stop the machine's roles and move /var/lib/pontoon away",
+                self.label
+            );
+        }
+        Ok(())
+    }
+
+    /// The machine as it is set up already; else with the name and site that were given, or their defaults.
+    pub(super) fn machine(&self, name: Option<&HostName>, site: Option<&SiteName>) -> anyhow::Result<Machine> {
+        let (label, configured) = (&self.label, self.configured());
+        let Some(&(own_name, own_site)) = configured.values().next() else {
+            let host = self.one("hostname").split('.').next().unwrap_or_default().to_ascii_lowercase();
+            let name = name.cloned().or_else(|| host.parse().ok()).with_context(|| {
+                format!("the host name {host:?} of {label} is not a valid name in the cluster; choose one with --name")
+            })?;
+            return Ok(Machine { name, site: site.cloned().unwrap_or_else(default_site), roles: Roles::new() });
+        };
+        ensure!(
+            configured.values().all(|other| *other == (own_name, own_site)),
+            "the roles of {label} have different names or sites: manage them one by one, with `pontoon ROLE join` and `pontoon \
+             revoke`"
+        );
+        ensure!(
+            name.is_none_or(|name| name.as_str() == own_name) && site.is_none_or(|site| site.as_str() == own_site),
+            "{label} is already set up as {own_name} in site {own_site}: use that name and site, or run `pontoon machine remove \
+             {own_name}` first"
+        );
+        Ok(Machine { name: own_name.parse()?, site: own_site.parse()?, roles: self.roles() })
+    }
+
+    /// Whether those of `roles` that are not set up yet could start.
+    pub(super) fn check_new_roles(&self, roles: &Roles) -> anyhow::Result<()> {
+        let (label, configured) = (&self.label, self.roles());
+        for role in roles.difference(&configured) {
+            let ports: &[u16] = match role {
+                MachineRole::Controller => &[REST_PORT, GRPC_PORT],
+                MachineRole::Balancer => &BALANCER_PORTS,
+                MachineRole::Agent => &[],
+            };
+            let is_used = |port: &&u16| self.all("listening").any(|hex| u16::from_str_radix(hex, 16) == Ok(**port));
+            if let Some(port) = ports.iter().find(is_used) {
+                let user = self.all("listener").find_map(|line| line.strip_prefix(&format!("{port} ")));
+                bail!(
+                    "port {port} of {label} is in use by {}, and the {role} needs it: stop that program, or leave the {role} out \
+                     with --roles",
+                    user.unwrap_or("another program")
+                );
+            }
+        }
+        ensure!(
+            !self.needs_docker(roles) || self.has(Flag::Apt),
+            "{label} has no Docker, and no apt to install it with: install Docker 20.10 or later there"
+        );
+        let free = self.one("free-kib").parse().unwrap_or(u64::MAX) / 1024;
+        ensure!(
+            !configured.is_empty() || free >= FREE_GIB * 1024,
+            "{label} has only {free} MiB of free disk space in /var/lib: it needs at least {FREE_GIB} GiB"
+        );
+        Ok(())
+    }
+
+    pub(super) fn needs_docker(&self, roles: &Roles) -> bool {
+        roles.contains(&MachineRole::Agent) && !self.roles().contains(&MachineRole::Agent) && !self.has(Flag::Docker)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::ALL_ROLES;
+    use super::*;
+
+    const EMPTY: &str = "Welcome!\nuser 0\nkernel Linux\nhostname Attic.example.org\narchitecture aarch64\nglibc 2.36\n\
+                         free-kib 9000000\nhas systemd\nhas apt\nlistening 0016\n";
+    /// The certificate of its authority is `abc`.
+    const BALANCER: &str = "role balancer pi home\nauthority balancer YWJj\nlistening 0050\n";
+
+    fn facts(text: &str) -> Facts {
+        Facts::new("root@pi", text.to_owned())
+    }
+
+    fn check(facts: &Facts) -> anyhow::Result<Machine> {
+        facts.check_system()?;
+        facts.check_cluster(&[Digest::of(b"abc")])?;
+        facts.check_new_roles(&ALL_ROLES.into())?;
+        facts.machine(None, None)
+    }
+
+    #[test]
+    fn an_empty_machine_gets_its_host_name_and_a_known_one_keeps_its_own() {
+        assert_eq!(check(&facts(EMPTY)).unwrap().up_message(), "attic is up in site main: ");
+        let known = facts(&format!("{EMPTY}{BALANCER}"));
+        assert_eq!(check(&known).unwrap().up_message(), "pi is up in site home: balancer");
+        let moved = known.machine(None, Some(&default_site())).unwrap_err().to_string();
+        assert!(moved.contains("already set up as pi in site home"), "{moved}");
+    }
+
+    #[test]
+    fn each_obstacle_has_its_own_error() {
+        let other_cluster = BALANCER.replace("YWJj", "eHl6");
+        let two_names = format!("{BALANCER}role agent other home\nauthority agent YWJj\n");
+        for (good, bad, error) in [
+            ("kernel Linux", "kernel Darwin", "runs Darwin"),
+            ("aarch64", "armhf", "has the architecture armhf"),
+            ("has systemd", "", "does not run systemd"),
+            ("glibc 2.36", "glibc 2.4", "older than 2.34"),
+            ("glibc 2.36", "", "has no glibc"),
+            ("user 0", "user 1000", "with sudo"),
+            ("Welcome!", "time 86400", "the clocks of root@pi and this machine differ"),
+            ("has apt", "", "has no Docker"),
+            ("9000000", "900000", "only 878 MiB"),
+            ("Attic.example.org", "my_pi", "choose one with --name"),
+            ("0016", "01BB\nlistener 4430 other\nlistener 443 nginx", "port 443 of root@pi is in use by nginx"),
+            ("0016", "1E1E", "port 7710 of root@pi is in use by another program"),
+            ("Welcome!", &other_cluster, "is balancer pi of another cluster"),
+            ("Welcome!", "role agent pi home", "is agent pi of another cluster"),
+            ("Welcome!", &two_names, "different names or sites"),
+        ] {
+            let said = check(&facts(&EMPTY.replace(good, bad))).unwrap_err().to_string();
+            assert!(said.contains(error), "{bad}: {said}");
+        }
+    }
+}

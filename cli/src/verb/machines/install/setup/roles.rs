@@ -1,0 +1,102 @@
+//! Joins each role of this machine with a setup token, and starts it with systemd.
+
+use std::fs;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow};
+use pontoon_enrol::{is_revoked, role_of};
+use pontoon_kit::pki::{Fingerprint, JoinText};
+use pontoon_model::MachineRole;
+
+use super::super::preflight::Facts;
+use super::super::token::SetupToken;
+use super::super::{BALANCER_PORTS, Machine, MachineArgs};
+use super::run_here;
+use crate::client::GRPC_PORT;
+use crate::progress::Progress;
+use crate::runtime::block_on;
+use crate::verb::machines::init::{self, ControllerJoin, ListenArgs, own_address};
+use crate::verb::machines::join::{self, AgentJoin, BalancerJoin, JoinArgs, Kept};
+
+pub(super) fn folder(role: MachineRole) -> anyhow::Result<PathBuf> {
+    join::folder_of(None, role_of(role))
+}
+
+/// The first controller of the token that accepts a connection.
+pub(super) fn reachable_controller(token: &SetupToken, facts: &Facts) -> anyhow::Result<SocketAddr> {
+    // Behind NAT, a machine may not reach its own public address.
+    let own = facts.roles().contains(&MachineRole::Controller).then(|| SocketAddr::new(own_address(), GRPC_PORT));
+    let mut first_error = None;
+    for address in token.grpc.iter().map(|text| join::address_of(text)).chain(own.map(Ok)) {
+        match address.and_then(|address| join::connect(address).map(|_| address)) {
+            Ok(address) => return Ok(address),
+            Err(error) => first_error = first_error.or(Some(error)),
+        }
+    }
+    Err(first_error.unwrap_or_else(|| anyhow!("the token names no controller; create another")))
+}
+
+/// Roles that have joined already are only started.
+pub(super) fn join_and_start(
+    machine: &Machine,
+    token: &SetupToken,
+    controller: SocketAddr,
+    options: &MachineArgs,
+    progress: &Progress,
+) -> anyhow::Result<()> {
+    for (&role, secret) in token.secrets.iter().filter(|(role, _)| machine.has(**role)) {
+        progress.now(&format!("starting the {role}"));
+        let token = JoinText { role: role_of(role), authority: Fingerprint(token.authority.0), secret: secret.clone() };
+        let must_join = must_join(role, &token, controller)?;
+        if must_join {
+            let args = JoinArgs {
+                address: controller.to_string(),
+                token: token.to_string(),
+                name: Some(machine.name.to_string()),
+                site: machine.site.clone(),
+                data_dir: None,
+            };
+            join_as(role, args, options.advertise)?;
+        }
+        start(role, must_join, options.timeout)?;
+    }
+    Ok(())
+}
+
+fn must_join(role: MachineRole, token: &JoinText, controller: SocketAddr) -> anyhow::Result<bool> {
+    let (folder, config) = (folder(role)?, PathBuf::from(format!("/etc/pontoon/{role}.toml")));
+    // Not the link itself: paths in the file are relative to its real folder.
+    let config = fs::canonicalize(config).unwrap_or_else(|_| folder.join("config.toml"));
+    if let Some(kept) = Kept::at(&config)? {
+        return Ok(kept.broken.is_some() || block_on(async { Ok(is_revoked(controller, token, &kept.tls).await?) })?);
+    }
+    // From a join that was interrupted before it wrote the configuration. The same key gets another.
+    let certificate = folder.join("tls/cert.pem");
+    if certificate.exists() {
+        fs::remove_file(&certificate).with_context(|| format!("cannot remove {}", certificate.display()))?;
+    }
+    Ok(true)
+}
+
+fn join_as(role: MachineRole, join: JoinArgs, advertise: Option<IpAddr>) -> anyhow::Result<()> {
+    match role {
+        MachineRole::Controller => {
+            init::join(&ControllerJoin { join, learner: false, listen: ListenArgs::new(advertise) })
+        }
+        MachineRole::Agent => join::agent(&AgentJoin::with_docker(join)),
+        MachineRole::Balancer => join::balancer(&BalancerJoin::with_ports(join, BALANCER_PORTS, advertise)),
+    }
+    .map(drop)
+}
+
+/// A role that runs is restarted only if it `has_new_key`.
+pub(super) fn start(role: MachineRole, has_new_key: bool, timeout: Duration) -> anyhow::Result<()> {
+    let unit = format!("pontoon-{role}");
+    for verb in ["enable", if has_new_key { "restart" } else { "start" }] {
+        let words = ["systemctl", verb, &unit];
+        run_here(&words.join(" "), &words, timeout)?;
+    }
+    Ok(())
+}
