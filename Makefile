@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo program test-binaries test next-level test-slow test-ansible test-compose sim fuzz setup images build dist package check lint rustdoc fix bench soak
+.PHONY: help demo program test-binaries test next-level test-slow test-ansible test-install test-compose sim fuzz setup images build dist package check lint rustdoc fix bench soak
 
 CARGO ?= cargo
 NEXTEST_PROFILE := $(if $(CI),ci,default)
@@ -41,6 +41,10 @@ test-slow: setup ## what takes longer: long journeys, faults, power cuts, simula
 test-ansible: setup ## the Ansible role on six containers with systemd: three controllers in three sites, two agents, a balancer
 	$(program)
 	hack/test-ansible.sh --all
+
+test-install: setup ## `machine add`, `setup` and install.sh on empty containers with systemd and SSH
+	$(program)
+	hack/test-install.sh --all
 
 test-compose: ## the same compose files with Docker Compose and with Pontoon, comparing what the containers see; CASES=… runs only those
 	$(program)

@@ -15,7 +15,7 @@ cd "$(dirname "$0")/.."
 other_languages=$(images/test.sh --list-others)
 short_jobs=(rustdoc second_engine rented_machine client_alone package images)
 for language in $other_languages; do short_jobs+=("images $language"); done
-readonly -a short_jobs long_jobs=(upgrades ansible_role three_sites)
+readonly -a short_jobs long_jobs=(upgrades ansible_role three_sites install_machines)
 readonly -a all_jobs=("${short_jobs[@]}" "${long_jobs[@]}")
 
 # Simulated clusters per share.
@@ -64,6 +64,10 @@ upgrades() {
 
 ansible_role() {
     if [ -n "$slice" ]; then hack/test-ansible.sh; else hack/test-ansible.sh --all; fi
+}
+
+install_machines() {
+    if [ -n "$slice" ]; then hack/test-install.sh; else hack/test-install.sh --all; fi
 }
 
 three_sites() {
