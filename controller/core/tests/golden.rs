@@ -379,6 +379,7 @@ fn commands() -> Vec<Command> {
         NoteDamaged { app: name("web"), location: Location::on(&name("a"), "p".into()), why: "why".into() }.into(),
         ReportMembers { host: name("a"), incarnation: Incarnation(4), reports: member_reports() }.into(),
         NoteClone { host: name("a"), address: Some([10, 0, 0, 1].into()) }.into(),
+        NoteDnsFailover { trouble: Some(DnsTrouble::NoAddress) }.into(),
         deploy_project().into(),
         CancelProjectDeploy { project: name("shop") }.into(),
         ChangeProject {
@@ -1128,6 +1129,8 @@ fn golden_bytes_of_every_row() {
         &TemplateSources { urls: [("all".into(), "https://example.org/meta.json".into())].into() },
     );
     row(&mut text, "FirstIdRow", &pontoon_core::FirstIdRow { app: name("web"), id: 7 });
+    let trouble = DnsTrouble::HookFailed { addresses: [[192, 0, 2, 1].into()].into(), error: "why".into() };
+    row(&mut text, "DnsFailoverRow", &DnsFailoverRow { trouble });
     expect_file!["golden/rows.txt"].assert_eq(&text.lowest);
     expect_file!["golden/rows-json.txt"].assert_eq(&text.json);
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use pontoon_core::CERTIFICATE_LIFE;
 use pontoon_kit::{IpOrName, Network};
-use pontoon_model::{ControllerId, ControllerName, MemoryBytes, SiteName};
+use pontoon_model::{BalancerName, ControllerId, ControllerName, MemoryBytes, SiteName};
 use serde::Deserialize;
 
 use crate::rest_tls::TlsFiles;
@@ -82,12 +82,29 @@ pub struct Config {
     /// become the leader.
     #[serde(default)]
     pub acme_dns_hook: Option<PathBuf>,
+    /// Points DNS records to the healthy balancers. All controllers need it, too.
+    #[serde(default)]
+    pub dns_failover: Option<DnsFailover>,
     /// Private networks from which sources may be downloaded and pulled, for example that of a Gitea server.
     #[serde(default)]
     pub source_networks: Vec<Network>,
     /// The program `pontoon`, which deploys what is pushed with git. Set by the caller, not in the file.
     #[serde(skip)]
     pub program: Option<PathBuf>,
+}
+
+/// The table `[dns_failover]`.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DnsFailover {
+    /// Called as `HOOK set ADDRESS…`.
+    pub hook: PathBuf,
+    /// The balancers that users can reach. If empty: all but those that only dial out.
+    #[serde(default)]
+    pub balancers: Vec<BalancerName>,
+    /// Which of their addresses users can reach. If empty: the public ones.
+    #[serde(default)]
+    pub networks: Vec<Network>,
 }
 
 fn bytes<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<MemoryBytes>, D::Error> {
@@ -250,6 +267,9 @@ impl Config {
         if let Some(program) = &mut config.acme_dns_hook {
             *program = folder.join(&*program);
         }
+        if let Some(DnsFailover { hook, .. }) = &mut config.dns_failover {
+            *hook = folder.join(&*hook);
+        }
         if let Some(founding) = &mut config.founding {
             founding.ca_dir = folder.join(&founding.ca_dir);
         }
@@ -318,8 +338,11 @@ impl Config {
                 "`tcp_ports` is [{first}, {last}]; it must be a first port from 1024 on and a last one, as in [10000, 10999]"
             ));
         }
-        if let Some(program) = self.acme_dns_hook.as_ref().filter(|program| !is_program(program)) {
-            return invalid(format!("`acme_dns_hook` {} is not an executable file (`chmod +x`)", program.display()));
+        let failover_hook = self.dns_failover.as_ref().map(|failover| &failover.hook);
+        for (key, hook) in [("acme_dns_hook", self.acme_dns_hook.as_ref()), ("dns_failover.hook", failover_hook)] {
+            if let Some(program) = hook.filter(|program| !is_program(program)) {
+                return invalid(format!("`{key}` {} is not an executable file (`chmod +x`)", program.display()));
+            }
         }
         if let Some(domain) = self.base_domain.as_ref().filter(|domain| !is_domain(domain)) {
             return invalid(format!(
@@ -463,6 +486,7 @@ mod tests {
             (format!("tcp_ports = [2000, 1999]\n{GOOD}"), "tcp_ports"),
             (format!("base_domain = \"no/slash\"\n{GOOD}"), "base_domain"),
             (format!("acme_dns_hook = \"controller.toml\"\n{GOOD}"), "not an executable file"),
+            (format!("dns_failover.hook = \"controller.toml\"\n{GOOD}"), "`dns_failover.hook`"),
             (
                 format!("timing = {{ heartbeat_ms = 100, election_min_ms = 100, election_max_ms = 400 }}\n{GOOD}"),
                 "above heartbeat_ms",

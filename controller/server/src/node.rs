@@ -352,7 +352,7 @@ impl Parts {
         apps::add_leader_tasks(runner, api);
         scaling::add_leader_tasks(runner, api, &self.config, self.scaling.clone());
         builds::add_leader_tasks(runner, api);
-        traffic::add_leader_tasks(runner, api, &self.config);
+        traffic::add_leader_tasks(runner, api, &self.config, self.memory.clone());
         data::add_leader_tasks(runner, api, self.tunnels.clone());
         observability::add_leader_tasks(runner, api);
     }

@@ -88,6 +88,7 @@ pub enum ProblemKind {
     MembersUnreachable,
     BackupOverdue,
     CertificateExpiring,
+    DnsFailoverFailing,
     LogDrainFailing,
     WebhookFailing,
     PoolProviderFailing,

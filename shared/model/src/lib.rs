@@ -81,6 +81,7 @@ pub use traffic::acme::{
     AcmeAccount, AcmeRow, AcmeSettings, Challenge, ChallengeKind, ExternalAccount, OrderRow, Trouble,
 };
 pub use traffic::certificate::{Certificate, CertificateOrigin};
+pub use traffic::dns_failover::{DnsFailoverRow, DnsTrouble};
 pub use traffic::domain::{Domain, DomainRow, InvalidDomain};
 pub use traffic::edge::{EdgeEntry, EdgeKey, EdgeKeys, EdgeStamp, EdgeTable};
 pub use traffic::link::{InternalRoutes, InternalTable, InternalTarget, Link, LinksRow, MemberUse};

@@ -6,6 +6,7 @@ mod archive;
 mod autoscale;
 mod backups;
 mod deploys;
+mod dns_failover;
 pub mod edge;
 mod firewall;
 mod hooks;
@@ -189,6 +190,7 @@ impl State {
             Command::SetOpenPorts(command) => self.set_open_ports(command),
             Command::DescribeHost(command) => self.describe_host(command),
             Command::NoteClone(command) => self.note_clone(command),
+            Command::NoteDnsFailover(command) => self.note_dns_failover(command),
             Command::LabelHost(command) => self.label_host(command),
             Command::DrainHost(command) => self.drain_host(command),
             Command::EndBuild(command) => self.end_build(command),
@@ -293,6 +295,7 @@ fn needs_deduplication(command: &Command) -> bool {
             | Command::NoteTokenUse(_)
             | Command::NoteAcmeAccount(_)
             | Command::NoteOrder(_)
+            | Command::NoteDnsFailover(_)
             | Command::SetChallenge(_)
             | Command::Reseal(_)
     )

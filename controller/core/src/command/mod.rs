@@ -192,6 +192,7 @@ commands! {
     ChangeProject,
     DestroyProject,
     SetTemplateSource,
+    NoteDnsFailover,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

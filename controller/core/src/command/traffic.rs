@@ -1,8 +1,8 @@
 //! Commands for domains, certificates, ports and the settings of balancers.
 
 use pontoon_model::{
-    Access, AcmeAccount, AcmeSettings, AppName, Certificate, Challenge, Digest, Domain, OrderRow, PortSettings,
-    ProcessName, Secret, Traffic, Trouble, wire,
+    Access, AcmeAccount, AcmeSettings, AppName, Certificate, Challenge, Digest, DnsTrouble, Domain, OrderRow,
+    PortSettings, ProcessName, Secret, Traffic, Trouble, wire,
 };
 use serde::{Deserialize, Serialize};
 
@@ -119,4 +119,11 @@ pub struct AddPort {
 pub struct RemovePort {
     pub app: AppName,
     pub port: u16,
+}
+
+/// Records why the DNS records do not follow the balancers, or that they do (`None`).
+#[wire(kind = 270, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteDnsFailover {
+    pub trouble: Option<DnsTrouble>,
 }

@@ -22,8 +22,8 @@ mod unsettled;
 use imbl::{OrdMap, OrdSet};
 use pontoon_model::{
     ApiToken, App, AppName, AutoscaleRow, BackupsRow, Balancer, BalancerName, Build, BuildId, ChosenTiming, Controller,
-    ControllerId, CopiesRow, Deployment, DeploymentId, Digest, Host, HostName, JobsRow, LinksRow, LogDrainsRow,
-    PoolRow, Project, ProjectName, Release, ReleaseNumber, ReplicationRow, RouteVersion, Servo, ServoId,
+    ControllerId, CopiesRow, Deployment, DeploymentId, Digest, DnsFailoverRow, Host, HostName, JobsRow, LinksRow,
+    LogDrainsRow, PoolRow, Project, ProjectName, Release, ReleaseNumber, ReplicationRow, RouteVersion, Servo, ServoId,
     TemplateSources, Timestamp, TokenId, UndoRow, VolumesRow, WebhooksRow, wire,
 };
 use serde::{Deserialize, Serialize};
@@ -74,6 +74,7 @@ pub struct State {
     pub(crate) projects: OrdMap<ProjectName, Arc<Project>>,
     /// `None` without any.
     pub(crate) template_sources: Option<Arc<TemplateSources>>,
+    pub(crate) dns_failover: Option<Arc<DnsFailoverRow>>,
     /// `None` without log drains.
     pub(crate) log_drains: Option<Arc<LogDrainsRow>>,
     /// `None` if the cluster makes no backups.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use pontoon_model::wire::{self, Envelope, Wire, WireError, decode_envelope};
 use pontoon_model::{
     AccessRow, AcmeRow, ApiToken, App, AuthorityRow, AutoscaleRow, BackupsRow, Balancer, Build, Certificate, Challenge,
-    ChosenTiming, Controller, CopiesRow, Deployment, DomainRow, EdgeKeys, EdgeStamp, Founding, Host, JobsRow,
-    JoinToken, LinksRow, LogDrainsRow, Machine, OpenPortsRow, OrderRow, PeerRow, PoolRow, PortRow, Project, Release,
-    ReplicationRow, RevokedKey, RouteVersion, SealingKey, Servo, SideReleasesRow, SourcesRow, TemplateSources,
+    ChosenTiming, Controller, CopiesRow, Deployment, DnsFailoverRow, DomainRow, EdgeKeys, EdgeStamp, Founding, Host,
+    JobsRow, JoinToken, LinksRow, LogDrainsRow, Machine, OpenPortsRow, OrderRow, PeerRow, PoolRow, PortRow, Project,
+    Release, ReplicationRow, RevokedKey, RouteVersion, SealingKey, Servo, SideReleasesRow, SourcesRow, TemplateSources,
     TrafficRow, UndoRow, VolumesRow, WebhooksRow,
 };
 
@@ -73,6 +73,7 @@ impl State {
             .chain(rows(self.first_ids.values().cloned(), level))
             .chain(rows(self.projects.values().cloned(), level))
             .chain(rows(self.template_sources.iter().cloned(), level))
+            .chain(rows(self.dns_failover.iter().cloned(), level))
             .chain(self.edge_stamp().iter().map(wire::encode).collect::<Vec<_>>())
             .chain(self.answers.rows().map(|row| wire::encode(&row)))
     }
@@ -247,6 +248,7 @@ impl State {
                 let row = decode_envelope::<Project>(&envelope)?;
                 self.projects.insert(row.name.clone(), row.into());
             }
+            DnsFailoverRow::KIND => self.dns_failover = Some(decode_envelope::<DnsFailoverRow>(&envelope)?.into()),
             TemplateSources::KIND => {
                 self.template_sources = Some(decode_envelope::<TemplateSources>(&envelope)?.into())
             }

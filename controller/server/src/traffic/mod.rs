@@ -3,6 +3,7 @@
 pub(crate) mod acme;
 pub(crate) mod app_access;
 pub(crate) mod dns;
+mod dns_failover;
 pub(crate) mod edge;
 mod edge_keys;
 pub(crate) mod ports;
@@ -12,12 +13,14 @@ pub(crate) mod problems;
 mod tests;
 
 use crate::config::Config;
-use crate::leader::Runner;
+use crate::leader::{LeaderMemory, Runner};
 use crate::rest::Api;
 use acme::{CertificateOrders, DnsHook};
+use dns_failover::DnsUpdater;
 use edge_keys::EdgeKeyRotator;
 
-pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, config: &Config) {
+pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, config: &Config, memory: LeaderMemory) {
+    runner.add(DnsUpdater::new(api, config.dns_failover.clone(), memory));
     runner.add(EdgeKeyRotator { feed: api.feed.clone(), proposer: api.proposer.clone(), sealing: api.sealing.clone() });
     runner.add(CertificateOrders {
         own: api.consensus.id(),

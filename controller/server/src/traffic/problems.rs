@@ -1,15 +1,34 @@
-//! Problems of HTTPS certificates.
+//! Problems of HTTPS certificates and of DNS failover.
 
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::{State, certificates};
 use pontoon_kit::clock;
-use pontoon_model::Timestamp;
+use pontoon_model::{DnsTrouble, Timestamp};
 
 /// `by_dns`: whether the controllers can order certificates for wildcards.
 pub(crate) fn all(state: &State, now: Timestamp, by_dns: bool) -> Vec<Problem> {
     let expiring = certificates::ending_soon(state, now, by_dns);
-    expiring.iter().map(|(host, certificate)| expiring_certificate(host, certificate.ends, now)).collect()
+    let expiring = expiring.iter().map(|(host, certificate)| expiring_certificate(host, certificate.ends, now));
+    expiring.chain(state.dns_trouble().map(dns_failover)).collect()
+}
+
+fn dns_failover(trouble: &DnsTrouble) -> Problem {
+    let (why, step) = match trouble {
+        DnsTrouble::HookFailed { addresses, error } => {
+            let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+            (
+                format!("they could not be set to {}, as {error}", addresses.join(", ")),
+                "fix the hook on every controller; the leader keeps trying",
+            )
+        }
+        DnsTrouble::NoAddress => (
+            "no healthy balancer has an address that may be published, so they were left as they are".to_owned(),
+            "see `pontoon balancers`; for private addresses, set `networks` under [dns_failover] on every controller",
+        ),
+    };
+    let message = format!("the DNS records may point to balancers that are down: {why}");
+    Problem::new(Warning, Kind::DnsFailoverFailing, Problem::CLUSTER, message).next_step(step)
 }
 
 fn expiring_certificate(host: &str, expires: Timestamp, now: Timestamp) -> Problem {

@@ -162,6 +162,7 @@ impl Cluster {
             base_domain: Some("localhost".into()),
             tcp_ports: (10_000, 10_999),
             acme_dns_hook: None,
+            dns_failover: None,
             source_networks: Vec::new(),
             program: None,
         }

@@ -3,6 +3,7 @@
 pub mod access;
 pub mod acme;
 pub mod certificate;
+pub mod dns_failover;
 pub mod domain;
 pub mod edge;
 pub mod link;

@@ -1,0 +1,177 @@
+//! Failover for DNS without health checks: the leader calls the operator's program whenever the addresses of the healthy balancers
+//! change. [`health`] says which balancers count.
+//!
+//! The program gets the whole list, and never an empty one. Each leader calls it once at first, as it cannot know how far the last
+//! call of the former one got.
+
+mod health;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use pontoon_consensus::{Proposer, Reads, StateFeed};
+use pontoon_core::command::NoteDnsFailover;
+use pontoon_core::{Command, State};
+use pontoon_kit::{Backoff, network, program};
+use pontoon_model::{Balancer, DnsTrouble, Reach};
+use tokio::time::{Instant, sleep};
+
+use crate::config::DnsFailover;
+use crate::leader::{LeaderMemory, LeaderTask, Term};
+use crate::rest::Api;
+use health::Health;
+
+/// Time limit for one call. The next change waits for it.
+const HOOK_TIMEOUT: Duration = Duration::from_secs(60);
+/// Longest pause after a failed call. DNS providers limit the rate of requests.
+const RETRY_MOST: Duration = Duration::from_secs(5 * 60);
+
+/// A value, so that tests can be quicker.
+#[derive(Debug, Clone, Copy)]
+struct Timing {
+    check_every: Duration,
+    /// After this silence a balancer is down. Enough for a restart, and for finding another controller.
+    down_after: Duration,
+    /// A balancer that was down must be up for this long before it is published again.
+    steady_after: Duration,
+    retry_first: Duration,
+}
+
+const TIMING: Timing = Timing {
+    check_every: Duration::from_secs(2),
+    down_after: Duration::from_secs(15),
+    steady_after: Duration::from_secs(60),
+    retry_first: Duration::from_secs(10),
+};
+
+pub(super) struct DnsUpdater {
+    config: Option<DnsFailover>,
+    feed: StateFeed,
+    reads: Reads,
+    proposer: Proposer,
+    memory: LeaderMemory,
+    timing: Timing,
+}
+
+/// The last call of the hook.
+struct Call {
+    addresses: BTreeSet<IpAddr>,
+    /// If it has failed: why, and when to try again.
+    failure: Option<(String, Instant)>,
+}
+
+impl Call {
+    fn is_enough_for(&self, wanted: &BTreeSet<IpAddr>) -> bool {
+        self.addresses == *wanted && self.failure.as_ref().is_none_or(|(_, retry_at)| Instant::now() < *retry_at)
+    }
+
+    fn trouble(&self) -> Option<DnsTrouble> {
+        let (error, _) = self.failure.clone()?;
+        Some(DnsTrouble::HookFailed { addresses: self.addresses.clone(), error })
+    }
+}
+
+impl LeaderTask for DnsUpdater {
+    const NAME: &'static str = "DNS failover";
+
+    async fn lead(&mut self, _: &Term) {
+        // Until the balancers have found this leader, silence says nothing.
+        sleep(self.timing.down_after).await;
+        match &self.config {
+            Some(config) => self.follow_balancers(config).await,
+            // Somebody may have removed a failing hook.
+            None => self.record(None).await,
+        }
+    }
+}
+
+impl DnsUpdater {
+    pub(super) fn new(api: &Api, config: Option<DnsFailover>, memory: LeaderMemory) -> Self {
+        let (feed, reads, proposer) = (api.feed.clone(), api.consensus.reads(), api.proposer.clone());
+        Self { config, feed, reads, proposer, memory, timing: TIMING }
+    }
+
+    async fn follow_balancers(&self, config: &DnsFailover) {
+        let (mut health, mut last) = (Health::new(self.timing), None::<Call>);
+        let mut backoff = Backoff::new(self.timing.retry_first, RETRY_MOST);
+        loop {
+            let wanted = self.wanted(config, &mut health);
+            if wanted.is_empty() {
+                self.record(Some(DnsTrouble::NoAddress)).await;
+            } else if let Some(call) = last.as_ref().filter(|call| call.is_enough_for(&wanted)) {
+                self.record(call.trouble()).await;
+            } else if self.reads.index().await.is_ok() {
+                // A leader that is cut off from the majority hears only the balancers of its own site, and must not publish that.
+                let failure = call_hook(config, &wanted).await.err().map(|why| (why, Instant::now() + backoff.wait()));
+                if failure.is_none() {
+                    backoff.reset();
+                }
+                self.record(last.insert(Call { addresses: wanted, failure }).trouble()).await;
+            }
+            sleep(self.timing.check_every).await;
+        }
+    }
+
+    fn wanted(&self, config: &DnsFailover, health: &mut Health) -> BTreeSet<IpAddr> {
+        let (state, observed) = (self.feed.snapshot(), self.memory.observed());
+        let all = state.balancers().map(|row| (&row.name, addresses_of(config, &state, row)));
+        let published: Vec<_> = all.filter(|(_, addresses)| !addresses.is_empty()).collect();
+        let heard = published.iter().map(|(name, _)| (*name, observed.balancers.get(*name).map(|sign| sign.heard_at)));
+        let healthy = health.update(heard, self.feed.now());
+        published.into_iter().filter(|(name, _)| healthy.contains(*name)).flat_map(|(_, addresses)| addresses).collect()
+    }
+
+    /// Makes `trouble` known to all controllers, for `status`.
+    async fn record(&self, trouble: Option<DnsTrouble>) {
+        let is_known = self.feed.look(|state| state.dns_trouble() == trouble.as_ref());
+        let command = Command::from(NoteDnsFailover { trouble });
+        if !is_known
+            && command.level() <= self.feed.look(State::feature_level)
+            && let Err(error) = self.proposer.propose(command).await
+        {
+            tracing::debug!(%error, "the state of DNS failover was not committed");
+        }
+    }
+}
+
+async fn call_hook(config: &DnsFailover, addresses: &BTreeSet<IpAddr>) -> Result<(), String> {
+    let mut command = tokio::process::Command::new(&config.hook);
+    command.arg("set").args(addresses.iter().map(ToString::to_string));
+    let called = program::run(&mut command, HOOK_TIMEOUT).await;
+    called
+        .map_err(|error| format!("{} {error}", config.hook.display()))
+        .inspect(|()| tracing::info!(?addresses, "the DNS records point to the healthy balancers"))
+        .inspect_err(|why| tracing::warn!(?addresses, why, "cannot update the DNS records; retrying"))
+}
+
+/// The addresses at which users reach a balancer.
+fn addresses_of(config: &DnsFailover, state: &State, balancer: &Balancer) -> BTreeSet<IpAddr> {
+    let is_chosen = match config.balancers.is_empty() {
+        // The public address of one that dials out is that of a router, which may forward nothing.
+        true => state.edge().peer(&balancer.name).is_none_or(|peer| peer.reach != Reach::DialsOut),
+        false => config.balancers.contains(&balancer.name),
+    };
+    let sources = state.firewall().sources_of(&balancer.name).into_iter().flat_map(|row| &row.addresses);
+    match is_chosen {
+        true => select(config, balancer.listen.ip(), sources.copied()),
+        false => BTreeSet::new(),
+    }
+}
+
+/// `sources` are the addresses of the machine, and those at which controllers see it: behind NAT, that of the router.
+fn select(config: &DnsFailover, listen: IpAddr, sources: impl Iterator<Item = IpAddr>) -> BTreeSet<IpAddr> {
+    let is_allowed = |ip: &IpAddr| match config.networks.is_empty() {
+        true => network::is_public(*ip),
+        false => config.networks.iter().any(|network| network.contains(*ip)),
+    };
+    let listen = listen.to_canonical();
+    if !listen.is_unspecified() && is_allowed(&listen) {
+        return [listen].into();
+    }
+    // `[::]` also takes IPv4.
+    let listens_to = |ip: &IpAddr| ip.is_ipv4() == listen.is_ipv4() || listen.is_ipv6() && listen.is_unspecified();
+    sources.map(|ip| ip.to_canonical()).filter(listens_to).filter(is_allowed).collect()
+}
