@@ -191,6 +191,8 @@ show_end() { # LOG
     tail -n 40 "$1" >&2
     if grep -qi 'no space left on device' "$1"; then
         die "the disk is full: free some of it, for example with 'docker system prune', then run this again"
+    elif grep -qE 'Temporary failure (resolving|in name resolution)' "$1"; then
+        die "the DNS server does not answer (Temporary failure in name resolution): check /etc/resolv.conf, then run this again"
     fi
 }
 

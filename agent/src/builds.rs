@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_kit::Backoff;
-use pontoon_model::{BlobRef, BuildFacts, BuildId, BuildOutcome, BuildSpec, Exit, Timestamp};
+use pontoon_model::{BlobRef, BuildFacts, BuildId, BuildOutcome, BuildSpec, Exit, HostName, Timestamp};
 use pontoon_proto::LogLine;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -16,6 +16,7 @@ use crate::blobs::Blobs;
 use crate::build_log;
 use crate::controllers::Controllers;
 use crate::lines;
+use crate::resolver;
 use crate::runtime::docker::saved_image::parts_in;
 use crate::runtime::{BuildJob, Runtime};
 
@@ -33,6 +34,7 @@ const RETRY_MOST: Duration = Duration::from_secs(5);
 const QUEUE: usize = 256;
 
 pub(crate) struct Builds {
+    pub(crate) host: HostName,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) blobs: Arc<Blobs>,
     pub(crate) controllers: Arc<Controllers>,
@@ -107,17 +109,21 @@ impl Builds {
     async fn run_one(&self, spec: BuildSpec, cancel: CancellationToken) -> BuildOutcome {
         let id = spec.id;
         tracing::info!(build = %id, app = %spec.app, "build started");
-        let (output, receiver) = mpsc::channel(QUEUE);
-        let log = build_log::path(&self.logs, id);
-        let logging = tokio::spawn(write_log(log, receiver));
-        let result = self.build(spec, output.clone(), cancel.clone()).await;
+        let (output, mut receiver) = mpsc::channel(QUEUE);
+        let mut log = Log::create(build_log::path(&self.logs, id)).await;
+        let logging = async {
+            while let Some(line) = receiver.recv().await {
+                log.write(line).await;
+            }
+        };
+        let (result, ()) = tokio::join!(self.build(spec, output, cancel.clone()), logging);
+        let last: Vec<&str> = log.last.iter().map(|line| line.text.as_str()).collect();
+        let result = result.map_err(|reason| resolver::explain(reason, &last, &self.host));
         if let Err(reason) = &result {
             let at = Some(Timestamp(pontoon_kit::clock::unix_millis()));
-            // Cannot fail: the log's writer runs until all senders are dropped.
-            let _ = output.send(LogLine { at, stderr: true, text: format!(" !     {reason}") }).await;
+            log.write(LogLine { at, stderr: true, text: format!(" !     {reason}") }).await;
         }
-        drop(output);
-        let last_lines = logging.await.unwrap_or_default();
+        let last_lines = lines::last(log.last.into_iter());
         let facts = BuildFacts {
             log: if cancel.is_cancelled() { None } else { self.store_log(id).await },
             ..result.as_ref().map(|(_, facts)| facts.clone()).unwrap_or_default()
@@ -222,27 +228,31 @@ async fn retry<T, E: std::fmt::Display, Fut: Future<Output = Result<T, E>>>(
     }
 }
 
-/// Writes all output to the log file, and returns the last lines.
-async fn write_log(path: PathBuf, mut output: mpsc::Receiver<LogLine>) -> Vec<String> {
-    let mut last: VecDeque<LogLine> = VecDeque::new();
-    let mut writer = match build_log::Writer::create(&path).await {
-        Ok(writer) => Some(writer),
-        Err(error) => {
-            tracing::error!(path = %path.display(), %error, "cannot write a build's log");
-            None
-        }
-    };
-    while let Some(line) = output.recv().await {
-        if let Some(open) = &mut writer
+/// The log file of a build, and its last lines. The build goes on if the file cannot be written.
+struct Log {
+    path: PathBuf,
+    writer: Option<build_log::Writer>,
+    last: VecDeque<LogLine>,
+}
+
+impl Log {
+    async fn create(path: PathBuf) -> Self {
+        let writer = build_log::Writer::create(&path).await;
+        let writer =
+            writer.inspect_err(|error| tracing::error!(path = %path.display(), %error, "cannot write a build's log"));
+        Self { writer: writer.ok(), path, last: VecDeque::new() }
+    }
+
+    async fn write(&mut self, line: LogLine) {
+        if let Some(open) = &mut self.writer
             && let Err(error) = open.write(&line).await
         {
-            tracing::error!(path = %path.display(), %error, "cannot write a build's log");
-            writer = None;
+            tracing::error!(path = %self.path.display(), %error, "cannot write a build's log");
+            self.writer = None;
         }
-        if last.len() == Exit::MAX_LINES {
-            last.pop_front();
+        if self.last.len() == Exit::MAX_LINES {
+            self.last.pop_front();
         }
-        last.push_back(line);
+        self.last.push_back(line);
     }
-    lines::last(last.into_iter())
 }

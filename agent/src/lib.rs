@@ -32,6 +32,7 @@ mod logs;
 mod neighbours;
 mod reconcile;
 mod replication;
+mod resolver;
 mod session;
 mod terminals;
 #[cfg(test)]

@@ -259,6 +259,7 @@ async fn run_on(
     let known = controllers.list.clone();
     let moved = own.changed(config.listen_ip, move || known.addresses());
     let builds = Builds {
+        host: config.name.clone(),
         runtime: Arc::clone(&runtime),
         blobs: Arc::clone(&blobs),
         controllers: Arc::clone(&controllers),

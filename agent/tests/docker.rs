@@ -379,17 +379,23 @@ async fn failed_builds_are_explained_and_cleaned_up() {
     let failing = scene.controller.put(bundle::source(&[("bin/build", failing)]));
     let endless = scene.controller.put(bundle::source(&[("bin/build", "#!/bin/sh\nsleep 1000\n")]));
     let no_archive = scene.controller.put(b"not an archive".to_vec());
+    let no_dns = "#!/bin/sh\necho 'pip: Temporary failure in name resolution'\nexit 1\n";
+    let no_dns = scene.controller.put(bundle::source(&[("bin/build", no_dns)]));
     scene.controller.assign(
         vec![],
         vec![
             build(1, failing, Language::Procfile, Duration::from_secs(60)),
             build(2, endless, Language::Procfile, Duration::from_secs(2)),
             build(3, no_archive, Language::Procfile, Duration::from_secs(60)),
+            build(4, no_dns, Language::Procfile, Duration::from_secs(60)),
         ],
     );
-    for (id, why, last) in
-        [(1, "exit code", "the last word"), (2, "longer than 2 s", ""), (3, "cannot be unpacked", "")]
-    {
+    for (id, why, last) in [
+        (1, "exit code", "the last word"),
+        (2, "longer than 2 s", ""),
+        (3, "cannot be unpacked", ""),
+        (4, "host h1 cannot resolve names", "host h1 cannot resolve names"),
+    ] {
         let outcome = scene.controller.until_build(id).await;
         let BuildOutcome::Failed { reason, last_lines } = outcome else { panic!("{outcome:?}") };
         assert!(reason.contains(why), "{reason}");

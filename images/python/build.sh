@@ -37,7 +37,7 @@ names_local_files() {
 make_venv() { [ -d .venv ] || $python -m venv --without-pip .venv || fail "could not create the virtual environment /app/.venv"; }
 
 into_venv() { # PIP_ARGUMENTS...
-    $python -m pip --python .venv install --quiet "$@" 2>&1 | indent
+    $python -m pip --python .venv install --quiet "$@" 2>&1 | tee "$HOME/pip.log" | indent
 }
 
 # A tool that reads its own lock file; it does not become part of the app.
@@ -47,13 +47,19 @@ get_tool() { # NAME
     PATH=$HOME/tools/bin:$PATH
 }
 
-# What to do about packages that are older than this Python.
-older() { $python -c 'import sys; sys.exit(sys.version_info < (3, 12))' && echo " If a package is too old for $($python --version), write 3.11 to .python-version" || true; }
+# What to do after pip has failed. It reports an index that it cannot reach as a package without a matching version.
+advice() {
+    if grep -q 'Retrying (Retry(total=0' "$HOME/pip.log"; then
+        echo " It could not reach the package index"
+    elif $python -c 'import sys; sys.exit(sys.version_info < (3, 12))'; then
+        echo " If a package is too old for $($python --version), write 3.11 to .python-version"
+    fi
+}
 
 install_with_pip() {
     step "Installing requirements with pip"
     make_venv
-    into_venv --requirement requirements.txt || fail "pip could not install requirements.txt; its message is above.$(older)"
+    into_venv --requirement requirements.txt || fail "pip could not install requirements.txt; its message is above.$(advice)"
 }
 
 install_with_uv() {

@@ -26,6 +26,8 @@ test_python() {
 
     source_with requirements.txt 'no-such-package-of-pontoon==9.9.9'
     build_fails python-3.13 "$source" 'pip could not install requirements.txt'
+    source_with requirements.txt $'--index-url http://127.0.0.1:9/\nflask'
+    build_fails python-3.13 "$source" 'could not reach the package index'
     source_with requirements.txt '# nothing' app.py ''
     build python-3.13 "$source"
     output_has 'no packages to install'
