@@ -29,6 +29,7 @@ mod internal;
 mod kept_logs;
 mod lines;
 mod logs;
+mod mtu;
 mod neighbours;
 mod reconcile;
 mod replication;

@@ -218,6 +218,7 @@ async fn run_on(
     let firewall = Firewall::new(&config).with(Arc::clone(&runtime));
     let (sources, known_sources) = watch::channel(firewall.remembered());
     let (firewall_report, firewall_reports) = watch::channel(None);
+    let firewall_flushed = firewall.flushed();
     parts.spawn(firewall.maintain(known_sources, firewall_report, parts_end.clone()));
     let instance = Instance::new(&folders.data, config.listen_ip);
     relays.answer_as((!instance.is_clone()).then(|| Callee::Agent(config.name.clone())));

@@ -144,6 +144,7 @@ impl Session {
         low_disk.mark_unchanged();
         let mut silent = self.silent.clone();
         let is_silent = *silent.borrow_and_update();
+        let mut flushed = self.firewall_flushed.clone();
         let mut hello = (self.introduce)().await;
         hello.generation = self.board.borrow().generation;
         hello.is_clone = is_clone;
@@ -151,6 +152,7 @@ impl Session {
             architecture: Some(Architecture::from_rust(std::env::consts::ARCH)),
             blobs_at: self.controllers.blobs_at,
             docker_silent: is_silent,
+            firewall_flushed: *flushed.borrow_and_update(),
             privileged: self.tunnels.is_some(),
             instance: self.instance.id,
             servo_ip: Some(self.servo_ip),
@@ -184,6 +186,7 @@ impl Session {
             ended = open.run(directives.into_inner()) => ended,
             Ok(()) = low_disk.changed() => End::CapacityChanged,
             Ok(()) = silent.changed() => End::CapacityChanged,
+            Ok(()) = flushed.changed() => End::CapacityChanged,
         }
     }
 }

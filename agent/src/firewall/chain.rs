@@ -16,7 +16,7 @@ use tokio::process::Command;
 use crate::config::{Config, PortRange};
 
 /// How long iptables waits for the lock that other programs may hold: seconds, for its option `--wait`.
-pub(super) const LOCK_WAIT: &str = "5";
+const LOCK_WAIT: &str = "5";
 /// Timeout of a whole iptables command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -117,18 +117,24 @@ pub(super) async fn restore(program: &str, rules: &str) -> Result<(), String> {
     check_output(program, output.await).map(drop)
 }
 
-pub(super) fn command(program: &str) -> Command {
+pub(super) async fn iptables(arguments: &str) -> Result<String, String> {
+    let mut command = command("iptables");
+    command.args(["--wait", LOCK_WAIT]).args(arguments.split(' ')).stdin(Stdio::null());
+    check_output("iptables", with_timeout(command.output()).await)
+}
+
+fn command(program: &str) -> Command {
     let mut command = Command::new(program);
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     command
 }
 
-pub(super) async fn with_timeout(output: impl Future<Output = io::Result<Output>>) -> io::Result<Output> {
+async fn with_timeout(output: impl Future<Output = io::Result<Output>>) -> io::Result<Output> {
     tokio::time::timeout(COMMAND_TIMEOUT, output).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
 /// Returns what the program has printed, or why it failed and what to do.
-pub(super) fn check_output(program: &str, output: io::Result<Output>) -> Result<String, String> {
+fn check_output(program: &str, output: io::Result<Output>) -> Result<String, String> {
     match output {
         Ok(output) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         Ok(output) => {

@@ -1,14 +1,18 @@
 //! Lets only the cluster's balancers connect to the servos of this host. The servos speak plain HTTP, and Docker
 //! publishes their ports regardless of the host's own firewall.
 //!
-//! [`chain`] manages the iptables chain for it. [`metadata`] protects the credentials of the machine.
+//! [`chain`] manages the iptables chain for it. [`bridge_rule`] has the rules for what containers send. All are set again when
+//! another firewall [`flushes`] them; [`docker_rules`] are reported instead.
 
+mod bridge_rule;
 mod chain;
-mod metadata;
+mod docker_rules;
+mod flushes;
 pub(crate) mod redirect;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,13 +25,19 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
+use crate::mtu;
 use crate::runtime::Runtime;
+pub(crate) use bridge_rule::{BridgeRule, TemporaryRule};
 use chain::Chain;
-use metadata::Metadata;
-pub(crate) use metadata::TemporaryBlock;
+use docker_rules::DockerRules;
+use flushes::Flushes;
 
 /// Interval of checks whether the rules still exist: reloading another firewall may delete them.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval while Docker's rules are missing, and the host gets no servos.
+const RECOVERY_INTERVAL: Duration = Duration::from_secs(5);
+/// After a flush, for the other firewall to load its own rules.
+const RELOAD_TIME: Duration = Duration::from_secs(1);
 
 /// The addresses that balancers connect from; `None` until a controller has sent them.
 pub(crate) type Sources = Option<BalancerSources>;
@@ -39,8 +49,10 @@ pub(crate) struct Firewall {
     chain: Option<Chain>,
     always: Vec<Network>,
     file: PathBuf,
-    /// `None` if servos may use the metadata service of the cloud.
-    metadata: Option<Metadata>,
+    blocks_metadata: bool,
+    docker_rules: DockerRules,
+    /// Whether Docker's rules are gone.
+    flushed: watch::Sender<bool>,
     runtime: Option<Arc<dyn Runtime>>,
 }
 
@@ -50,7 +62,9 @@ impl Firewall {
             chain: (!config.listen_ip.is_loopback()).then(|| Chain::new(config)),
             always: config.allow_from.clone(),
             file: config.data_dir.join("balancers"),
-            metadata: blocks_metadata(config).then(Metadata::default),
+            blocks_metadata: blocks_metadata(config),
+            docker_rules: DockerRules::new(&config.data_dir),
+            flushed: watch::Sender::new(false),
             runtime: None,
         }
     }
@@ -60,26 +74,45 @@ impl Firewall {
         Self { runtime: Some(runtime), ..self }
     }
 
-    fn bridges(&self) -> Option<(&Metadata, Vec<String>)> {
-        let runtime = self.runtime.as_ref()?;
-        Some((self.metadata.as_ref()?, runtime.bridge().into_iter().chain(runtime.group_bridges()).collect()))
+    /// Whether Docker's rules are gone.
+    pub(crate) fn flushed(&self) -> watch::Receiver<bool> {
+        self.flushed.subscribe()
     }
 
-    async fn protect_metadata(&self, has_warned: &mut bool) {
-        let Some((metadata, bridges)) = self.bridges() else { return };
-        let mut blocked = Ok(());
-        for bridge in bridges {
-            blocked = blocked.and(metadata.block(&bridge).await);
+    fn bridge_rules(&self) -> Vec<(BridgeRule, String)> {
+        let bridges = self.runtime.iter().flat_map(|runtime| [runtime.bridge(), runtime.group_bridges()]).flatten();
+        let rules =
+            [self.blocks_metadata.then_some(BridgeRule::BLOCK_METADATA), mtu::reduced().map(|_| BridgeRule::ClampMss)];
+        bridges.flat_map(|bridge| rules.into_iter().flatten().map(move |rule| (rule, bridge.clone()))).collect()
+    }
+
+    /// `failed`: the rules that the last call could not set, and has warned of.
+    async fn keep_bridge_rules(&self, failed: &mut BTreeSet<BridgeRule>) {
+        let known = std::mem::take(failed);
+        for (rule, bridge) in self.bridge_rules() {
+            if let Err(why) = rule.ensure(&bridge).await
+                && failed.insert(rule)
+                && !known.contains(&rule)
+            {
+                tracing::warn!(why, "{}", rule.risk());
+            }
         }
-        if let Err(why) = blocked.as_ref().map_err(String::as_str)
-            && !*has_warned
-        {
-            tracing::warn!(
-                why,
-                "apps and builds can read this machine's credentials from the metadata service of its cloud"
-            );
+    }
+
+    async fn check_docker_rules(&mut self) {
+        let Some(bridge) = self.runtime.as_ref().and_then(|runtime| runtime.bridge()) else { return };
+        // If iptables does not work, the chain reports that.
+        let Ok(are_missing) = self.docker_rules.are_missing(&bridge).await else { return };
+        if self.flushed.send_if_modified(|flushed| std::mem::replace(flushed, are_missing) != are_missing) {
+            match are_missing {
+                true => tracing::error!(
+                    "Docker's firewall rules are gone: this host takes no new servos until `systemctl restart docker` restores them"
+                ),
+                false => tracing::info!(
+                    "this host takes new servos again, as Docker was restarted or has its firewall rules"
+                ),
+            }
         }
-        *has_warned = blocked.is_err();
     }
 
     /// The last list from a controller, saved by an earlier run.
@@ -95,18 +128,19 @@ impl Firewall {
     /// Keeps the rules up to date with the newest list, until `end`. Without a list nothing is blocked, as that would
     /// block the balancers too.
     pub(crate) async fn maintain(
-        self,
+        mut self,
         mut sources: watch::Receiver<Sources>,
         report: watch::Sender<FirewallReport>,
         end: CancellationToken,
     ) {
-        let Some(chain) = &self.chain else {
+        let Some(chain) = &self.chain.take() else {
             report.send_replace(Some(AgentMessage::OpenPorts { why: None }));
             return end.cancelled().await;
         };
-        let (mut applied, mut has_warned) = (None, false);
+        let (mut applied, mut failed, flushes) = (None, BTreeSet::new(), Flushes::subscribe());
         loop {
-            self.protect_metadata(&mut has_warned).await;
+            self.keep_bridge_rules(&mut failed).await;
+            self.check_docker_rules().await;
             let wanted = sources.borrow_and_update().clone();
             let result = match (chain.is_in_place().await, &wanted) {
                 (Ok(true), Some(_)) if applied == wanted => Ok(()),
@@ -121,9 +155,14 @@ impl Firewall {
                 }
                 Err(why) => publish(&report, Some(why)),
             }
+            let interval = if *self.flushed.borrow() { RECOVERY_INTERVAL } else { CHECK_INTERVAL };
             tokio::select! {
                 Ok(()) = sources.changed() => {}
-                () = tokio::time::sleep(CHECK_INTERVAL) => {}
+                () = flushes.next() => {
+                    tokio::time::sleep(RELOAD_TIME).await;
+                    flushes.clear();
+                }
+                () = tokio::time::sleep(interval) => {}
                 () = end.cancelled() => return,
             }
         }
@@ -143,10 +182,8 @@ impl Firewall {
     /// Removes the rules, for a host that no longer runs servos.
     pub(crate) async fn remove(&self) {
         redirect::clean_up().await;
-        if let Some((metadata, bridges)) = self.bridges() {
-            for bridge in bridges {
-                metadata.unblock(&bridge).await;
-            }
+        for (rule, bridge) in self.bridge_rules() {
+            rule.remove(&bridge).await;
         }
         if let Some(chain) = &self.chain
             && let Err(why) = chain.remove().await

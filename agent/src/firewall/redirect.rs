@@ -7,11 +7,10 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::process::Stdio;
 
 use pontoon_model::Digest;
 
-use super::chain::{LOCK_WAIT, check_output, command, restore, with_timeout};
+use super::chain::{iptables, restore};
 
 /// Marks our rules in chains that are not ours. Released agents use it too, so each version removes the rules of the other.
 const MARK: &str = "-m comment --comment pontoon-internal";
@@ -233,10 +232,4 @@ async fn remove_stale(hook: Hook, is_outdated: impl Fn(&str) -> bool) -> Result<
         }
     }
     Ok(kept)
-}
-
-async fn iptables(arguments: &str) -> Result<String, String> {
-    let mut command = command("iptables");
-    command.args(["--wait", LOCK_WAIT]).args(arguments.split(' ')).stdin(Stdio::null());
-    check_output("iptables", with_timeout(command.output()).await)
 }

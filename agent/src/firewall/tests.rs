@@ -176,14 +176,14 @@ async fn containers_do_not_reach_the_metadata_service() {
     let client = client();
     let _listeners = [80, 81].map(|port| TcpListener::bind((HOST, port)).unwrap());
     let reached = || (connects(&client, 80), connects(&client, 81));
-    let metadata = Metadata { address: HOST.parse().unwrap() };
+    let metadata = BridgeRule::BlockHttp(HOST.parse().unwrap());
     assert_eq!(reached(), (true, true));
     for _ in 0..2 {
-        metadata.block("host").await.unwrap();
+        metadata.ensure("host").await.unwrap();
     }
     assert_eq!(reached(), (false, true));
     std::net::TcpStream::connect((HOST, 80)).expect("this machine itself connects");
-    metadata.unblock("host").await;
+    metadata.remove("host").await;
     assert_eq!(reached(), (true, true), "there was one rule only");
 }
 
@@ -191,7 +191,7 @@ async fn containers_do_not_reach_the_metadata_service() {
 async fn on_loopback_nothing_is_changed() {
     let folder = tempfile::tempdir().unwrap();
     let firewall = Firewall::new(&config(folder.path(), "127.0.0.1"));
-    assert!(firewall.chain.is_none() && firewall.metadata.is_none());
+    assert!(firewall.chain.is_none() && !firewall.blocks_metadata);
 }
 
 #[tokio::test]
@@ -217,4 +217,75 @@ async fn iptables_takes_the_rules_for_links_and_gives_their_pairs_back() {
     assert_eq!(shares, ["0.33", "0.50"], "each of three servers gets a third: {nat}");
     redirect.apply(&Forwarding::default()).await.unwrap();
     assert!(redirect.pairs().await.is_empty());
+}
+
+fn run(line: &str) {
+    assert!(Command::new("sh").args(["-c", line]).status().unwrap().success(), "{line}");
+}
+
+#[tokio::test]
+async fn the_chain_returns_within_seconds_of_a_flush() {
+    if ran_in_namespace("the_chain_returns_within_seconds_of_a_flush") {
+        return;
+    }
+    if !chain::iptables("--version").await.unwrap().contains("nf_tables") {
+        return println!("SKIPPED: this iptables does not use nftables");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let config = config(folder.path(), HOST);
+    let (list, (reports, mut reported)) = (watch::Sender::new(Some(sources(&[CLIENT]))), watch::channel(None));
+    tokio::spawn(Firewall::new(&config).maintain(list.subscribe(), reports, CancellationToken::new()));
+    reported.wait_for(Option::is_some).await.unwrap();
+    run("printf '*mangle\\nCOMMIT\\n' | iptables-restore && ! iptables -t mangle -S | grep PONTOON");
+    let since = std::time::Instant::now();
+    while !Chain::new(&config).is_in_place().await.unwrap() {
+        assert!(since.elapsed() < CHECK_INTERVAL / 3, "only the regular check would restore it");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+#[tokio::test]
+async fn dockers_rules_are_missing_only_if_this_start_of_docker_has_had_them() {
+    if ran_in_namespace("dockers_rules_are_missing_only_if_this_start_of_docker_has_had_them") {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let pid_file = folder.path().join("docker.pid");
+    let start_docker = |day: u32| run(&format!("touch -d 2026-01-{day:02} {}", pid_file.display()));
+    // Each time as a new run of the agent.
+    let are_missing = async |bridge| {
+        let mut rules = DockerRules::new(folder.path());
+        rules.pid_file.clone_from(&pid_file);
+        rules.are_missing(bridge).await.unwrap()
+    };
+    start_docker(1);
+    assert!(!are_missing("lo").await, "this Docker may not use iptables");
+    for table in ["nat", "filter"] {
+        run("iptables -t nat -A POSTROUTING ! -o lo -j MASQUERADE && iptables -A FORWARD -o lo -j ACCEPT");
+        assert!(!are_missing("lo").await);
+        run(&format!("iptables -t {table} -F"));
+        assert!(are_missing("lo").await, "{table}");
+    }
+    assert!(!are_missing("br-pruned").await, "there is no such network");
+    start_docker(2);
+    assert!(!are_missing("lo").await, "its configuration may have changed");
+}
+
+#[tokio::test]
+async fn the_mtu_is_that_of_the_default_route() {
+    if ran_in_namespace("the_mtu_is_that_of_the_default_route") {
+        return;
+    }
+    let _router = client();
+    assert_eq!(mtu::reduced(), None, "there is no route");
+    ip(&format!("route add default via {CLIENT}"));
+    for (mtu, reduced) in [(1500, None), (9000, None), (1492, Some(1492))] {
+        ip(&format!("link set host mtu {mtu}"));
+        assert_eq!(mtu::reduced(), reduced);
+    }
+    // As wg-quick does it.
+    ip(&format!("route add default via {CLIENT} table 7 mtu 1420"));
+    ip("rule add table 7");
+    assert_eq!(mtu::reduced(), Some(1420));
+    BridgeRule::ClampMss.ensure("br-0").await.expect("iptables takes the rule");
 }

@@ -109,6 +109,8 @@ pub enum Refusal {
     LowDisk,
     /// Its Docker engine does not answer.
     DockerSilent,
+    /// Docker's firewall rules are gone.
+    FirewallFlushed,
     /// It could not start a servo of this deployment.
     Failed,
     /// It has another architecture.
@@ -142,6 +144,7 @@ pub struct NoFit {
     drained: u32,
     low_disk: u32,
     docker_silent: u32,
+    firewall_flushed: u32,
     failed: u32,
     foreign: u32,
     unlabelled: u32,
@@ -155,7 +158,7 @@ pub struct NoFit {
     full: u32,
     most_free: MemoryBytes,
     memory: MemoryBytes,
-    site: Option<SiteName>,
+    site: Option<Box<SiteName>>,
     /// The release is being built for this architecture.
     awaits: Option<Box<Architecture>>,
     /// It needs volumes or labels, which no new host has.
@@ -212,7 +215,7 @@ impl NoFit {
     /// `None` if another host would not help, or is not needed.
     pub(crate) fn shortage(&self, app: &AppName) -> Option<Shortage> {
         let is_other = self.is_particular || self.awaits_build() || self.failed + self.building > 0;
-        (!is_other).then(|| Shortage { app: app.clone(), memory: self.memory, site: self.site.clone() })
+        (!is_other).then(|| Shortage { app: app.clone(), memory: self.memory, site: self.site.as_deref().cloned() })
     }
 
     /// For a release that is being built for the architecture of the hosts that would fit.
@@ -269,6 +272,9 @@ impl fmt::Display for NoFit {
             let what =
                 if self.docker_silent == 1 { "has a Docker engine that does" } else { "have Docker engines that do" };
             reasons.push(format!("{} {what} not answer", self.docker_silent));
+        }
+        if self.firewall_flushed > 0 {
+            reasons.push(format!("{} {} Docker's firewall rules", self.firewall_flushed, lack(self.firewall_flushed)));
         }
         if self.foreign > 0 {
             reasons.push(format!(
@@ -328,6 +334,9 @@ pub fn refusal(state: &State, host: &Host, want: &Want<'_>) -> Option<Refusal> {
     }
     if host.facts.docker_silent {
         return Some(Refusal::DockerSilent);
+    }
+    if host.facts.firewall_flushed {
+        return Some(Refusal::FirewallFlushed);
     }
     if host.is_low_on_disk() {
         return Some(Refusal::LowDisk);
@@ -525,7 +534,8 @@ pub(crate) fn fitting_among<'a>(
     let is_particular = want.runs_on.has_volumes()
         || groups::is_bound(state, want)
         || want.runs_on.rules().is_some_and(|rules| !rules.labels.is_empty());
-    let mut no_fit = NoFit { memory: want.size.memory, site: want.site.cloned(), is_particular, ..NoFit::default() };
+    let mut no_fit =
+        NoFit { memory: want.size.memory, site: want.site.cloned().map(Box::new), is_particular, ..NoFit::default() };
     let mut fitting = Vec::new();
     for host in hosts {
         no_fit.hosts += 1;
@@ -536,6 +546,7 @@ pub(crate) fn fitting_among<'a>(
             Some(Refusal::Drained) => no_fit.drained += 1,
             Some(Refusal::LowDisk) => no_fit.low_disk += 1,
             Some(Refusal::DockerSilent) => no_fit.docker_silent += 1,
+            Some(Refusal::FirewallFlushed) => no_fit.firewall_flushed += 1,
             Some(Refusal::Failed) => no_fit.failed += 1,
             Some(Refusal::Foreign) => no_fit.foreign += 1,
             Some(Refusal::Unlabelled) => no_fit.unlabelled += 1,

@@ -142,6 +142,11 @@ fn step(world: &mut World, line: &str) -> Result<String, String> {
             let facts = HostFacts { docker_silent: true, ..HostFacts::default() };
             say = done(world.apply(DescribeHost { host, incarnation, facts }))?;
         }
+        ["firewall", name, rules @ ("flushed" | "restored")] => {
+            let host = world.state.host(&name.parse().unwrap()).unwrap().clone();
+            let facts = HostFacts { firewall_flushed: *rules == "flushed", ..host.facts.clone() };
+            say = done(world.apply(DescribeHost { host: host.name.clone(), incarnation: host.incarnation, facts }))?;
+        }
         ["low-disk", name, site] => world.host_offering(name, site, Capacity::default()),
         ["balancer", name, site] => world.balancer(name, site),
         ["controller", name, id, site] => {

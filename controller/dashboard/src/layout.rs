@@ -175,7 +175,7 @@ macro_rules! ratings {
 ratings! {
     BuildState: good [Succeeded], bad [Failed];
     DeploymentState: good [Done], bad [Failed];
-    HostState: good [Up], bad [Suspect Lost LowDisk DockerSilent Revoked];
+    HostState: good [Up], bad [Suspect Lost LowDisk DockerSilent FirewallFlushed Revoked];
     ProjectDeployState: good [Done], bad [Failed Cancelled];
     StepState: good [Done Unchanged], bad [Failed Skipped];
     ReleaseState: good [Live], bad [Failed];

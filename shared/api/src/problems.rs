@@ -55,6 +55,7 @@ pub enum ProblemKind {
     HostSuspect,
     HostLost,
     HostDockerDown,
+    HostFirewallFlushed,
     HostDiskLow,
     HostPortsOpen,
     HostCloned,

@@ -242,6 +242,8 @@ open_enums! {
         LowDisk = "low-disk",
         /// It gets no new servos, because its Docker engine does not respond.
         DockerSilent = "docker-silent",
+        /// It gets no new servos, because Docker's firewall rules are gone.
+        FirewallFlushed = "firewall-flushed",
         /// It was revoked, and still has servos.
         Revoked = "revoked",
     }

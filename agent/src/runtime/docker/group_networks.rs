@@ -3,9 +3,9 @@
 //! A servo of a group is on no other network, since programs that listen on their host name, or announce their address, expect one. The
 //! names of these bridges have a common beginning, so that one firewall rule covers them all.
 
-use std::collections::HashMap;
 use std::net::Ipv4Addr;
 
+use bollard::Docker;
 use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
 use bollard::query_parameters::{ListContainersOptionsBuilder, ListNetworksOptionsBuilder};
 use pontoon_model::{AppName, Digest};
@@ -45,7 +45,7 @@ impl DockerRuntime {
         taken.extend(routes(&std::fs::read_to_string("/proc/net/route").unwrap_or_default()));
         let mut why = "all of it is in use".to_owned();
         for subnet in free_subnets(settings.group_networks, &taken).take(ATTEMPTS) {
-            match self.engine.create_network(request(settings, &name, group, subnet)).await {
+            match self.engine.create_network(request(&self.engine, settings, &name, group, subnet).await).await {
                 Ok(_) => return Ok(name),
                 Err(error) => why = describe(&error),
             }
@@ -77,7 +77,13 @@ impl DockerRuntime {
     }
 }
 
-fn request(settings: &DockerSettings, name: &str, group: &AppName, subnet: Subnet) -> NetworkCreateRequest {
+async fn request(
+    engine: &Docker,
+    settings: &DockerSettings,
+    name: &str,
+    group: &AppName,
+    subnet: Subnet,
+) -> NetworkCreateRequest {
     let number = subnet.first.to_bits() >> (32 - GROUP_PREFIX) & 0xf_ffff;
     let bridge = format!("{}{number:05x}", bridge_prefix(settings));
     let mut labels = labels::own(settings);
@@ -87,7 +93,7 @@ fn request(settings: &DockerSettings, name: &str, group: &AppName, subnet: Subne
         name: name.to_owned(),
         driver: Some("bridge".into()),
         ipam: Some(Ipam { config: Some(vec![config]), ..Ipam::default() }),
-        options: Some(HashMap::from([("com.docker.network.bridge.name".into(), bridge)])),
+        options: Some(network::options(engine, ("com.docker.network.bridge.name", &bridge)).await),
         labels: Some(labels),
         ..Default::default()
     }

@@ -261,6 +261,9 @@ fn unreachable(error: EngineError) -> RuntimeError {
 /// The error message of Docker, without the text that the client library adds.
 fn describe(error: &EngineError) -> String {
     match error {
+        EngineError::DockerResponseServerError { message, .. } if message.contains("No chain/target/match") => {
+            format!("{message}; if the firewall was reloaded, `sudo systemctl restart docker` restores Docker's rules")
+        }
         EngineError::DockerResponseServerError { message, .. } => message.clone(),
         EngineError::DockerStreamError { error } => error.clone(),
         other => {

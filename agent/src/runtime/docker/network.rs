@@ -9,7 +9,9 @@ use bollard::models::NetworkCreateRequest;
 use bollard::query_parameters::{ListNetworksOptionsBuilder, StartContainerOptions};
 
 use super::{DockerSettings, EngineError, RuntimeError, describe, labels, status, unreachable};
+use crate::mtu;
 
+const MTU_OPTION: &str = "com.docker.network.driver.mtu";
 /// Before version 25, Docker lets two agents create networks with the same name at the same time, and then cannot start
 /// containers until only one of them is left.
 const AMBIGUOUS_WAIT: Duration = Duration::from_millis(100);
@@ -49,7 +51,7 @@ async fn create(engine: &Docker, settings: &DockerSettings, name: &str) -> Resul
     let request = NetworkCreateRequest {
         name: name.to_owned(),
         driver: Some("bridge".into()),
-        options: Some(HashMap::from([("com.docker.network.bridge.enable_icc".into(), "false".into())])),
+        options: Some(options(engine, ("com.docker.network.bridge.enable_icc", "false")).await),
         labels: Some(HashMap::from([(labels::CLUSTER.into(), settings.cluster.clone())])),
         ..Default::default()
     };
@@ -58,6 +60,31 @@ async fn create(engine: &Docker, settings: &DockerSettings, name: &str) -> Resul
         // Another agent has just created it: since version 25, Docker does not allow two networks with the same name.
         Err(error) if status(&error) == Some(409) => Ok(()),
         Err(error) => Err(unreachable(error)),
+    }
+}
+
+/// The options of a new network: `own`, and the MTU.
+pub(super) async fn options(engine: &Docker, own: (&str, &str)) -> HashMap<String, String> {
+    // Docker applies the `mtu` of daemon.json to its default network only. People set it if the narrow link is beyond their router.
+    let configured = Some(DefaultBridge::of(engine).await.mtu).filter(|mtu| *mtu < mtu::DOCKERS);
+    let mtu = configured.into_iter().chain(mtu::reduced()).min().map(|mtu| (MTU_OPTION.to_owned(), mtu.to_string()));
+    mtu.into_iter().chain([(own.0.to_owned(), own.1.to_owned())]).collect()
+}
+
+/// Docker's own network.
+pub(super) struct DefaultBridge {
+    pub(super) interface: String,
+    pub(super) mtu: u32,
+}
+
+impl DefaultBridge {
+    pub(super) async fn of(engine: &Docker) -> Self {
+        let network = engine.inspect_network("bridge", None).await.ok();
+        let mut options = network.and_then(|network| network.options).unwrap_or_default();
+        Self {
+            interface: options.remove("com.docker.network.bridge.name").unwrap_or_else(|| "docker0".into()),
+            mtu: options.get(MTU_OPTION).and_then(|mtu| mtu.parse().ok()).unwrap_or(mtu::DOCKERS),
+        }
     }
 }
 
@@ -155,6 +182,13 @@ mod tests {
             }
         });
         (engine, there)
+    }
+
+    #[tokio::test]
+    async fn a_network_gets_the_mtu_that_docker_is_configured_with() {
+        let engine = MockEngine::start(|_, _| (200, json!({ "Options": { MTU_OPTION: "576" } })));
+        let expected = [("own", "1"), (MTU_OPTION, "576")].map(|(name, value)| (name.to_owned(), value.to_owned()));
+        assert_eq!(options(&engine.client(), ("own", "1")).await, expected.into());
     }
 
     #[tokio::test]

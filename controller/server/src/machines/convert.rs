@@ -12,6 +12,7 @@ fn state_of(host: &Host, is_empty: bool) -> states::HostState {
         HostState::Up if host.is_left() && is_empty => states::HostState::Drained,
         HostState::Up if host.is_left() => states::HostState::Draining,
         HostState::Up if host.facts.docker_silent => states::HostState::DockerSilent,
+        HostState::Up if host.facts.firewall_flushed => states::HostState::FirewallFlushed,
         HostState::Up if host.is_low_on_disk() => states::HostState::LowDisk,
         HostState::Up => states::HostState::Up,
         HostState::Suspect => states::HostState::Suspect,

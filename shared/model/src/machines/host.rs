@@ -69,6 +69,9 @@ pub struct HostFacts {
     /// The address of its servos. Only agents that accept tunnels from balancers say it.
     #[since(5)]
     pub servo_ip: Option<IpAddr>,
+    /// Docker's firewall rules were flushed, so containers have no proper network. Running servos stay; it gets no new ones.
+    #[since(5)]
+    pub firewall_flushed: bool,
 }
 
 /// A second machine with the name and key of a host, such as one that was started from a copy of its disk.

@@ -21,10 +21,12 @@ use tonic::{Request, Streaming};
 use tonic_prost::ProstCodec;
 
 use super::dockerfile::{Cause, Recipe, say};
+use super::network::DefaultBridge;
 use super::servo::limits;
 use super::socket::{self, Failure, MAX_MESSAGE};
 use super::{DockerRuntime, caches};
-use crate::firewall::TemporaryBlock;
+use crate::firewall::{BridgeRule, TemporaryRule};
+use crate::mtu;
 use crate::runtime::BuildJob;
 use cgroup::Cgroup;
 use messages::{Named, SolveRequest, SolveResponse, Status};
@@ -44,7 +46,7 @@ impl DockerRuntime {
         if let Err(why) = &group {
             say(job, &format!("-----> This build has no limits of memory and CPU: {why}")).await;
         }
-        let _block = self.block_metadata_on_default_network().await;
+        let _rules = self.adapt_default_network(job).await;
         caches::note_buildkit(&self.settings);
         let request = SolveRequest {
             id: id.clone(),
@@ -97,14 +99,24 @@ impl DockerRuntime {
     }
 
     /// BuildKit cannot use the network of the cluster.
-    async fn block_metadata_on_default_network(&self) -> Option<TemporaryBlock> {
-        if !self.settings.blocks_metadata {
-            return None;
+    async fn adapt_default_network(&self, job: &BuildJob) -> Vec<TemporaryRule> {
+        let (bridge, mut rules) = (DefaultBridge::of(&self.engine).await, Vec::new());
+        if self.settings.blocks_metadata {
+            match BridgeRule::BLOCK_METADATA.add_for_now(&bridge.interface).await {
+                Ok(rule) => rules.push(rule),
+                Err(why) => tracing::warn!(why, "this build can reach the metadata service of the cloud"),
+            }
         }
-        let options = self.engine.inspect_network("bridge", None).await.ok().and_then(|network| network.options);
-        let bridge = options.and_then(|mut options| options.remove("com.docker.network.bridge.name"));
-        let block = TemporaryBlock::on(bridge.unwrap_or_else(|| "docker0".into())).await;
-        block.inspect_err(|why| tracing::warn!(why, "this build can reach the metadata service of the cloud")).ok()
+        if let Some(mtu) = mtu::reduced().filter(|mtu| *mtu < bridge.mtu) {
+            match BridgeRule::ClampMss.add_for_now(&bridge.interface).await {
+                Ok(rule) => rules.push(rule),
+                Err(why) => {
+                    let advice = format!("If downloads hang, set \"mtu\": {mtu} in /etc/docker/daemon.json");
+                    say(job, &format!("-----> Docker's MTU is larger than this host's, and {why}. {advice}")).await;
+                }
+            }
+        }
+        rules
     }
 }
 

@@ -10,7 +10,16 @@ pub(crate) fn all(state: &State, now: Timestamp) -> Vec<Problem> {
         let problem = Problem::new(Critical, Kind::NoHosts, Problem::CLUSTER, "no host has joined, so nothing can run");
         return vec![problem.next_step("start an agent")];
     }
-    let of_host = |host| [silent(host), docker_down(host), disk_low(host), ports_open(state, host), cloned(host, now)];
+    let of_host = |host| {
+        [
+            silent(host),
+            docker_down(host),
+            firewall_flushed(host),
+            disk_low(host),
+            ports_open(state, host),
+            cloned(host, now),
+        ]
+    };
     state.hosts_that_belong().map(|host| &**host).flat_map(of_host).flatten().collect()
 }
 
@@ -34,6 +43,15 @@ fn docker_down(host: &Host) -> Option<Problem> {
     (host.state == HostState::Up && host.facts.docker_silent).then(|| {
         let what = "has a Docker engine that is not responding: its servos keep running, but it gets no new ones";
         problem(Critical, Kind::HostDockerDown, host, what).next_step("see `journalctl -u docker` there")
+    })
+}
+
+fn firewall_flushed(host: &Host) -> Option<Problem> {
+    (host.state == HostState::Up && host.facts.firewall_flushed).then(|| {
+        let what = "has lost Docker's firewall rules, probably in a reload of its firewall: its apps cannot open connections and are \
+                    not isolated from each other, and it gets no new servos or builds";
+        problem(Critical, Kind::HostFirewallFlushed, host, what)
+            .next_step("run `sudo systemctl restart docker` there, which restores the rules and restarts its servos")
     })
 }
 
