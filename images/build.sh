@@ -50,6 +50,9 @@ work=$(mktemp -d "${TMPDIR:-/var/tmp}/pontoon-images.XXXXXX")
 readonly work
 trap 'as_root rm -rf --one-file-system "$work" 2>/dev/null || rm -rf "$work"' EXIT
 
+# Otherwise debootstrap would inherit the agent's protection from the kernel's OOM killer.
+{ echo 1000 >/proc/self/oom_score_adj; } 2>/dev/null || true
+
 # The agent's systemd unit hides the home folder, in which `docker build` wants to write.
 [ -w ~ ] || [ -e ~/.docker/config.json ] || export DOCKER_CONFIG=${DOCKER_CONFIG:-$work/docker}
 

@@ -59,6 +59,9 @@ pub struct Config {
     /// Whether to stop and remove all servos when the agent stops. By default they keep running.
     #[serde(default)]
     pub stop_servos_on_exit: bool,
+    /// Whether base images are built only when a servo or build needs them, and not in advance.
+    #[serde(default)]
+    pub images_on_demand: bool,
     /// The program that builds missing images. Set by the caller, not in the file.
     #[serde(skip)]
     pub image_builder: Option<PathBuf>,

@@ -14,6 +14,7 @@ pub mod ports;
 pub mod ready;
 pub mod runtime;
 
+mod base_images;
 mod blobs;
 mod board;
 mod build_log;

@@ -19,6 +19,7 @@ use pontoon_relay::Relays;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+use crate::base_images;
 use crate::blobs::Blobs;
 use crate::board::Board;
 use crate::builds::Builds;
@@ -220,6 +221,10 @@ async fn run_on(
     let (firewall_report, firewall_reports) = watch::channel(None);
     let firewall_flushed = firewall.flushed();
     parts.spawn(firewall.maintain(known_sources, firewall_report, parts_end.clone()));
+    let (runtimes, wanted_images) = watch::channel(Vec::new());
+    if !config.images_on_demand {
+        parts.spawn(base_images::keep_ready(Arc::clone(&runtime), wanted_images, disk_feed.clone(), parts_end.clone()));
+    }
     let instance = Instance::new(&folders.data, config.listen_ip);
     relays.answer_as((!instance.is_clone()).then(|| Callee::Agent(config.name.clone())));
     let known = controllers.list.clone();
@@ -240,6 +245,8 @@ async fn run_on(
         silent: silence,
         sources,
         firewall: firewall_reports,
+        firewall_flushed,
+        runtimes,
         usage: measured,
         members: members.subscribe(),
         tunnels,

@@ -18,6 +18,7 @@ use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Streaming};
 
+use crate::base_images;
 use crate::board::BoardFeed;
 use crate::build_log;
 use crate::capacity;
@@ -81,6 +82,9 @@ pub(crate) struct Session {
     /// The addresses of balancers, for the firewall.
     pub(crate) sources: watch::Sender<Sources>,
     pub(crate) firewall: watch::Receiver<FirewallReport>,
+    /// Whether Docker's rules are gone, which is part of the hello.
+    pub(crate) firewall_flushed: watch::Receiver<bool>,
+    pub(crate) runtimes: watch::Sender<base_images::Wanted>,
     pub(crate) usage: watch::Receiver<HostUsage>,
     pub(crate) members: watch::Receiver<Reports>,
     pub(crate) credentials: Credentials,
@@ -374,6 +378,9 @@ impl Open<'_> {
                     changed
                 });
             }
+            // Each new session repeats the list, which must not cut a backoff short.
+            AgentDirective::Runtimes(runtimes) if *self.session.runtimes.borrow() == runtimes => {}
+            AgentDirective::Runtimes(runtimes) => drop(self.session.runtimes.send_replace(runtimes)),
             AgentDirective::Reconnect => return Some("the controller has lost its connection to the others".into()),
         }
         None

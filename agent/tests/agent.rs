@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::support::controller::Heard;
 use crate::support::{Controller, Host, bundle, servo, taken, until};
 use pontoon_agent::AgentError;
 use pontoon_agent::config::RuntimeChoice;
@@ -700,4 +701,35 @@ async fn the_build_cache_of_a_deleted_app_expires() {
     let expired = std::time::SystemTime::UNIX_EPOCH;
     until("it has expired", || if last_use(&gone) == expired { Ok(()) } else { Err("not yet".into()) }).await;
     assert!(last_use(&shop) > expired);
+}
+
+#[tokio::test]
+async fn servos_that_wait_for_their_base_image_say_so_and_hold_up_no_others() {
+    let scene = Scene::new("21700-21749").await;
+    let node = Runtime::new("node-24", &[]);
+    scene.engine.set_missing_image(Some(node.clone()));
+    // More than may start at the same time.
+    let waiting = (1..=20).map(|id| ServoSpec { runtime: Some(node.clone()), ..scene.servo(id) });
+    scene.controller.assign(waiting.chain([scene.servo(21)]).collect(), vec![]);
+    assert_eq!(scene.controller.until_servo(21, "ready").await.waits_for, None);
+    let count =
+        |heard: &Heard| heard.servos.values().filter(|servo| servo.waits_for == Some(WaitsFor::BaseImage)).count();
+    scene.controller.until("20 wait", |heard| (count(heard) == 20).then_some(()).ok_or(count(heard).to_string())).await;
+    assert_eq!(scene.engine.running(), [ServoId(21)]);
+    scene.engine.set_missing_image(None);
+    for id in 1..=20 {
+        assert_eq!(scene.controller.until_servo(id, "ready").await.waits_for, None);
+    }
+}
+
+#[tokio::test]
+async fn base_images_are_built_before_a_servo_needs_them() {
+    let scene = Scene::new("21750-21759").await;
+    scene.controller.until("a session", |heard| heard.hellos.first().map(drop).ok_or("none".into())).await;
+    scene.controller.send(AgentDirective::Runtimes(["node-24", "static"].map(|name| Runtime::new(name, &[])).into()));
+    until("both are built", || match scene.engine.calls() {
+        calls if calls == ["provide node-24", "provide static"] => Ok(()),
+        calls => Err(format!("{calls:?}")),
+    })
+    .await;
 }

@@ -427,3 +427,24 @@ async fn builds_of_a_killed_agent_are_removed() {
     scene.host.start();
     until("it is removed", || if scene.containers() != first { Ok(()) } else { Err("still there".into()) }).await;
 }
+
+#[tokio::test]
+async fn a_release_starts_again_after_its_base_image_was_pruned() {
+    let Some(scene) = Scene::new("22700-22709").await else { return };
+    // Names of its own, as other tests need the real image. This agent cannot build any.
+    let [pruned, other] =
+        ["pruned", "other"].map(|label| Runtime::new(PYTHON, &[format!("{label}-{}", scene.host.config.cluster)]));
+    docker(&["tag", &Runtime::new(PYTHON, &[]).run_image(), &pruned.run_image()]);
+    let bundle = scene.controller.put(bundle::bundle(&[("unique", &scene.host.config.cluster)]));
+    let spec = |id, runtime: &Runtime| ServoSpec {
+        runtime: Some(runtime.clone()),
+        ..servo(id, bundle, "python3 -m http.server $PORT")
+    };
+    scene.controller.assign(vec![spec(1, &pruned)], vec![]);
+    scene.controller.until_servo(1, "ready").await;
+    assert!(docker(&["image", "rm", &pruned.run_image()]).contains("Untagged"));
+    scene.controller.assign(vec![spec(1, &pruned), spec(2, &pruned), spec(3, &other)], vec![]);
+    scene.controller.until_servo(2, "ready").await;
+    let status = scene.controller.until_servo(3, "exited").await.status;
+    assert!(matches!(&status, ServoStatus::Exited(exit) if exit.reason.contains("is not on this host")), "{status:?}");
+}

@@ -91,7 +91,7 @@ impl Reconciler {
                         continue;
                     }
                     // Without a free slot, the servo is started in a later pass, when another one is ready.
-                    let Some(slot) = self.tasks.start_slot() else { continue };
+                    let Some(slot) = self.tasks.starter.slot() else { continue };
                     track.phase = Phase::Busy;
                     track.report.status = ServoStatus::Starting;
                     self.tasks.start((*spec).clone(), port, again, slot);

@@ -4,6 +4,7 @@
 mod actions;
 mod publish;
 mod silence;
+mod starter;
 mod tasks;
 mod track;
 mod transitions;
@@ -15,7 +16,8 @@ use std::time::Duration;
 
 use pontoon_kit::clock;
 use pontoon_model::{
-    Assignment, BuildId, BuildOutcome, BuildSpec, Digest, Exit, MemoryBytes, ServoId, ServoSpec, ServoStatus, Timestamp,
+    Assignment, BuildId, BuildOutcome, BuildSpec, Digest, Exit, MemoryBytes, ServoId, ServoSpec, ServoStatus,
+    Timestamp, WaitsFor,
 };
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -29,7 +31,8 @@ use crate::kept_logs::KeptLogs;
 use crate::ready::{Check, Health};
 use crate::runtime::{Found, FoundState, Runtime, RuntimeError, RuntimeEvent};
 use silence::Silence;
-use tasks::{StartFailure, StartSlot, Tasks};
+use starter::{StartFailure, StartSlot};
+use tasks::Tasks;
 use track::{Phase, Track};
 
 /// Capacity of the channel of notes; senders wait when the reconciler is behind.
@@ -58,8 +61,12 @@ pub(crate) enum Note {
     Started {
         servo: ServoId,
         again: bool,
-        result: Result<Found, StartFailure>,
-        slot: StartSlot,
+        result: Result<(Found, StartSlot), StartFailure>,
+    },
+    /// Something delays the start of a servo, or no longer does.
+    Waiting {
+        servo: ServoId,
+        what: Option<WaitsFor>,
     },
     /// What servos have written into their containers.
     Written(Vec<(ServoId, MemoryBytes)>),
@@ -421,7 +428,12 @@ impl Reconciler {
                 }
             }
             Note::Prepared { servo, result } => self.prepared(servo, result),
-            Note::Started { servo, again, result, slot } => self.started(servo, again, result, slot),
+            Note::Started { servo, again, result } => self.started(servo, again, result),
+            Note::Waiting { servo, what } => {
+                if let Some(track) = self.tracks.get_mut(&servo) {
+                    track.report.waits_for = what;
+                }
+            }
             Note::Written(written) => self.limit_written(&written),
             Note::SlotFree => {}
             Note::Stopped { servo, removed, result } => self.stopped(servo, removed, result),

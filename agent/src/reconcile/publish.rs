@@ -61,6 +61,7 @@ fn refuse(assignment: &Assignment, why: &str, board: &mut Board) {
             address: None,
             restarts: 0,
             limits_enforced: true,
+            waits_for: None,
         };
         board.servos.entry(spec.id).or_insert_with(|| Arc::new(report()));
     }

@@ -4,22 +4,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use pontoon_model::{AppName, Exit, ServoId, ServoSpec, ServoStatus};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use super::Note;
+use super::starter::{StartSlot, Starter};
 use crate::blobs::Blobs;
 use crate::internal::InFlight;
 use crate::kept_logs::KeptLogs;
 use crate::ready::{Check, Health, Trend};
-use crate::runtime::{Found, Launch, Runtime, RuntimeError};
+use crate::runtime::Runtime;
 
-/// Containers that are created in parallel. On two cores, more are not faster.
-const STARTS_AT_ONCE: usize = 4;
-/// Servos that are started and not ready yet. With more of them, all would compete for the CPU until they miss their
-/// readiness deadline.
-const STARTING_AT_ONCE: usize = 16;
 /// After this time a servo that is still not ready gives up its slot: it is probably waiting for something else than
 /// the CPU.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -31,26 +27,12 @@ const STOPS_AT_ONCE: usize = 32;
 /// How long a report may wait for the last lines of output.
 const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why a servo could not be started. The user sees the text.
-#[derive(Debug)]
-pub(crate) enum StartFailure {
-    /// Another program uses the port, so the servo needs another one.
-    PortTaken(String),
-    Other(String),
-}
-
-/// Permission to start a servo, held until it is ready; released when dropped.
-#[derive(Debug)]
-pub(crate) struct StartSlot(#[expect(dead_code, reason = "held, not read")] OwnedSemaphorePermit);
-
 pub(super) struct Tasks {
     pub(super) runtime: Arc<dyn Runtime>,
-    pub(super) blobs: Arc<Blobs>,
+    pub(super) starter: Arc<Starter>,
     pub(super) in_flight: InFlight,
     kept_logs: KeptLogs,
     notes: mpsc::Sender<Note>,
-    starts: Arc<Semaphore>,
-    starting: Arc<Semaphore>,
     stops: Arc<Semaphore>,
 }
 
@@ -61,9 +43,9 @@ impl Tasks {
         kept_logs: KeptLogs,
         notes: mpsc::Sender<Note>,
     ) -> Self {
-        let [starts, starting, stops] =
-            [STARTS_AT_ONCE, STARTING_AT_ONCE, STOPS_AT_ONCE].map(|most| Arc::new(Semaphore::new(most)));
-        Self { runtime, blobs, in_flight: InFlight::default(), kept_logs, notes, starts, starting, stops }
+        let starter = Arc::new(Starter::new(Arc::clone(&runtime), blobs, notes.clone()));
+        let stops = Arc::new(Semaphore::new(STOPS_AT_ONCE));
+        Self { runtime, starter, in_flight: InFlight::default(), kept_logs, notes, stops }
     }
 
     /// All that is logged while a servo is started or stopped has its id.
@@ -90,31 +72,15 @@ impl Tasks {
         self.spawn(async move { Note::Written(runtime.written().await) });
     }
 
-    /// A slot to start another servo; `None` while too many are starting.
-    pub(super) fn start_slot(&self) -> Option<StartSlot> {
-        Arc::clone(&self.starting).try_acquire_owned().ok().map(StartSlot)
-    }
-
     pub(super) fn prepare(&self, spec: ServoSpec) {
-        let (runtime, blobs, starts) = (Arc::clone(&self.runtime), Arc::clone(&self.blobs), Arc::clone(&self.starts));
-        let servo = spec.id;
-        self.spawn_for(servo, async move {
-            let preparing = async {
-                let bundle = blobs.ensure(spec.bundle).await.map_err(|error| error.to_string())?;
-                let _permit = starts.acquire().await.map_err(|error| error.to_string())?;
-                let launch = Launch { spec, bundle, port: None, blobs: Some(Arc::clone(&blobs)) };
-                runtime.prepare(launch).await.map_err(|error| error.to_string())
-            };
-            Note::Prepared { servo, result: preparing.await }
-        });
+        let (starter, servo) = (Arc::clone(&self.starter), spec.id);
+        self.spawn_for(servo, async move { Note::Prepared { servo, result: starter.prepare(spec).await } });
     }
 
     pub(super) fn start(&self, spec: ServoSpec, port: Option<u16>, again: bool, slot: StartSlot) {
-        let (runtime, blobs, starts) = (Arc::clone(&self.runtime), Arc::clone(&self.blobs), Arc::clone(&self.starts));
-        let servo = spec.id;
+        let (starter, servo) = (Arc::clone(&self.starter), spec.id);
         self.spawn_for(servo, async move {
-            let result = start(&*runtime, &blobs, &starts, spec, port, again).await;
-            Note::Started { servo, again, result, slot }
+            Note::Started { servo, again, result: starter.start(spec, port, again, slot).await }
         });
     }
 
@@ -216,27 +182,6 @@ impl Tasks {
             Note::ExitDetails { servo, attempt, exit: Exit { last_lines, ..exit } }
         });
     }
-}
-
-async fn start(
-    runtime: &dyn Runtime,
-    blobs: &Arc<Blobs>,
-    starts: &Semaphore,
-    spec: ServoSpec,
-    port: Option<u16>,
-    again: bool,
-) -> Result<Found, StartFailure> {
-    let other = |why: String| StartFailure::Other(why);
-    let bundle = blobs.ensure(spec.bundle).await.map_err(|error| other(error.to_string()))?;
-    let _permit = starts.acquire().await.map_err(|error| other(error.to_string()))?;
-    let launch = Launch { spec, bundle, port, blobs: Some(Arc::clone(blobs)) };
-    let started = if again { runtime.restart(launch).await } else { runtime.start(launch).await };
-    started.map_err(|error| match error {
-        RuntimeError::PortTaken(_) => StartFailure::PortTaken(error.to_string()),
-        // The servo is named before it.
-        RuntimeError::Start { why, .. } => other(format!("could not be started: {why}")),
-        error => other(error.to_string()),
-    })
 }
 
 /// The last lines of a servo's output; empty if they cannot be read in time.

@@ -44,8 +44,14 @@ pub(super) enum Phase {
 
 impl Track {
     pub(super) fn new(servo: ServoId) -> Self {
-        let report =
-            ServoReport { servo, status: ServoStatus::Starting, address: None, restarts: 0, limits_enforced: true };
+        let report = ServoReport {
+            servo,
+            status: ServoStatus::Starting,
+            address: None,
+            restarts: 0,
+            limits_enforced: true,
+            waits_for: None,
+        };
         Self {
             servo,
             origin: None,

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use pontoon_model::{Exit, MemoryBytes, ServoId, ServoStatus, Timestamp};
 
-use super::tasks::{StartFailure, StartSlot};
+use super::starter::{StartFailure, StartSlot};
 use super::track::{self, Phase, Track};
 use super::{Reconciler, UNREADY_GRACE, now, spent_exit};
 use crate::ready::{Check, HealthCommand};
@@ -117,17 +117,11 @@ impl Reconciler {
         }
     }
 
-    pub(super) fn started(
-        &mut self,
-        servo: ServoId,
-        again: bool,
-        result: Result<Found, StartFailure>,
-        slot: StartSlot,
-    ) {
+    pub(super) fn started(&mut self, servo: ServoId, again: bool, result: Result<(Found, StartSlot), StartFailure>) {
         let is_one_off = self.journal.memory().begun.contains_key(&servo);
         let Some(track) = self.settle(servo) else { return };
         match result {
-            Ok(found) => {
+            Ok((found, slot)) => {
                 track.runs(&found, now());
                 track.report.restarts += u32::from(again);
                 match found.state {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, StreamExt};
-use pontoon_model::{Digest, MemoryBytes, RuntimeKind, ServoId, Timestamp};
+use pontoon_model::{Digest, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp};
 use pontoon_proto::LogLine;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -37,6 +37,7 @@ struct Inner {
     storage: Option<PathBuf>,
     written: BTreeMap<ServoId, MemoryBytes>,
     endpoints: watch::Sender<Arc<[Endpoint]>>,
+    missing_image: watch::Sender<Option<pontoon_model::Runtime>>,
 }
 
 struct FakeServo {
@@ -76,6 +77,11 @@ impl FakeRuntime {
     /// Simulates that these servos run on a bridge network.
     pub fn set_endpoints(&self, endpoints: Vec<Endpoint>) {
         self.inner().endpoints.send_replace(endpoints.into());
+    }
+
+    /// Simulates that the base image of a runtime is missing. Building it lasts until this is called with `None`.
+    pub fn set_missing_image(&self, of: Option<pontoon_model::Runtime>) {
+        self.inner().missing_image.send_replace(of);
     }
 
     /// The same servos, on a host that has another address now.
@@ -180,6 +186,19 @@ impl Runtime for FakeRuntime {
 
     fn endpoints(&self) -> watch::Receiver<Arc<[Endpoint]>> {
         self.inner().endpoints.subscribe()
+    }
+
+    fn lacks_base_image<'a>(&'a self, spec: &'a ServoSpec) -> BoxFuture<'a, bool> {
+        Box::pin(std::future::ready(*self.inner().missing_image.borrow() == Some(spec.runtime())))
+    }
+
+    fn provide_base_image(&self, of: pontoon_model::Runtime) -> BoxFuture<'_, Result<(), RuntimeError>> {
+        self.inner().calls.push(format!("provide {of}"));
+        let mut missing = self.inner().missing_image.subscribe();
+        Box::pin(async move {
+            let _ = missing.wait_for(|missing| missing.as_ref() != Some(&of)).await;
+            Ok(())
+        })
     }
 
     fn prepare(&self, launch: Launch) -> BoxFuture<'_, Result<(), RuntimeError>> {

@@ -193,6 +193,16 @@ pub trait Runtime: Send + Sync + 'static {
     /// Lists all servos of this agent, running or not.
     fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>>;
 
+    /// Whether a servo cannot start before [`provide_base_image`](Self::provide_base_image).
+    fn lacks_base_image<'a>(&'a self, _spec: &'a ServoSpec) -> BoxFuture<'a, bool> {
+        Box::pin(std::future::ready(false))
+    }
+
+    /// Builds the image that apps of this runtime run in, unless it exists. That takes minutes.
+    fn provide_base_image(&self, _of: pontoon_model::Runtime) -> BoxFuture<'_, Result<(), RuntimeError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// Does what can be done before a servo starts and takes long, such as unpacking its files.
     fn prepare(&self, launch: Launch) -> BoxFuture<'_, Result<(), RuntimeError>>;
 

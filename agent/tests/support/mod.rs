@@ -72,6 +72,7 @@ impl Host {
             stop_servos_on_exit: false,
             allow_from: Vec::new(),
             allow_metadata: false,
+            images_on_demand: false,
             image_builder: None,
         };
         Self { _folder: folder, config, running: None }

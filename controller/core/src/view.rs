@@ -14,6 +14,8 @@ use pontoon_model::{
 use crate::level::{self, CAREFUL_DEPLOYS};
 use crate::{State, groups, internal, replication};
 
+/// Limits what each host builds and stores in advance: an image has 100 to 400 MB.
+const MOST_COMMON_RUNTIMES: usize = 5;
 /// Time between SIGTERM and SIGKILL, as in Heroku and Kubernetes.
 pub const STOP_GRACE: Duration = Duration::from_secs(30);
 /// How long a servo without a health check must run before it is ready. A missing program, a failed import or a bad setting makes
@@ -29,6 +31,20 @@ fn build_limit(host: &Host, build: &Build) -> Size {
     let usual = MemoryBytes::mib(1024).max(MemoryBytes(host.capacity.memory.0 / 2)).min(MemoryBytes::mib(4096));
     let memory = usual.min(host.capacity.memory).max(build.reserved_memory());
     Size { memory, cpu: CpuMillis(2000) }
+}
+
+/// The runtimes that any host may need at short notice, the most used first. Apps with volumes do not move when a host is lost, and
+/// those that are an image need no other.
+pub fn common_runtimes(state: &State) -> Vec<Runtime> {
+    let live = state.apps().filter_map(|app| state.live_release(&app.name));
+    let movable = live.filter(|release| release.settings.volumes.is_empty());
+    let mut apps: BTreeMap<Runtime, usize> = BTreeMap::new();
+    for runtime in movable.map(|release| release.settings.runtime_of(release.language)) {
+        *apps.entry(runtime).or_default() += 1;
+    }
+    let mut ranked: Vec<_> = apps.into_iter().filter(|(runtime, _)| !runtime.is_image()).collect();
+    ranked.sort_by_key(|(_, apps)| std::cmp::Reverse(*apps));
+    ranked.into_iter().take(MOST_COMMON_RUNTIMES).map(|(runtime, _)| runtime).collect()
 }
 
 /// Everything a host should run; nothing for an unknown host. `open` decrypts values of environments. If it fails there is no

@@ -144,6 +144,7 @@ fn commands() -> Vec<Command> {
         address: Some("127.0.0.1:20000".parse().unwrap()),
         restarts: 2,
         limits_enforced: true,
+        waits_for: None,
     };
     vec![
         CreateApp { name: app.clone() }.into(),
@@ -379,7 +380,6 @@ fn commands() -> Vec<Command> {
         NoteDamaged { app: name("web"), location: Location::on(&name("a"), "p".into()), why: "why".into() }.into(),
         ReportMembers { host: name("a"), incarnation: Incarnation(4), reports: member_reports() }.into(),
         NoteClone { host: name("a"), address: Some([10, 0, 0, 1].into()) }.into(),
-        NoteDnsFailover { trouble: Some(DnsTrouble::NoAddress) }.into(),
         deploy_project().into(),
         CancelProjectDeploy { project: name("shop") }.into(),
         ChangeProject {
@@ -391,6 +391,7 @@ fn commands() -> Vec<Command> {
         .into(),
         DestroyProject { project: name("shop"), volumes: true }.into(),
         SetTemplateSource { name: "all".into(), url: Some("https://example.org/meta.json".into()) }.into(),
+        NoteDnsFailover { trouble: Some(DnsTrouble::NoAddress) }.into(),
         #[cfg(feature = "next-level")]
         NextLevelProbe { app, note: "n".into() }.into(),
     ]
@@ -815,9 +816,22 @@ fn commands_with_later_fields() -> Vec<Command> {
     };
     let (language, settings) = (Language::Node, Box::new(settings));
     let refused_clone = Some(HostClone { address: None, seen_at: Timestamp(9) });
-    let facts =
-        HostFacts { instance: Some(Digest([1; 32])), refused_clone, servo_ip: Some([10, 0, 0, 1].into()), ..facts() };
+    let facts = HostFacts {
+        instance: Some(Digest([1; 32])),
+        refused_clone,
+        servo_ip: Some([10, 0, 0, 1].into()),
+        firewall_flushed: true,
+        ..facts()
+    };
     let (grpc, dns_name) = ("127.0.0.1:7710".parse().unwrap(), Some("home.example.org".to_owned()));
+    let waiting = ServoReport {
+        servo: ServoId(3),
+        status: ServoStatus::Starting,
+        address: None,
+        restarts: 0,
+        limits_enforced: true,
+        waits_for: Some(WaitsFor::Bundle),
+    };
     vec![
         RegisterController { id: ControllerId(6), name: name("c"), site: name("east"), grpc, rest: grpc, dns_name }
             .into(),
@@ -832,6 +846,7 @@ fn commands_with_later_fields() -> Vec<Command> {
         }
         .into(),
         DescribeHost { host: name("a"), incarnation: Incarnation(4), facts }.into(),
+        ReportServos { host: name("a"), incarnation: Incarnation(4), reports: vec![waiting] }.into(),
         StartVolumeTask::new(app(), VolumeAction::Failover { lossless: true }).into(),
         ApplyPlan { ops: replication_ops() }.into(),
         ApplyPlan { ops: project_ops() }.into(),
@@ -921,8 +936,10 @@ fn golden_bytes_of_every_row() {
         restarts: 1,
         last_exit: Some(exit().into()),
         limits_enforced: false,
+        waits_for: None,
     };
     row(&mut text, "Servo", &servo);
+    row(&mut text, "Servo.waits_for", &Servo { waits_for: Some(WaitsFor::BaseImage), ..servo.clone() });
     row(&mut text, "Servo", &Servo { status: ServoStatus::Unhealthy { http_status: Some(500) }, ..servo });
     let capacity = Capacity { memory: MemoryBytes::mib(1), cpu: CpuMillis(2000) };
     let host = Host {

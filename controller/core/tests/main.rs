@@ -1,6 +1,7 @@
 //! Tests of the pure core: commands, planner and stored bytes.
 
 mod archive;
+mod base_images;
 mod certificates;
 mod common;
 mod data;

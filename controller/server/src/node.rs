@@ -105,10 +105,12 @@ pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), Cont
     let tables = parts.spawn_tables(&mut tasks);
     let controllers = parts.spawn_controllers(&mut tasks);
     let balancer_sources = parts.spawn_balancer_sources(&mut tasks);
+    let (runtimes, publishing) = sessions::publish_runtimes(parts.consensus.feed());
+    tasks.spawn("runtime publishing", until(parts.stopping.clone(), publishing));
     parts.spawn_remembering(&mut tasks, controllers.clone());
     parts.spawn_network(&mut tasks, contacts);
     let hosts = parts.spawn_hosts(&mut tasks);
-    let served = parts.grpc(raft_service, tables, (controllers, balancer_sources, hosts));
+    let served = parts.grpc(raft_service, tables, (controllers, balancer_sources, hosts, runtimes));
     let incoming = parts.network.server.incoming(grpc, callbacks, credentials);
     let (stopped, rest_stop) = (grpc_stop.clone().cancelled_owned(), parts.stopping.clone());
     grpc_tasks.spawn("the gRPC server", async move { served.serve_with_incoming_shutdown(incoming, stopped).await });
@@ -536,7 +538,12 @@ impl Parts {
         &self,
         raft: RaftServer<RaftService>,
         (routes, edge): (TableFeed<RouteTable>, TableFeed<EdgeTable>),
-        (controllers, balancer_sources, hosts): (ControllersFeed, BalancerSourcesFeed, HostsFeed),
+        (controllers, balancer_sources, hosts, runtimes): (
+            ControllersFeed,
+            BalancerSourcesFeed,
+            HostsFeed,
+            sessions::RuntimesFeed,
+        ),
     ) -> Router<Guarded> {
         let (feed, leadership) = (self.consensus.feed(), self.consensus.leadership());
         let agents = AgentsService {
@@ -544,6 +551,7 @@ impl Parts {
             reads: self.consensus.reads(),
             controllers: controllers.clone(),
             balancer_sources,
+            runtimes,
             proposer: self.consensus.proposer(),
             leadership: leadership.clone(),
             directory: self.directory.clone(),

@@ -27,7 +27,7 @@ pub use apps::container::{Completion, ContainerSettings, ImageMount, VolumeUse};
 pub use apps::deployment::{Deployment, Phase};
 pub use apps::job::{Job, JobRun, JobsRow};
 pub use apps::release::{HealthCheck, Language, Process, Release, ReleaseReason, check_version_name};
-pub use apps::servo::{Desired, Exit, Servo, ServoReport, ServoStatus};
+pub use apps::servo::{Desired, Exit, Servo, ServoReport, ServoStatus, WaitsFor};
 pub use apps::settings::{CanaryPlan, OtherArchitecture, PlacementRules, PreviewPlan, Priority, ReleaseSettings};
 pub use apps::side_release::{SideRelease, SideReleaseOrigin, SideReleasesRow};
 pub use apps::undo::{Previous, Undo, UndoRow};

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use pontoon_model::{
     AppName, Assignment, BuildFacts, BuildId, BuildOutcome, Capacity, HostFacts, HostName, Incarnation, InternalTable,
-    MemberReport, MemoryBytes, RuntimeKind, ServoId, ServoReport, SiteName, wire,
+    MemberReport, MemoryBytes, Runtime, RuntimeKind, ServoId, ServoReport, SiteName, wire,
 };
 use serde::{Deserialize, Serialize};
 
@@ -121,6 +121,8 @@ pub enum AgentDirective {
     TunnelWanted { stream: u64, request: TunnelRequest },
     /// Where internal names lead; sent at every change, and only to privileged agents.
     Internal(InternalTable),
+    /// The runtimes whose images a host should have ready, the most used first; sent at every change, from level 5 on.
+    Runtimes(Vec<Runtime>),
 }
 
 /// Who may connect to the servos of a host. The agent stores this on disk for its next start.

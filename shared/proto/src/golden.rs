@@ -69,6 +69,7 @@ fn agents(text: &mut String) {
         address: Some("127.0.0.1:20000".parse().unwrap()),
         restarts: 0,
         limits_enforced: true,
+        waits_for: None,
     };
     message(text, "AgentMessage::Servos", &AgentMessage::Servos(vec![report]));
     let build = BuildReport { build: BuildId(5), outcome: BuildOutcome::Succeeded { bundle: blob() } };
@@ -276,6 +277,7 @@ fn level_5(text: &mut String) {
     };
     let build = BuildSpec { runtime, dockerfile: Some("Dockerfile".into()), cache_id: Some(4), ..build_spec() };
     message(text, "AgentDirective::Assignment", &AgentDirective::Assignment(assignment(servo, build, 5)));
+    message(text, "AgentDirective::Runtimes", &AgentDirective::Runtimes(vec![Runtime::new("node-24", &[])]));
     replicated_services(text);
 }
 

@@ -25,13 +25,14 @@ use serde_json::json;
 use tar::{Builder, Header};
 use tokio_util::io::ReaderStream;
 
-use super::image_builder::{ImageBuilder, Needed};
-use super::{DockerSettings, USER, describe, status, unreachable};
+use super::{DockerSettings, USER, describe, unreachable};
 use crate::archive;
 use crate::hashing::Hashing;
 use crate::runtime::{Launch, RuntimeError};
 
 pub(super) const REPOSITORY: &str = "pontoon/bundle";
+/// Names the image that the image of a bundle was made from.
+pub(super) const RUN_IMAGE_LABEL: &str = "pontoon.run-image";
 /// How long unused images are kept, so that rollbacks start quickly.
 const KEPT_FOR: Duration = Duration::from_secs(6 * 3600);
 /// How many unused images are kept regardless of their age.
@@ -44,6 +45,8 @@ const TAR_BLOCK: u64 = 512;
 pub(super) struct Images {
     /// Held while an image is created: many servos of one bundle need the same image, and the disk is the bottleneck.
     pub(super) creating: tokio::sync::Mutex<()>,
+    /// Held while a run image is built.
+    pub(super) building_base: tokio::sync::Mutex<()>,
     /// Bundles and tags of images that are known to exist.
     known: Mutex<HashSet<(Digest, String)>>,
 }
@@ -54,23 +57,14 @@ impl Images {
         &self,
         engine: &Docker,
         settings: &DockerSettings,
-        image_builder: &ImageBuilder,
+        base: &ImageInspect,
         launch: &Launch,
     ) -> Result<String, RuntimeError> {
         let digest = launch.spec.bundle.digest;
         let failed = |why: String| RuntimeError::Prepare { bundle: digest, why };
-        let runtime = launch.spec.runtime();
-        let base_name = &runtime.run_image();
-        let base = match engine.inspect_image(base_name).await {
-            Err(error) if status(&error) == Some(404) => {
-                let built = image_builder.build(&runtime, Needed::RunImage, None).await;
-                built.map_err(|why| RuntimeError::ImageMissing { image: base_name.into(), why })?;
-                engine.inspect_image(base_name).await.map_err(unreachable)?
-            }
-            found => found.map_err(unreachable)?,
-        };
+        let base_name = &launch.spec.runtime().run_image();
         // The tag contains the id of the run image, so that an update of the run image leads to a new image.
-        let tag = format!("{}-{}", digest.short(), short_id(&base));
+        let tag = format!("{}-{}", digest.short(), short_id(base));
         if self.is_known(digest, &tag) {
             return Ok(format!("{REPOSITORY}:{tag}"));
         }
@@ -78,7 +72,7 @@ impl Images {
         let image = format!("{REPOSITORY}:{tag}");
         if !self.is_known(digest, &tag) {
             if engine.inspect_image(&image).await.is_err() {
-                create(engine, settings, launch, &base, base_name, &image).await.map_err(failed)?;
+                create(engine, settings, launch, base, base_name, &image).await.map_err(failed)?;
             }
             if let Ok(mut known) = self.known.lock() {
                 known.insert((digest, tag));
@@ -149,7 +143,8 @@ async fn create(
         .map_err(|error| error.to_string())?
         .map_err(|error| error.to_string())?;
     let second = layer.try_clone().map_err(|error| error.to_string())?;
-    match load(engine, layer, &diff_id, size, base, image).await {
+    let head = saved_image(&diff_id, size, base, base_name, image).map_err(|error| error.to_string())?;
+    match load(engine, head, layer, size, image).await {
         Ok(()) => Ok(()),
         Err(why) => {
             tracing::info!(image, why, "Docker cannot load a single layer; committing a container instead");
@@ -169,15 +164,7 @@ fn layer_of(bundle: &Path, folder: &Path) -> Result<(File, String, u64), archive
     Ok((file, format!("sha256:{digest}"), size))
 }
 
-async fn load(
-    engine: &Docker,
-    layer: File,
-    diff_id: &str,
-    size: u64,
-    base: &ImageInspect,
-    image: &str,
-) -> Result<(), String> {
-    let head = saved_image(diff_id, size, base, image).map_err(|error| error.to_string())?;
+async fn load(engine: &Docker, head: Vec<u8>, layer: File, size: u64, image: &str) -> Result<(), String> {
     let padding = (TAR_BLOCK - size % TAR_BLOCK) % TAR_BLOCK + 2 * TAR_BLOCK;
     let tail = Bytes::from(vec![0; padding as usize]);
     let body = stream::once(async { Ok(Bytes::from(head)) })
@@ -191,8 +178,10 @@ async fn load(
 
 /// The beginning of a saved image: configuration, manifest, empty files for the layers of `base`, and the
 /// tar header of the new layer. The bytes of that layer must follow.
-fn saved_image(diff_id: &str, size: u64, base: &ImageInspect, image: &str) -> io::Result<Vec<u8>> {
+fn saved_image(diff_id: &str, size: u64, base: &ImageInspect, base_name: &str, image: &str) -> io::Result<Vec<u8>> {
     let config = base.config.clone().unwrap_or_default();
+    let mut labels = config.labels.unwrap_or_default();
+    labels.insert(RUN_IMAGE_LABEL.into(), base_name.into());
     let below = base.root_fs.as_ref().and_then(|layers| layers.layers.clone()).unwrap_or_default();
     let mut layers = below.clone();
     layers.push(diff_id.to_owned());
@@ -201,7 +190,7 @@ fn saved_image(diff_id: &str, size: u64, base: &ImageInspect, image: &str) -> io
         "os": base.os,
         "created": clock::rfc3339(clock::unix_millis() / 1000),
         "config": {
-            "Env": config.env, "Cmd": config.cmd, "User": USER, "WorkingDir": "/app", "Labels": config.labels,
+            "Env": config.env, "Cmd": config.cmd, "User": USER, "WorkingDir": "/app", "Labels": labels,
         },
         "rootfs": { "type": "layers", "diff_ids": layers },
     });
@@ -244,7 +233,12 @@ async fn commit(engine: &Docker, mut layer: File, launch: &Launch, base: &str, i
         let (repo, tag) = image.split_once(':').unwrap_or((image, "latest"));
         let options =
             CommitContainerOptionsBuilder::default().container(&name).repo(repo).tag(tag).pause(false).build();
-        engine.commit_container(options, ContainerConfig::default()).await.map_err(failed).map(|_| ())
+        let labels = Some([(RUN_IMAGE_LABEL.into(), base.into())].into());
+        engine
+            .commit_container(options, ContainerConfig { labels, ..Default::default() })
+            .await
+            .map_err(failed)
+            .map(|_| ())
     }
     .await;
     let remove = RemoveContainerOptionsBuilder::default().force(true).v(true).build();
@@ -300,7 +294,7 @@ mod tests {
             "Config": { "Env": ["PATH=/bin"], "Labels": { "x": "y" } },
         }))
         .unwrap();
-        let mut bytes = saved_image("sha256:b", 3, &base, "pontoon/bundle:t").unwrap();
+        let mut bytes = saved_image("sha256:b", 3, &base, "pontoon/run-x:1", "pontoon/bundle:t").unwrap();
         bytes.extend(b"new");
         bytes.resize(bytes.len() + 509 + 1024, 0);
         let mut archive = tar::Archive::new(&bytes[..]);

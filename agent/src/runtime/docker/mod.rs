@@ -1,5 +1,6 @@
 //! The Docker runtime: servos run in containers. Only this module uses bollard.
 
+mod base_image;
 mod build;
 mod buildkit;
 pub(crate) mod caches;
@@ -42,7 +43,9 @@ use bollard::models::SystemInfo;
 use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt};
-use pontoon_model::{Digest, HostName, ImageFacts, MEMORY_CGROUP_OFF, MemoryBytes, RuntimeKind, ServoId, Timestamp};
+use pontoon_model::{
+    Digest, HostName, ImageFacts, MEMORY_CGROUP_OFF, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp,
+};
 use pontoon_proto::LogLine;
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, watch};
@@ -293,6 +296,16 @@ impl Runtime for DockerRuntime {
 
     fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>> {
         Box::pin(self.list_servos())
+    }
+
+    fn lacks_base_image<'a>(&'a self, spec: &'a ServoSpec) -> BoxFuture<'a, bool> {
+        // The start reports an error of Docker.
+        let is_missing = async || matches!(base_image::find(&self.engine, spec).await, Ok(base_image::Base::Missing));
+        Box::pin(async move { !spec.runtime().is_image() && is_missing().await })
+    }
+
+    fn provide_base_image(&self, of: pontoon_model::Runtime) -> BoxFuture<'_, Result<(), RuntimeError>> {
+        Box::pin(async move { self.ensure_run_image(&of).await.map(drop) })
     }
 
     fn prepare(&self, launch: Launch) -> BoxFuture<'_, Result<(), RuntimeError>> {

@@ -178,7 +178,7 @@ impl DockerRuntime {
         }
         // As on Heroku, whose Procfiles say `source` and `[[`.
         let words = ["/bin/bash", "-c", &shell::script(&spec.command)].map(String::from).to_vec();
-        let image = self.images.ensure(&self.engine, &self.settings, &self.image_builder, launch).await?;
+        let image = self.bundle_image(launch).await?;
         Ok((image, Program { words, port: INSIDE_PORT, own_image: false, has_own_port: spec.container.leaves_port }))
     }
 

@@ -134,6 +134,7 @@ impl State {
         }
         servo.restarts = report.restarts;
         servo.limits_enforced = report.limits_enforced;
+        servo.waits_for = report.waits_for;
         let ended = matches!(servo.status, ServoStatus::Exited(_) | ServoStatus::Gone);
         if servo.one_off.is_some() && ended && servo.desired.is_run() {
             // Keep it for a while, so that clients can read its output and exit code.

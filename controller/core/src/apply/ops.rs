@@ -173,7 +173,10 @@ impl State {
         let Some(old) = self.servos.get(&id).filter(|row| row.version == version).cloned() else { return false };
         let exit = Exit { code: Exit::NOT_STARTED, reason: reason.to_owned(), last_lines: Vec::new() };
         let (status, restarts, limits_enforced) = (ServoStatus::exited(exit), old.restarts, old.limits_enforced);
-        self.report_servo(&old, &ServoReport { servo: id, status, address: None, restarts, limits_enforced });
+        self.report_servo(
+            &old,
+            &ServoReport { servo: id, status, address: None, restarts, limits_enforced, waits_for: None },
+        );
         true
     }
 
@@ -253,6 +256,7 @@ impl State {
             restarts: 0,
             last_exit: None,
             limits_enforced: true,
+            waits_for: None,
         });
         id
     }

@@ -1,9 +1,9 @@
 //! Step 3: give up servos that a live host does not start in time, because its disk is full or its container engine hangs. Each
-//! counts as one that the host could not start, so that another host gets it.
+//! counts as one that the host could not start, so that another host gets it. Until then, say what delays them.
 
 use std::time::Duration;
 
-use pontoon_model::{Deployment, HostState, Phase, Servo, ServoId, ServoStatus, Timestamp};
+use pontoon_model::{Deployment, HostState, Phase, Servo, ServoId, ServoStatus, Timestamp, WaitsFor};
 
 use super::{Draft, Op};
 use crate::State;
@@ -20,6 +20,9 @@ pub(super) fn step(draft: &mut Draft<'_>) {
     }
     for id in draft.coming_up() {
         let Some(servo) = draft.state.servo(id).cloned() else { continue };
+        if let Some(delay) = delay(&draft.state, &servo) {
+            draft.explain_wait(&servo.app, delay);
+        }
         let Some((until, reason)) = deadline(&draft.state, &servo) else { continue };
         if draft.input.now < until {
             draft.wake(until);
@@ -27,6 +30,19 @@ pub(super) fn step(draft: &mut Draft<'_>) {
             draft.decide(Op::GiveUpServo { servo: id, version: servo.version, reason });
         }
     }
+}
+
+/// The same sentence for all servos of a release on a host.
+fn delay(state: &State, servo: &Servo) -> Option<String> {
+    let waits_for = servo.waits_for.filter(|_| state.host_is(&servo.host, HostState::Up))?;
+    let (host, release) = (&servo.host, state.release(&servo.app, servo.release)?);
+    Some(match waits_for {
+        WaitsFor::BaseImage => {
+            let runtime = release.settings.runtime_of(release.language);
+            format!("host {host} is building the base image for {runtime}, which takes some minutes")
+        }
+        WaitsFor::Bundle => format!("host {host} is downloading and unpacking {}", release.number),
+    })
 }
 
 /// Until when a servo may stay in its status, and the failure reason after that.

@@ -152,8 +152,14 @@ mod tests {
         let op = pontoon_core::Op::PlaceServo { app, process, deployment, host: host.clone(), size };
         apply(&mut state, now, ApplyPlan { ops: vec![op] });
         let servo = state.servos().next().unwrap().id;
-        let report =
-            ServoReport { servo, status: ServoStatus::Ready, address: None, restarts: 0, limits_enforced: true };
+        let report = ServoReport {
+            servo,
+            status: ServoStatus::Ready,
+            address: None,
+            restarts: 0,
+            limits_enforced: true,
+            waits_for: None,
+        };
         apply(&mut state, now, ReportServos { host, incarnation: Incarnation(1), reports: vec![report] });
         let version = state.deployment(deployment).unwrap().version;
         apply(&mut state, now, ApplyPlan { ops: vec![pontoon_core::Op::SwitchDeployment { deployment, version }] });

@@ -177,6 +177,7 @@ mod tests {
             restarts: 0,
             last_exit: None,
             limits_enforced: true,
+            waits_for: None,
         };
         change(&mut servo);
         Arc::new(servo)

@@ -25,6 +25,7 @@ use super::clones::Newcomer;
 use super::directory::Outbox;
 use super::known::{self, Capabilities};
 use super::reports::PendingReports;
+use super::runtimes::{self, RuntimesFeed};
 use super::usage::UsageReports;
 use super::{
     AgentDirectory, BalancerSourcesFeed, ConnectedMachines, ControllersFeed, Heartbeats, LEAVE_GRACE, Logs,
@@ -47,6 +48,7 @@ pub struct AgentsService {
     pub controllers: ControllersFeed,
     /// Addresses that balancers connect from.
     pub balancer_sources: BalancerSourcesFeed,
+    pub runtimes: RuntimesFeed,
     pub proposer: Proposer,
     pub leadership: watch::Receiver<Leadership>,
     pub directory: AgentDirectory,
@@ -201,6 +203,7 @@ impl AgentsService {
             ended = push_trust(self.feed.trust(), trust_updates, outbox, AgentDirective::Trust), if capabilities.trust => ended,
             ended = self.push_internal(&hello.host, index, outbox), if capabilities.privileged => ended,
             ended = self.push_controllers(outbox), if capabilities.controllers => ended,
+            ended = runtimes::push(self.runtimes.clone(), outbox), if session::level_of(&headers) >= runtimes::LEVEL => ended,
             ended = self.register_after_upgrades(&hello, cluster_level) => ended,
             why = reports.commit_all(&hello.host, hello.incarnation, &self.proposer, &self.feed) => {
                 Err(Status::unavailable(format!("reports cannot be committed: {why}")))

@@ -156,6 +156,7 @@ mod tests {
             address: None,
             restarts: 1,
             limits_enforced: true,
+            waits_for: None,
         }
     }
 

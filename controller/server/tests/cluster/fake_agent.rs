@@ -134,6 +134,7 @@ async fn session(
                 | AgentDirective::Sources(_)
                 | AgentDirective::TunnelWanted { .. }
                 | AgentDirective::Internal(_)
+                | AgentDirective::Runtimes(_)
                 | AgentDirective::TerminalWanted { .. },
             ) => {
                 panic!("the controller sent a directive that this client does not support")
@@ -152,6 +153,7 @@ fn report(spec: &ServoSpec) -> ServoReport {
         address: (!stop).then(|| ADDRESS.parse().unwrap()),
         restarts: 0,
         limits_enforced: true,
+        waits_for: None,
     }
 }
 

@@ -41,6 +41,8 @@ pub struct Servo {
     pub last_exit: Option<Box<Exit>>,
     /// Whether its memory limit is enforced. The `process` runtime may not be able to.
     pub limits_enforced: bool,
+    #[since(5)]
+    pub waits_for: Option<WaitsFor>,
 }
 
 impl Servo {
@@ -149,7 +151,17 @@ impl fmt::Display for Exit {
     }
 }
 
+/// What delays a servo that is starting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WaitsFor {
+    /// Its host is building the image of its runtime.
+    BaseImage,
+    /// Its host has been fetching its bundle for some time.
+    Bundle,
+}
+
 /// A change of one servo, as its agent reports it.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServoReport {
     pub servo: ServoId,
@@ -161,6 +173,8 @@ pub struct ServoReport {
     pub restarts: u32,
     /// Whether its memory limit is enforced.
     pub limits_enforced: bool,
+    #[since(5)]
+    pub waits_for: Option<WaitsFor>,
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use crate::{Digest, Language};
 
 /// A runtime of `images/runtimes`, with extra Debian packages if the app needs some: `python-3.13` or `python-3.13,ffmpeg`.
 /// It determines the images of builds and servos. Apps that are an image have the runtime `dockerfile` or `image`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Runtime(String);
 
