@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use pontoon_kit::IpOrName;
 use pontoon_model::AppName;
 
 /// The options that every command takes.
@@ -69,13 +70,14 @@ pub fn parse_base_domain(text: &str) -> Result<String, String> {
 }
 
 /// Parses an address that other machines can connect to.
-pub fn parse_advertised(text: &str) -> Result<IpAddr, String> {
-    let ip: IpAddr = text.parse().map_err(|_| "it is not an IP address; write for example 10.0.0.5".to_owned())?;
+pub fn parse_advertised(text: &str) -> Result<IpOrName, String> {
+    let advertised = text.parse::<IpOrName>().map_err(|error| error.to_string())?;
+    let IpOrName::Ip(ip) = advertised else { return Ok(advertised) };
     let kind = match ip.to_canonical() {
         ip if ip.is_unspecified() => "stands for all addresses of a machine",
         ip if ip.is_multicast() => "is a multicast address",
         IpAddr::V4(ip) if ip.is_broadcast() => "is the broadcast address",
-        _ => return Ok(ip),
+        _ => return Ok(advertised),
     };
     Err(format!(
         "{ip} {kind}, so other machines cannot connect to it; use the address at which other machines reach this one"
@@ -106,7 +108,7 @@ mod tests {
 
     #[test]
     fn an_advertised_address_must_be_of_one_machine() {
-        for good in ["10.0.0.5", "127.0.0.1", "::1", "2001:db8::5"] {
+        for good in ["10.0.0.5", "127.0.0.1", "::1", "2001:db8::5", "home.example.org"] {
             assert_eq!(parse_advertised(good).unwrap().to_string(), good);
         }
         for (bad, part) in [
@@ -116,7 +118,7 @@ mod tests {
             ("224.0.0.1", "multicast"),
             ("ff02::1", "multicast"),
             ("255.255.255.255", "broadcast"),
-            ("here", "not an IP address"),
+            ("10.0.5", "not an IP address or host name"),
         ] {
             let error = parse_advertised(bad).unwrap_err();
             assert!(error.contains(part), "{bad}: {error}");

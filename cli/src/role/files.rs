@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+use pontoon_kit::IpOrName;
 use pontoon_model::{BalancerName, ControllerId, ControllerName, HostName, SiteName};
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +27,8 @@ pub(crate) struct ControllerFile<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rest_tls: Option<&'a str>,
     pub(crate) grpc: SocketAddr,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) advertise: Option<IpOrName>,
     pub(crate) tls_dir: PathBuf,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token_file: Option<&'a Path>,
@@ -74,6 +77,8 @@ pub(crate) struct BalancerFile<'a> {
     pub(crate) listen: SocketAddr,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) listen_advertised: Option<SocketAddr>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) advertise: Option<IpOrName>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) listen_tls: Option<SocketAddr>,
     #[serde(skip_serializing_if = "Option::is_none")]

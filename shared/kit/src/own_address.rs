@@ -115,7 +115,7 @@ fn is_local(ip: IpAddr) -> bool {
 }
 
 /// The address from which this machine reaches one of `others`. Nothing is sent.
-fn source_address(others: &[SocketAddr]) -> Option<IpAddr> {
+pub fn source_address(others: &[SocketAddr]) -> Option<IpAddr> {
     others.iter().find_map(|other| {
         let any: IpAddr = if other.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
         let socket = UdpSocket::bind((any, 0)).ok()?;

@@ -20,7 +20,7 @@ use crate::error::Usage;
 use crate::output::{self, counted};
 use crate::role::files::{Member, toml_of};
 use crate::verb::machines::fingerprint::authorities;
-use crate::verb::machines::init::{ListenArgs, controller_file, new_id, own_address};
+use crate::verb::machines::init::{ListenArgs, advertised_ip, controller_file, new_id, own_address};
 use crate::verb::machines::join::{folder_of, name_or_host};
 use crate::verb::machines::start;
 
@@ -49,7 +49,7 @@ pub struct RestoreArgs {
 pub fn run(args: &RestoreArgs, format: Format) -> anyhow::Result<()> {
     let name: ControllerName = name_or_host(args.name.as_deref())?;
     let folder = folder_of(args.data_dir.as_deref(), Role::Controller)?;
-    let ip = args.listen.advertise.unwrap_or_else(own_address);
+    let ip = advertised_ip(args.listen.advertise.as_ref(), own_address())?;
     let own = Member { id: new_id(), name, grpc: SocketAddr::new(ip, args.listen.grpc_port) };
     // Open the file before asking for the passphrase.
     // Reads a store's answers as long as the backup is read.

@@ -1,14 +1,15 @@
 //! `pontoon controller init` and `pontoon controller join`: the first controller of a new cluster, and further ones.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::Args;
 use pontoon_controller::access::first_token::{FIRST_LINK_LIFE, first_link_file};
 use pontoon_enrol::Admitted;
+use pontoon_kit::own_address::source_address;
 use pontoon_kit::pki::{Fingerprint, LIFE, new_api_token};
-use pontoon_kit::{Authority, Identity, Role, file};
+use pontoon_kit::{Authority, Identity, IpOrName, Role, file};
 use pontoon_model::{ControllerId, ControllerName, Digest, SiteName};
 use serde_json::json;
 
@@ -21,16 +22,17 @@ use crate::role::check_controller;
 use crate::role::files::{ControllerFile, FoundingFile, Member, toml_of};
 use crate::verb::observability::dashboard;
 
-/// An address reserved for documentation (RFC 5737). Connecting a UDP socket to it sends nothing, but tells which local
-/// address the machine would send from.
-const UNUSED_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9);
+/// Addresses reserved for documentation (RFC 5737, RFC 3849). Connecting a UDP socket to one sends nothing, but tells which
+/// local address the machine would send from.
+const UNUSED_IPV4: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+const UNUSED_IPV6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1);
 
 /// The options for a controller's addresses.
 #[derive(Debug, Args)]
 pub struct ListenArgs {
-    /// Address at which other machines reach this one [default: its outbound address]
-    #[arg(long, value_name = "IP", value_parser = parse_advertised)]
-    pub(crate) advertise: Option<IpAddr>,
+    /// IP address or host name at which other machines reach this one [default: its outbound address]
+    #[arg(long, value_name = "HOST", value_parser = parse_advertised)]
+    pub(crate) advertise: Option<IpOrName>,
     /// gRPC port, for controllers, agents and balancers
     #[arg(long, default_value_t = GRPC_PORT)]
     pub(crate) grpc_port: u16,
@@ -44,7 +46,7 @@ pub struct ListenArgs {
 
 impl ListenArgs {
     /// The default ports, with TLS.
-    pub(super) fn new(advertise: Option<IpAddr>) -> Self {
+    pub(super) fn new(advertise: Option<IpOrName>) -> Self {
         Self { advertise, grpc_port: GRPC_PORT, rest_port: REST_PORT, plain_http: false }
     }
 
@@ -117,7 +119,7 @@ pub(super) struct Founded {
 /// Writes the keys and the configuration of a new cluster's first controller into `folder`.
 pub(super) fn found(args: &InitArgs, folder: &Path) -> anyhow::Result<Founded> {
     let name: ControllerName = name_or_host(args.name.as_deref())?;
-    let ip = args.listen.advertise.unwrap_or_else(own_address);
+    let ip = advertised_ip(args.listen.advertise.as_ref(), own_address())?;
     let cluster = args.cluster.clone().unwrap_or_else(|| format!("pontoon-{:08x}", rand::random::<u32>()));
     let own = Member { id: new_id(), name: name.clone(), grpc: SocketAddr::new(ip, args.listen.grpc_port) };
     let text = toml_of(&ControllerFile {
@@ -212,7 +214,7 @@ fn reissue_certificate(kept: &Kept, folder: &Path, format: Format) -> anyhow::Re
 pub fn join(args: &ControllerJoin) -> anyhow::Result<Joined> {
     let place = Place::of(&args.join, Role::Controller)?;
     let name: ControllerName = place.name(&args.join)?;
-    let ip = args.listen.advertise.unwrap_or(place.own_ip);
+    let ip = advertised_ip(args.listen.advertise.as_ref(), place.own_ip)?;
     let own = Member { id: new_id(), name: name.clone(), grpc: SocketAddr::new(ip, args.listen.grpc_port) };
     let file = |admitted: &Admitted| {
         let known = admitted.controllers.iter().filter(|contact| contact.name != name);
@@ -254,7 +256,7 @@ pub(crate) fn controller_file<'a>(
     members: &'a [Member],
 ) -> ControllerFile<'a> {
     // Listen on all addresses, unless the cluster is for this machine only.
-    let listen_ip = if ip.is_loopback() { ip } else { Ipv4Addr::UNSPECIFIED.into() };
+    let listen_ip = if ip.is_loopback() { ip } else { all_addresses(ip) };
     ControllerFile {
         name: &own.name,
         id: own.id,
@@ -264,6 +266,7 @@ pub(crate) fn controller_file<'a>(
         rest_advertised: (listen_ip != ip).then(|| SocketAddr::new(ip, listen.rest_port)),
         rest_tls: (!listen.plain_http).then_some("cluster"),
         grpc: SocketAddr::new(listen_ip, own.grpc.port()),
+        advertise: listen.advertise.clone().filter(|advertised| advertised.name().is_some()),
         tls_dir: "tls".into(),
         token_file: None,
         base_domain: None,
@@ -281,13 +284,23 @@ pub(crate) fn new_id() -> ControllerId {
     ControllerId(rand::random_range(1..=i64::MAX as u64))
 }
 
-/// The address this machine sends from; loopback if it has no other.
+/// The address this machine sends from, IPv4 if there is a choice; loopback if it has no other.
 pub(crate) fn own_address() -> IpAddr {
-    let address = UdpSocket::bind("0.0.0.0:0").and_then(|socket| {
-        socket.connect(UNUSED_ADDRESS)?;
-        socket.local_addr()
-    });
-    address.map_or(Ipv4Addr::LOCALHOST.into(), |address| address.ip())
+    let unused = [UNUSED_IPV4.into(), UNUSED_IPV6.into()].map(|ip| SocketAddr::new(ip, 9));
+    source_address(&unused).unwrap_or(Ipv4Addr::LOCALHOST.into())
+}
+
+/// What to listen on, for a machine that others reach at `ip`. `::` includes IPv4.
+pub(super) fn all_addresses(ip: IpAddr) -> IpAddr {
+    let has_ipv6 = ip.is_ipv6() || source_address(&[(UNUSED_IPV6, 9).into()]).is_some();
+    if has_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
+}
+
+/// The address of `--advertise`, or else `own`. Of a name's addresses, one of the same family as `own` is preferred.
+pub(crate) fn advertised_ip(advertise: Option<&IpOrName>, own: IpAddr) -> anyhow::Result<IpAddr> {
+    let Some(advertised) = advertise else { return Ok(own) };
+    let found = advertised.resolve().context("cannot use --advertise; check its spelling, or write an IP address")?;
+    Ok(found.into_iter().min_by_key(|ip| (ip.is_ipv4() != own.is_ipv4(), *ip)).unwrap_or(own))
 }
 
 fn write(path: &Path, text: &str) -> anyhow::Result<()> {

@@ -11,12 +11,13 @@ use anyhow::Context as _;
 use clap::Args;
 use pontoon_enrol::{Admitted, JoinError, Who, is_revoked, join};
 use pontoon_kit::pki::JoinText;
-use pontoon_kit::{Identity, PkiError, Role, file, network};
+use pontoon_kit::{Identity, IpOrName, PkiError, Role, file, network};
 use pontoon_model::{BalancerName, HostName, SiteName};
 use serde_json::json;
 
+use super::init::{advertised_ip, all_addresses, own_address};
 use super::start;
-use crate::args::Format;
+use crate::args::{Format, parse_advertised};
 use crate::client::GRPC_PORT;
 use crate::error::Usage;
 use crate::output;
@@ -98,15 +99,16 @@ pub struct BalancerJoin {
     /// between sites
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     dial_out: Option<bool>,
-    /// Address at which users reach the balancer, if not the local one that reaches the controller.
-    #[arg(skip)]
-    advertise: Option<IpAddr>,
+    /// IP address or host name at which users and other balancers reach this machine [default: the local address that reaches
+    /// the controller]
+    #[arg(long, value_name = "HOST", value_parser = parse_advertised)]
+    advertise: Option<IpOrName>,
 }
 
 impl BalancerJoin {
     /// A balancer that listens on all addresses for HTTP, HTTPS and peers.
-    pub(super) fn with_ports(join: JoinArgs, [http, https, peer]: [u16; 3], advertise: Option<IpAddr>) -> Self {
-        let everywhere = |port| SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
+    pub(super) fn with_ports(join: JoinArgs, [http, https, peer]: [u16; 3], advertise: Option<IpOrName>) -> Self {
+        let everywhere = |port| SocketAddr::new(all_addresses(own_address()), port);
         Self {
             join,
             listen: everywhere(http),
@@ -188,7 +190,12 @@ pub fn balancer(args: &BalancerJoin) -> anyhow::Result<Joined> {
     let place = Place::of(&args.join, Role::Balancer)?;
     let name: BalancerName = place.name(&args.join)?;
     let everywhere = args.listen.ip().is_unspecified();
-    let own_ip = args.advertise.unwrap_or(place.own_ip);
+    let own_ip = advertised_ip(args.advertise.as_ref(), place.own_ip)?;
+    // The default, 0.0.0.0, would not include this machine's address.
+    let reachable = |listen: SocketAddr| match own_ip.is_ipv6() && listen.ip() == Ipv4Addr::UNSPECIFIED {
+        true => SocketAddr::new(all_addresses(own_ip), listen.port()),
+        false => listen,
+    };
     let file = |admitted: &Admitted| {
         toml_of(&BalancerFile {
             name: &name,
@@ -196,9 +203,10 @@ pub fn balancer(args: &BalancerJoin) -> anyhow::Result<Joined> {
             data_dir: &place.folder.join("data"),
             tls_dir: place.folder.join("tls"),
             controllers: place.controllers(admitted),
-            listen: args.listen,
-            listen_tls: args.listen_tls,
-            peer_listen: args.peer_listen,
+            listen: reachable(args.listen),
+            advertise: args.advertise.clone().filter(|advertised| advertised.name().is_some() || !everywhere),
+            listen_tls: args.listen_tls.map(reachable),
+            peer_listen: args.peer_listen.map(reachable),
             peer_advertised: args.peer_advertised.or_else(|| own_peer_address(args.peer_listen, own_ip)),
             dial_out: args.dial_out,
             listen_advertised: everywhere.then(|| SocketAddr::new(own_ip, args.listen.port())),

@@ -1,11 +1,12 @@
 //! `pontoon machine add`: checks a machine over SSH, installs Pontoon and Docker, and runs `pontoon setup` there.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use pontoon_api::call;
+use pontoon_kit::IpOrName;
 use pontoon_kit::network::is_public;
 use pontoon_model::MachineRole;
 use serde::Deserialize;
@@ -72,7 +73,7 @@ async fn create_cluster(args: &AddArgs, context_name: Option<&str>, format: Form
     let package = args.package.choose(&args.address.to_string(), facts)?;
 
     let progress = Progress::start();
-    let advertise = options.advertise.or(remote.dialled_ip().await);
+    let advertise = options.advertise.clone().or(remote.dialled_ip().await.map(IpOrName::Ip));
     let created = async {
         remote.install(package.as_ref(), &machine, &progress).await?;
         let mut arguments = setup_options(&machine, advertise, options.timeout);
@@ -158,7 +159,11 @@ async fn join(
     // A cloud machine often has only a private address of its own. In a private network, that is the right one.
     let is_private = |grpc: &String| grpc.parse::<SocketAddr>().is_ok_and(|address| !is_public(address.ip()));
     let public = remote.dialled_ip().await.filter(|ip| is_public(*ip) && !grpc.iter().all(is_private));
-    let arguments = setup_options(&machine, options.and_then(|options| options.advertise).or(public), timeout);
+    let arguments = setup_options(
+        &machine,
+        options.and_then(|options| options.advertise.clone()).or(public.map(IpOrName::Ip)),
+        timeout,
+    );
     let progress = Progress::start();
     let joined = async {
         remote.install(package.as_ref(), &machine, &progress).await?;
@@ -201,7 +206,7 @@ async fn check_membership(
     Ok(())
 }
 
-fn setup_options(machine: &Machine, advertise: Option<IpAddr>, timeout: Duration) -> Vec<String> {
+fn setup_options(machine: &Machine, advertise: Option<IpOrName>, timeout: Duration) -> Vec<String> {
     let Machine { name, site, roles } = machine;
     let always = [
         format!("--name={name}"),
@@ -210,7 +215,7 @@ fn setup_options(machine: &Machine, advertise: Option<IpAddr>, timeout: Duration
         // Less than SSH waits, so that the error of `setup` arrives.
         format!("--timeout={}s", (timeout * 9 / 10).as_secs()),
     ];
-    always.into_iter().chain(advertise.map(|ip| format!("--advertise={ip}"))).collect()
+    always.into_iter().chain(advertise.map(|host| format!("--advertise={host}"))).collect()
 }
 
 async fn setup(remote: &Remote, step: &str, options: &[String], input: Input<'_>) -> anyhow::Result<String> {

@@ -14,11 +14,13 @@ pub(super) mod setup;
 mod token;
 
 use std::collections::BTreeSet;
+#[cfg(feature = "server")]
 use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
+use pontoon_kit::IpOrName;
 use pontoon_model::{HostName, MachineRole, SiteName};
 use serde::{Deserialize, Serialize};
 
@@ -68,9 +70,9 @@ struct MachineArgs {
     /// Name of the machine in the cluster [default: its host name]
     #[arg(long)]
     name: Option<HostName>,
-    /// Address at which other machines and users reach the machine [default: detected]
-    #[arg(long, value_name = "IP", value_parser = parse_advertised)]
-    advertise: Option<IpAddr>,
+    /// IP address or host name at which other machines and users reach the machine [default: detected]
+    #[arg(long, value_name = "HOST", value_parser = parse_advertised)]
+    advertise: Option<IpOrName>,
     /// Roles of the machine, separated by commas: controller, agent, balancer [default: those that the cluster needs]
     #[arg(long, value_name = "ROLES", value_delimiter = ',')]
     roles: Vec<MachineRole>,

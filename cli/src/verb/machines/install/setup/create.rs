@@ -21,7 +21,7 @@ use crate::output;
 use crate::progress::Progress;
 use crate::runtime::block_on;
 use crate::verb::machines::fingerprint::authorities;
-use crate::verb::machines::init::{self, InitArgs, ListenArgs, own_address};
+use crate::verb::machines::init::{self, InitArgs, ListenArgs, advertised_ip, own_address};
 
 pub(super) fn run(args: &SetupArgs, facts: &Facts, progress: Progress, format: Format) -> anyhow::Result<()> {
     let options = &args.machine;
@@ -67,7 +67,7 @@ fn create(args: &SetupArgs, facts: &Facts, machine: &Machine, progress: &Progres
     progress.now("starting the controller");
     let first_token = match facts.has(Flag::Founding) {
         true => None,
-        false => Some(init::found(&init_args(args, machine), &folder)?.token),
+        false => Some(init::found(&init_args(args, machine)?, &folder)?.token),
     };
     let config = Config::load(&folder.join("config.toml"))?;
     roles::start(MachineRole::Controller, false, options.timeout)?;
@@ -99,16 +99,16 @@ fn create(args: &SetupArgs, facts: &Facts, machine: &Machine, progress: &Progres
     })
 }
 
-fn init_args(args: &SetupArgs, machine: &Machine) -> InitArgs {
-    let ip = args.machine.advertise.unwrap_or_else(own_address);
-    InitArgs {
+fn init_args(args: &SetupArgs, machine: &Machine) -> anyhow::Result<InitArgs> {
+    let ip = advertised_ip(args.machine.advertise.as_ref(), own_address())?;
+    Ok(InitArgs {
         name: Some(machine.name.to_string()),
         site: machine.site.clone(),
         cluster: None,
         base_domain: args.machine.base_domain.clone().unwrap_or_else(|| wildcard_domain(ip)),
         data_dir: None,
-        listen: ListenArgs::new(Some(ip)),
-    }
+        listen: ListenArgs::new(args.machine.advertise.clone()),
+    })
 }
 
 /// With the cluster's first token; in a later run with the saved one, or else with a new one.

@@ -24,6 +24,7 @@ use crate::output;
 use crate::progress::Progress;
 use crate::runtime::block_on;
 use crate::silent::read_secret;
+use crate::verb::machines::init::{advertised_ip, own_address};
 use crate::verb::machines::join::make_folder;
 use crate::verb::machines::ssh::{Input, output_of};
 
@@ -51,6 +52,7 @@ pub fn run(args: &SetupArgs, format: Format) -> anyhow::Result<()> {
         given => given.map(str::to_owned),
     };
     let token = token.map(|text| text.parse::<SetupToken>()).transpose().map_err(Usage)?;
+    advertised_ip(args.machine.advertise.as_ref(), own_address())?;
     let (timeout, progress) = (args.machine.timeout, Progress::start());
     inspect(timeout)?.check_system()?;
     make_folder(Path::new(LOCK_FOLDER))?;

@@ -1,12 +1,13 @@
 //! Joins each role of this machine with a setup token, and starts it with systemd.
 
 use std::fs;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use pontoon_enrol::{is_revoked, role_of};
+use pontoon_kit::IpOrName;
 use pontoon_kit::pki::{Fingerprint, JoinText};
 use pontoon_model::MachineRole;
 
@@ -58,7 +59,7 @@ pub(super) fn join_and_start(
                 site: machine.site.clone(),
                 data_dir: None,
             };
-            join_as(role, args, options.advertise)?;
+            join_as(role, args, options.advertise.clone())?;
         }
         start(role, must_join, options.timeout)?;
     }
@@ -80,7 +81,7 @@ fn must_join(role: MachineRole, token: &JoinText, controller: SocketAddr) -> any
     Ok(true)
 }
 
-fn join_as(role: MachineRole, join: JoinArgs, advertise: Option<IpAddr>) -> anyhow::Result<()> {
+fn join_as(role: MachineRole, join: JoinArgs, advertise: Option<IpOrName>) -> anyhow::Result<()> {
     match role {
         MachineRole::Controller => {
             init::join(&ControllerJoin { join, learner: false, listen: ListenArgs::new(advertise) })
