@@ -58,6 +58,17 @@ impl Graph {
         of_role.flat_map(|((_, name), presence)| presence.paths.iter().map(move |path| (name.as_str(), path)))
     }
 
+    /// For each balancer that a peer reaches: whether one of them does so by dialling it.
+    pub(crate) fn dialable_balancers(&self) -> BTreeMap<String, bool> {
+        let mut dialable = BTreeMap::new();
+        for (_, path) in self.paths_from(MachineRole::Balancer) {
+            if let (MachineRole::Balancer, Some(way)) = (path.role, &path.way) {
+                *dialable.entry(path.name.clone()).or_default() |= *way == Way::Direct;
+            }
+        }
+        dialable
+    }
+
     pub(crate) fn stuck_controllers(&self) -> impl Iterator<Item = &str> {
         let stuck = self.presences.iter().filter(|(_, presence)| presence.is_stuck_joining);
         stuck.filter(|((role, _), _)| *role == MachineRole::Controller).map(|((_, name), _)| name.as_str())

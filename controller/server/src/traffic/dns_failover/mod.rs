@@ -8,7 +8,7 @@ mod health;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::config::DnsFailover;
 use crate::leader::{LeaderMemory, LeaderTask, Term};
+use crate::machines::network::Graph;
 use crate::rest::Api;
 use health::Health;
 
@@ -49,6 +50,7 @@ const TIMING: Timing = Timing {
 
 pub(super) struct DnsUpdater {
     config: Option<DnsFailover>,
+    api: Api,
     feed: StateFeed,
     reads: Reads,
     proposer: Proposer,
@@ -91,14 +93,17 @@ impl LeaderTask for DnsUpdater {
 impl DnsUpdater {
     pub(super) fn new(api: &Api, config: Option<DnsFailover>, memory: LeaderMemory) -> Self {
         let (feed, reads, proposer) = (api.feed.clone(), api.consensus.reads(), api.proposer.clone());
-        Self { config, feed, reads, proposer, memory, timing: TIMING }
+        Self { config, api: api.clone(), feed, reads, proposer, memory, timing: TIMING }
     }
 
     async fn follow_balancers(&self, config: &DnsFailover) {
         let (mut health, mut last) = (Health::new(self.timing), None::<Call>);
         let mut backoff = Backoff::new(self.timing.retry_first, RETRY_MOST);
+        let mut dialable = BTreeMap::new();
         loop {
-            let wanted = self.wanted(config, &mut health);
+            // While nobody reaches a balancer, its last result stays.
+            dialable.extend(Graph::gather(&self.api).await.dialable_balancers());
+            let wanted = self.wanted(config, &dialable, &mut health);
             if wanted.is_empty() {
                 self.record(Some(DnsTrouble::NoAddress)).await;
             } else if let Some(call) = last.as_ref().filter(|call| call.is_enough_for(&wanted)) {
@@ -115,9 +120,10 @@ impl DnsUpdater {
         }
     }
 
-    fn wanted(&self, config: &DnsFailover, health: &mut Health) -> BTreeSet<IpAddr> {
+    fn wanted(&self, config: &DnsFailover, dialable: &BTreeMap<String, bool>, health: &mut Health) -> BTreeSet<IpAddr> {
         let (state, observed) = (self.feed.snapshot(), self.memory.observed());
-        let all = state.balancers().map(|row| (&row.name, addresses_of(config, &state, row)));
+        let is_dialable = |row: &Balancer| dialable.get(row.name.as_str()) != Some(&false);
+        let all = state.balancers().map(|row| (&row.name, addresses_of(config, &state, row, is_dialable(row))));
         let published: Vec<_> = all.filter(|(_, addresses)| !addresses.is_empty()).collect();
         let heard = published.iter().map(|(name, _)| (*name, observed.balancers.get(*name).map(|sign| sign.heard_at)));
         let healthy = health.update(heard, self.feed.now());
@@ -148,10 +154,10 @@ async fn call_hook(config: &DnsFailover, addresses: &BTreeSet<IpAddr>) -> Result
 }
 
 /// The addresses at which users reach a balancer.
-fn addresses_of(config: &DnsFailover, state: &State, balancer: &Balancer) -> BTreeSet<IpAddr> {
+fn addresses_of(config: &DnsFailover, state: &State, balancer: &Balancer, is_dialable: bool) -> BTreeSet<IpAddr> {
     let is_chosen = match config.balancers.is_empty() {
         // The public address of one that dials out is that of a router, which may forward nothing.
-        true => state.edge().peer(&balancer.name).is_none_or(|peer| peer.reach != Reach::DialsOut),
+        true => is_dialable && state.edge().peer(&balancer.name).is_none_or(|peer| peer.reach != Reach::DialsOut),
         false => config.balancers.contains(&balancer.name),
     };
     let sources = state.firewall().sources_of(&balancer.name).into_iter().flat_map(|row| &row.addresses);

@@ -3,7 +3,8 @@ use std::sync::{Arc, Mutex};
 
 use pontoon_api::problems::ProblemKind;
 use pontoon_core::command::{RegisterBalancer, RegisterPeer, SetSources};
-use pontoon_model::{BalancerName, ControllerId, Timestamp};
+use pontoon_model::{BalancerName, ControllerId, MachineRole, Timestamp};
+use pontoon_proto::network::{NetworkReply, Presence, PresentMachine, Way};
 use pontoon_proto::{BalancerAck, BusyServos, RelayBatch};
 
 use super::*;
@@ -160,4 +161,36 @@ async fn the_problem_goes_with_the_hook() {
     scene.until(&[], Some("left as they are")).await;
     scene.lead(None);
     scene.until(&[], None).await;
+}
+
+#[tokio::test]
+async fn a_balancer_that_listens_for_peers_is_left_out_if_none_can_dial_it() {
+    let scene = Scene::start().await;
+    let path = |name: &str, way| pontoon_proto::network::Path {
+        role: MachineRole::Balancer,
+        name: name.into(),
+        way,
+        round_trip: None,
+    };
+    let peer = |name: &str, paths| PresentMachine {
+        role: MachineRole::Balancer,
+        name: name.into(),
+        round_trip: None,
+        presence: Presence { paths, ..Presence::default() },
+    };
+    let machines = vec![
+        peer("x", vec![path("a", Some(Way::Direct)), path("b", Some(Way::Reverse))]),
+        peer("y", vec![path("a", Some(Way::Reverse)), path("b", None)]),
+    ];
+    let dialable = Graph::new([NetworkReply { machines, ..NetworkReply::default() }]).dialable_balancers();
+    let (updater, config) = (DnsUpdater::new(&scene.api.api, None, scene.memory.clone()), scene.config());
+    let deadline = Instant::now() + ELECTED;
+    let wanted = loop {
+        let wanted = updater.wanted(&config, &dialable, &mut Health::new(TIMING));
+        if !wanted.is_empty() || Instant::now() > deadline {
+            break wanted;
+        }
+        sleep(Duration::from_millis(5)).await;
+    };
+    assert_eq!(wanted, [parsed("203.0.113.1")].into());
 }
