@@ -15,7 +15,7 @@ cd "$(dirname "$0")/.."
 other_languages=$(images/test.sh --list-others)
 short_jobs=(rustdoc second_engine rented_machine client_alone package images)
 for language in $other_languages; do short_jobs+=("images $language"); done
-readonly -a short_jobs long_jobs=(upgrades ansible_role three_sites install_machines)
+readonly -a short_jobs long_jobs=(upgrades ansible_role three_sites install_machines homes)
 readonly -a all_jobs=("${short_jobs[@]}" "${long_jobs[@]}")
 
 # Simulated clusters per share.
@@ -71,7 +71,11 @@ install_machines() {
 }
 
 three_sites() {
-    if [ -n "$slice" ]; then slow_tests 'test(replication::no_commit_is_lost)'; else slow_tests "$lab_tests"; fi
+    if [ -n "$slice" ]; then slow_tests 'test(replication::no_commit_is_lost)'; else slow_tests "$lab_tests - test(/^nat::/)"; fi
+}
+
+homes() {
+    if [ -n "$slice" ]; then slow_tests 'test(/^nat::(two_homes|a_home)/)'; else slow_tests 'test(/^nat::/)'; fi
 }
 
 # ---- slices ------------------------------------------------------------------------------------------------------

@@ -144,6 +144,10 @@ fn with_one_site_behind_nat_the_loss_of_any_site_fails_only_requests_in_flight()
             let late: Vec<_> = failures.iter().map(|began| began.saturating_duration_since(lost_at)).collect();
             eprintln!("site {lost}: requests failed that began {late:.1?} after its loss");
             ensure!(late.iter().all(|after| *after < DETECTION), "site {lost}: {late:?}");
+            place(lab, &[lost])?;
+            (0..10)
+                .try_for_each(|_| left.iter().try_for_each(|site| post(lab, *site)))
+                .context("after the site's return")?;
         }
         Ok(())
     })

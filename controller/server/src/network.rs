@@ -77,3 +77,24 @@ impl Network {
         joined
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use pontoon_kit::{Authority, Role};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_controller_says_that_it_is_stuck_only_while_its_joining_is_overdue() {
+        let credentials = Credentials::new(Authority::create().unwrap().issue(Role::Controller, "c").unwrap()).unwrap();
+        let (network, _) = Network::new("c".parse().unwrap(), &credentials, CancellationToken::new());
+        let is_stuck = || network.reply(Vec::new()).machines[0].presence.is_stuck_joining;
+        let joining = async {
+            sleep(JOIN_PATIENCE / 2).await;
+            let early = is_stuck();
+            sleep(JOIN_PATIENCE).await;
+            [early, is_stuck()]
+        };
+        assert_eq!((network.report_if_slow(joining).await, is_stuck()), ([false, true], false));
+    }
+}

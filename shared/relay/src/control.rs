@@ -18,8 +18,8 @@ use crate::{CONTROL_PROTOCOL, PING_INTERVAL, QUEUE, SILENCE_LIMIT, STEP_TIMEOUT,
 
 /// First and longest pause between attempts. A controller behind NAT is cut off from a restarted one until it has connected again.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
-/// Pause after the controller turned out to be of a released version, or closed the connection at once.
-const RETRY_REFUSED: Duration = Duration::from_secs(5);
+/// Pause after the controller turned out to be of a released version.
+const RETRY_RELEASED: Duration = Duration::from_secs(5);
 
 /// The state of the connection to the controller at one address.
 pub(crate) struct Control {
@@ -110,7 +110,7 @@ impl Control {
                 Ok(stream) if !stream.speaks(CONTROL_PROTOCOL) => {
                     self.set_reachable(State::Released);
                     drop(stream);
-                    sleep(RETRY_REFUSED).await;
+                    sleep(RETRY_RELEASED).await;
                     continue;
                 }
                 Ok(stream) => {

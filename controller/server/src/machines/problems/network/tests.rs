@@ -91,3 +91,16 @@ fn released_machines_are_named_only_if_their_requests_can_cross_sites() {
     assert_eq!(named(&[&new], &[("new", &b)]), None);
     assert_eq!(named(&[&old, &new], &[("old", &b), ("new", &a)]).unwrap(), "host h1, balancer old");
 }
+
+#[test]
+fn a_controller_that_is_stuck_is_reported_although_it_is_no_member() {
+    let mut stuck = machine(MachineRole::Controller, "c", Vec::new());
+    stuck.presence.is_stuck_joining = true;
+    let machines = vec![machine(MachineRole::Controller, "a", Vec::new()), stuck];
+    let problems = all(
+        &State::default(),
+        &[row("a", "a", "leader")],
+        &Graph::new([NetworkReply { machines, ..NetworkReply::default() }]),
+    );
+    assert_eq!(problems.iter().map(Problem::id).collect::<Vec<_>>(), [(Kind::ControllerNotVoting, "c".to_owned())]);
+}
