@@ -226,6 +226,8 @@ remove_and_add_again() {
     must grep "the same command continues" "$work/interrupted"
     must pontoon machine add cellar --site south --package /srv/release
     said "enough to survive the loss of a site"
+    # The cluster remembers that c was drained for its removal, and the first run has not got to undo that.
+    if ! pontoon hosts | grep -E '^c +south +up' >/dev/null; then said "pontoon host undrain c"; fi
     say "machine add continues after an interruption"
 }
 

@@ -142,7 +142,7 @@ async fn join(
         || facts.machine(None, None),
         |options| facts.machine(options.name.as_ref(), options.site.as_ref()),
     )?;
-    check_membership(client, &machine, facts, address).await?;
+    let known = check_membership(client, &machine, facts, address).await?;
     ensure!(
         !facts.has(Flag::NoRoute) || machine.has(MachineRole::Controller),
         "{address} reaches no controller at {}: open that port in their firewalls, or forward it in their router",
@@ -170,6 +170,11 @@ async fn join(
         let token = SetupToken::create(client, grpc, &machine.site, &machine.roles, TOKEN_LIFE).await?;
         setup(&remote, "join", &arguments, Input::Text(&token.to_string())).await?;
         ready::wait(client, &machine, remote.is_learner(), timeout, &progress).await?;
+        if machine.has(MachineRole::Agent) && !known.contains(&MachineRole::Agent) {
+            // The cluster remembers the drain of a removed host with this name.
+            client.send(call::undrain_host(&machine.name)).await?;
+        }
+        ready::warn_if_drained(client, &machine, &progress).await?;
         store_address(client, &machine, address).await
     };
     joined.await.with_context(|| {
@@ -182,13 +187,14 @@ async fn join(
     Ok(machine)
 }
 
-/// Refuses a name that another machine has, and a controller that the cluster has removed.
+/// Refuses a name that another machine has, and a controller that the cluster has removed. Returns the
+/// roles that the cluster knows by this name.
 async fn check_membership(
     client: &Client,
     machine: &Machine,
     facts: &Facts,
     address: &Destination,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Roles> {
     let (name, all) = (&machine.name, client.send(call::list_machines()).await?);
     let roles: Roles = all.iter().filter(|one| one.name == name.as_str()).map(|one| one.role).collect();
     if !roles.is_empty() && !facts.has(Flag::Key) {
@@ -203,7 +209,7 @@ async fn check_membership(
              {name} --address {address}` first"
         );
     }
-    Ok(())
+    Ok(roles)
 }
 
 fn setup_options(machine: &Machine, advertise: Option<IpOrName>, timeout: Duration) -> Vec<String> {

@@ -55,6 +55,16 @@ pub(super) async fn wait(
     until(timeout, progress, all_up).await
 }
 
+/// A drained host counts as up, but runs nothing.
+pub(super) async fn warn_if_drained(client: &Client, machine: &Machine, progress: &Progress) -> anyhow::Result<()> {
+    let (name, hosts) = (&machine.name, client.send(call::list_hosts()).await?);
+    if hosts.iter().any(|host| host.name == *name && matches!(host.state, HostState::Draining | HostState::Drained)) {
+        progress
+            .step(&format!("warning: host {name} is drained, and gets no servos until `pontoon host undrain {name}`"));
+    }
+    Ok(())
+}
+
 async fn check(client: &Client, name: &str, role: MachineRole, is_learner: bool) -> anyhow::Result<()> {
     let running = client.send(call::check_upgrade()).await?.running;
     let is_connected = running.iter().any(|one| one.connected && one.role.as_str() == role.label() && one.name == name);

@@ -96,7 +96,10 @@ fn join(args: &SetupArgs, token: &SetupToken, facts: &Facts, progress: Progress,
         .with_context(|| machine.unfinished_message())?;
     if let Some(api) = api {
         let client = read_client(api, &machine)?;
-        let waiting = ready::wait(&client, &machine, facts.has(Flag::Learner), options.timeout, &progress);
+        let waiting = async {
+            ready::wait(&client, &machine, facts.has(Flag::Learner), options.timeout, &progress).await?;
+            ready::warn_if_drained(&client, &machine, &progress).await
+        };
         block_on(waiting).context("the roles have joined and started, but were not seen to be up")?;
     }
     drop(progress);
