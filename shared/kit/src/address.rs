@@ -40,6 +40,12 @@ pub enum InvalidAddress {
     HostPort(String),
 }
 
+/// Which of a name's addresses to use: `current` stays if it is among them, and otherwise its family is preferred. The resolver's
+/// order does not count, since it may rotate.
+pub fn preferred(found: impl IntoIterator<Item = IpAddr>, current: IpAddr) -> Option<IpAddr> {
+    found.into_iter().min_by_key(|ip| (*ip != current, ip.is_ipv4() != current.is_ipv4(), *ip))
+}
+
 impl IpOrName {
     pub fn name(&self) -> Option<&str> {
         match self {
@@ -171,6 +177,15 @@ as_text!(IpOrName, HostPort);
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_current_address_stays_and_otherwise_its_family() {
+        let ip = |text: &str| text.parse::<IpAddr>().unwrap();
+        let found = ["fd00::2", "10.0.0.9", "10.0.0.5"].map(ip);
+        for (current, wanted) in [("10.0.0.9", "10.0.0.9"), ("10.0.0.7", "10.0.0.5"), ("fd00::1", "fd00::2")] {
+            assert_eq!(preferred(found, ip(current)), Some(ip(wanted)));
+        }
+    }
 
     #[test]
     fn addresses_and_names_are_read_and_mistyped_addresses_are_no_names() {

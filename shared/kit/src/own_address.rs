@@ -41,11 +41,10 @@ impl OwnAddress {
         self.file.with_file_name("resolved-address")
     }
 
-    /// Stores the address of the advertised name. If it has several, `current` stays, and its family is preferred.
+    /// Stores the address of the advertised name.
     fn resolve(&self, current: IpAddr) -> io::Result<()> {
         let Some(name @ IpOrName::Name(_)) = &self.advertised else { return Ok(()) };
-        let found =
-            name.resolve()?.into_iter().min_by_key(|ip| (*ip != current, ip.is_ipv4() != current.is_ipv4(), *ip));
+        let found = crate::address::preferred(name.resolve()?, current);
         match found.filter(|found| Some(*found) != read_address(&self.resolved_file())) {
             Some(found) => file::replace(&self.resolved_file(), format!("{found}\n").as_bytes(), 0o600),
             None => Ok(()),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use pontoon_consensus::Consensus;
 use pontoon_kit::HostPort;
-use pontoon_kit::address::RESOLVE_INTERVAL;
+use pontoon_kit::address::{RESOLVE_INTERVAL, preferred};
 
 /// Never returns.
 pub(crate) async fn follow_names(consensus: Arc<Consensus>) {
@@ -18,9 +18,9 @@ pub(crate) async fn follow_names(consensus: Arc<Consensus>) {
         for (id, known, host) in named {
             match (HostPort { host, port: known.port() }).lookup().await {
                 Ok(found) => {
-                    let best =
-                        found.into_iter().min_by_key(|one| (*one != known, one.is_ipv4() != known.is_ipv4(), *one));
-                    best.into_iter().for_each(|address| consensus.peers().note_resolved(id, address));
+                    if let Some(ip) = preferred(found.iter().map(|address| address.ip()), known.ip()) {
+                        consensus.peers().note_resolved(id, (ip, known.port()).into());
+                    }
                 }
                 Err(error) => tracing::debug!(%error, "a controller keeps its last address"),
             }
