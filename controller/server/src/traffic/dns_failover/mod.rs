@@ -12,7 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use pontoon_consensus::{Proposer, Reads, StateFeed};
 use pontoon_core::command::NoteDnsFailover;
 use pontoon_core::{Command, State};
 use pontoon_kit::{Backoff, network, program};
@@ -51,9 +50,6 @@ const TIMING: Timing = Timing {
 pub(super) struct DnsUpdater {
     config: Option<DnsFailover>,
     api: Api,
-    feed: StateFeed,
-    reads: Reads,
-    proposer: Proposer,
     memory: LeaderMemory,
     timing: Timing,
 }
@@ -92,8 +88,7 @@ impl LeaderTask for DnsUpdater {
 
 impl DnsUpdater {
     pub(super) fn new(api: &Api, config: Option<DnsFailover>, memory: LeaderMemory) -> Self {
-        let (feed, reads, proposer) = (api.feed.clone(), api.consensus.reads(), api.proposer.clone());
-        Self { config, api: api.clone(), feed, reads, proposer, memory, timing: TIMING }
+        Self { config, api: api.clone(), memory, timing: TIMING }
     }
 
     async fn follow_balancers(&self, config: &DnsFailover) {
@@ -101,14 +96,16 @@ impl DnsUpdater {
         let mut backoff = Backoff::new(self.timing.retry_first, RETRY_MOST);
         let mut dialable = BTreeMap::new();
         loop {
-            // While nobody reaches a balancer, its last result stays.
-            dialable.extend(Graph::gather(&self.api).await.dialable_balancers());
+            if config.balancers.is_empty() {
+                // While nobody reaches a balancer, its last result stays.
+                dialable.extend(Graph::gather(&self.api).await.dialable_balancers());
+            }
             let wanted = self.wanted(config, &dialable, &mut health);
             if wanted.is_empty() {
                 self.record(Some(DnsTrouble::NoAddress)).await;
             } else if let Some(call) = last.as_ref().filter(|call| call.is_enough_for(&wanted)) {
                 self.record(call.trouble()).await;
-            } else if self.reads.index().await.is_ok() {
+            } else if self.api.consensus.reads().index().await.is_ok() {
                 // A leader that is cut off from the majority hears only the balancers of its own site, and must not publish that.
                 let failure = call_hook(config, &wanted).await.err().map(|why| (why, Instant::now() + backoff.wait()));
                 if failure.is_none() {
@@ -121,22 +118,22 @@ impl DnsUpdater {
     }
 
     fn wanted(&self, config: &DnsFailover, dialable: &BTreeMap<String, bool>, health: &mut Health) -> BTreeSet<IpAddr> {
-        let (state, observed) = (self.feed.snapshot(), self.memory.observed());
+        let (state, observed) = (self.api.feed.snapshot(), self.memory.observed());
         let is_dialable = |row: &Balancer| dialable.get(row.name.as_str()) != Some(&false);
         let all = state.balancers().map(|row| (&row.name, addresses_of(config, &state, row, is_dialable(row))));
         let published: Vec<_> = all.filter(|(_, addresses)| !addresses.is_empty()).collect();
         let heard = published.iter().map(|(name, _)| (*name, observed.balancers.get(*name).map(|sign| sign.heard_at)));
-        let healthy = health.update(heard, self.feed.now());
+        let healthy = health.update(heard, self.api.feed.now());
         published.into_iter().filter(|(name, _)| healthy.contains(*name)).flat_map(|(_, addresses)| addresses).collect()
     }
 
     /// Makes `trouble` known to all controllers, for `status`.
     async fn record(&self, trouble: Option<DnsTrouble>) {
-        let is_known = self.feed.look(|state| state.dns_trouble() == trouble.as_ref());
+        let is_known = self.api.feed.look(|state| state.dns_trouble() == trouble.as_ref());
         let command = Command::from(NoteDnsFailover { trouble });
         if !is_known
-            && command.level() <= self.feed.look(State::feature_level)
-            && let Err(error) = self.proposer.propose(command).await
+            && command.level() <= self.api.feed.look(State::feature_level)
+            && let Err(error) = self.api.proposer.propose(command).await
         {
             tracing::debug!(%error, "the state of DNS failover was not committed");
         }
