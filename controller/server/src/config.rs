@@ -99,7 +99,7 @@ pub struct Config {
 pub struct DnsFailover {
     /// Called as `HOOK set ADDRESS…`.
     pub hook: PathBuf,
-    /// The balancers that users can reach. If empty: all but those that only dial out.
+    /// The balancers that users can reach. If empty: all that other machines can dial.
     #[serde(default)]
     pub balancers: Vec<BalancerName>,
     /// Which of their addresses users can reach. If empty: the public ones.
