@@ -1,41 +1,65 @@
-//! Memory of each role in an idle cluster, and the size of the binary.
+//! What an idle machine with all three roles uses, on the three-site lab with one app, and the size of the binary.
 
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use pontoon_testbed::{Cluster, Options, binary, docker, process::Process};
+use pontoon_testbed::binary;
+use pontoon_testbed::lab::{Lab, Options, Role, Site, images};
 
-use crate::figure;
+use crate::{figure, usage};
 
-/// How long the cluster is idle before it is measured: several heartbeats, ticks and audits.
-const IDLE: Duration = Duration::from_secs(10);
+const ROLES: [Role; 3] = [Role::Controller, Role::Agent, Role::Balancer];
+/// Until the deployment is no longer watched.
+const SETTLE: Duration = Duration::from_secs(45);
+/// Long enough for the audits and probes that run every 30 or 60 s.
+const WINDOW: Duration = Duration::from_secs(60);
 
-/// Resident memory of a process, in MB (10^6 bytes).
-fn rss_mb(process: &Process) -> Result<f64> {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", process.pid().context("it does not run")?))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
-    let kib: f64 = line.trim().trim_end_matches("kB").trim().parse()?;
-    Ok(kib * 1024.0 / 1e6)
+/// A file of /proc/PID of a role.
+fn read(lab: &Lab, site: Site, role: Role, file: &str) -> Result<String> {
+    lab.machines.on(site, &format!("cat /proc/$(cat /run/{role}.lab.pid)/{file}"))
+}
+
+/// The processor time that a role and the programs that it has called have used so far.
+fn cpu(lab: &Lab, site: Site, role: Role) -> Result<(Instant, Duration)> {
+    let (own, children) = usage::times_in(&read(lab, site, role, "stat")?)?;
+    Ok((Instant::now(), own + children))
+}
+
+/// Prints each role's highest value, and the highest sum of a machine. `values` has the roles of one machine after the other.
+fn print(name: &str, values: &[f64], unit: &str) {
+    for (at, role) in ROLES.iter().enumerate() {
+        let of_role = values.iter().skip(at).step_by(ROLES.len());
+        figure::print(&format!("idle_{name}_{role}"), of_role.copied().fold(0.0, f64::max), unit);
+    }
+    let machines = values.chunks(ROLES.len()).map(|machine| machine.iter().sum::<f64>());
+    figure::print(&format!("idle_{name}_machine"), machines.fold(0.0, f64::max), unit);
 }
 
 pub(crate) fn run() -> Result<()> {
-    let options = match docker::usable() {
-        Ok(()) => Options::docker(),
-        Err(why) => {
-            eprintln!("  without Docker ({why:#}): these agents run processes, and hold no connection to an engine");
-            Options::process()
-        }
-    };
-    let cluster = Cluster::start(options)?;
-    let begun = Instant::now();
-    while begun.elapsed() < IDLE {
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    for (name, processes) in
-        [("controller", &cluster.controllers), ("agent", &cluster.agents), ("balancer", &cluster.balancers)]
-    {
-        let sizes = processes.iter().map(rss_mb).collect::<Result<Vec<_>>>()?;
-        figure::print(&format!("idle_rss_{name}"), sizes.into_iter().fold(0.0, f64::max), "MB");
+    let app = images::in_repository("testbed/tests/nat/app");
+    // Machines that ran the same file would share its pages.
+    let lab =
+        Lab::start(&Options { sources: vec![app.clone()], installed: Some(binary::pontoon()?), ..Options::default() })?;
+    Site::THREE.into_iter().try_for_each(|site| lab.join(site, Role::Balancer))?;
+    lab.ok(&["deploy", app.to_str().context("a path that is not UTF-8")?])?;
+    lab.ok(&["scale", "3", "--app", "echo"])?;
+    thread::sleep(SETTLE);
+
+    let all = || Site::THREE.into_iter().flat_map(|site| ROLES.map(|role| (site, role)));
+    let before = all().map(|(site, role)| cpu(&lab, site, role)).collect::<Result<Vec<_>>>()?;
+    thread::sleep(WINDOW);
+    let shares = all().zip(before).map(|((site, role), (began, before))| {
+        let (ended, after) = cpu(&lab, site, role)?;
+        Ok(100.0 * (after - before).div_duration_f64(ended - began))
+    });
+    let shares = shares.collect::<Result<Vec<_>>>()?;
+    eprintln!("  % of a core, by machine and role: {shares:.2?}");
+    print("cpu", &shares, "%");
+
+    let memory = all().map(|(site, role)| read(&lab, site, role, "smaps_rollup")).collect::<Result<Vec<_>>>()?;
+    for (name, field) in [("pss", "Pss"), ("rss", "Rss"), ("anonymous", "Anonymous")] {
+        print(name, &memory.iter().map(|text| usage::mb_in(text, field)).collect::<Result<Vec<_>>>()?, "MB");
     }
     figure::print("binary_size", std::fs::metadata(binary::pontoon()?)?.len() as f64 / 1e6, "MB");
     Ok(())

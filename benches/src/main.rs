@@ -41,10 +41,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 type Bench = (&'static str, fn() -> Result<()>);
 
 /// Name and body of each bench.
-const BENCHES: [Bench; 22] = [
+const BENCHES: [Bench; 21] = [
     ("scale", scale::run),
     ("deploy", deploy::run),
-    ("idle", idle::run),
     ("store", store::run),
     ("ceiling", ceiling::run),
     ("failover", failover::lan),
@@ -67,7 +66,8 @@ const BENCHES: [Bench; 22] = [
 ];
 
 /// Each runs alone. `autoscale` needs a file with real requests, `soak` takes an hour, and the others need root and take up to hours.
-const ONLY_BY_NAME: [Bench; 11] = [
+const ONLY_BY_NAME: [Bench; 12] = [
+    ("idle", idle::run),
     ("autoscale", autoscale::run),
     ("soak", soak::run),
     ("links", postgres::links::run),

@@ -35,6 +35,8 @@ pub struct Options {
     pub disk_mib: Option<u64>,
     /// The sites that are a [`Home`]. Not [`Site::A`], through which the others join.
     pub homes: Vec<Site>,
+    /// A binary of which each machine gets its own copy. Roles run that until [`Lab::upgrade`].
+    pub installed: Option<PathBuf>,
 }
 
 /// A program of Pontoon on a machine.
@@ -89,6 +91,11 @@ impl Lab {
         let small_disk = options.disk_mib.map(|mib| (AGENT_DATA, mib));
         let machines = Machines::start(&Hardware { image: image.clone(), sites, volumes, small_disk })?;
         options.homes.iter().try_for_each(|site| Home::of(&machines, *site).create(&image))?;
+        if let Some(installed) = &options.installed {
+            fs::copy(installed, share.join("installed"))?;
+            let install = format!("cp {}/installed /usr/local/bin/pontoon", Self::SHARE);
+            in_parallel(machines.sites(), |site| machines.on(site, &install).map(drop))?;
+        }
         let mut lab = Self { machines, token: String::new(), avoided: Mutex::default(), folder };
         lab.create_cluster().inspect_err(|_| lab.print_logs())?;
         Ok(lab)
@@ -159,8 +166,18 @@ impl Lab {
     }
 
     pub fn start_role(&self, site: Site, role: Role) -> Result<()> {
-        let command = format!("pontoon {role} --config /var/lib/pontoon/{role}/config.toml");
+        self.start_role_with("pontoon", site, role)
+    }
+
+    fn start_role_with(&self, binary: &str, site: Site, role: Role) -> Result<()> {
+        let command = format!("{binary} {role} --config /var/lib/pontoon/{role}/config.toml");
         self.machines.start_program(site, &role.to_string(), &command)
+    }
+
+    /// Restarts a role with the binary under test instead of [`Options::installed`].
+    pub fn upgrade(&self, site: Site, role: Role) -> Result<()> {
+        self.stop_role(site, role)?;
+        self.start_role_with("/usr/bin/pontoon", site, role)
     }
 
     /// Kills a role, which stays down until [`Lab::start_role`].
