@@ -596,6 +596,35 @@ async fn only_controllers_may_speak_raft() {
     cluster.shut_down().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn heartbeats_get_their_own_answers_also_after_a_refusal_and_after_one_that_was_given_up() {
+    let cluster = Cluster::start().await;
+    let leader = cluster.leader().await;
+    let follower = (leader + 1) % 3;
+    cluster.consensus(leader).proposer().propose(create("shop")).await.unwrap();
+    cluster.all_have(&["shop"]).await;
+    let peer = types::Peer { name: cluster.members[follower].name.clone(), grpc: cluster.members[follower].grpc };
+    let metrics = cluster.consensus(follower).raft.metrics().borrow_watched().clone();
+    let mut network = Network::new(cluster.members[leader].id.0, cluster.credentials(leader), Default::default());
+    let target = cluster.members[follower].id.0;
+    let mut connection = openraft::RaftNetworkFactory::new_heartbeat_client(&mut network, target, &peer).await;
+    let outdated = Vote::from_leader_id(RaftLeaderId::new(0, cluster.members[leader].id.0), true);
+    let mut is_accepted = async |vote| {
+        let request = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+        let answers = connection.stream_append(futures_util::stream::iter([request]), RPCOption::new(BOUND)).await;
+        let answers: Vec<_> = timeout(BOUND, answers.unwrap().collect()).await.unwrap();
+        let [Ok(answer)] = answers.as_slice() else { panic!("{answers:?}") };
+        answer.is_ok()
+    };
+    assert!(is_accepted(metrics.vote).await);
+    assert!(is_accepted(metrics.vote).await);
+    assert!(!is_accepted(outdated).await);
+    assert!(is_accepted(metrics.vote).await);
+    assert_eq!(futures_util::FutureExt::now_or_never(is_accepted(metrics.vote)), None);
+    assert!(!is_accepted(outdated).await, "this is the answer to the heartbeat before");
+    cluster.shut_down().await;
+}
+
 /// The key of one controller gives access to that controller only, not to all of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_controller_cannot_vote_or_lead_with_the_id_of_another() {

@@ -24,6 +24,7 @@ use tonic::{Code, Response, Status, Streaming};
 use super::super::snapshot::SnapshotFile;
 use super::super::timing::real;
 use super::super::types::{TypeConfig, Vote};
+use super::heartbeats::HeartbeatStream;
 use super::link::Link;
 use super::message::{self, Append, Appended, Ballot, Transfer, Transferred, Voted};
 use super::throttle::throttled;
@@ -47,12 +48,14 @@ pub struct Connection {
     /// The address that was tried last.
     address: Mutex<SocketAddr>,
     purpose: Purpose,
+    /// Only locked to make this type `Sync`.
+    heartbeats: Mutex<Option<HeartbeatStream>>,
 }
 
 impl Connection {
     /// `address` is used until another one is known.
     pub(super) fn new(network: Network, target: u64, address: SocketAddr, purpose: Purpose) -> Self {
-        Self { network, target, address: Mutex::new(address), purpose }
+        Self { network, target, address: Mutex::new(address), purpose, heartbeats: Mutex::default() }
     }
 
     pub(super) fn id(&self) -> u64 {
@@ -77,7 +80,7 @@ impl Connection {
     }
 
     pub(super) fn message<T: Wire>(&self, message: T) -> Result<RaftMessage, RpcError> {
-        message::encode(self.id(), self.target, message).map_err(|error| RPCError::Network(NetworkError::new(&error)))
+        message::encode(self.id(), self.target, message).map_err(unusable)
     }
 
     pub(super) fn failed(&self, status: &Status) -> RpcError {
@@ -96,6 +99,27 @@ impl Connection {
         RPCError::Timeout(Timeout { action, id: self.id(), target: self.target, timeout: after })
     }
 
+    /// Sends one heartbeat. openraft bounds the wait.
+    async fn heartbeat(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+    ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
+        let kept = || self.heartbeats.lock().unwrap_or_else(PoisonError::into_inner);
+        let client = self.client()?;
+        let address = self.key().1;
+        let request = self.message(Append::from_request(request).map_err(unusable)?)?;
+        let open = kept().take().filter(|stream| stream.address == address);
+        let answered = match open {
+            Some(stream) => stream.ask(request).await,
+            None => HeartbeatStream::open(client, address, request).await,
+        };
+        let (stream, answer) = answered.map_err(|status| self.failed(&status))?;
+        let result = StreamAppendResult::from(message::decode::<Appended>(self.id(), &answer).map_err(unusable)?);
+        // After a refusal the follower ends the stream.
+        *kept() = result.is_ok().then_some(stream);
+        Ok(result)
+    }
+
     /// Waits for a unary answer, no longer than openraft would.
     async fn answer<T: Wire>(
         &self,
@@ -105,12 +129,15 @@ impl Connection {
     ) -> Result<T, RpcError> {
         let deadline = real(option.soft_ttl());
         match timeout(deadline, request).await {
-            Ok(Ok(response)) => message::decode(self.id(), response.get_ref())
-                .map_err(|error| RPCError::Network(NetworkError::new(&error))),
+            Ok(Ok(response)) => message::decode(self.id(), response.get_ref()).map_err(unusable),
             Ok(Err(status)) => Err(self.failed(&status)),
             Err(_) => Err(self.timed_out(action, deadline)),
         }
     }
+}
+
+fn unusable(error: impl std::error::Error + 'static) -> RpcError {
+    RPCError::Network(NetworkError::new(&error))
 }
 
 /// Number of requests on a stream of entries that are not answered yet.
@@ -131,6 +158,11 @@ impl NetStreamAppend<TypeConfig> for Connection {
             // whose process is gone would otherwise refuse a thousand connections per second.
             let Some(first) = input.next().await else { return Ok(Box::pin(stream::empty()) as AppendResults<'s>) };
             let input = stream::once(std::future::ready(first)).chain(input);
+            if self.purpose == Purpose::Heartbeats {
+                let connection = &*self;
+                let results = input.then(move |request| async move { connection.heartbeat(&request).await });
+                return Ok(Box::pin(results) as AppendResults<'s>);
+            }
             let mut client = self.client()?;
             let unanswered = Arc::new(Unanswered::default());
             let requests = encode_requests(Box::pin(throttled(input)), self.id(), self.target, unanswered.clone());
@@ -192,7 +224,7 @@ async fn next_result(
     };
     unanswered.0.fetch_sub(1, Ordering::Relaxed);
     let appended = message::decode::<Appended>(connection.id(), &message);
-    Some(appended.map(Into::into).map_err(|error| RPCError::Network(NetworkError::new(&error))))
+    Some(appended.map(Into::into).map_err(unusable))
 }
 
 impl NetVote<TypeConfig> for Connection {

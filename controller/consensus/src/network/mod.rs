@@ -1,6 +1,7 @@
 //! Raft between controllers: gRPC over mTLS, one connection per peer and purpose, and a deadline for every request.
 
 mod connection;
+mod heartbeats;
 pub(super) mod link;
 mod message;
 mod sender;
