@@ -17,6 +17,29 @@ fail() { printf ' !     build failed: %s\n' "$*"; exit 1; }
 # Sets a tool's output off from the build's own lines.
 indent() { sed -u 's/^/       /'; }
 
+# ---- the app's own steps ---------------------------------------------------------------------------
+
+# Not for the script of Node when that of another language calls it.
+readonly has_hooks=${PONTOON_HOOKS-}
+unset PONTOON_HOOKS
+
+# As on Heroku, it gets the app's folder and one that is kept between builds.
+run_hook() { # pre_compile|post_compile
+    [ -n "$has_hooks" ] && [ -f "bin/$1" ] || return 0
+    step "Running bin/$1"
+    chmod +x "bin/$1"
+    BUILD_DIR=/app CACHE_DIR=$(cache_folder hooks) "bin/$1" 2>&1 | indent || fail "bin/$1 failed; its output is above"
+}
+
+# Runs [build] command; false if there is none.
+run_command() {
+    [ -n "${PONTOON_COMMAND-}" ] || return 1
+    step "Running $PONTOON_COMMAND"
+    bash -o pipefail -ec "$PONTOON_COMMAND" 2>&1 | indent || fail "the build command failed; its output is above"
+}
+
+# ---- resources and the cache -----------------------------------------------------------------------
+
 # The memory of this build in MiB, with cgroup v2 or v1.
 build_memory() {
     local limit

@@ -149,6 +149,7 @@ recipe_of() { # run|build RUNTIME
         run) mapfile -t files < <(cd "$here" && find "${folders[@]}" -type f ! -name build.sh ! -name test.sh ! -name Dockerfile.build | LC_ALL=C sort) ;;
         build)
             files=(build-lib.sh "$folder/Dockerfile.build" "$folder/build.sh")
+            [ "$language" != python ] || files+=(node/build.sh)
             ! has_assets "$language" || files+=(add-node.sh build-assets.sh node/build.sh)
             ;;
     esac
@@ -359,6 +360,9 @@ put_context() { # run|build RUNTIME DIRECTORY
     if [ "$1" = build ]; then
         install -m 0755 "$folder/build.sh" "$3/pontoon/build"
         install -m 0644 "$here/build-lib.sh" "$3/pontoon/"
+        # Agents replace an image without it before a build that has a command or hooks.
+        echo 'LABEL pontoon.steps=1' >>"$3/Dockerfile"
+        [ "$language" != python ] || install -m 0755 "$here/node/build.sh" "$3/pontoon/build-node"
         if has_assets "$language"; then
             install -m 0755 "$here/add-node.sh" "$3/pontoon/add-node"
             install -m 0755 "$here/build-assets.sh" "$3/pontoon/build-assets"

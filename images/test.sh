@@ -48,7 +48,8 @@ try_build() { # RUNTIME SOURCE
         -v "$ca:/etc/ssl/certs/ca-certificates.crt:ro" \
         -e SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt -e PIP_CERT=/etc/ssl/certs/ca-certificates.crt \
         -e REQUESTS_CA_BUNDLE=/etc/ssl/certs/ca-certificates.crt -e NODE_EXTRA_CA_CERTS=/etc/ssl/certs/ca-certificates.crt \
-        -e PONTOON_SERVER -e PONTOON_BUILD -e PONTOON_SITE -e PONTOON_START -e GREETING "pontoon/build-$1:1" /pontoon/build 2>&1)
+        -e PONTOON_SERVER -e PONTOON_BUILD -e PONTOON_SITE -e PONTOON_START -e PONTOON_COMMAND -e PONTOON_HOOKS -e PONTOON_NODE -e PONTOON_ASSETS \
+        -e GREETING "pontoon/build-$1:1" /pontoon/build 2>&1)
 }
 
 build() { try_build "$@" || fail "$1: the build of $2: $output"; }
@@ -127,6 +128,14 @@ test_build_script() {
     if "$here/build.sh" --runtime cobol 2>"$work/err"; then fail "an unknown runtime should be refused"; fi
     grep -q "unknown runtime 'cobol'" "$work/err" || fail "$(cat "$work/err")"
     pass "build.sh makes nothing twice and refuses an unknown runtime"
+}
+
+# Every runtime runs them, in this order. The arguments are the files of an app, as for source_with.
+test_own_steps_of() { # RUNTIME COMMAND [PATH CONTENT]...
+    source_with bin/pre_compile 'echo pre >order' bin/post_compile 'echo post >>order' "${@:3}"
+    PONTOON_HOOKS=1 PONTOON_COMMAND="$2 && echo command >>order" build "$1" "$source"
+    [ "$(paste -s "$tree/order")" = $'pre\tcommand\tpost' ] || fail "$1: $(cat "$tree/order") $output"
+    pass "$1: the hooks and the build command run"
 }
 
 test_users() {

@@ -4,7 +4,10 @@ set -euo pipefail
 # shellcheck source=../build-lib.sh source-path=SCRIPTDIR
 . /pontoon/build-lib.sh
 
-if [ -x bin/build ] && [ -f bin/build ]; then
+run_hook pre_compile
+if run_command; then
+    :
+elif [ -x bin/build ] && [ -f bin/build ]; then
     step "Running bin/build"
     ./bin/build 2>&1 | indent || fail "bin/build failed; its output is above"
 elif [ -e bin/build ]; then
@@ -12,4 +15,5 @@ elif [ -e bin/build ]; then
 else
     step "Nothing to build (no bin/build)"
 fi
+run_hook post_compile
 step "Build done"

@@ -23,3 +23,4 @@ echo making; echo made > made'
 }
 
 test_procfile
+test_own_steps_of base true bin/build 'exit 1'

@@ -68,6 +68,7 @@ for i in "${!listed[@]}"; do
     fetch "${listed[i]}" "$packs/$i"
     run_buildpack "$packs/$i" "${listed[i]}"
 done
+BASH_ENV=/pontoon/profile run_command || true
 # The last one says how the app starts.
 if [ -f "$packs/$i/bin/release" ]; then
     "$packs/$i/bin/release" /app >"$HOME/release" || fail "bin/release of ${listed[i]} failed"

@@ -32,21 +32,28 @@ programs() {
     echo "$found"
 }
 
+compile() {
+    local -a programs
+    mapfile -t programs < <(programs)
+    [ -n "${programs[*]}" ] || fail "no folder has a program (package main)"
+
+    step "Fetching modules"
+    go list -deps -f '{{if and .CgoFiles (not .Standard)}}{{.ImportPath}}{{end}}' "${programs[@]}" 2>&1 >"$HOME/with-c" | indent ||
+        fail "go could not find all packages; its message is above"
+    # Linked statically, unless a package has parts in C.
+    if [ ! -s "$HOME/with-c" ]; then export CGO_ENABLED=${CGO_ENABLED:-0}; fi
+
+    step "Compiling ${programs[*]}"
+    go build -o bin/ "${programs[@]}" 2>&1 | indent || fail "go could not compile the app; its message is above"
+}
+
 step "Go app"
+run_hook pre_compile
 # Fetches a newer Go, too, if go.mod asks for one.
 go list -m 2>&1 >/dev/null | indent || fail "go cannot use go.mod or go.work; its message is above"
 note "$(go env GOVERSION)"
-mapfile -t programs < <(programs)
-[ -n "${programs[*]}" ] || fail "no folder has a program (package main)"
-
-step "Fetching modules"
-go list -deps -f '{{if and .CgoFiles (not .Standard)}}{{.ImportPath}}{{end}}' "${programs[@]}" 2>&1 >"$HOME/with-c" | indent ||
-    fail "go could not find all packages; its message is above"
-# Linked statically, unless a package has parts in C.
-if [ ! -s "$HOME/with-c" ]; then export CGO_ENABLED=${CGO_ENABLED:-0}; fi
-
-step "Compiling ${programs[*]}"
-go build -o bin/ "${programs[@]}" 2>&1 | indent || fail "go could not compile the app; its message is above"
+run_command || compile
+run_hook post_compile
 
 # The programs need the files beside their code, but not the code.
 find . -type f -name '*.go' -delete

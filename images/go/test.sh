@@ -34,3 +34,4 @@ goes 1.24' main.go 'package main'
 }
 
 test_go
+test_own_steps_of go-1.24 'go build -o tea && ./tea' go.mod $'module tea\ngo 1.24' main.go $'package main\nfunc main() {}'

@@ -148,10 +148,14 @@ GRADLE_USER_HOME=$(cache_folder gradle)
 options=$(java_options) || fail "Java cannot read the certificates in $SSL_CERT_FILE; its message is above"
 export MAVEN_USER_HOME GRADLE_USER_HOME JAVA_TOOL_OPTIONS="${options//$'\n'/ }"
 step "Java app, $(java --version 2>/dev/null | sed -n 1p)"
-if [ -f pom.xml ]; then
+run_hook pre_compile
+if run_command; then
+    :
+elif [ -f pom.xml ]; then
     maven
 elif [ -f gradlew ] || compgen -G '*.gradle*' >/dev/null; then
     gradle
 fi
+run_hook post_compile
 [ -z "${PONTOON_START:-}" ] || write_start "$PONTOON_START"
 step "Build done"

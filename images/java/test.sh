@@ -72,3 +72,4 @@ test_java() {
 }
 
 test_java
+test_own_steps_of java-21 'javac Tea.java' pom.xml 'not used' Tea.java 'class Tea {}'

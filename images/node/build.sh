@@ -171,7 +171,7 @@ starts_with_tools() {
         const fs = require('fs'), read = (file) => fs.existsSync(file) ? fs.readFileSync(file, 'utf8') : '', words = new Set();
         const add = (text) => text.split(/[^\w.:@-]+/).filter((word) => !words.has(word))
             .forEach((word) => { words.add(word); add(p.scripts?.[word] ?? ''); add(p.scripts?.['pre' + word] ?? ''); });
-        add(['start', read('Procfile'), read('pontoon.toml')].join(' '));
+        add(['start', ...['Procfile', 'pontoon.toml', 'fly.toml', 'render.yaml', 'railway.json', 'railway.toml', 'nixpacks.toml'].map(read)].join(' '));
         const programs = (name) => {
             const { bin = {} } = JSON.parse(read('node_modules/' + name + '/package.json') || '{}');
             return typeof bin === 'string' ? [name.split('/').pop()] : Object.keys(bin);
@@ -231,8 +231,10 @@ keep_site() {
 # ---- the build -----------------------------------------------------------------------------------
 
 step "Node project, Node.js $(node --version)"
+run_hook pre_compile
 if [ ! -f package.json ]; then
-    note "no package.json: nothing to install or to build"
+    run_command || note "no package.json: nothing to install or to build"
+    run_hook post_compile
     step "Build done"
     exit
 fi
@@ -258,11 +260,12 @@ run_script heroku-prebuild || true
 put_packages
 # With this variable, SvelteKit's adapter-auto takes the adapter for Node.
 ! is "p.devDependencies?.['@sveltejs/adapter-auto']" || export GCP_BUILDPACKS=1
-# As on Heroku, heroku-postbuild runs instead of build.
-if ! run_script heroku-postbuild && ! run_script build && [ -n "${PONTOON_BUILD:-}" ]; then
+# A command that installs the packages again must get those for development, too. As on Heroku, heroku-postbuild runs instead of build.
+if ! NPM_CONFIG_INCLUDE=dev YARN_PRODUCTION=false run_command && ! run_script heroku-postbuild && ! run_script build && [ -n "${PONTOON_BUILD:-}" ]; then
     step "Running $PONTOON_BUILD"
     sh -c "$PONTOON_BUILD" 2>&1 | indent || fail "$PONTOON_BUILD failed; its output is above"
 fi
+run_hook post_compile
 if [ -n "${PONTOON_SITE:-}" ]; then
     keep_site
 else

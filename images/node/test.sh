@@ -143,3 +143,4 @@ test_pages() {
 test_node
 test_packages
 test_pages
+test_own_steps_of node-24 'npm install' package.json '{"scripts": {"build": "exit 1"}}'

@@ -21,6 +21,7 @@ install_packages() {
 }
 
 step "PHP app, PHP $(php -r 'echo PHP_VERSION;')"
+run_hook pre_compile
 # Folders that Laravel writes to, and git leaves out if they are empty.
 [ ! -f artisan ] || mkdir -p bootstrap/cache storage/logs storage/framework/{cache/data,sessions,views}
 # Symfony's .env says `dev`, for which there are no packages here. A variable of the app comes before this file.
@@ -49,5 +50,6 @@ if grep -qs vendor/bin/heroku-php- Procfile; then
     ln -sf /pontoon/serve-php vendor/bin/heroku-php-apache2
     ln -sf /pontoon/serve-php vendor/bin/heroku-php-nginx
 fi
-[ ! -f package.json ] || /pontoon/build-assets
+if [ -f package.json ]; then /pontoon/build-assets; else run_command || true; fi
+run_hook post_compile
 step "Build done"

@@ -84,3 +84,4 @@ test_php
 test_php_top_folder
 test_php_build
 test_symfony
+test_own_steps_of php-8.4 'composer --version' index.php ''

@@ -123,7 +123,22 @@ RECIPE
     pass "python: a version that only an official image has"
 }
 
+# As Render's and Heroku's instructions have them.
+test_own_steps() {
+    source_with requirements.txt packaging bin/pre_compile 'echo pre >order' \
+        bin/post_compile $'#!/bin/sh\npython -c "import packaging, idna" && echo post >>order' \
+        package.json '{"scripts": {"build": "node -p process.version >node; echo assets >>order"}}'
+    PONTOON_HOOKS=1 PONTOON_NODE=22 PONTOON_ASSETS=1 \
+        PONTOON_COMMAND='pip install -qr requirements.txt && python -m pip install -q idna && npm run build' build python-3.13 "$source"
+    [ "$(paste -s "$tree/order")" = $'pre\tassets\tpost' ] && grep -q '^v22' "$tree/node" || fail "$(cat "$tree/order") $output"
+    PONTOON_NODE=22 PONTOON_ASSETS=1 build python-3.13 "$source"
+    [ "$(cat "$tree/order")" = assets ] && [[ $output != *'Getting Node'* ]] || fail "$(cat "$tree/order") $output"
+    pass "python: hooks, a command with pip, and assets with a cached Node.js"
+    PONTOON_COMMAND='false | cat; echo more' build_fails python-3.13 "$source" 'the build command failed'
+}
+
 test_python
+test_own_steps
 test_official_image
 test_tools
 test_what_older_apps_need

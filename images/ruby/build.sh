@@ -64,16 +64,28 @@ make_assets() {
 
 ruby=$(ruby -e 'print RUBY_VERSION')
 step "Ruby app, Ruby $ruby"
+run_hook pre_compile
 [ -f Gemfile ] || fail "there is no Gemfile"
 install_gems
 if [ -n "${PONTOON_SITE:-}" ]; then
-    step "Building the site with jekyll build"
-    JEKYLL_ENV=production bundle exec jekyll build --destination "$PONTOON_SITE" 2>&1 | indent || fail "jekyll build failed; its output is above"
+    export JEKYLL_ENV=production
+    if ! run_command; then
+        step "Building the site with jekyll build"
+        bundle exec jekyll build --destination "$PONTOON_SITE" 2>&1 | indent || fail "jekyll build failed; its output is above"
+    fi
+    run_hook post_compile
     # Only files are served.
     rm -rf vendor/bundle
 else
     # Folders that Rails writes to, and git leaves out if they are empty.
     [ ! -f config/application.rb ] || mkdir -p log tmp/pids
-    make_assets
+    if [ -z "${PONTOON_COMMAND-}" ]; then
+        make_assets
+    elif [ -f package.json ]; then
+        /pontoon/build-assets
+    else
+        run_command
+    fi
+    run_hook post_compile
 fi
 step "Build done"

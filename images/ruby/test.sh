@@ -102,3 +102,4 @@ runtime_with ruby-3.3 jekyll rails ruby-rails-propshaft ruby-sinatra
 test_sinatra
 test_rails
 test_jekyll
+test_own_steps_of ruby-3.3 'bundle install' Gemfile ''

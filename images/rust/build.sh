@@ -26,17 +26,24 @@ mkdir -p "$CARGO_TARGET_DIR/release"
 programs -delete
 # Cargo compiles again what is newer than its last result, and a source may have older dates.
 find . -type f -exec touch {} +
-step "Compiling with cargo build --release"
-if ! compile 2; then
-    grep -q 'signal: 9' "$HOME/log" || fail "cargo could not compile the app; its message is above"
-    step "Out of memory, continuing with one compiler at a time"
-    compile 1 || fail "cargo could not compile the app; its message is above"
+run_hook pre_compile
+# Where a command expects what Cargo has built.
+rm -rf target
+ln -s "$CARGO_TARGET_DIR" target
+if ! CARGO_BUILD_JOBS=${CARGO_BUILD_JOBS:-2} run_command; then
+    step "Compiling with cargo build --release"
+    if ! compile 2; then
+        grep -q 'signal: 9' "$HOME/log" || fail "cargo could not compile the app; its message is above"
+        step "Out of memory, continuing with one compiler at a time"
+        compile 1 || fail "cargo could not compile the app; its message is above"
+    fi
+    [ -n "$(programs)" ] || fail "cargo built no program, only a library. In a workspace, default-members says what it compiles"
 fi
-[ -n "$(programs)" ] || fail "cargo built no program, only a library. In a workspace, default-members says what it compiles"
 mkdir -p bin
 programs -exec cp -t bin {} +
 # Where the Procfiles of other platforms look for them.
 rm -rf target
 mkdir target
 ln -s ../bin target/release
+run_hook post_compile
 step "Build done"

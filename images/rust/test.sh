@@ -42,3 +42,4 @@ test_rust() {
 }
 
 test_rust
+test_own_steps_of rust-1.96 'cargo build --release && target/release/tea' Cargo.toml $'[package]\nname = "tea"\nedition = "2021"' src/main.rs 'fn main() {}'

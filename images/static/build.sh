@@ -4,5 +4,7 @@ set -euo pipefail
 # shellcheck source=../build-lib.sh source-path=SCRIPTDIR
 . /pontoon/build-lib.sh
 
-step "Static site, $(find . -type f | wc -l) files, nothing to build"
+run_hook pre_compile
+run_command || step "Static site, $(find . -type f | wc -l) files, nothing to build"
+run_hook post_compile
 step "Build done"

@@ -78,3 +78,4 @@ test_built_pages() {
 
 test_static
 test_built_pages
+test_own_steps_of static true
