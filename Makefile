@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo program test-binaries test next-level test-slow test-ansible test-install test-compose sim fuzz setup images build dist package check lint rustdoc fix bench soak
+.PHONY: help demo program test-binaries test next-level released test-slow test-ansible test-install test-arm64 test-compose sim fuzz setup images build dist package check lint rustdoc fix bench soak
 
 CARGO ?= cargo
 NEXTEST_PROFILE := $(if $(CI),ci,default)
@@ -34,6 +34,14 @@ next-level: setup ## the binary as a later version would be, for the tests of up
 	$(program) --features pontoon-cli/next-level
 	cp $(target)/debug/pontoon $(target)/debug/pontoon-next-level
 
+# Needs the repository's history. It shares the compiled dependencies; the wrapper makes cargo keep its own crates apart from ours.
+released_commit := 1291371d
+released: ## the last released binary, for the tests of upgrades
+	rm -rf $(target)/released && mkdir -p $(target)/released
+	git archive $(released_commit) | tar -x -C $(target)/released
+	cd $(target)/released && RUSTC_WORKSPACE_WRAPPER=/usr/bin/env CARGO_TARGET_DIR=$(abspath $(target)) $(program)
+	cp $(target)/debug/pontoon $(target)/debug/pontoon-released
+
 test-slow: setup ## what takes longer: long journeys, faults, power cuts, simulated clusters, upgrades, Ansible; SLICE=N runs one slice. Mounting needs root
 	$(program)
 	hack/test-slow.sh $(SLICE)
@@ -45,6 +53,9 @@ test-ansible: setup ## the Ansible role on six containers with systemd: three co
 test-install: setup ## `machine add`, `setup` and install.sh on empty containers with systemd and SSH
 	$(program)
 	hack/test-install.sh --all
+
+test-arm64: ## the arm64 package on Debian's arm64 kernel in QEMU: all three roles serve an app. PACKAGE=FILE.deb takes one that is built
+	hack/test-arm64.sh $(PACKAGE)
 
 test-compose: ## the same compose files with Docker Compose and with Pontoon, comparing what the containers see; CASES=… runs only those
 	$(program)

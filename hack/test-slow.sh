@@ -15,13 +15,14 @@ cd "$(dirname "$0")/.."
 other_languages=$(images/test.sh --list-others)
 short_jobs=(rustdoc second_engine rented_machine client_alone package images)
 for language in $other_languages; do short_jobs+=("images $language"); done
-readonly -a short_jobs long_jobs=(upgrades ansible_role three_sites install_machines homes)
+readonly -a short_jobs long_jobs=(upgrades ansible_role three_sites install_machines homes released)
 readonly -a all_jobs=("${short_jobs[@]}" "${long_jobs[@]}")
 
 # Simulated clusters per share.
 readonly seeds=10
 # They need a second binary, so they are a job.
 readonly upgrade_tests='test(/^upgrade::/)'
+readonly released_tests='test(/^nat::a_released/)'
 # Each takes about as long as a slice may, so they are a job, too.
 readonly lab_tests='(kind(test) & package(pontoon-testbed) & test(/^(disaster|lab|nat|replica|replication)::/))'
 readonly long_tests="(not default()) - $upgrade_tests - $lab_tests"
@@ -75,7 +76,11 @@ three_sites() {
 }
 
 homes() {
-    if [ -n "$slice" ]; then slow_tests 'test(/^nat::(two_homes|a_home)/)'; else slow_tests 'test(/^nat::/)'; fi
+    if [ -n "$slice" ]; then slow_tests 'test(/^nat::(two_homes|a_home)/)'; else slow_tests "test(/^nat::/) - $released_tests"; fi
+}
+
+released() {
+    make released && make program && slow_tests "$released_tests"
 }
 
 # ---- slices ------------------------------------------------------------------------------------------------------

@@ -17,6 +17,11 @@ pub fn next_level() -> Result<PathBuf> {
     beside("pontoon-next-level", "make next-level")
 }
 
+/// The last released `pontoon`.
+pub fn released() -> Result<PathBuf> {
+    beside("pontoon-released", "make released")
+}
+
 fn beside(name: &str, build: &str) -> Result<PathBuf> {
     let test = std::env::current_exe().context("where is this test's binary?")?;
     let profile = test.ancestors().find(|folder| folder.join("deps").is_dir()).context("no target folder")?;

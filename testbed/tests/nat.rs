@@ -9,18 +9,22 @@ use pontoon_api::network::Network;
 use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::lab::Site::{A, B, C};
 use pontoon_testbed::lab::{Home, Lab, Options, Role, Site, images};
-use pontoon_testbed::{http, skip, until};
+use pontoon_testbed::{binary, http, skip, until};
 
 const SECRET: &str = "a-secret-in-every-request";
 const PACE: Duration = Duration::from_millis(100);
 
 /// Runs `test` on a lab with the app `echo`, and balancers in some sites.
 fn run(homes: &[Site], balancers: &[Site], test: impl FnOnce(&Lab) -> Result<()>) -> Result<()> {
-    if !skip::lab_or_skip("homes behind NAT") {
+    run_with(Options { homes: homes.to_vec(), ..Options::default() }, balancers, test)
+}
+
+fn run_with(options: Options, balancers: &[Site], test: impl FnOnce(&Lab) -> Result<()>) -> Result<()> {
+    if !skip::lab_or_skip("networks between sites") {
         return Ok(());
     }
     let app = images::in_repository("testbed/tests/nat/app");
-    let lab = Lab::start(&Options { sources: vec![app.clone()], homes: homes.to_vec(), ..Options::default() })?;
+    let lab = Lab::start(&Options { sources: vec![app.clone()], ..options })?;
     let testing = || {
         balancers.iter().try_for_each(|site| lab.join(*site, Role::Balancer))?;
         lab.ok(&["deploy", app.to_str().context("UTF-8")?])?;
@@ -39,6 +43,12 @@ fn post(lab: &Lab, at: Site) -> Result<()> {
 
 fn until_served(lab: &Lab, balancers: &[Site]) -> Result<()> {
     until("all balancers to serve", PATIENCE, || balancers.iter().try_for_each(|site| post(lab, *site)))
+}
+
+/// Whether the router between the sites can read requests to these balancers.
+fn is_readable(lab: &Lab, balancers: &[Site]) -> Result<bool> {
+    let requests = || (0..5).try_for_each(|_| balancers.iter().try_for_each(|site| post(lab, *site)));
+    Ok(lab.machines.network().capture(requests)?.contains(SECRET))
 }
 
 /// Waits until the app has one servo in each of `sites`, and no other.
@@ -157,11 +167,6 @@ fn with_one_site_behind_nat_the_loss_of_any_site_fails_only_requests_in_flight()
 fn two_homes_with_the_same_address_are_relayed_and_no_request_can_be_read() -> Result<()> {
     run(&[B, C], &[A, B], |lab| {
         let network = lab.machines.network();
-        let is_readable = |balancers: &[Site]| {
-            let packets =
-                network.capture(|| (0..5).try_for_each(|_| balancers.iter().try_for_each(|site| post(lab, *site))))?;
-            Ok::<_, anyhow::Error>(packets.contains(SECRET))
-        };
         let plain = format!("echo {SECRET} >/dev/tcp/{}/7710", network.address(A));
         ensure!(
             network
@@ -175,14 +180,14 @@ fn two_homes_with_the_same_address_are_relayed_and_no_request_can_be_read() -> R
             lab,
             &["controller b controller c relayed", "balancer a agent c relayed", "balancer b agent c relayed"],
         )?;
-        ensure!(!is_readable(&[A, B])?, "through tunnels");
+        ensure!(!is_readable(lab, &[A, B])?, "through tunnels");
         until_problems(lab, &["site_relays_quorum site-a"])?;
         let outages = lab.ok(&["status", "--sites"])?;
         ensure!(outages.contains("the controllers b, c do not reach each other"), "{outages}");
 
         lab.join(C, Role::Balancer)?;
         until_paths(lab, &["balancer a balancer c reverse", "balancer b balancer c relayed"])?;
-        ensure!(!is_readable(&[A, B])?, "through the balancer of c");
+        ensure!(!is_readable(lab, &[A, B])?, "through the balancer of c");
         // The time is what is tested.
         thread::sleep(Home::MAPPING_LIFE * 2);
         (0..10)
@@ -199,7 +204,7 @@ fn two_homes_with_the_same_address_are_relayed_and_no_request_can_be_read() -> R
 
         lab.stop_role(C, Role::Balancer)?;
         until_served(lab, &[A, B])?;
-        ensure!(!is_readable(&[A, B])?, "while the balancer of c is down");
+        ensure!(!is_readable(lab, &[A, B])?, "while the balancer of c is down");
         lab.stop_role(C, Role::Agent)?;
         lab.start_role(C, Role::Agent)?;
         until_served(lab, &[A, B])
@@ -245,5 +250,51 @@ fn a_home_with_forwarded_ports_is_followed_by_its_name() -> Result<()> {
         until_served(lab, &[B, C])?;
         eprintln!("served again {:.1?} after the name changed", changed_at.elapsed());
         Ok(())
+    })
+}
+
+#[test]
+fn a_released_cluster_serves_at_each_step_of_its_upgrade_and_says_who_still_sends_plain_text() -> Result<()> {
+    let until_named = |lab: &Lab, wanted: Option<&str>| {
+        until("the machines that do not encrypt", PATIENCE, || {
+            let status = lab.json(&["status"])?;
+            let mut problems = status["problem_details"].as_array().into_iter().flatten();
+            let problem = problems.find(|problem| problem["kind"] == "plain_between_sites");
+            let named = problem.and_then(|problem| problem["message"].as_str()?.rsplit_once("yet: "));
+            ensure!(named.map(|(_, names)| names) == wanted, "{:#}", status["problems"]);
+            Ok(())
+        })
+    };
+    run_with(Options { installed: Some(binary::released()?), ..Options::default() }, &[A, B], |lab| {
+        let upgrade = |site, role| {
+            lab.upgrade(site, role)?;
+            lab.until_hosts_up()?;
+            until_served(lab, &[A, B]).with_context(|| format!("after the upgrade of {role} {site}"))
+        };
+        // Site c has no balancer.
+        place(lab, &[C])?;
+        until_served(lab, &[A, B])?;
+        ensure!(is_readable(lab, &[A])?, "the released version sends plain text");
+
+        // The manual begins with the controllers, but a machine may get its new package earlier.
+        upgrade(A, Role::Agent)?;
+        Site::THREE.into_iter().try_for_each(|site| upgrade(site, Role::Controller))?;
+        until_named(lab, Some("host b, host c, balancer a, balancer b"))?;
+        upgrade(A, Role::Balancer)?;
+        until_named(lab, Some("host b, host c, balancer b"))?;
+
+        upgrade(C, Role::Agent)?;
+        until_named(lab, Some("host b, balancer b"))?;
+        until("the new balancer to use a tunnel", PATIENCE, || {
+            ensure!(!is_readable(lab, &[A])?);
+            Ok(())
+        })?;
+        ensure!(is_readable(lab, &[B])?, "the released balancer still reaches the servo");
+
+        upgrade(B, Role::Agent)?;
+        upgrade(B, Role::Balancer)?;
+        until_named(lab, None)?;
+        ensure!(!is_readable(lab, &[A, B])?, "after the upgrade");
+        until_problems(lab, &[])
     })
 }
