@@ -176,7 +176,7 @@ mod tests {
             ("[health]\npath = \"/\"\ntimeuot = 3", "line 3: there is no key timeuot; did you mean timeout?"),
             (
                 "colour = 1",
-                "line 1: there is no key colour; there are name, processes, health, deploy, build, static, limits, container, stop_signals, placement, secrets, files, volumes, snapshots, service, cron, autoscale, scale",
+                "line 1: there is no key colour; there are name, processes, env, health, deploy, build, static, limits, container, stop_signals, placement, secrets, files, volumes, snapshots, service, cron, autoscale, scale",
             ),
             ("[static]\nindex = 1", "line 2: there is no key index; there are root, fallback"),
             ("[health]\npath = \"healthz\"", "must begin with /"),

@@ -4,6 +4,7 @@ mod image;
 pub(crate) mod list;
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
@@ -86,14 +87,37 @@ pub struct Packed {
     pub ignored: Vec<PathBuf>,
     /// Packed files that look as if they contained passwords or private keys.
     pub secrets: Vec<PathBuf>,
+    /// Those of `ignored` that only `.dockerignore` names.
+    pub docker_ignored: Vec<PathBuf>,
+    /// About ignore rules that cannot be read.
+    pub warnings: Vec<String>,
+}
+
+impl Packed {
+    pub fn new(file: NamedTempFile, size: u64, files: Vec<PathBuf>) -> Self {
+        let [left_out, installed, ignored, secrets, docker_ignored] = Default::default();
+        Self { file, size, files, left_out, installed, ignored, secrets, docker_ignored, warnings: Vec::new() }
+    }
+
+    /// A `.dockerignore` may have been written for another build than that with `runtime`.
+    pub fn docker_note(&self, runtime: &str) -> Option<String> {
+        let names: Vec<_> = self.docker_ignored.iter().map(|path| path.to_string_lossy()).collect();
+        (!names.is_empty() && !runtime.starts_with("dockerfile")).then(|| {
+            format!(
+                "warning: {DOCKER_IGNORE_FILE} leaves out {}, although no Dockerfile is built; a {IGNORE_FILE} replaces its rules",
+                pontoon_source::listed(&names)
+            )
+        })
+    }
 }
 
 pub fn pack(folder: &Path, limits: Limits) -> Result<Packed, PackError> {
     if !folder.is_dir() {
         return Err(PackError::NotADirectory { path: folder.to_owned() });
     }
-    let listed = list::list(folder);
-    let (entries, installed) = listed.map_err(|source| PackError::Walk { path: folder.to_owned(), source })?;
+    let listed = list::list(folder, &[pontoon_source::platforms::FLY_FILE]);
+    let list::Listed { paths: entries, installed, docker_ignored, warnings } =
+        listed.map_err(|source| PackError::Walk { path: folder.to_owned(), source })?;
     check(folder, &entries, limits)?;
 
     let write = |source| PackError::Write { path: std::env::temp_dir(), source };
@@ -112,8 +136,9 @@ pub fn pack(folder: &Path, limits: Limits) -> Result<Packed, PackError> {
     }
     let ignored = list::left_out(folder, &entries);
     let secrets = list::secrets(folder, &entries).into_iter().map(Path::to_owned).collect();
-    let installed = installed.iter().map(|path| below(folder, path).to_owned()).collect();
-    Ok(Packed { file, size, files, left_out, installed, ignored, secrets })
+    let [installed, docker_ignored] =
+        [installed, docker_ignored].map(|paths| paths.iter().map(|path| below(folder, path).to_owned()).collect());
+    Ok(Packed { file, size, files, left_out, installed, ignored, secrets, docker_ignored, warnings })
 }
 
 /// Writes the archive. Returns the files in it, and the sockets, pipes and devices that were left out.
@@ -163,7 +188,8 @@ fn check(folder: &Path, entries: &[PathBuf], limits: Limits) -> Result<(), PackE
     let count = entries.len() as u64;
     if count > limits.entries {
         let problem = format!("it has {count} files, but the limit is {}", limits.entries);
-        return Err(too_large(folder, entries, problem));
+        let largest = largest(folder, entries, |_| 1, "files");
+        return Err(PackError::TooLarge { path: folder.to_owned(), problem, largest });
     }
     let total: u64 = entries.iter().map(|entry| length(entry)).sum();
     if total > limits.unpacked {
@@ -178,10 +204,25 @@ fn length(entry: &Path) -> u64 {
 }
 
 fn too_large(folder: &Path, entries: &[PathBuf], problem: String) -> PackError {
-    let mut largest: Vec<_> = entries.iter().map(|entry| (length(entry), below(folder, entry))).collect();
-    largest.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
-    let largest = largest.iter().take(3).map(|(bytes, path)| format!("{} ({bytes} bytes)", path.display()));
-    PackError::TooLarge { path: folder.to_owned(), problem, largest: largest.collect::<Vec<_>>().join(", ") }
+    PackError::TooLarge { path: folder.to_owned(), problem, largest: largest(folder, entries, length, "bytes") }
+}
+
+/// The three files or folders at the top that count the most towards a limit. Instead of a folder, what makes up nearly all of it is named.
+fn largest(folder: &Path, entries: &[PathBuf], amount: fn(&Path) -> u64, unit: &str) -> String {
+    let mut totals = BTreeMap::<&Path, u64>::new();
+    for entry in entries {
+        let amount = amount(entry);
+        below(folder, entry).ancestors().for_each(|path| *totals.entry(path).or_default() += amount);
+    }
+    let mut tops: Vec<_> = totals.iter().filter(|(path, _)| path.components().count() == 1).collect();
+    tops.sort_by_key(|(_, total)| std::cmp::Reverse(**total));
+    let named = tops.iter().take(3).filter_map(|(top, whole)| {
+        let parts = totals.iter().filter(|(path, total)| path.starts_with(top) && **total * 10 >= **whole * 9);
+        parts
+            .max_by_key(|(path, _)| path.components().count())
+            .map(|(path, total)| format!("{} ({total} {unit})", path.display()))
+    });
+    named.collect::<Vec<_>>().join(", ")
 }
 
 fn below<'a>(folder: &Path, entry: &'a Path) -> &'a Path {

@@ -36,15 +36,7 @@ pub fn pack_image(folder: &Path, image: &str) -> Result<Packed, PackError> {
     }
     copied.map_err(|source| PackError::BadImage { path: saved.to_owned(), source })?;
     archive.into_inner().and_then(GzEncoder::finish).and_then(|mut out| out.flush()).map_err(write)?;
-    Ok(Packed {
-        file,
-        size: written.get(),
-        files: vec![saved.to_owned()],
-        left_out: Vec::new(),
-        installed: Vec::new(),
-        ignored: Vec::new(),
-        secrets: Vec::new(),
-    })
+    Ok(Packed::new(file, written.get(), vec![saved.to_owned()]))
 }
 
 pub(super) fn add<W: Write>(archive: &mut Builder<W>, name: &str, text: &str) -> io::Result<()> {

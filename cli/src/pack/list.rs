@@ -21,34 +21,47 @@ pub(crate) const SEARCHED_BYTES: u64 = 4096;
 /// 200 MB of memory.
 pub(crate) const MAX_RULES: u64 = MAX_TEXT.0;
 
-/// The paths to pack, in alphabetical order. Ignore rules come from `.gitignore` files, up to the root of the
-/// repository, and from `.pontoonignore`, or `.dockerignore` if there is none. Files that git tracks are packed even if
-/// `.gitignore` names them.
-///
-/// Also returns the folders of installed packages that no rule names: they are left out, since the build makes its own.
-pub(crate) fn list(folder: &Path) -> Result<(Vec<PathBuf>, Vec<PathBuf>), ignore::Error> {
-    let (mut all, installed) = walk(folder, true)?;
-    let tracked = tracked_though_ignored(folder);
-    if !tracked.is_empty() {
-        let wanted: BTreeSet<PathBuf> = walk(folder, false)?.0.into_iter().collect();
-        all.extend(tracked.into_iter().map(|path| folder.join(path)).filter(|path| wanted.contains(path)));
-        all.sort();
-        all.dedup();
-    }
-    Ok((all, installed))
+#[derive(Debug, Default)]
+pub(crate) struct Listed {
+    /// What to pack, in alphabetical order.
+    pub(crate) paths: Vec<PathBuf>,
+    /// Folders of installed packages that no rule names: they are left out, since the build makes its own.
+    pub(crate) installed: Vec<PathBuf>,
+    /// What only `.dockerignore` leaves out.
+    pub(crate) docker_ignored: Vec<PathBuf>,
+    /// About ignore rules that cannot be read.
+    pub(crate) warnings: Vec<String>,
 }
 
-fn walk(folder: &Path, git: bool) -> Result<(Vec<PathBuf>, Vec<PathBuf>), ignore::Error> {
+/// Ignore rules come from `.gitignore` files, up to the root of the repository, and from `.pontoonignore`, or `.dockerignore` if there is
+/// none. Files that git tracks are packed even if `.gitignore` names them, and so are `settings` even if `.dockerignore` does.
+pub(crate) fn list(folder: &Path, settings: &'static [&str]) -> Result<Listed, ignore::Error> {
+    let mut listed = walk(folder, true, settings)?;
+    let tracked = tracked_though_ignored(folder);
+    if !tracked.is_empty() {
+        let wanted: BTreeSet<PathBuf> = walk(folder, false, settings)?.paths.into_iter().collect();
+        listed.paths.extend(tracked.into_iter().map(|path| folder.join(path)).filter(|path| wanted.contains(path)));
+        listed.paths.sort();
+        listed.paths.dedup();
+    }
+    listed.docker_ignored.sort();
+    listed.warnings.sort();
+    listed.warnings.dedup();
+    Ok(listed)
+}
+
+fn walk(folder: &Path, git: bool, settings: &'static [&str]) -> Result<Listed, ignore::Error> {
     let in_repository = folder.canonicalize().is_ok_and(|path| path.ancestors().any(|path| path.join(".git").exists()));
     // Within a repository, the rules of parent folders apply too.
     let above = folder.canonicalize().ok().filter(|_| git && in_repository);
-    above.iter().flat_map(|path| path.ancestors()).chain([folder]).try_for_each(check_rules)?;
-    let docker = docker_rules(folder)?;
-    let top = folder.to_owned();
-    let too_long = Arc::new(OnceLock::new());
-    let found = Arc::clone(&too_long);
-    let installed = Arc::new(Mutex::new(Vec::new()));
-    let installed_here = Arc::clone(&installed);
+    let mut warnings = Vec::new();
+    for checked in above.iter().flat_map(|path| path.ancestors().skip(1)).chain([folder]) {
+        warnings.extend(check_rules(checked)?);
+    }
+    let (docker, top) = (docker_rules(folder)?, folder.to_owned());
+    let refused = Arc::new(OnceLock::new());
+    let listed = Arc::new(Mutex::new(Listed { warnings, ..Listed::default() }));
+    let (refuse, found) = (Arc::clone(&refused), Arc::clone(&listed));
     let walk = WalkBuilder::new(folder)
         .standard_filters(false)
         .git_ignore(git)
@@ -57,25 +70,31 @@ fn walk(folder: &Path, git: bool) -> Result<(Vec<PathBuf>, Vec<PathBuf>), ignore
         .require_git(in_repository)
         .add_custom_ignore_filename(IGNORE_FILE)
         .filter_entry(move |entry| {
-            if entry.file_name() == ".git" || is_left_out(docker.as_ref(), &top, entry) {
-                return false;
-            }
-            // Check the length before the walk reads the rules.
+            let mut found = found.lock().expect("nothing panics with it");
             let is_folder = entry.file_type().is_some_and(|kind| kind.is_dir());
-            if is_folder && entry.depth() > 0 && holds_installed_packages(entry.path()) {
-                installed_here.lock().expect("nothing panics with it").push(entry.path().to_owned());
+            let is_installed = is_folder && entry.depth() > 0 && holds_installed_packages(entry.path());
+            let is_setting = entry.depth() == 1 && settings.iter().any(|name| entry.file_name() == *name);
+            if entry.file_name() == ".git" {
                 return false;
             }
-            let checked = if is_folder { check_rules(entry.path()) } else { Ok(()) };
-            checked.map_err(|error| found.set(error)).is_ok()
+            if !is_setting && is_left_out(docker.as_ref(), &top, entry) {
+                found.docker_ignored.extend((!is_installed).then(|| entry.path().to_owned()));
+                return false;
+            }
+            if is_installed {
+                found.installed.push(entry.path().to_owned());
+                return false;
+            }
+            // Before the walk reads the rules.
+            let checked = if is_folder { check_rules(entry.path()) } else { Ok(Vec::new()) };
+            checked.map(|warnings| found.warnings.extend(warnings)).map_err(|error| refuse.set(error)).is_ok()
         })
         .sort_by_file_name(Ord::cmp)
         .build();
     let paths = walk.filter(|entry| entry.as_ref().map_or(true, |entry| entry.depth() > 0));
     let paths = paths.map(|entry| entry.map(DirEntry::into_path)).collect();
-    let paths: Vec<PathBuf> = too_long.get().map_or(paths, |error| Err(error.clone()))?;
-    let installed = installed.lock().expect("nothing panics with it").clone();
-    Ok((paths, installed))
+    let paths: Vec<PathBuf> = refused.get().map_or(paths, |error| Err(error.clone()))?;
+    Ok(Listed { paths, ..std::mem::take(&mut *listed.lock().expect("nothing panics with it")) })
 }
 
 /// A Python virtual environment, or the node_modules of a package.json that lists packages.
@@ -85,8 +104,10 @@ fn holds_installed_packages(folder: &Path) -> bool {
     folder.join("pyvenv.cfg").is_file() || (folder.ends_with("node_modules") && lists_packages())
 }
 
-/// Refuses a folder whose ignore files are too long, which then must have been generated.
-fn check_rules(folder: &Path) -> Result<(), ignore::Error> {
+/// Refuses a folder whose ignore files are too long, which then must have been generated, or whose `.pontoonignore` cannot be read: it may
+/// keep secrets out. Returns warnings about its `.gitignore`.
+fn check_rules(folder: &Path) -> Result<Vec<String>, ignore::Error> {
+    let mut warnings = Vec::new();
     for name in [".gitignore", IGNORE_FILE, DOCKER_IGNORE_FILE] {
         let path = folder.join(name);
         let Some(len) = fs::metadata(&path).ok().filter(fs::Metadata::is_file).map(|found| found.len()) else {
@@ -98,8 +119,31 @@ fn check_rules(folder: &Path) -> Result<(), ignore::Error> {
             );
             return Err(ignore::Error::WithPath { path, err: Box::new(io::Error::other(why).into()) });
         }
+        match unreadable(&path).filter(|_| name != DOCKER_IGNORE_FILE) {
+            Some(why) if name == IGNORE_FILE => {
+                return Err(ignore::Error::WithPath { path, err: Box::new(io::Error::other(why).into()) });
+            }
+            Some(why) => warnings.push(format!("warning: files that {} names may be uploaded: {why}", path.display())),
+            None => {}
+        }
     }
-    Ok(())
+    Ok(warnings)
+}
+
+/// Why the walk would skip rules of this file.
+fn unreadable(path: &Path) -> Option<String> {
+    let bytes = match fs::read(path) {
+        Ok(bytes) => bytes,
+        Err(error) => return Some(format!("it cannot be read ({error})")),
+    };
+    match std::str::from_utf8(&bytes) {
+        _ if bytes.contains(&0) => Some("it is saved as UTF-16; save it as UTF-8".into()),
+        Err(_) => Some("it is not saved as UTF-8; save it so".into()),
+        Ok(text) if text.contains('\r') && !text.contains('\n') => {
+            Some("its lines end in CR; save it with LF or CRLF".into())
+        }
+        Ok(text) => rules_of(text, false).err().map(|error| format!("{error}; correct that rule")),
+    }
 }
 
 /// The rules of `.dockerignore` in the syntax of `.gitignore`: they are relative to the root of the directory.
@@ -109,7 +153,7 @@ fn docker_rules(folder: &Path) -> Result<Option<Gitignore>, ignore::Error> {
         return Ok(None);
     }
     let text = fs::read(&path).map_err(ignore::Error::from)?;
-    let rules = rules_of(&String::from_utf8_lossy(&text), true);
+    let rules = rules_of(&pontoon_kit::text::decode_lossy(&text), true);
     rules.map(Some).map_err(|error| ignore::Error::WithPath { path, err: error.into() })
 }
 

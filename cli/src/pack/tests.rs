@@ -308,3 +308,40 @@ fn an_archive_leaves_no_temporary_file() {
     drop(packed);
     assert!(!path.exists());
 }
+
+#[test]
+fn what_only_a_dockerignore_leaves_out_is_named_unless_a_dockerfile_is_built() {
+    let rules = [(".dockerignore", "pictures\nfly.toml\n*.log"), (".gitignore", "*.log")];
+    let folder = tree(&[rules[0], rules[1], ("pictures/a", ""), ("fly.toml", ""), ("a.log", "")]);
+    let packed = pack_all(folder.path());
+    assert!(packed.docker_note("static").unwrap().contains("leaves out pictures, although"));
+    assert!(packed.docker_note("dockerfile").is_none() && packed.files.contains(&"fly.toml".into()));
+}
+
+#[test]
+fn ignore_rules_that_cannot_be_read_are_not_skipped_silently() {
+    let utf16: Vec<u8> = "\u{feff}secret\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let with = |name: &str, rules: &[u8]| {
+        let folder = tree(&[("secret", ""), ("app", "")]);
+        fs::write(folder.path().join(name), rules).unwrap();
+        pack(folder.path(), Limits::default()).map_err(|error| format!("{:#}", anyhow::Error::from(error)))
+    };
+    for (rules, cause) in [
+        (&utf16[..], "UTF-16"),
+        (b"caf\xe9\nsecret", "not saved as UTF-8"),
+        (b"a\rsecret\r", "end in CR"),
+        (b"{a\n", "{a"),
+    ] {
+        assert!(with(".pontoonignore", rules).unwrap_err().contains(cause), "{cause}");
+        assert!(with(".gitignore", rules).unwrap().warnings.concat().contains(cause), "{cause}");
+    }
+    assert_eq!(with(".dockerignore", &utf16).unwrap().ignored, [PathBuf::from("secret")]);
+}
+
+#[test]
+fn a_refusal_for_too_many_files_names_their_folder() {
+    let folder = tree(&[("video", "large, but only one")]);
+    (0..30).for_each(|at| write(folder.path(), &[(&format!("var/cache/{at}"), "")]));
+    let refusal = pack(folder.path(), Limits { entries: 10, ..Limits::default() }).unwrap_err().to_string();
+    assert!(refusal.contains("largest: var/cache (31 files)"), "{refusal}");
+}

@@ -122,3 +122,23 @@ fn a_context_that_is_named_must_exist() {
     assert_ended(&output, 1);
     assert!(text(&output.stderr).contains("error: ") && output.stdout.is_empty(), "{output:?}");
 }
+
+#[test]
+fn import_writes_the_settings_of_another_platform_once() {
+    let folder = python_app();
+    fs::write(
+        folder.path().join("app.json"),
+        r#"{"addons": ["heroku-postgresql"], "formation": {"worker": {"quantity": 2}}}"#,
+    )
+    .unwrap();
+    let run = |args: &[&str]| pontoon(folder.path(), args, None);
+    let written = || fs::read_to_string(folder.path().join("pontoon.toml")).unwrap();
+    let printed = run(&["import", "--dry-run"]);
+    assert_eq!(written(), "name = \"guestbook\"\n");
+
+    let imported = run(&["import"]);
+    assert_ended(&imported, 0);
+    assert!(text(&imported.stderr).contains("pontoon service create postgres guestbook-postgres"), "{imported:?}");
+    assert!(written().contains("worker = { count = 2 }") && written() == text(&printed.stdout), "{}", written());
+    assert_ended(&run(&["import"]), 1);
+}

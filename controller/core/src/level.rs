@@ -68,3 +68,6 @@ pub const POOL_OPTIONS: u32 = 5;
 
 /// From this level on a one-off that has ended reserves no memory.
 pub(crate) const SPENT_ONE_OFFS: u32 = 5;
+
+/// `[env]`, build commands and hooks, the files of other platforms, and the commits of releases.
+pub const PLATFORM_FILES: u32 = 5;

@@ -468,11 +468,15 @@ fn rank_of(free: MemoryBytes, packs: bool) -> i64 {
 pub(crate) fn choose_builder(
     state: &State,
     want: &Want<'_>,
+    has_own_steps: bool,
     busy: &BTreeSet<HostName>,
     last: Option<&HostName>,
 ) -> Result<Arc<Host>, NoFit> {
-    // An agent of an earlier version does not report what an image declares.
-    let is_unfit = |host: &Host| state.project_of(want.app).is_some() && !groups::runs_groups(host);
+    // An agent of an earlier version does not report what an image declares, and would skip the app's own steps.
+    let is_unfit = |host: &Host| {
+        (state.project_of(want.app).is_some() && !groups::runs_groups(host))
+            || (has_own_steps && host.facts.instance.is_none())
+    };
     let fitting = fitting(state, want, |host| match is_unfit(host) {
         true => Some(Refusal::Unprivileged),
         false => busy.contains(&host.name).then_some(Refusal::Building),

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_model::{
-    App, AppName, Assignment, Build, BuildSpec, CpuMillis, Digest, EdgeEntry, EdgeKey, EdgeTable, HealthCheck, Host,
-    HostName, HostState, Location, MemoryBytes, Overrides, Phase, PortRow, ProcessName, Release, ReleaseNumber,
-    ReplicationRow, Route, RouteServo, RouteTable, Runtime, Secret, SecretPlace, ServiceSettings, Servo, ServoId,
-    ServoSpec, SideRelease, Size, VolumeMount, VolumesRow, side_release,
+    App, AppName, Assignment, Build, BuildSpec, Commit, CpuMillis, Digest, EdgeEntry, EdgeKey, EdgeTable, HealthCheck,
+    Host, HostName, HostState, Location, MemoryBytes, Overrides, Phase, PortRow, ProcessName, Release, ReleaseNumber,
+    ReleaseSettings, ReplicationRow, Route, RouteServo, RouteTable, Runtime, Secret, SecretPlace, ServiceSettings,
+    Servo, ServoId, ServoSpec, SideRelease, Size, VolumeMount, VolumesRow, side_release,
 };
 
 use crate::level::{self, CAREFUL_DEPLOYS};
@@ -84,6 +84,13 @@ fn opened<E>(
     env.iter().map(|(name, value)| Ok((name.clone(), open(&place(name), value)?))).collect()
 }
 
+/// The variables that come with the source. Those of the app take precedence.
+fn variables_of(settings: &ReleaseSettings) -> BTreeMap<String, String> {
+    let commit =
+        settings.commit.iter().flat_map(|commit| Commit::VARIABLES.map(|name| (name.to_owned(), commit.id.clone())));
+    commit.chain(settings.env.clone()).collect()
+}
+
 fn servo_spec<E>(
     state: &State,
     host: &Host,
@@ -98,7 +105,8 @@ fn servo_spec<E>(
             None => return Ok(None),
         },
     };
-    let mut env = opened(&servo.app, &release.env, &mut open)?;
+    let mut env = variables_of(&release.settings);
+    env.extend(opened(&servo.app, &release.env, &mut open)?);
     let files = move_to_files(&mut env, &release.settings.files);
     env.retain(|name, _| !release.settings.build_secrets.values().any(|secret| secret == name));
     let mut overrides = Overrides::default();
@@ -232,7 +240,9 @@ fn build_spec<E>(
     if build.settings.build_without_variables {
         sealed.retain(|name, _| name == BuildSpec::REGISTRY_LOGINS || secrets.values().any(|secret| secret == name));
     }
-    let mut env = opened(&build.app, &sealed, open)?;
+    let mut env = variables_of(&build.settings);
+    env.retain(|name, _| !build.settings.build_without_variables || Commit::VARIABLES.contains(&name.as_str()));
+    env.extend(opened(&build.app, &sealed, open)?);
     let by_id = move_to_files(&mut env, secrets);
     // What is kept out of the environment of servos must not end up in an image either.
     env.retain(|name, _| !build.settings.files.values().any(|secret| secret == name));

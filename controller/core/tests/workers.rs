@@ -128,3 +128,44 @@ fn a_command_that_has_ended_leaves_its_memory_to_the_next_one() {
         assert_eq!((0..10).all(|_| run()), is_free, "at level {level}");
     }
 }
+
+#[test]
+fn variables_of_the_source_yield_to_those_of_the_app_and_a_generated_one_is_never_replaced() {
+    let mut world = world();
+    let secrets =
+        |all: &[(&str, &str)]| all.iter().map(|(name, value)| ((*name).to_owned(), Secret::from(*value))).collect();
+    world
+        .apply(ChangeEnv { app: shop(), set: secrets(&[("MODE", "own"), ("KEY", "first")]), unset: Vec::new() })
+        .unwrap();
+    let settings = ReleaseSettings {
+        env: [("MODE", "source"), ("COLOUR", "green")].map(|(name, value)| (name.into(), value.into())).into(),
+        generated_env: secrets(&[("KEY", "second"), ("SALT", "new")]),
+        commit: pontoon_model::Commit::new(&"a".repeat(40), "Tea", "Add tea").ok(),
+        ..ReleaseSettings::default()
+    };
+    let servo = deploy(&mut world, "worker", settings);
+    let values = ["MODE", "COLOUR", "KEY", "SALT", "PONTOON_COMMIT"].map(|name| servo.env[name].as_str());
+    assert_eq!(values, ["own", "green", "first", "new", &"a".repeat(40)]);
+    assert!(
+        world.state.builds().all(|build| build.settings.generated_env.is_empty()),
+        "a new key would not seal it again"
+    );
+}
+
+#[test]
+fn an_agent_of_a_released_version_gets_no_build_with_a_command() {
+    let (mut world, host) = (world(), "a".parse::<HostName>().unwrap());
+    let describe = |world: &mut World, instance| {
+        let row = world.state.host(&host).unwrap().clone();
+        let facts = pontoon_model::HostFacts { instance, ..row.facts.clone() };
+        world
+            .apply(pontoon_core::command::DescribeHost { host: host.clone(), incarnation: row.incarnation, facts })
+            .unwrap();
+        world.settle();
+    };
+    describe(&mut world, None);
+    start_build(&mut world, &ProcessName::web(), build_env("PONTOON_COMMAND", "make"));
+    assert_eq!(assignment(&world.state, &host).builds.len(), 0);
+    describe(&mut world, Some(Digest([1; 32])));
+    assert_eq!(assignment(&world.state, &host).builds.len(), 1);
+}

@@ -1,6 +1,7 @@
 //! The manifest `pontoon.toml` in the source folder.
 
 mod container;
+mod env;
 mod scale;
 mod secrets;
 mod volumes;
@@ -21,6 +22,7 @@ use serde::de::{self, Deserializer, Visitor};
 use crate::runtimes::Chosen;
 
 pub use container::LONGEST_STOP_GRACE;
+pub use env::{Encoding, Variable};
 pub use scale::{default_size, initial_scale};
 
 /// Limit of `[deploy] release_timeout`: a running release command blocks other deploys of the app.
@@ -52,6 +54,7 @@ pub struct Manifest {
     pub name: Option<AppName>,
     /// Commands by process type. They add to those of the Procfile and the detected `web`, and replace those of the same name.
     pub processes: BTreeMap<ProcessName, String>,
+    pub env: BTreeMap<String, Variable>,
     pub health: Health,
     pub deploy: DeploySection,
     pub build: BuildSection,
@@ -143,6 +146,12 @@ pub enum Strategy {
 pub struct BuildSection {
     /// A language or one of its versions; detected if absent.
     pub runtime: Option<Chosen>,
+    /// Runs after the app's packages are installed, instead of the runtime's own build step.
+    pub command: Option<String>,
+    /// Whether `bin/pre_compile` and `bin/post_compile` run.
+    pub hooks: Option<bool>,
+    /// Whether the `package.json` of a Python app is built.
+    pub assets: Option<bool>,
     /// Extra Debian packages, in the build and in the servos.
     pub packages: Vec<String>,
     /// A label, such as a date. When it changes, hosts install `packages` anew, or pull the images of a Dockerfile.
@@ -232,6 +241,17 @@ impl Manifest {
         Ok(manifest)
     }
 
+    /// For a text that no user has written: the error names neither the file nor a line.
+    pub fn parse_unnamed(text: &str) -> Result<Self, String> {
+        let manifest: Self = toml::from_str(text).map_err(|error| error.message().trim_end().to_owned())?;
+        manifest.check().map(|()| manifest)
+    }
+
+    /// Whether it says nothing but the app's name, which `pontoon deploy` writes by itself.
+    pub fn has_only_name(&self) -> bool {
+        *self == Self { name: self.name.clone(), ..Self::default() }
+    }
+
     /// The process types in `[scale]`.
     pub fn scaled(&self) -> impl Iterator<Item = &str> {
         self.scale.keys().map(String::as_str).filter(|key| !matches!(*key, "memory" | "cpu"))
@@ -274,6 +294,7 @@ impl Manifest {
             stop_signals: self.stop_signals.iter().map(|(name, signal)| (name.to_string(), signal.clone())).collect(),
             placement: self.placement.clone(),
             files: self.files.clone(),
+            env: self.env.iter().filter_map(|(name, one)| Some((name.clone(), one.value()?.to_owned()))).collect(),
             build_secrets: self.build.secrets.clone(),
             max_tasks: self.limits.tasks,
             container: self.container.settings().unwrap_or_default(),
@@ -336,6 +357,10 @@ impl Manifest {
         if self.build.refresh.as_deref().is_some_and(|label| !is_label(label)) {
             return Err("[build] refresh must be a date or a number, as in \"2026-12-24\"".into());
         }
+        if self.build.command.as_ref().is_some_and(|line| line.trim().is_empty() || line.contains('\0')) {
+            return Err("[build] command is empty, or has a NUL byte; write the command that builds the app".into());
+        }
+        env::check(&self.env).map_err(|why| format!("[env] {why}"))?;
         self.check_dockerfile()?;
         self.check_volumes()?;
         self.service.iter().try_for_each(ServiceSettings::check).map_err(|why| format!("[service] {why}"))?;
@@ -558,6 +583,13 @@ mod tests {
             ("[cron.x]\nschedule = \"@daily\"\ncommand = \" \"", "[cron.x] command is empty"),
             ("[cron.x]\nschedule = \"@daily\"\ncommand = \"y\"\ntimeout = \"25h\"", "24h"),
             ("[cron.x]\ncommand = \"y\"", "schedule"),
+            ("[build]\ncommand = \" \"", "[build] command is empty"),
+            ("[env]\nPORT = \"80\"", "which Pontoon sets"),
+            ("[env]\n\"A B\" = \"\"", "not a variable name"),
+            ("[env]\nA = 1.10", "a text in quotes"),
+            ("[env]\nA = { generate = true }", "generate = \"hex\""),
+            ("[env]\nA = { service = \"a; b\" }", "service = \"postgres\""),
+            ("[container]\nport = 0", "nonzero"),
             ("[scale]\nweb = -1", "[scale] web = -1"),
             ("[build]\nruntime = \"cobol\"", "cobol"),
             ("[build]\npackages = [\"--purge\"]", "--purge"),

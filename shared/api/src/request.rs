@@ -50,6 +50,16 @@ pub struct StartBuild {
     /// What a preview has of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preview: Option<PreviewSettings>,
+    /// The git commit that the source was packed from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<pontoon_model::Commit>,
+}
+
+impl StartBuild {
+    /// A build whose release goes live.
+    pub fn of(source: Digest) -> Self {
+        Self { source, beside: None, version: None, canary: None, preview: None, commit: None }
+    }
 }
 
 /// What a preview has of its own, until it is promoted.

@@ -127,6 +127,9 @@ pub struct Source {
     /// The folder that all files were in. It was left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub top_folder: Option<String>,
+    /// What the source asks for and does not get, the most important first. Each begins with `warning:` or `note:`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -218,6 +221,12 @@ pub struct Release {
     pub bundle: Digest,
     /// In bytes.
     pub bundle_size: u64,
+    /// The git commit that it was built from, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<pontoon_model::Commit>,
+    /// Whether files such as `fly.toml` and `bin/post_compile` count. They do not for apps that an earlier version has deployed.
+    #[serde(default)]
+    pub reads_platform_files: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -211,6 +211,7 @@ fn servo() -> ServoSpec {
 fn container() -> ContainerSettings {
     use pontoon_model::{Completion, Confinement, HostAccess, HostMount, UdpPorts, VolumeUse};
     ContainerSettings {
+        port: Some(3000),
         hostname: Some("queue".into()),
         init: Some(false),
         leaves_port: true,

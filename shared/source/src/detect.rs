@@ -7,15 +7,18 @@ use pontoon_api::runtimes::{self, Chosen, Known};
 use pontoon_model::{HealthCheck, Language, MemoryBytes, Process, ProcessName, ReleaseSettings, Runtime};
 
 use super::inspect::Inspection;
-use super::languages;
+use super::languages::{self, Rules};
+use super::platforms::{self, Import};
 use super::schedule::Schedule;
-use super::{SourceError, own_image, procfile, versions, web};
+use super::{Note, SourceError, locks, own_image, procfile, steps, versions, web};
 
 /// What was detected in a source.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Detected {
-    /// The process types that `[autoscale]` names.
-    pub autoscaled: Vec<ProcessName>,
+    /// Its pontoon.toml, or the equivalent of another platform's file.
+    pub manifest: Manifest,
+    /// The most important first.
+    pub notes: Vec<Note>,
     pub language: Language,
     /// What it is built with.
     pub builder: Runtime,
@@ -36,44 +39,140 @@ pub struct History {
     pub runtime: Option<Runtime>,
     /// `None` if no release is live.
     pub live_has_web: Option<bool>,
+    /// Whether it keeps the behaviour of versions that knew neither the files nor the build hooks of other platforms.
+    pub ignores_platform_files: bool,
 }
 
-/// Detects runtime and commands. pontoon.toml takes precedence over the Procfile, and that over other files.
+/// Detects runtime and commands. pontoon.toml, or the file of another platform, takes precedence over the Procfile, and that over other files.
 pub fn detect(files: &Inspection, history: &History) -> Result<Detected, SourceError> {
+    let own = files.text("pontoon.toml").map(Manifest::parse).transpose().map_err(SourceError::Bad)?;
+    let has_settings = own.as_ref().is_some_and(|own| !own.has_only_name());
+    let own = own.unwrap_or_default();
+    let import = if has_settings || history.ignores_platform_files { None } else { platforms::import(files, None)? };
+    let Some(Import { files: read, text, notes }) = import else {
+        let why = if has_settings { "because there is a pontoon.toml" } else { steps::AS_BEFORE };
+        let note = |file| {
+            Note::warning(format!(
+                "{file} is not read, {why}; `pontoon import --dry-run --from {file}` shows its settings"
+            ))
+        };
+        return with_manifest(files, history, own, platforms::found(files).into_iter().map(note).collect());
+    };
+    let (manifest, read) = (Manifest::parse_unnamed(&text).map_err(SourceError::Bad)?, read.join(" and "));
+    let mut detected = with_manifest(files, history, Manifest { name: own.name, ..manifest }, notes).map_err(|error| {
+        SourceError::Bad(format!(
+            "{error}. The settings come from {read}; to change them, write them to a pontoon.toml with `pontoon import`"
+        ))
+    })?;
+    let mut reasons: Vec<_> = detected.because.split(", ").filter(|reason| !reason.ends_with("pontoon.toml")).collect();
+    reasons.push(&read);
+    detected.because = reasons.join(", ");
+    Ok(detected)
+}
+
+/// The processes of a source.
+struct Processes {
+    commands: procfile::Commands,
+    /// The files that they come from.
+    because: String,
+    /// Of the detected `web`, as in [`languages::Web`].
+    is_site: bool,
+    build: Vec<(&'static str, String)>,
+}
+
+fn with_manifest(
+    files: &Inspection,
+    history: &History,
+    manifest: Manifest,
+    mut notes: Vec<Note>,
+) -> Result<Detected, SourceError> {
     let last = history.runtime.as_ref();
-    let manifest =
-        files.text("pontoon.toml").map(Manifest::parse).transpose().map_err(SourceError::Bad)?.unwrap_or_default();
     let procfile = files.procfile().map(procfile::parse).transpose()?.unwrap_or_default();
-    let (rules, language_from) = languages::detect(files, &manifest, !procfile.is_empty(), last)?;
+    let (rules, language_from) = languages::detect(files, &manifest, &procfile, last)?;
     let wanted = (rules.version)(files);
     let version = match manifest.build.runtime {
         Some(Chosen::Version(known)) => known,
-        _ => versions::choose(rules.language, wanted.as_ref(), last)?,
+        _ => versions::choose_locked(rules.language, wanted.as_ref(), &locks::of(rules.language, files), last)?,
     };
+    let builder = builder(files, &manifest, &version)?;
+    if builder.name() == "dockerfile" {
+        notes.extend(own_image::check_entrypoint(files, &manifest, &procfile, last.is_none())?);
+    }
+    let Processes { commands, because: commands_from, is_site, build } =
+        processes(files, history, &manifest, (rules, &language_from), procfile)?;
 
+    let mut settings = manifest.settings();
+    for (name, job) in &settings.jobs {
+        Schedule::of(job).map_err(|why| SourceError::Bad(format!("pontoon.toml: [cron.{name}] {why}")))?;
+    }
+    if settings.container.port.is_some() && !builder.is_image() {
+        return Err(SourceError::Bad(
+            "[container] port is only for custom images; remove it, and listen on $PORT".into(),
+        ));
+    }
+    let steps = steps::of(files, &manifest, rules.language, !history.ignores_platform_files)?;
+    let build_script = (rules.language == "procfile" && manifest.build.command.is_none()).then_some("bin/build");
+    check_line_ends(files, commands.values().map(String::as_str).chain(build_script).chain(steps.commands))?;
+    notes.extend(steps.notes.into_iter().chain(platforms::unread::notes(files, rules.language, is_site)));
+    notes.sort();
+
+    let runtime = if is_site { Language::Static.into() } else { builder.clone() };
+    let language = runtime.language();
+    // Left out where the language says the same, so that such apps can be deployed while a cluster is being upgraded.
+    settings.builder = Some(&builder).filter(|builder| **builder != runtime).cloned();
+    settings.runtime = Some(runtime).filter(|runtime| *runtime != language.into() || settings.builder.is_some());
+    settings.architecture = own_image::architecture(files).filter(|_| builder.name() == "image");
+    settings.build_without_variables = manifest.build.variables == Some(false);
+    settings.build_env =
+        build.into_iter().chain(steps.variables).map(|(name, value)| (name.to_owned(), value)).collect();
+
+    let mut because = vec![language_from];
+    because.extend(wanted.filter(|_| manifest.build.runtime.is_none()).map(|wanted| wanted.from.to_owned()));
+    because.extend([commands_from].into_iter().filter(|from| !from.is_empty()));
+    because.dedup();
+    Ok(Detected {
+        language,
+        builder,
+        processes: commands.into_iter().map(|(name, command)| (name, Process { command })).collect(),
+        health: manifest.health_check(),
+        settings,
+        because: because.join(", "),
+        notes,
+        manifest,
+    })
+}
+
+fn builder(files: &Inspection, manifest: &Manifest, version: &Known) -> Result<Runtime, SourceError> {
     let is_image = Runtime::new(version.name, &[]).is_image();
     if is_image && !manifest.build.packages.is_empty() {
         return Err(SourceError::Bad(
             "pontoon.toml: [build] packages cannot be added to a custom image; install them in its Dockerfile".into(),
         ));
     }
-    let packages = if is_image { Vec::new() } else { packages(files, &manifest, &version)? };
+    let packages = if is_image { Vec::new() } else { packages(files, manifest, version)? };
     let refresh = manifest.build.refresh.as_deref().filter(|_| is_image || !packages.is_empty());
-    let builder = Runtime::new(version.name, &packages).refreshed(refresh);
+    Ok(Runtime::new(version.name, &packages).refreshed(refresh))
+}
 
+fn processes(
+    files: &Inspection,
+    history: &History,
+    manifest: &Manifest,
+    (rules, language_from): (&Rules, &str),
+    mut commands: procfile::Commands,
+) -> Result<Processes, SourceError> {
     let from = if manifest.processes.is_empty() { "Procfile" } else { "[processes] of pontoon.toml" };
-    let mut commands = procfile;
     commands.extend(manifest.processes.clone());
-    let (mut commands_from, mut is_site, mut build) = (from.to_owned(), false, Vec::new());
+    let (mut because, mut is_site, mut build) = (from.to_owned(), false, Vec::new());
     // An image has a command of its own, which others may replace.
-    if commands.is_empty() || is_image {
-        let web = (rules.web)(files, &manifest)?;
+    if commands.is_empty() || Runtime::new(rules.language, &[]).is_image() {
+        let web = (rules.web)(files, manifest)?;
         commands.entry(manifest.build.process.clone().unwrap_or_else(ProcessName::web)).or_insert(web.command);
-        (commands_from, is_site, build) = (web.because, web.is_site, web.build);
-    } else if let Some(web) = web::to_add(rules, files, &manifest, &commands, history) {
+        (because, is_site, build) = (web.because, web.is_site, web.build);
+    } else if let Some(web) = web::to_add(rules, files, manifest, &commands, history) {
         commands.insert(ProcessName::web(), web.command);
-        let because = if web.because == language_from { from.to_owned() } else { format!("{}, {from}", web.because) };
-        (commands_from, is_site, build) = (because, web.is_site, web.build);
+        because = if web.because == language_from { from.to_owned() } else { format!("{}, {from}", web.because) };
+        (is_site, build) = (web.is_site, web.build);
     }
     if let Some(command) = &manifest.deploy.release {
         commands.insert(ProcessName::release(), command.clone());
@@ -84,37 +183,7 @@ pub fn detect(files: &Inspection, history: &History) -> Result<Detected, SourceE
             "pontoon.toml: [scale] names the process type {name}, which has no command; its other keys are memory and cpu"
         )));
     }
-
-    let mut settings = manifest.settings();
-    for (name, job) in &settings.jobs {
-        Schedule::of(job).map_err(|why| SourceError::Bad(format!("pontoon.toml: [cron.{name}] {why}")))?;
-    }
-
-    let build_script = (rules.language == "procfile").then_some("bin/build");
-    check_line_ends(files, commands.values().map(String::as_str).chain(build_script))?;
-
-    let runtime = if is_site { Language::Static.into() } else { builder.clone() };
-    let language = runtime.language();
-    // Left out where the language says the same, so that such apps can be deployed while a cluster is being upgraded.
-    settings.builder = Some(&builder).filter(|builder| **builder != runtime).cloned();
-    settings.runtime = Some(runtime).filter(|runtime| *runtime != language.into() || settings.builder.is_some());
-    settings.architecture = own_image::architecture(files).filter(|_| builder.name() == "image");
-    settings.build_without_variables = manifest.build.variables == Some(false);
-    settings.build_env = build.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-
-    let mut because = vec![language_from];
-    because.extend(wanted.filter(|_| manifest.build.runtime.is_none()).map(|wanted| wanted.from.to_owned()));
-    because.extend([commands_from].into_iter().filter(|from| !from.is_empty()));
-    because.dedup();
-    Ok(Detected {
-        autoscaled: manifest.autoscale.keys().cloned().collect(),
-        language,
-        builder,
-        processes: commands.into_iter().map(|(name, command)| (name, Process { command })).collect(),
-        health: manifest.health_check(),
-        settings,
-        because: because.join(", "),
-    })
+    Ok(Processes { commands, because, is_site, build })
 }
 
 fn check_line_ends<'a>(files: &'a Inspection, commands: impl Iterator<Item = &'a str>) -> Result<(), SourceError> {
@@ -141,6 +210,8 @@ impl Detected {
     /// How much memory its build needs at least. It may use more if the host has it.
     pub fn build_memory(&self) -> MemoryBytes {
         MemoryBytes::mib(match self.builder.name().split('-').next() {
+            _ if self.settings.build_env.contains_key(Runtime::NODE) => 384,
+            Some("static") if Runtime::has_own_steps(&self.settings.build_env) => 256,
             // Nothing to build.
             Some("static" | "image") => 32,
             Some("node" | "go") => 384,

@@ -23,6 +23,13 @@ pub fn parse(text: &str) -> Result<BTreeMap<String, String>, DotenvErrors> {
     Ok(variables(text, "$")?.into_iter().collect())
 }
 
+/// The variables in whose values other libraries would replace a `${NAME}`.
+pub fn with_references(text: &str) -> Vec<String> {
+    let all: BTreeMap<_, _> = variables(text, "").unwrap_or_default().into_iter().collect();
+    let refers = |value: &str| value.split_once("${").is_some_and(|(_, rest)| rest.contains('}'));
+    all.into_iter().filter(|(_, value)| refers(value)).map(|(name, _)| name).collect()
+}
+
 /// In the order of their lines. A dollar sign that is escaped or in single quotes becomes `dollar`, for callers that expand the others.
 pub fn variables(text: &str, dollar: &str) -> Result<Vec<Variable>, DotenvErrors> {
     // Lines that end in CR alone would all be one, and after a comment be lost without a word.
@@ -157,6 +164,12 @@ fn has_comment(value: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn references_are_found_unless_they_are_quoted_or_escaped() {
+        let text = "A=${B}/x\nB='${C}'\nC=\"\\${D}\"\nD=pa$$word\nE=\"${A:-1}\"";
+        assert_eq!(with_references(text), ["A", "E"]);
+    }
 
     #[test]
     fn values_are_taken_literally() {

@@ -15,7 +15,7 @@ pub(crate) use limited::excess;
 
 use super::path::{inside, link_stays_inside};
 use super::python::MODULES;
-use super::{SourceError, go, java, own_image};
+use super::{SourceError, go, java, own_image, platforms};
 
 /// Longest first line of a script that Linux reads, in bytes.
 const LONGEST_SHEBANG: u64 = 256;
@@ -33,6 +33,8 @@ pub struct Inspection {
     pub expanded: u64,
     /// Scripts whose first line ends as on Windows: Linux looks for an interpreter with that character in its name.
     windows_scripts: BTreeSet<String>,
+    /// The file names of the shell scripts that use their arguments.
+    wrappers: BTreeSet<String>,
     kinds: BTreeMap<String, Kind>,
     texts: BTreeMap<String, String>,
     /// Size of all `texts`, in bytes.
@@ -107,6 +109,11 @@ impl Inspection {
         commands.find_map(runs).map(String::as_str)
     }
 
+    /// Whether the source has a shell script of this file name that uses its arguments, as in `exec "$@"`.
+    pub fn has_wrapper(&self, name: &str) -> bool {
+        self.wrappers.contains(name)
+    }
+
     /// The path of the Dockerfile in the top folder, whose name people write in any case.
     pub fn dockerfile(&self) -> Option<&str> {
         let any_case = |name: &str| self.texts.keys().find(|path| path.eq_ignore_ascii_case(name));
@@ -123,6 +130,12 @@ impl Inspection {
         self.texts.iter().map(|(path, text)| (path.as_str(), text.as_str()))
     }
 
+    /// Makes this the source as it would be with this `pontoon.toml`, and without the files of other platforms.
+    pub fn replace_settings(&mut self, manifest: &str) {
+        self.texts.retain(|path, _| !platforms::is_platform_file(path));
+        self.texts.insert("pontoon.toml".into(), manifest.into());
+    }
+
     /// A source with these text files.
     #[cfg(test)]
     pub(crate) fn from_files(files: &[(&str, &str)]) -> Self {
@@ -131,9 +144,31 @@ impl Inspection {
             let parts: Vec<&str> = path.split('/').collect();
             made.add(&parts, Kind::File).unwrap();
             made.files += 1;
+            made.note_script(path, text.as_bytes());
             made.keep(path, text);
         }
         made
+    }
+
+    /// The folder at the top with the most entries, and their number.
+    fn fullest_folder(&self) -> (&str, usize) {
+        let mut counts = BTreeMap::new();
+        self.paths().for_each(|path| *counts.entry(path.split_once('/').map_or(".", |(top, _)| top)).or_default() += 1);
+        counts.into_iter().max_by_key(|(_, count)| *count).unwrap_or((".", 0))
+    }
+
+    fn note_script(&mut self, path: &str, bytes: &[u8]) {
+        let first_line = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        if !first_line.starts_with(b"#!") {
+            return;
+        }
+        if first_line.ends_with(b"\r") {
+            self.windows_scripts.insert(path.into());
+        }
+        let text = String::from_utf8_lossy(bytes);
+        if ["$@", "$*", "${@", "${*", "$1", "${1"].iter().any(|arguments| text.contains(arguments)) {
+            self.wrappers.insert(path.rsplit('/').next().unwrap_or(path).into());
+        }
     }
 
     /// Keeps what the languages' rules read of a file. Of Go's, it is only that they belong to a program, which they say inside; of an
@@ -186,7 +221,7 @@ fn is_requirements(path: &str) -> bool {
 
 /// Files that are read because they may tell the app's language, its version or how it starts. Of long ones the beginning is
 /// enough.
-const READ: [&str; 28] = [
+const READ: [&str; 30] = [
     ".node-version",
     ".nvmrc",
     ".python-version",
@@ -199,6 +234,7 @@ const READ: [&str; 28] = [
     "Gemfile",
     "Gemfile.lock",
     "Pipfile",
+    "Pipfile.lock",
     "composer.lock",
     "go.work",
     "manage.py",
@@ -215,6 +251,7 @@ const READ: [&str; 28] = [
     "rust-toolchain",
     "rust-toolchain.toml",
     "system.properties",
+    "uv.lock",
 ];
 /// Files whose beginning could have another meaning than the whole.
 const WHOLE: [&str; 3] = ["pontoon.toml", "composer.json", "package.json"];
@@ -225,6 +262,7 @@ fn is_read(path: &str) -> bool {
         || WHOLE.contains(&path)
         || path.eq_ignore_ascii_case("Procfile")
         || is_dockerfile(path)
+        || platforms::is_platform_file(path)
         || is_requirements(path)
         || MODULES.contains(&path)
         || java::GRADLE.contains(&path)
@@ -232,8 +270,8 @@ fn is_read(path: &str) -> bool {
         || own_image::may_be_config(path)
         // Those of a workspace's members, too.
         || ["go.mod", "Cargo.toml"].contains(&path.rsplit('/').next().unwrap_or(path))
-        // Django has it one folder down.
-        || path.strip_suffix("/wsgi.py").is_some_and(|folder| !folder.contains('/'))
+        // Django has them one folder down.
+        || path.split_once('/').is_some_and(|(_, name)| ["wsgi.py", "asgi.py", "settings.py"].contains(&name))
 }
 
 /// Reads the archive to its end.
@@ -283,8 +321,9 @@ fn read_entries<R: Read>(tar: &mut Archive<R>) -> Result<Inspection, SourceError
         let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         count += 1;
         if count > MAX_ENTRIES {
+            let (folder, count) = inspection.fullest_folder();
             return Err(SourceError::TooLarge(format!(
-                "the archive has more than {MAX_ENTRIES} entries; exclude files with .pontoonignore"
+                "the archive has more than {MAX_ENTRIES} entries, of which {count} are in {folder:?}; exclude files with .pontoonignore"
             )));
         }
         read_entry(&mut inspection, &mut entry).map_err(|fault| match fault {
@@ -372,18 +411,17 @@ fn only_comments<R: Read>(entry: &mut Entry<'_, R>) -> Result<(), Fault> {
 fn read_text<R: Read>(inspection: &mut Inspection, path: &str, entry: &mut Entry<'_, R>) -> Result<(), Fault> {
     let mut bytes = Vec::new();
     entry.by_ref().take(LONGEST_SHEBANG).read_to_end(&mut bytes).map_err(Fault::Unreadable)?;
-    let first_line = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    if first_line.starts_with(b"#!") && first_line.ends_with(b"\r") {
-        inspection.windows_scripts.insert(path.into());
-    }
-    if !is_read(path) {
+    if !is_read(path) && !bytes.starts_with(b"#!") {
         return Ok(());
     }
     if entry.size() > MAX_TEXT.0 && (WHOLE.contains(&path) || path.eq_ignore_ascii_case("Procfile")) {
         return Err(Fault::Refused(format!("is larger than {MAX_TEXT}")));
     }
     entry.take(MAX_TEXT.0 - LONGEST_SHEBANG).read_to_end(&mut bytes).map_err(Fault::Unreadable)?;
-    inspection.keep(path, &text::decode_lossy(&bytes));
+    inspection.note_script(path, &bytes);
+    if is_read(path) {
+        inspection.keep(path, &text::decode_lossy(&bytes));
+    }
     Ok(())
 }
 

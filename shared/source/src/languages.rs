@@ -2,10 +2,11 @@
 
 use pontoon_api::manifest::Manifest;
 use pontoon_api::runtimes::Known;
-use pontoon_model::Runtime;
+use pontoon_model::{ProcessName, Runtime};
 
 use super::SourceError;
 use super::inspect::Inspection;
+use super::procfile::Commands;
 use super::versions::Wanted;
 use super::{go, java, node, own_image, php, python, ruby, rust, site};
 
@@ -70,9 +71,10 @@ const BUILDPACKS: Rules = Rules {
 pub(super) fn detect(
     files: &Inspection,
     manifest: &Manifest,
-    has_procfile: bool,
+    procfile: &Commands,
     last: Option<&Runtime>,
 ) -> Result<(&'static Rules, String), SourceError> {
+    let has_procfile = !procfile.is_empty();
     if let Some(chosen) = manifest.build.runtime {
         let mut all = ALL.into_iter().chain([&own_image::DOCKERFILE, &own_image::SAVED, &BUILDPACKS]);
         let rules = all.find(|rules| rules.language == chosen.language()).unwrap_or(&PROCFILE);
@@ -82,7 +84,8 @@ pub(super) fn detect(
         return Ok((&own_image::DOCKERFILE, "[build] dockerfile of pontoon.toml".into()));
     }
     if let Some(root) = &manifest.site.root {
-        let is_built = !files.has_folder(site::normalized(root)) && node::has_build(files);
+        let has_command = manifest.build.command.is_some() && files.has_file("package.json");
+        let is_built = has_command || !files.has_folder(site::normalized(root)) && node::has_build(files);
         return Ok((if is_built { &node::RULES } else { &site::RULES }, "[static] root of pontoon.toml".into()));
     }
     if own_image::is_saved(files) {
@@ -114,8 +117,18 @@ pub(super) fn detect(
         });
         return Ok((&own_image::DOCKERFILE, format!("{dockerfile}{}", or_else.unwrap_or_default())));
     }
+    let web = manifest.processes.get(&ProcessName::web()).or(procfile.get(&ProcessName::web()));
+    let program = web.and_then(|command| command.split_whitespace().find(|word| !word.contains('=')));
+    if files.has_file("package.json") && program.is_some_and(|program| node::PROGRAMS.contains(&program)) {
+        return Ok((&node::RULES, "package.json".into()));
+    }
     // Many apps have a package.json for the files that browsers load.
     let apps: Vec<_> = with_manifest.iter().filter(|(rules, _)| rules.language != "node").collect();
+    let builds_itself = files.has_file("bin/build") || manifest.build.command.is_some();
+    let is_unbuilt = apps.is_empty() && !(builds_itself && processes_from.is_some());
+    if let Some(refusal) = without_runtime(files).filter(|_| is_unbuilt) {
+        return Err(refusal);
+    }
     match (&apps[..], with_manifest.first()) {
         ([(one, file), (other, second), ..], _) => Err(SourceError::Bad(format!(
             "{file} says that this is a {} app, and {second} that it is a {} app; choose with a line in pontoon.toml, under \
@@ -166,7 +179,7 @@ pub(super) fn packages(files: &Inspection, runtime: &Known) -> Vec<String> {
 }
 
 /// Files that show a language for which there is no runtime.
-const OTHERS: [(&str, &str); 14] = [
+const OTHERS: [(&str, &str); 18] = [
     ("mix.exs", "Elixir"),
     ("*.csproj", "C#"),
     ("*.fsproj", "F#"),
@@ -179,17 +192,27 @@ const OTHERS: [(&str, &str); 14] = [
     ("pubspec.yaml", "Dart"),
     ("stack.yaml", "Haskell"),
     ("shard.yml", "Crystal"),
+    ("*.sln", "C#"),
+    ("deps.edn", "Clojure"),
+    ("*.cabal", "Haskell"),
+    ("build.zig", "Zig"),
     ("CMakeLists.txt", "C++"),
     ("meson.build", "C++"),
 ];
 
+/// Neither a Procfile nor a package.json for its assets makes such an app run.
+fn without_runtime(files: &Inspection) -> Option<SourceError> {
+    // Node and Python apps have these for their add-ons and tools.
+    let has_runtime = files.has_file("package.json") || python::RULES.files.iter().any(|file| files.has_file(file));
+    let mut others = OTHERS.iter().filter(|(_, language)| !(has_runtime && ["C++", "Deno", "Zig"].contains(language)));
+    let (file, language) = others.find_map(|(name, language)| Some((files.find(name)?, language)))?;
+    Some(SourceError::Bad(format!(
+        "{file} says that this app is written in {language}, for which there is no runtime. Add a Dockerfile, or name a buildpack in a \
+         file .buildpacks. If the app does not need {language}, set [build] runtime in pontoon.toml"
+    )))
+}
+
 fn unknown(files: &Inspection) -> SourceError {
-    if let Some((file, language)) = OTHERS.iter().find_map(|(name, language)| Some((files.find(name)?, language))) {
-        return SourceError::Bad(format!(
-            "{file} says that this app is written in {language}, for which there is no runtime. Add a Dockerfile, or name a buildpack in a \
-             file .buildpacks"
-        ));
-    }
     if files.has_file("project.toml") {
         return SourceError::Bad(
             "project.toml asks for Cloud Native Buildpacks, which are not supported. Add a Dockerfile, or name a classic buildpack in a \

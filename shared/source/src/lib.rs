@@ -2,7 +2,7 @@
 //! this for every upload, and the CLI for `pontoon deploy --dry-run`.
 //!
 //! Start with [`prepare`]. What depends on an app's earlier releases comes in as a [`History`]. [`compose`] makes such a source
-//! for each service of a compose file, and [`templates`] make compose files.
+//! for each service of a compose file, [`templates`] make compose files, and [`platforms`] translates the files of Heroku, Fly and others.
 
 mod archive;
 pub mod compose;
@@ -13,10 +13,13 @@ pub mod ignore_rules;
 mod inspect;
 mod java;
 mod languages;
+mod locks;
 mod node;
+mod note;
 mod own_image;
 mod path;
 mod php;
+pub mod platforms;
 mod procfile;
 mod program;
 mod python;
@@ -25,6 +28,7 @@ mod ruby;
 mod rust;
 mod schedule;
 mod site;
+mod steps;
 pub mod templates;
 mod versions;
 mod web;
@@ -32,6 +36,7 @@ mod web;
 pub use archive::{Prepared, prepare};
 pub use detect::{Detected, History, detect};
 pub use inspect::{Inspection, inspect};
+pub use note::{Note, listed};
 pub use own_image::fitting;
 pub use schedule::Schedule;
 
@@ -61,7 +66,7 @@ impl SourceError {
 }
 
 /// Inspects the archive at `path`.
-fn inspect_file(path: &Path) -> Result<Inspection, SourceError> {
+pub fn inspect_file(path: &Path) -> Result<Inspection, SourceError> {
     let unreadable = |error| SourceError::Bad(format!("the uploaded archive cannot be read: {error}"));
     inspect(BufReader::new(File::open(path).map_err(unreadable)?))
 }

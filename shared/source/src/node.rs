@@ -16,6 +16,9 @@ use super::versions::{self, Wanted};
 pub(super) const RULES: Rules =
     Rules { language: "node", manifests: &["package.json"], files: &["server.js"], version, web };
 
+/// What a start command of a Node app begins with.
+pub(super) const PROGRAMS: [&str; 6] = ["node", "npm", "npx", "yarn", "pnpm", "bun"];
+
 /// Files that mark the top of a monorepo, besides `workspaces` in package.json.
 const MONOREPO: [&str; 4] = ["turbo.json", "nx.json", "lerna.json", "pnpm-workspace.yaml"];
 
@@ -31,6 +34,11 @@ pub(super) fn has_build(files: &Inspection) -> bool {
     let has_build = |package: Package| package.builds() || frameworks::of(&package, files).is_some();
     // An invalid package.json is reported later.
     files.has_file("package.json") && Package::of(files).map_or(true, has_build)
+}
+
+/// Whether package.json has a script that builds something.
+pub(super) fn has_build_script(files: &Inspection) -> bool {
+    Package::of(files).is_ok_and(|package| package.builds())
 }
 
 fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
@@ -56,15 +64,22 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
     };
     let from = |framework: &Framework| format!("{} of package.json", framework.package);
 
-    if manifest.site.root.as_deref().is_some_and(|root| !files.has_folder(site::normalized(root))) {
+    let is_built = |root: &str| manifest.build.command.is_some() || !files.has_folder(site::normalized(root));
+    if manifest.site.root.as_deref().is_some_and(is_built) {
         return Ok(pages(framework.as_ref().map_or_else(|| "scripts.build of package.json".into(), from)));
     }
     let makes_files = framework.as_ref().is_some_and(|framework| framework.makes.is_files());
     if let Some(start) = package.start().filter(|line| frameworks::is_server(line, &package, makes_files)) {
+        // Astro's server listens on localhost otherwise.
+        let start = if package.has("@astrojs/node") && !start.contains("HOST=") {
+            frameworks::on_all_addresses(&start)
+        } else {
+            start
+        };
         return Ok(server(&start, "scripts.start of package.json".into()));
     }
     if is_monorepo(files, &package) {
-        return Err(monorepo(files));
+        return Err(monorepo(files, &package));
     }
     // A bundler may also build the assets of a server.
     let (framework, bundler) = match framework {
@@ -72,6 +87,13 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
         found => (found, None),
     };
     if let Some(framework) = framework {
+        if framework.package == "@tanstack/react-start" && !frameworks::has_nitro(&package) {
+            return Err(SourceError::Bad(
+                "TanStack Start builds no server that can be started, unless it has Nitro: add the package nitro and its Vite plugin, or a \
+                 start script that serves dist/server/server.js"
+                    .into(),
+            ));
+        }
         return Ok(match &framework.makes {
             Makes::Server(command) => server(command, from(&framework)),
             Makes::Pages | Makes::App => pages(from(&framework)),
@@ -121,16 +143,28 @@ fn is_monorepo(files: &Inspection, package: &Package) -> bool {
     is_marked && !has_app
 }
 
-fn monorepo(files: &Inspection) -> SourceError {
-    let folder = files
-        .paths()
-        .filter(|path| !path.contains("node_modules/"))
-        .find_map(|path| path.strip_suffix("/package.json"))
-        .unwrap_or("apps/web");
+fn monorepo(files: &Inspection, package: &Package) -> SourceError {
+    let folder_of = |file: &str| {
+        files.paths().filter(|path| !path.contains("node_modules/")).find_map(|path| path.strip_suffix(file))
+    };
+    let choice = match (folder_of("/package.json"), folder_of("/project.json")) {
+        (Some(folder), _) => format!(
+            "under [processes], web = \"cd {folder} && npm start\"; or, if it is a static site, under [static], root = \"{folder}/dist\""
+        ),
+        (None, Some(folder)) => {
+            format!(
+                "the command that starts {folder} under [processes], as web; or, if it is a static site, its folder under [static], as root"
+            )
+        }
+        (None, None) => "its command under [processes], as web".to_owned(),
+    };
+    let build = match package.builds() {
+        true => "The script `build` at the top builds it",
+        false => "Write the command that builds it under [build], as command",
+    };
     SourceError::Bad(format!(
-        "this is a monorepo, and the package.json at its root does not say what to start. Name one of its packages \
-         in pontoon.toml: under [processes], web = \"cd {folder} && npm start\"; or, if it is a static site, under \
-         [static], root = \"{folder}/dist\". The script `build` at the top builds it"
+        "this is a monorepo, and the package.json at its root does not say what to start. Name one of its packages in pontoon.toml: \
+         {choice}. {build}"
     ))
 }
 

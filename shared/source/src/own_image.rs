@@ -3,25 +3,58 @@
 use std::collections::BTreeSet;
 
 use pontoon_api::manifest::Manifest;
-use pontoon_kit::dockerfile::Dockerfile;
+use pontoon_kit::dockerfile::{Dockerfile, Entrypoint};
 use pontoon_model::{Architecture, Runtime};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use super::SourceError;
 use super::inspect::Inspection;
 use super::languages::{Rules, Web};
+use super::procfile::Commands;
 use super::site::normalized;
+use super::{Note, SourceError};
 
 pub(super) const DOCKERFILE: Rules =
     Rules { language: "dockerfile", manifests: &[], files: &[], version: |_| None, web: of_dockerfile };
 pub(super) const SAVED: Rules =
     Rules { language: "image", manifests: &[], files: &[], version: |_| None, web: of_saved };
 
+/// Programs that run their arguments.
+const WRAPPERS: [&str; 7] = ["--", "-c", "exec", "tini", "dumb-init", "env", "docker-entrypoint.sh"];
+
+fn path_of<'a>(files: &'a Inspection, manifest: &'a Manifest) -> &'a str {
+    manifest.build.dockerfile.as_deref().map(normalized).or_else(|| files.dockerfile()).unwrap_or("Dockerfile")
+}
+
+pub(super) fn entrypoint(files: &Inspection, dockerfile: &str) -> Option<Entrypoint> {
+    Dockerfile::parse(files.text(normalized(dockerfile))?).ok()?.entrypoint()
+}
+
+/// The commands of a Procfile become the arguments of the image's `ENTRYPOINT`, which may start the same server for each of them. That
+/// is refused for an app that `is_new`.
+pub(super) fn check_entrypoint(
+    files: &Inspection,
+    manifest: &Manifest,
+    procfile: &Commands,
+    is_new: bool,
+) -> Result<Option<Note>, SourceError> {
+    let path = path_of(files, manifest);
+    let is_used = procfile.keys().any(|name| !manifest.processes.contains_key(name));
+    let Some(Entrypoint { words, has_command }) = entrypoint(files, path).filter(|_| is_used) else { return Ok(None) };
+    let name = words.last().and_then(|word| word.rsplit('/').next()).unwrap_or_default();
+    if WRAPPERS.contains(&name) || files.has_wrapper(name) {
+        return Ok(None);
+    }
+    let text = format!(
+        "the commands of the Procfile would only be arguments of the ENTRYPOINT in {path}, which does not seem to run them. Change \
+         ENTRYPOINT to CMD, or build the app without the Dockerfile, with [build] runtime in pontoon.toml. If it does run them, move them to [processes] there"
+    );
+    if is_new && !has_command { Err(SourceError::Bad(text)) } else { Ok(Some(Note::startup(text))) }
+}
+
 fn of_dockerfile(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
-    let named = manifest.build.dockerfile.as_deref().map(normalized);
-    let path = named.or_else(|| files.dockerfile()).unwrap_or("Dockerfile");
+    let path = path_of(files, manifest);
     let text = files.text(path).ok_or_else(|| {
         SourceError::Bad(format!(
             "the source has no file {path}: add it, or name another one with dockerfile = \"PATH\" under [build] in pontoon.toml. \

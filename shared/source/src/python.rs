@@ -28,6 +28,11 @@ struct Served {
 /// What creates an ASGI app in the frameworks that people use.
 const ASGI: [&str; 7] =
     ["FastAPI(", "Starlette(", "Litestar(", "Quart(", "FastHTML(", "fast_app(", "get_asgi_application("];
+/// Frameworks whose apps are of one kind. They decide if the object is made in another file.
+const ASGI_PACKAGES: [&str; 6] = ["fastapi", "starlette", "litestar", "quart", "python-fasthtml", "blacksheep"];
+const WSGI_PACKAGES: [&str; 5] = ["flask", "django", "bottle", "pyramid", "falcon"];
+/// What creates an app that only its framework's own server can serve.
+const OWN_SERVER: [&str; 2] = ["web.Application(", "Sanic("];
 /// Packages that install uvicorn without naming it.
 const BRING_UVICORN: [&str; 3] = ["fastapi[standard]", "fastapi[all]", "python-fasthtml"];
 /// Where the object may be, below the source's top folder.
@@ -89,7 +94,7 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
             format!("streamlit run {script} --server.port $PORT --server.address 0.0.0.0 --server.headless true");
         return Ok(started(command, format!("{script}, streamlit"), None));
     }
-    let Some(Served { target, factory, asgi }) = served(files) else {
+    let Some(Served { target, factory, asgi }) = served(files, has) else {
         // A program that listens on $PORT by itself.
         let script = script.ok_or_else(|| {
             SourceError::Bad(
@@ -109,14 +114,19 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
     let (kind, servers) = match asgi {
         true => (
             "ASGI",
-            [
+            vec![
                 ("uvicorn", has_uvicorn, format!("uvicorn --host 0.0.0.0 --port $PORT {uvicorn}{target}")),
                 ("hypercorn", has("hypercorn"), format!("hypercorn --bind 0.0.0.0:$PORT {called}")),
+                (
+                    "daphne",
+                    !factory && (has("daphne") || has("channels[daphne]")),
+                    format!("daphne --bind 0.0.0.0 --port $PORT {target}"),
+                ),
             ],
         ),
         false => (
             "WSGI",
-            [
+            vec![
                 ("gunicorn", has("gunicorn"), format!("gunicorn --bind 0.0.0.0:$PORT {called}")),
                 ("waitress", has("waitress"), format!("waitress-serve --listen=0.0.0.0:$PORT {waitress}{target}")),
             ],
@@ -128,17 +138,23 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
     Ok(started(command.clone(), because, named.is_none().then_some(server)))
 }
 
-fn served(files: &Inspection) -> Option<Served> {
-    // Django: manage.py beside PROJECT/wsgi.py.
-    let django = files.texts().map(|(path, _)| path).filter(|path| path.ends_with("/wsgi.py"));
-    MODULES.into_iter().chain(django.filter(|_| files.has_file("manage.py"))).find_map(|path| {
-        let text = files.text(path)?;
+fn served(files: &Inspection, has: impl Fn(&str) -> bool) -> Option<Served> {
+    // Django: manage.py beside PROJECT/wsgi.py. Every project has an asgi.py too, which only some need.
+    let django = |name: &'static str| {
+        files.texts().map(|(path, _)| path).filter(move |path| path.ends_with(name) && files.has_file("manage.py"))
+    };
+    let needs_asgi = has("channels") || has("daphne");
+    let is_asgi_project = ASGI_PACKAGES.into_iter().any(&has) && !WSGI_PACKAGES.into_iter().any(&has);
+    django("/asgi.py").filter(|_| needs_asgi).chain(MODULES).chain(django("/wsgi.py")).find_map(|path| {
+        let text = files.text(path).filter(|text| !OWN_SERVER.iter().any(|call| text.contains(call)))?;
         let module = path.trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".");
         let is_made_by = |name: &&str| text.lines().any(|line| is_function(line, name));
         let object = ["app", "application"].into_iter().find(|name| defines(text, name));
         let factory = object.is_none();
         let object = object.or_else(|| ["create_app", "make_app"].into_iter().find(is_made_by))?;
-        let asgi = ASGI.iter().any(|call| text.contains(call)) || module == "asgi";
+        let asgi = ASGI.iter().any(|call| text.contains(call))
+            || path.ends_with("asgi.py")
+            || (is_asgi_project && !path.ends_with("wsgi.py"));
         Some(Served { target: format!("{module}:{object}"), factory, asgi })
     })
 }

@@ -20,8 +20,12 @@ const STATICFILE: &str = "Staticfile";
 fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
     let given = staticfile(files.text(STATICFILE).unwrap_or_default())?;
     let fallback = manifest.site.fallback.as_deref().or(given.fallback.as_deref());
+    // The command may write the folder and its pages.
+    let is_built = manifest.build.command.is_some();
     let serve = |root: &str, because: &str| {
-        if let Some(page) = fallback.filter(|page| !files.has_file(format!("{root}/{page}").trim_start_matches('/'))) {
+        if let Some(page) =
+            fallback.filter(|page| !is_built && !files.has_file(format!("{root}/{page}").trim_start_matches('/')))
+        {
             let folder = if root.is_empty() { "the source" } else { root };
             return Err(SourceError::Bad(format!(
                 "pontoon.toml: [static] fallback is {page:?}, but there is no such file in {folder}"
@@ -32,7 +36,7 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
     let root = manifest.site.root.as_deref().map(|root| (root, "[static] root of pontoon.toml"));
     if let Some((root, from)) = root.or_else(|| Some((given.root.as_deref()?, STATICFILE))) {
         let root = normalized(root);
-        if !files.has_folder(root) {
+        if !is_built && !files.has_folder(root) {
             return Err(SourceError::Bad(format!(
                 "{from} is {root:?}, but the source has no such folder, and no package.json with a script `build` that could create it"
             )));

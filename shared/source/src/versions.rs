@@ -38,13 +38,33 @@ pub(super) fn first_available(language: &str, wanted: [Option<Wanted>; 3]) -> Op
 
 /// Chooses a runtime of `language`. `last` is that of the app's last release, which may be in another language.
 pub(super) fn choose(language: &str, wanted: Option<&Wanted>, last: Option<&Runtime>) -> Result<Known, SourceError> {
+    choose_locked(language, wanted, &[], last)
+}
+
+/// Like [`choose`], among the versions that a lock file allows. An app keeps its version in any case, since that has built it before.
+pub(super) fn choose_locked(
+    language: &str,
+    wanted: Option<&Wanted>,
+    locked: &[Wanted],
+    last: Option<&Runtime>,
+) -> Result<Known, SourceError> {
     // Composer's `~8.2` is what Bundler writes as `~> 8.2`.
     let text = |wanted: &Wanted| if language == "php" { wanted.text.replace('~', "~>") } else { wanted.text.clone() };
     let fits = |known: &Known| wanted.is_none_or(|wanted| satisfies(known.version, &text(wanted)));
     let known: Vec<Known> = runtimes::all().filter(|known| known.language == language).collect();
     let last = known.iter().find(|known| last.is_some_and(|last| last.name() == known.name));
-    if let Some(found) = last.into_iter().chain(&known).find(|known| fits(known)) {
+    let excluding = |known: &Known| locked.iter().find(|range| !satisfies(known.version, &text(range)));
+    let mut fitting = last.into_iter().chain(&known).filter(|known| fits(known));
+    let allowed = fitting.clone().find(|known| excluding(known).is_none());
+    if let Some(found) = allowed.or(last.filter(|last| fits(last))) {
         return Ok(*found);
+    }
+    if let Some((first, Wanted { text, from })) = fitting.find_map(|known| Some((known, excluding(known)?))) {
+        return Err(SourceError::Bad(format!(
+            "this app would be built with {}, but {from} needs {language} {text}, and no available version fits all its files. \
+             Update {from}, or add a Dockerfile",
+            first.label()
+        )));
     }
     let there_are: Vec<String> = known.iter().map(Known::label).collect();
     let Wanted { text, from } = wanted.cloned().unwrap_or_else(|| Wanted::new("", "the source"));

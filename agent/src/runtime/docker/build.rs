@@ -15,7 +15,7 @@ use bollard::query_parameters::{
 };
 use flate2::read::GzDecoder;
 use futures_util::{StreamExt, TryStreamExt};
-use pontoon_model::{BuildSpec, Timestamp};
+use pontoon_model::{BuildSpec, Runtime, Timestamp};
 use pontoon_proto::LogLine;
 use tar::{Builder, EntryType, Header};
 use tokio::sync::mpsc;
@@ -39,6 +39,8 @@ pub(super) const PROXY_VARIABLES: [&str; 6] =
 const OUTPUT_MARGIN: Duration = Duration::from_secs(5);
 /// Makes the kernel end a build before anything else when the machine runs out of memory: it may use more than it reserves.
 const OOM_SCORE: i64 = 1000;
+/// On build images whose script runs `[build] command` and the hooks.
+const STEPS_LABEL: &str = "pontoon.steps";
 /// The default of zstd.
 pub(super) const ZSTD_LEVEL: i32 = 3;
 
@@ -81,6 +83,9 @@ impl DockerRuntime {
         self.remove_container(name).await.map_err(engine_failed)?;
         let options = CreateContainerOptionsBuilder::default().name(name).build();
         let needed = images_needed(job).await;
+        if Runtime::has_own_steps(&job.spec.env) && self.has_outdated_image(&job.spec).await {
+            self.build_images(job, needed).await?;
+        }
         let create = || self.engine.create_container(Some(options.clone()), self.build_body(&job.spec, needed));
         match create().await {
             Err(error) if status(&error) == Some(404) => {
@@ -93,6 +98,14 @@ impl DockerRuntime {
         network::start(&self.engine, &self.settings, name).await.map_err(engine_failed)?;
         self.follow(name, job).await?;
         self.take_bundle(name, job.bundle.clone()).await
+    }
+
+    /// Whether the build image is one of a released version, whose script would skip the app's own steps.
+    async fn has_outdated_image(&self, spec: &BuildSpec) -> bool {
+        let image = self.engine.inspect_image(&spec.runtime().build_image()).await;
+        image.is_ok_and(|image| {
+            !image.config.and_then(|config| config.labels).is_some_and(|all| all.contains_key(STEPS_LABEL))
+        })
     }
 
     /// Builds the images of the app's runtime, which are missing at its first build on this host.
@@ -221,7 +234,10 @@ impl DockerRuntime {
 /// build image.
 async fn images_needed(job: &BuildJob) -> Needed {
     let (runtime, source) = (job.spec.runtime(), job.source.clone());
-    if !runtime.name().starts_with("procfile") || runtime.packages().next().is_none() {
+    if !runtime.name().starts_with("procfile")
+        || runtime.packages().next().is_none()
+        || Runtime::has_own_steps(&job.spec.env)
+    {
         return Needed::BothImages;
     }
     match tokio::task::spawn_blocking(move || may_have_build_script(File::open(source)?)).await {

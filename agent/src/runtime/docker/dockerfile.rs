@@ -52,7 +52,7 @@ impl DockerRuntime {
         let image =
             made.map_err(|_| failed(format!("the build took longer than {} s and was stopped", limit.as_secs())))??;
         let port = self.save_image(&image, job).await?;
-        say(job, &format!("-----> The image is ready; requests go to port {port}")).await;
+        say(job, &format!("-----> The image is ready; by default, requests go to port {port}")).await;
         Ok(())
     }
 

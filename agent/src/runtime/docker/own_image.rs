@@ -213,7 +213,7 @@ fn without_names(from: impl Read, to: impl Write) -> io::Result<()> {
 
 /// What a servo runs: as `docker run IMAGE`, or `docker run IMAGE COMMAND`.
 fn program(image: &ImageConfig, spec: &ServoSpec) -> Result<Program, String> {
-    let port = port(image);
+    let port = spec.container.port.unwrap_or_else(|| port(image));
     let has_own_port = spec.container.leaves_port || variable(image, "PORT").is_some() && !spec.listens;
     let mut words = spec.entrypoint.clone().or_else(|| image.entrypoint.clone()).unwrap_or_default();
     let own_command = || image.cmd.clone().filter(|_| spec.entrypoint.is_none());

@@ -22,6 +22,11 @@ pub(super) async fn run(job: BuildJob) -> Result<(), RuntimeError> {
                 .into(),
         ));
     }
+    if pontoon_model::Runtime::has_own_steps(&job.spec.env) {
+        return Err(RuntimeError::Build(
+            "this source has a build command, hooks or assets, which the process runtime does not support; use a host with Docker".into(),
+        ));
+    }
     // That of the build: files may come from a Node project.
     let language = job.spec.runtime().language();
     let (source, bundle) = (job.source.clone(), job.bundle.clone());

@@ -163,6 +163,13 @@ pub(crate) fn parse_file(file: &Path) -> anyhow::Result<BTreeMap<String, String>
     if set.is_empty() {
         return Err(Usage(format!("{what} contains no variables; use one NAME=VALUE per line")).into());
     }
+    let referring = dotenv::with_references(&text);
+    if !referring.is_empty() {
+        output::note(&format!(
+            "warning: ${{…}} is not expanded, so it is stored as text in {}; write the values out, or put them in ' if that is meant",
+            pontoon_source::listed(&referring)
+        ));
+    }
     Ok(set)
 }
 

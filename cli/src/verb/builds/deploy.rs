@@ -90,6 +90,9 @@ pub struct DeployArgs {
     /// Deployed instead of `path`.
     #[arg(skip)]
     pub packed: Option<Packed>,
+    /// The commit that `packed` has.
+    #[arg(skip)]
+    pub commit: Option<pontoon_model::Commit>,
 }
 
 impl DeployArgs {
@@ -113,6 +116,7 @@ impl DeployArgs {
             verbose: false,
             take_folder_name: true,
             packed: None,
+            commit: None,
         }
     }
 
@@ -219,6 +223,10 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
         Err(error) => return Err(undo(client, &app, before.is_none(), error, &progress).await),
     };
     progress.line(&describe(&source, &origin, args.image.as_deref()));
+    source.notes.iter().for_each(|note| progress.line(&output::escaped(note)));
+    if let Origin::Packed(packed) = &origin {
+        packed.docker_note(&source.runtime).iter().for_each(|note| progress.line(&output::escaped(note)));
+    }
     drop(origin);
     which_app::remember(&chosen, |line| progress.line(line))?;
     let mut staged = Staged::new(client, &app);
@@ -232,6 +240,7 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
         version: args.version.clone(),
         canary: args.canary.as_ref().and_then(CanaryShare::plan),
         preview: args.preview_settings(),
+        commit: args.commit.clone(),
     };
     let rolling_out = async {
         let build = client.send(call::start_build(&app, &wanted)).await?;
@@ -279,6 +288,7 @@ fn report(packed: &Packed, verbose: bool, progress: &Progress) {
     for path in packed.ignored.iter().filter(|_| verbose) {
         progress.line(&format!("ignored: {}", path.display()));
     }
+    packed.warnings.iter().for_each(|warning| progress.line(&output::escaped(warning)));
     for path in &packed.secrets {
         progress.line(&secret_warning(path));
     }
@@ -452,9 +462,7 @@ pub(crate) async fn start_build(client: &Client, app: &AppName, packed: &Packed)
     let progress = Arc::new(Progress::start());
     report(packed, false, &progress);
     let source = upload(client, app, packed.file.path(), packed.size, &progress).await?.digest;
-    Ok(client
-        .send(call::start_build(app, &StartBuild { source, beside: None, version: None, canary: None, preview: None }))
-        .await?)
+    Ok(client.send(call::start_build(app, &StartBuild::of(source))).await?)
 }
 
 /// Follows a build and its deployment.

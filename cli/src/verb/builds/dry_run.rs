@@ -38,7 +38,7 @@ pub(super) fn run(global: &GlobalArgs, args: &DeployArgs) -> anyhow::Result<()> 
         let archive = packed.file.path().to_owned();
         let prepared = tokio::task::spawn_blocking(move || pontoon_source::prepare(&archive, &history)).await;
         let detected = prepared.context("inspecting the source failed unexpectedly")??.detected;
-        if let Some(unknown) = detected.autoscaled.iter().find(|name| !detected.processes.contains_key(name)) {
+        if let Some(unknown) = detected.manifest.autoscale.keys().find(|name| !detected.processes.contains_key(name)) {
             anyhow::bail!("pontoon.toml: [autoscale] names the process type {unknown}, which has no command");
         }
         print(global.output, &packed, detected)
@@ -78,6 +78,7 @@ async fn ask(client: &Client, app: &AppName) -> Result<History, ClientError> {
         runtime: releases.iter().max_by_key(|release| release.number).map(runtime_of),
         // With a live release, the scale has exactly its process types.
         live_has_web: shown.live.map(|_| shown.scale.contains_key(&ProcessName::web())),
+        ignores_platform_files: releases.iter().any(|release| release.live && !release.reads_platform_files),
     })
 }
 
@@ -91,15 +92,19 @@ fn runtime_of(release: &Release) -> Runtime {
 
 fn print(format: Format, packed: &Packed, detected: Detected) -> anyhow::Result<()> {
     let (runtime, because) = (detected.label(), detected.because);
+    let notes = packed.warnings.iter().cloned().chain(detected.notes.iter().map(ToString::to_string));
+    let notes: Vec<_> = notes.chain(packed.docker_note(&runtime)).collect();
+    let build = &detected.manifest.build.command;
     let commands: BTreeMap<_, _> =
         detected.processes.into_iter().map(|(name, process)| (name, process.command)).collect();
     let value = json!({
-        "runtime": runtime, "because": because, "processes": commands,
+        "runtime": runtime, "because": because, "processes": commands, "build": build, "notes": notes,
         "files": packed.files, "ignored": packed.ignored, "size": packed.size,
     });
     Ok(output::print(format, &value, |_| {
         let mut lines = vec![format!("{runtime}, detected by {because}")];
-        lines.extend(processes(&commands));
+        lines.extend(build.iter().map(|command| format!("built with: {command}")));
+        lines.extend(processes(&commands).chain(notes.iter().cloned()));
         lines.push(format!("\n{} files to upload ({}):", packed.files.len(), size(packed.size)));
         lines.extend(packed.files.iter().map(|path| format!("  {}", path.display())));
         if !packed.ignored.is_empty() {

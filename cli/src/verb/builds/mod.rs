@@ -9,6 +9,7 @@ mod dry_run;
 mod git;
 #[cfg(feature = "server")]
 mod images;
+mod import;
 mod project;
 mod registry;
 mod releases;
@@ -27,6 +28,8 @@ use crate::session::Session;
 pub enum Command {
     /// Build an app from a directory and deploy it
     Deploy(Box<deploy::DeployArgs>),
+    /// Write a pontoon.toml from app.json, fly.toml, render.yaml, railway.json or nixpacks.toml
+    Import(import::ImportArgs),
     /// Deploy with `git push`
     #[command(subcommand)]
     Git(git::Verb),
@@ -70,6 +73,7 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
             (false, true) => dry_run::run(global, &args),
             (false, false) => Session::run(global, async |session| deploy::run(session, *args).await.map(drop)),
         },
+        Command::Import(args) => import::run(global.output, &args),
         Command::Git(verb) => Session::run(global, async |session| git::run(session, verb).await),
         Command::Project(verb) => Session::run(global, async |session| project::run(session, verb).await),
         Command::Template(verb) => Session::run(global, async |session| template::run(session, verb).await),

@@ -18,6 +18,8 @@ fn list(releases: &[Release]) -> String {
     let row = |release: &Release| {
         // Older controllers only say which one is live.
         let state = if release.live { "live" } else { release.state.as_ref().map_or("", ReleaseState::as_str) };
+        let commit =
+            release.commit.as_ref().map(|commit| format!("{} {} ({})", commit.short(), commit.subject, commit.author));
         [
             release.number.to_string(),
             release.version.clone().unwrap_or_default(),
@@ -26,10 +28,11 @@ fn list(releases: &[Release]) -> String {
             runtime(&release.runtime, release.language),
             release.bundle.short(),
             size(release.bundle_size),
-            match &release.failure {
-                Some(failure) => format!("{}; {failure}", release.reason),
-                None => release.reason.clone(),
-            },
+            [Some(release.reason.clone()), commit, release.failure.clone()]
+                .into_iter()
+                .flatten()
+                .collect::<Vec<_>>()
+                .join("; "),
         ]
     };
     let columns = ["RELEASE", "VERSION", "STATE", "AGE", "RUNTIME", "BUNDLE", "SIZE", "REASON"];
@@ -64,10 +67,12 @@ mod tests {
             runtime: "python-3.13".into(),
             bundle: Digest::of(b"x"),
             bundle_size: 3_400_000,
+            commit: pontoon_model::Commit::new(&"ab".repeat(20), "Tea", "Add green tea").ok().filter(|_| live),
+            reads_platform_files: true,
         };
         expect![[r#"
             RELEASE   VERSION   STATE    AGE   RUNTIME       BUNDLE         SIZE     REASON
-            v2        1.1.0     live     10m   python-3.13   2d711642b726   3.4 MB   build b1
+            v2        1.1.0     live     10m   python-3.13   2d711642b726   3.4 MB   build b1; abababa Add green tea (Tea)
             v1        -         failed   10m   python-3.13   2d711642b726   3.4 MB   build b1; it was cancelled"#]]
         .assert_eq(&list(&[release(2, true), release(1, false)]));
     }

@@ -47,6 +47,12 @@ impl State {
         self.check_grant(&app.name, &command.settings)?;
         check_rules(&command.settings.autoscale)?;
         self.check_initial_scale(&app, &command.settings.initial_scale)?;
+        let mut settings = ReleaseSettings::clone(&command.settings);
+        let mut generated = std::mem::take(&mut settings.generated_env);
+        generated.retain(|name, _| !app.env.contains_key(name));
+        if !generated.is_empty() {
+            self.set_env(&app.name, &generated, &[])?;
+        }
         let id = BuildId(self.next_id());
         self.put_build(Build {
             id,
@@ -59,7 +65,7 @@ impl State {
             health: command.health.clone(),
             host: None,
             state: BuildState::Queued,
-            settings: ReleaseSettings::clone(&command.settings),
+            settings,
         });
         if let Some(wanted) = command.beside {
             self.expect_side_release(&app.name, id, wanted);

@@ -136,7 +136,10 @@ impl State {
             version.map(|version| ("version", version)),
             failed.map(|reason| ("reason", reason.to_owned())),
         ];
-        self.tell(event, Some(app), text, details.into_iter().flatten());
+        let commit = release.settings.commit.clone().into_iter();
+        let commit =
+            commit.flat_map(|one| [("commit", one.id), ("commit_author", one.author), ("commit_subject", one.subject)]);
+        self.tell(event, Some(app), text, details.into_iter().flatten().chain(commit));
     }
 
     pub(super) fn tell_of_failed_build(&mut self, id: BuildId) {

@@ -128,7 +128,8 @@ fn place(draft: &mut Draft<'_>, build: &Build, busy: &BTreeSet<HostName>) -> Opt
     // The build of a service makes the image that its server needs.
     let own = draft.state.service(&build.app).and(draft.state.volumes_of(&build.app)).map(|row| row.host.clone());
     let last = own.or(last);
-    let no_fit = match placement::choose_builder(&draft.state, &want, busy, last.as_ref()) {
+    let has_own_steps = pontoon_model::Runtime::has_own_steps(&build.settings.build_env);
+    let no_fit = match placement::choose_builder(&draft.state, &want, has_own_steps, busy, last.as_ref()) {
         Ok(host) => {
             draft.decide(Op::PlaceBuild { build: build.id, version: build.version, host: host.name.clone() });
             return Some(host.name.clone());

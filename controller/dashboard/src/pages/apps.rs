@@ -88,7 +88,7 @@ pub(crate) async fn deploy(
     let archive = upload::receive(request).await?;
     let source = api.upload(call::upload_source(&name, &UploadQuery::default()), archive).await?;
     let beside = preview.then(SetSideRelease::default);
-    let body = StartBuild { source: source.digest, beside, version: None, canary: None, preview: None };
+    let body = StartBuild { beside, ..StartBuild::of(source.digest) };
     let build = api.send(call::start_build(&name, &body)).await?;
     Ok(Redirect::to(&format!("/apps/{name}/builds/{}", build.id.0)))
 }

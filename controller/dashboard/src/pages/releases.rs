@@ -68,7 +68,10 @@ fn table(name: &AppName, releases: &[Release]) -> Markup {
                         tr {
                             th scope="row" { (release.number) @if let Some(version) = &release.version { " (" (version) ")" } }
                             td { (time(release.created_at)) }
-                            td { (release.reason) }
+                            td {
+                                (release.reason)
+                                @if let Some(commit) = &release.commit { br; small { code { (commit.short()) } " " (commit.subject) " (" (commit.author) ")" } }
+                            }
                             td { (release.runtime) }
                             td { (outcome(name, release)) }
                             td {

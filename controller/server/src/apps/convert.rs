@@ -140,6 +140,8 @@ pub(crate) fn release(state: &State, app: &App, release: &Release) -> api::Relea
         runtime: runtimes::label(&release.settings.builder_of(release.language)),
         bundle: release.bundle.digest,
         bundle_size: bundle_size(release).0,
+        commit: release.settings.commit.clone(),
+        reads_platform_files: release.settings.reads_platform_files,
     }
 }
 

@@ -11,8 +11,8 @@ use pontoon_core::{Command, Reply, State, check_env_value, command, level};
 use pontoon_model::{self as model, AppName, BlobRef, BuildId, CanaryPlan, DeploymentId, PreviewPlan, ReleaseSettings};
 use pontoon_source::{Detected, Inspection, fitting};
 
-use super::convert;
 use super::source::{examine, history};
+use super::{convert, variables};
 use crate::apps;
 use crate::apps::env::place;
 use crate::apps::handlers::set_scale;
@@ -44,10 +44,20 @@ pub(crate) async fn start(
     api.fetcher.ensure(&body.source).await?;
     let size = api.store.size(&body.source).await.ok_or(BlobError::Missing { digest: body.source })?;
     let source = BlobRef { digest: body.source, size };
-    let (files, mut detected) = examine(api.store.path(&source.digest), history(&api.feed.snapshot(), &app)).await?;
+    let history = history(&api.feed.snapshot(), &app);
+    let reads_platform_files = !history.ignores_platform_files;
+    let (files, mut detected) = examine(api.store.path(&source.digest), history).await?;
+    detected.settings.reads_platform_files = reads_platform_files;
+    let commit = body.commit.map(|commit| model::Commit::new(&commit.id, &commit.author, &commit.subject));
+    detected.settings.commit = commit.transpose().map_err(ApiError::invalid)?;
+    if api.feed.look(|state| state.feature_level() < level::PLATFORM_FILES) {
+        // Only for people to read, so a push works during an upgrade.
+        detected.settings.commit = None;
+        check_no_own_steps(&detected)?;
+    }
     detected.settings.version = body.version;
     detected.settings.canary = body.canary.map(checked).transpose()?;
-    check_variables(&api.feed.snapshot(), &app, &files)?;
+    variables::check(&api.feed.snapshot(), &app, &detected.manifest, body.preview.as_ref())?;
     if body.beside.is_none() {
         check_web(&api.feed.snapshot(), &app, &files, &detected)?;
         check_something_runs(&api.feed.snapshot(), &app, &detected)?;
@@ -69,21 +79,22 @@ pub(crate) async fn start(
     }
     // Replicated again after the upload, because a controller may have deleted the source since.
     api.replicator.replicate(source).await?;
-    add_scaling(&api, &app, &files, &mut detected, body.beside.is_some()).await?;
+    add_scaling(&api, &app, &mut detected, body.beside.is_some()).await?;
     let beside = body.beside.map(|SetSideRelease { share, servos: count }| command::RunSideRelease { share, count });
-    let (reply, index) = match &body.preview {
-        None => api.propose(key, build_command(app.clone(), source, detected, beside)).await?,
-        Some(_) if beside.is_none_or(|beside| beside.share > 0) => {
-            return Err(ApiError::invalid("only a preview can have variables and processes of its own"));
-        }
-        Some(own) => {
-            let build = |state: &State| {
-                let mut detected = detected.clone();
-                detected.settings.preview = Some(preview_plan(&api, state, &app, own)?);
-                Ok(build_command(app.clone(), source, detected, beside))
-            };
-            api.propose_sealed(key, build).await?
-        }
+    if body.preview.is_some() && beside.is_none_or(|beside| beside.share > 0) {
+        return Err(ApiError::invalid("only a preview can have variables and processes of its own"));
+    }
+    let (reply, index) = if body.preview.is_some() || variables::generates(&detected.manifest) {
+        let build = |state: &State| {
+            let mut detected = detected.clone();
+            detected.settings.preview =
+                body.preview.as_ref().map(|own| preview_plan(&api, state, &app, own)).transpose()?;
+            detected.settings.generated_env = variables::generate(&api, state, &app, &detected.manifest)?;
+            Ok(build_command(app.clone(), source, detected, beside))
+        };
+        api.propose_sealed(key, build).await?
+    } else {
+        api.propose(key, build_command(app.clone(), source, detected, beside)).await?
     };
     let Reply::Build(build) = reply else {
         return Err(ApiError::invalid("this Idempotency-Key was used for another request"));
@@ -103,30 +114,18 @@ fn preview_plan(api: &Api, state: &State, app: &AppName, own: &PreviewSettings) 
     Ok(PreviewPlan { env, own_variables: own.env.keys().cloned().collect(), processes: own.processes.clone() })
 }
 
-/// Refuses a source that needs a variable which the app does not have.
-fn check_variables(state: &State, app: &AppName, files: &Inspection) -> ApiResult<()> {
-    let Some(text) = files.text("pontoon.toml") else { return Ok(()) };
-    let (manifest, env) = (Manifest::parse(text).map_err(ApiError::invalid)?, &find_app(state, app)?.env);
-    if manifest.service.is_some() && !env.contains_key(model::ServiceSettings::PASSWORD) {
-        return Err(ApiError::invalid(format!(
-            "pontoon.toml has [service], but {app} is an ordinary app; create the service with `pontoon service create ./FOLDER NAME`"
-        )));
-    }
-    let of_files = manifest.files.values().map(|name| (name, "[files]"));
-    let mut needed = of_files.chain(manifest.secrets.keys().map(|name| (name, "[secrets]")));
-    match needed.find(|(name, _)| !env.contains_key(*name)) {
-        None => Ok(()),
-        Some((name, section)) => Err(ApiError::invalid(format!(
-            "{section} of pontoon.toml needs the variable {name}, which {app} does not have; set it with `pontoon env import --as {name} \
-             FILE --app {app}`, and deploy again"
-        ))),
+fn check_no_own_steps(detected: &Detected) -> ApiResult<()> {
+    match model::Runtime::has_own_steps(&detected.settings.build_env) {
+        false => Ok(()),
+        true => Err(ApiError::conflict(
+            "command, hooks and assets under [build] need all controllers to be upgraded; `pontoon upgrade --check` names the others",
+        )),
     }
 }
 
 /// Refuses a source that would remove the running `web`, unless it says so.
 fn check_web(state: &State, app: &AppName, files: &Inspection, detected: &Detected) -> ApiResult<()> {
-    let manifest = files.text("pontoon.toml").map(Manifest::parse).transpose().map_err(ApiError::invalid)?;
-    let is_intended = manifest.is_some_and(|manifest| manifest.turns_web_off());
+    let is_intended = detected.manifest.turns_web_off();
     let Some(way_out) = removes_web(state, app, &detected.processes).filter(|_| !is_intended) else { return Ok(()) };
     let names: Vec<_> = detected.processes.keys().map(model::ProcessName::as_str).collect();
     let (add, or_write) = match files.has_file(model::Runtime::COMPOSE_DOCKERFILE) {
@@ -170,15 +169,8 @@ fn checked(plan: CanaryPlan) -> ApiResult<CanaryPlan> {
 }
 
 /// Adds `[scale]` and `[autoscale]` of pontoon.toml to the build, so that they take effect with its release.
-async fn add_scaling(
-    api: &Api,
-    app: &AppName,
-    files: &Inspection,
-    detected: &mut Detected,
-    is_side: bool,
-) -> ApiResult<()> {
-    let Some(text) = files.text("pontoon.toml") else { return Ok(()) };
-    let (manifest, state) = (Manifest::parse(text).map_err(ApiError::invalid)?, api.feed.snapshot());
+async fn add_scaling(api: &Api, app: &AppName, detected: &mut Detected, is_side: bool) -> ApiResult<()> {
+    let (manifest, state) = (detected.manifest.clone(), api.feed.snapshot());
     let row = find_app(&state, app)?;
     let rules = manifest.autoscale.clone();
     if state.autoscale_of(app).is_none_or(|known| known.rules != rules) {

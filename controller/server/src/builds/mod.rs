@@ -6,6 +6,7 @@ pub(crate) mod git;
 pub(crate) mod handlers;
 mod release_storage;
 pub(crate) mod source;
+mod variables;
 
 #[cfg(test)]
 mod tests;

@@ -11,7 +11,7 @@ use http::header::CONTENT_LENGTH;
 use pontoon_api::query::UploadQuery;
 use pontoon_api::source::{MAX_IMAGE_PACKED, MAX_PACKED};
 use pontoon_api::{DownloadSource, ErrorCode, Source};
-use pontoon_core::State;
+use pontoon_core::{State, level};
 use pontoon_model::{AppName, ProcessName};
 use pontoon_source::{Detected, History, Inspection, Prepared};
 use tokio::sync::SemaphorePermit;
@@ -121,6 +121,7 @@ async fn accept(api: &Api, app: &AppName, dry_run: bool, mut incoming: Incoming)
         processes: detected.processes.into_iter().map(|(name, process)| (name, process.command)).collect(),
         because: detected.because,
         top_folder,
+        notes: detected.notes.iter().map(ToString::to_string).collect(),
     })
 }
 
@@ -132,6 +133,8 @@ pub(crate) fn history(state: &State, app: &AppName) -> History {
     History {
         runtime: state.releases(app).next_back().map(|release| release.settings.builder_of(release.language)),
         live_has_web: state.live_release(app).map(|release| release.processes.contains_key(&ProcessName::web())),
+        ignores_platform_files: state.feature_level() < level::PLATFORM_FILES
+            || state.live_release(app).is_some_and(|release| !release.settings.reads_platform_files),
     }
 }
 

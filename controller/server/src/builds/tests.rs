@@ -91,3 +91,26 @@ async fn a_refused_upload_leaves_nothing() {
     assert_eq!(api.send(announced).await.0, StatusCode::PAYLOAD_TOO_LARGE);
     assert_eq!(api.stored(), 0);
 }
+
+#[tokio::test]
+async fn an_app_from_heroku_waits_for_its_variables_and_generates_its_secret_once() {
+    let (api, shop) = (Fixture::start().await, parsed("shop"));
+    api.until_newest_level().await;
+    api.run(create_app("shop")).await;
+    let app = r#"{"env": {"KEY": {"generator": "secret"}, "STRIPE": {}}, "addons": ["heroku-postgresql", "sendgrid"]}"#;
+    let (_, source) = api.upload("shop", archive(&[("Procfile", "web: serve"), ("app.json", app)])).await;
+    assert!(source["notes"][0].as_str().unwrap().contains("no add-on sendgrid"), "{source}");
+    let start = async || api.run(call::start_build(&shop, &from_json(json!({"source": source["digest"]})))).await;
+    let env = async || api.run(call::show_env(&shop)).await.1;
+
+    let (status, refusal) = start().await;
+    let message = refusal["error"]["message"].as_str().unwrap();
+    assert!(status == 400 && message.contains("service create postgres shop-postgres"), "{message}");
+    assert!(message.contains("env set STRIPE=VALUE") && env().await == json!({}), "{message}");
+
+    api.run(call::change_env(&shop, &from_json(json!({"set": {"STRIPE": "", "DATABASE_URL": "elsewhere"}})))).await;
+    assert_eq!(start().await.0, 200);
+    let first = env().await;
+    assert_eq!(first["KEY"].as_str().unwrap().len(), 64);
+    assert_eq!((start().await.0, env().await), (200, first));
+}

@@ -340,7 +340,7 @@ async fn set_up(api: &Api, body: &CreateService, plan: Plan) -> ApiResult<Applie
     let (_, index) = api.propose_sealed(Key::none(), configure).await?;
     let Some(source) = plan.source else { return Ok(Applied { index, body: CreatedService { build: None } }) };
     state_at(&api.feed, index).await?;
-    let build = StartBuild { source, beside: None, version: None, canary: None, preview: None };
+    let build = StartBuild::of(source);
     let Applied { index, body } =
         builds::handlers::start(Context(api.clone()), Key::none(), Path(app.clone()), Json(build)).await?;
     Ok(Applied { index, body: CreatedService { build: Some(body.id) } })
@@ -379,7 +379,7 @@ pub(crate) async fn update_recipe(
         stage_replication_password(api, &state, name).await?;
     }
     let source = store_recipe(api, kind, &additions).await?;
-    let build = StartBuild { source, beside: None, version: None, canary: None, preview: None };
+    let build = StartBuild::of(source);
     builds::handlers::start(Context(api.clone()), key, Path(name.clone()), Json(build)).await
 }
 

@@ -133,6 +133,7 @@ fn release(row: &Release) -> Value {
         "runtime": runtimes::label(&row.settings.builder_of(row.language)),
         "bundle": row.bundle.digest,
         "bundle_size": convert::bundle_size(row),
+        "commit": row.settings.commit,
     })
 }
 

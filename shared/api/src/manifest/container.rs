@@ -23,6 +23,7 @@ const HOST_GATEWAY: &str = "host-gateway";
 pub struct ContainerSection {
     hostname: Option<String>,
     init: Option<bool>,
+    port: Option<std::num::NonZeroU16>,
     port_variable: Option<bool>,
     memory_limit: Option<bool>,
     read_only: bool,
@@ -90,6 +91,7 @@ impl ContainerSection {
         Ok(ContainerSettings {
             hostname: self.hostname.clone(),
             init: self.init,
+            port: self.port.map(u16::from),
             leaves_port: self.port_variable == Some(false),
             has_no_memory_limit: self.memory_limit == Some(false),
             read_only: self.read_only,

@@ -35,7 +35,26 @@ struct Instruction {
     heredocs: Vec<Heredoc>,
 }
 
+/// The `ENTRYPOINT` that a Dockerfile itself gives its image.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Entrypoint {
+    /// Empty for the shell form, which ignores arguments.
+    pub words: Vec<String>,
+    /// Whether there is a `CMD`, too.
+    pub has_command: bool,
+}
+
 impl Dockerfile {
+    /// That of the last stage. One of a base image or an earlier stage is not seen.
+    pub fn entrypoint(&self) -> Option<Entrypoint> {
+        let mut stage = self.instructions.iter().rev().take_while(|instruction| instruction.name != "FROM");
+        let has_command = stage.clone().any(|instruction| instruction.name == "CMD");
+        let rest = stage.find(|instruction| instruction.name == "ENTRYPOINT")?.rest.trim();
+        let Some(list) = rest.strip_prefix('[') else { return Some(Entrypoint { words: Vec::new(), has_command }) };
+        let words: Vec<_> = list.split('"').skip(1).step_by(2).map(str::to_owned).collect();
+        words.iter().any(|word| !word.is_empty()).then_some(Entrypoint { words, has_command })
+    }
+
     /// The error begins with the number of the line.
     pub fn parse(text: &str) -> Result<Self, String> {
         if text.contains('\r') && !text.contains('\n') {

@@ -13,6 +13,8 @@ pub struct ContainerSettings {
     pub hostname: Option<String>,
     /// Whether `pontoon-init` is PID 1. Without it, that is so unless the image has an init system.
     pub init: Option<bool>,
+    /// The port that an image listens on. Without it, the image says.
+    pub port: Option<u16>,
     /// Pontoon does not set `PORT`.
     pub leaves_port: bool,
     /// The memory of its size is only reserved.

@@ -122,6 +122,18 @@ pub struct ReleaseSettings {
     /// `[autoscale]`: becomes the app's rules when a deploy of this release goes live.
     #[since(5)]
     pub autoscale: BTreeMap<ProcessName, AutoscaleRules>,
+    /// The values under `[env]`. The app's own variables take precedence.
+    #[since(5)]
+    pub env: BTreeMap<String, String>,
+    /// Only in the command that starts a build: values for the variables that `[env]` generates. The app gets those that it lacks.
+    #[since(5)]
+    pub generated_env: BTreeMap<String, Secret>,
+    /// Whether the files and build hooks of other platforms count. They do not for apps that went live before they did.
+    #[since(5)]
+    pub reads_platform_files: bool,
+    /// The git commit that it was built from.
+    #[since(5)]
+    pub commit: Option<crate::Commit>,
 }
 
 /// A canary that gets a larger share of the requests in steps, and goes live after the last one, as long as it does no worse than the

@@ -1,4 +1,5 @@
 //! Builds, and the runtimes that they use.
 
 pub mod build;
+pub mod commit;
 pub mod runtime;

@@ -15,8 +15,21 @@ pub struct Runtime(String);
 impl Runtime {
     /// The build variable under which a release stores the path of its Dockerfile.
     pub const DOCKERFILE: &str = "PONTOON_DOCKERFILE";
+    /// The build variable with `[build] command`.
+    pub const COMMAND: &str = "PONTOON_COMMAND";
+    /// Set for a build that runs `bin/pre_compile` and `bin/post_compile`.
+    pub const HOOKS: &str = "PONTOON_HOOKS";
+    /// The build variable with the version of Node.js that a Python app is built with.
+    pub const NODE: &str = "PONTOON_NODE";
+    /// Set for the build of a Python app whose `package.json` is built.
+    pub const ASSETS: &str = "PONTOON_ASSETS";
     /// The path of the Dockerfile that is generated for a service of a compose file.
     pub const COMPOSE_DOCKERFILE: &str = "pontoon.Dockerfile";
+
+    /// Whether a build with these variables has steps of the app's own, which agents and images of released versions would skip.
+    pub fn has_own_steps(build_env: &std::collections::BTreeMap<String, String>) -> bool {
+        [Self::COMMAND, Self::HOOKS, Self::NODE].iter().any(|name| build_env.contains_key(*name))
+    }
 
     pub fn new(name: &str, packages: &[String]) -> Self {
         Self([&[name.to_owned()], packages].concat().join(","))

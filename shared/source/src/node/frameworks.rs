@@ -146,3 +146,16 @@ pub(super) fn is_server(line: &str, package: &Package, makes_files: bool) -> boo
         Some(_) => true,
     }
 }
+
+/// Whether Nitro writes the folder `.output`. Versions of TanStack Start that are built with Vinxi bring it along.
+pub(super) fn has_nitro(package: &Package) -> bool {
+    ["nitro", "nitropack", "vinxi", "@tanstack/nitro-v2-vite-plugin"].iter().any(|name| package.has(name))
+}
+
+/// Sets `HOST` for the last command of a line.
+pub(super) fn on_all_addresses(line: &str) -> String {
+    match line.rsplit_once("&&") {
+        Some((before, last)) => format!("{before}&& HOST=0.0.0.0 {}", last.trim_start()),
+        None => format!("HOST=0.0.0.0 {line}"),
+    }
+}

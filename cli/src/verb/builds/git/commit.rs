@@ -10,6 +10,7 @@ use flate2::write::GzEncoder;
 use ignore::gitignore::Gitignore;
 use pontoon_api::source::MAX_UNPACKED;
 use pontoon_source::ignore_rules::{leave_out, rules_of};
+use pontoon_source::platforms::FLY_FILE;
 use tar::{Archive, Builder, EntryType, Header};
 
 use super::git;
@@ -37,9 +38,20 @@ pub(super) fn pack(id: &str, with_ignored: bool) -> anyhow::Result<Commit> {
         .spawn()
         .context("cannot run git")?;
     let tar = archiving.stdout.take().context("git has no output")?;
-    let commit = repack(tar, rules.as_ref())?;
+    let mut commit = repack(tar, rules.as_ref().map(|(rules, _)| rules))?;
+    if rules.is_some_and(|(_, is_dockers)| is_dockers) {
+        commit.packed.docker_ignored.clone_from(&commit.packed.ignored);
+    }
     ensure!(archiving.wait()?.success(), "git cannot read the commit {id}");
     Ok(commit)
+}
+
+/// Its id, author and subject.
+pub(super) fn describe(id: &str) -> anyhow::Result<pontoon_model::Commit> {
+    let shown = git(&["log", "-1", "--encoding=UTF-8", "--format=%H%n%an%n%<(500,trunc)%s", id], "")?;
+    let mut lines = shown.lines().chain(std::iter::repeat(""));
+    let [id, author, subject] = [(); 3].map(|()| lines.next().unwrap_or_default());
+    pontoon_model::Commit::new(id, author, subject).map_err(anyhow::Error::msg)
 }
 
 /// The names of a commit's submodules. Git keeps their files in other repositories.
@@ -49,8 +61,8 @@ pub(super) fn submodules(id: &str) -> anyhow::Result<Vec<String>> {
     Ok(listed.split('\0').filter_map(name).collect())
 }
 
-/// The ignore rules at the top of the commit.
-fn rules(id: &str) -> anyhow::Result<Option<Gitignore>> {
+/// The ignore rules at the top of the commit, and whether they are Docker's.
+fn rules(id: &str) -> anyhow::Result<Option<(Gitignore, bool)>> {
     for (file, is_dockers) in [(IGNORE_FILE, false), (DOCKER_IGNORE_FILE, true)] {
         let name = format!("{id}:{file}");
         let Ok(size) = git(&["cat-file", "-s", &name], "") else { continue };
@@ -59,8 +71,11 @@ fn rules(id: &str) -> anyhow::Result<Option<Gitignore>> {
                 "{file} has {size} bytes, but the limit is {MAX_RULES}: use patterns such as *.log instead of listing every file"
             );
         }
-        let rules = rules_of(&git(&["cat-file", "blob", &name], "")?, is_dockers);
-        return rules.map(Some).with_context(|| format!("cannot use {file}"));
+        let text = git(&["cat-file", "blob", &name], "")?;
+        ensure!(!text.contains('\0'), "{file} is saved as UTF-16, so its rules cannot be read; save it as UTF-8");
+        return rules_of(&text, is_dockers)
+            .map(|rules| Some((rules, is_dockers)))
+            .with_context(|| format!("cannot use {file}"));
     }
     Ok(None)
 }
@@ -79,7 +94,7 @@ fn repack(tar: impl Read, rules: Option<&Gitignore>) -> anyhow::Result<Commit> {
         }
         unpacked += entry.size();
         ensure!(unpacked <= MAX_UNPACKED.0, "the files of the commit exceed the size limit of {MAX_UNPACKED}");
-        if rules.is_some_and(|rules| leave_out(rules, &path, kind.is_dir())) {
+        if rules.is_some_and(|rules| leave_out(rules, &path, kind.is_dir())) && path.as_os_str() != FLY_FILE {
             ignored.push(path);
             continue;
         }
@@ -107,7 +122,7 @@ fn repack(tar: impl Read, rules: Option<&Gitignore>) -> anyhow::Result<Commit> {
     }
     output.into_inner()?.finish()?.flush()?;
     let size = file.as_file().metadata()?.len();
-    let packed = Packed { file, size, files, left_out: Vec::new(), installed: Vec::new(), ignored, secrets };
+    let packed = Packed { ignored, secrets, ..Packed::new(file, size, files) };
     Ok(Commit { packed, pointers })
 }
 

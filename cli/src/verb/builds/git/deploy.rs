@@ -46,14 +46,16 @@ pub(super) fn packed(id: &str) -> anyhow::Result<Packed> {
     Ok(commit.packed)
 }
 
-pub(super) async fn run(session: &Session, app: &AppName, packed: Packed) -> anyhow::Result<()> {
+pub(super) async fn run(session: &Session, app: &AppName, id: &str, packed: Packed) -> anyhow::Result<()> {
     if is_project() {
         let id = compose::upload(session, &app.into(), packed.file.path(), packed.size, false).await?;
         let _ = fs::write(BUNDLE_FILE, Digest::of(&id.to_be_bytes()).to_string());
         return Ok(());
     }
     let named = AppArg { app: Some(app.clone()) };
-    deploy::run(session, DeployArgs { app: named, packed: Some(packed), ..DeployArgs::for_dev(".".into()) }).await?;
+    let commit = Some(commit::describe(id)?);
+    deploy::run(session, DeployArgs { app: named, packed: Some(packed), commit, ..DeployArgs::for_dev(".".into()) })
+        .await?;
     // Without it, the next push only sends the branch as a new one.
     let _ = note_bundle(session, app).await;
     Ok(())

@@ -46,7 +46,7 @@ pub(super) async fn run(session: &Session, args: HookArgs) -> anyhow::Result<()>
     // Otherwise git would refuse the push after the deploy.
     let current = git(&["rev-parse", "--quiet", "--verify", update.name], "").unwrap_or_default();
     ensure!(current == existing(update.old), "someone else pushed to {app} in the meantime; push again");
-    deploy::run(session, &app, packed).await
+    deploy::run(session, &app, update.new, packed).await
 }
 
 fn update(line: &str) -> Option<Update<'_>> {

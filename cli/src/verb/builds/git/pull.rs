@@ -36,6 +36,6 @@ pub(super) async fn run(session: &Session, PullArgs { app, url, branch }: PullAr
         output::note(&format!("{branch} is already deployed"));
         return Ok(());
     }
-    deploy::run(session, &app, deploy::packed(&new)?).await?;
+    deploy::run(session, &app, &new, deploy::packed(&new)?).await?;
     git(&["update-ref", DEPLOYED, &new], "").map(drop)
 }

@@ -65,10 +65,17 @@ pub async fn add(session: &Session, args: &RemoteArgs) -> anyhow::Result<()> {
         output::note(&hint);
     }
     let branch = git(&["symbolic-ref", "--short", "HEAD"], "").unwrap_or_default();
+    let folder = git(&["rev-parse", "--show-prefix"], "").unwrap_or_default();
     let done = serde_json::json!({ "remote": name, "url": url });
     output::print(session.format, &done, |_| {
         format!("added the remote {name}: {url}\ndeploy with: git push {name} {}", refspec(&branch))
     })?;
+    if let Some(folder) = folder.strip_suffix('/') {
+        output::note(&format!(
+            "that deploys the whole repository; to deploy only this folder, run at its top: git subtree push --prefix={} {name} main",
+            pontoon_kit::shell::quoted(folder)
+        ));
+    }
     if git(&["config", "--get-urlmatch", "credential.helper", &url], "").is_err() {
         output::note(
             "git will ask for an API token as the password; to make it remember the answer, see `git help credentials`",

@@ -1,0 +1,73 @@
+//! The variables that a source needs or generates.
+
+use std::collections::BTreeMap;
+
+use data_encoding::{BASE64, HEXLOWER};
+use pontoon_api::PreviewSettings;
+use pontoon_api::manifest::{Encoding, Manifest, Variable};
+use pontoon_core::State;
+use pontoon_model::{AppName, Secret, ServiceSettings};
+
+use crate::apps::env::place;
+use crate::rest::Api;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::params::find_app;
+
+/// Refuses a source that needs a variable which the app does not have.
+pub(super) fn check(
+    state: &State,
+    app: &AppName,
+    manifest: &Manifest,
+    preview: Option<&PreviewSettings>,
+) -> ApiResult<()> {
+    let env = &find_app(state, app)?.env;
+    if manifest.service.is_some() && !env.contains_key(ServiceSettings::PASSWORD) {
+        return Err(ApiError::invalid(format!(
+            "pontoon.toml has [service], but {app} is an ordinary app; create the service with `pontoon service create ./FOLDER NAME`"
+        )));
+    }
+    let is_set = |name: &String| env.contains_key(name) || preview.is_some_and(|own| own.env.contains_key(name));
+    let unset = manifest.env.iter().filter(|(name, _)| !is_set(name));
+    let (names, commands): (Vec<_>, Vec<_>) =
+        unset.filter_map(|(name, one)| Some((name, one.command(name, app)?))).unzip();
+    if !names.is_empty() {
+        return Err(ApiError::invalid(format!(
+            "{app} needs {}, so nothing was built. Run this, and deploy again:\n  {}",
+            pontoon_source::listed(&names),
+            commands.join("\n  ")
+        )));
+    }
+    let of_files = manifest.files.values().map(|name| (name, "[files]"));
+    let mut needed = of_files.chain(manifest.secrets.keys().map(|name| (name, "[secrets]")));
+    match needed.find(|(name, _)| !env.contains_key(*name) && !manifest.env.contains_key(*name)) {
+        None => Ok(()),
+        Some((name, section)) => Err(ApiError::invalid(format!(
+            "{section} of pontoon.toml needs the variable {name}, which {app} does not have; set it with `pontoon env import --as {name} \
+             FILE --app {app}`, and deploy again"
+        ))),
+    }
+}
+
+pub(super) fn generates(manifest: &Manifest) -> bool {
+    manifest.env.values().any(|variable| matches!(variable, Variable::Generate(_)))
+}
+
+/// A new value for each generated variable. Only the state that applies them knows for sure which ones the app lacks.
+pub(super) fn generate(
+    api: &Api,
+    state: &State,
+    app: &AppName,
+    manifest: &Manifest,
+) -> ApiResult<BTreeMap<String, Secret>> {
+    let mut values = BTreeMap::new();
+    for (name, variable) in &manifest.env {
+        let encoding = match variable {
+            Variable::Generate(Encoding::Hex) => HEXLOWER,
+            Variable::Generate(Encoding::Base64) => BASE64,
+            _ => continue,
+        };
+        let value = encoding.encode(&rand::random::<[u8; 32]>());
+        values.insert(name.clone(), api.sealing.seal(state.trust(), &place(app, name), &value)?);
+    }
+    Ok(values)
+}

@@ -1,0 +1,87 @@
+//! Names the files that another platform or server would act on, and Pontoon does not.
+
+use crate::note::listed;
+use crate::{Inspection, Note};
+
+/// A file or folder, what it is for, and what to do instead.
+type Row = (&'static str, &'static str, &'static str);
+
+const ACCESS: &str = "see `pontoon access` and `pontoon http`";
+const MANIFEST: &str = "write its settings to pontoon.toml";
+const IGNORE: &str = "copy its rules to .pontoonignore";
+
+/// They may keep visitors out, or keep files from being published.
+const PROTECTING: [Row; 14] = [
+    ("Staticfile.auth", "Cloud Foundry", ACCESS),
+    ("static.json", "Heroku", ACCESS),
+    ("netlify.toml", "Netlify", ACCESS),
+    ("_headers", "Netlify", ACCESS),
+    ("public/_headers", "Netlify", ACCESS),
+    ("_redirects", "Netlify", ACCESS),
+    ("public/_redirects", "Netlify", ACCESS),
+    ("vercel.json", "Vercel", ACCESS),
+    ("nginx.conf.sigil", "Dokku", ACCESS),
+    ("config/nginx.conf.erb", "Heroku", ACCESS),
+    (".slugignore", "Heroku", IGNORE),
+    (".cfignore", "Cloud Foundry", IGNORE),
+    (".railwayignore", "Railway", IGNORE),
+    (".vercelignore", "Vercel", IGNORE),
+];
+/// A server's own files. Apps that start such a server, or PHP's Apache, use them.
+const OF_SERVERS: [Row; 3] =
+    [("nginx.conf", "nginx", ACCESS), ("Caddyfile", "Caddy", ACCESS), ("web.config", "IIS", ACCESS)];
+const OTHERS: [Row; 13] = [
+    ("heroku.yml", "Heroku", MANIFEST),
+    ("CHECKS", "Dokku", "write its path under [health] in pontoon.toml"),
+    ("DOKKU_SCALE", "Dokku", "write its numbers under [scale] in pontoon.toml"),
+    ("captain-definition", "CapRover", MANIFEST),
+    ("railpack.json", "Railpack", MANIFEST),
+    ("nixpacks.json", "Nixpacks", MANIFEST),
+    ("project.toml", "Cloud Native Buildpacks", MANIFEST),
+    ("scalingo.json", "Scalingo", MANIFEST),
+    ("cron.json", "Scalingo", "write its jobs under [cron] in pontoon.toml"),
+    (".do/app.yaml", "DigitalOcean", MANIFEST),
+    (".platform.app.yaml", "Platform.sh", MANIFEST),
+    (".ebextensions", "Elastic Beanstalk", MANIFEST),
+    ("config/deploy.yml", "Kamal", MANIFEST),
+];
+
+/// `language` is that of the build, and `is_site` says whether only files are served.
+pub(crate) fn notes(files: &Inspection, language: &str, is_site: bool) -> Vec<Note> {
+    let is_there = |path: &str| files.has_file(path) || files.has_folder(path);
+    let of = |rows: &[Row], kind: fn(String) -> Note| -> Vec<Note> {
+        let rows = rows.iter().filter(|(path, ..)| is_there(path));
+        rows.map(|(path, owner, next)| kind(format!("{path} is for {owner}, and is not read; {next}"))).collect()
+    };
+    let mut notes = of(&OTHERS, Note::info);
+    // An image or a buildpack decides itself what it does with the others.
+    if ["dockerfile", "image", "buildpack"].contains(&language) {
+        return notes;
+    }
+    notes.extend(of(&PROTECTING, Note::protection));
+    if is_site || language == "static" {
+        notes.extend(of(&OF_SERVERS, Note::protection));
+        let apache: Vec<_> = files.paths().filter(|path| path.rsplit('/').next() == Some(".htaccess")).collect();
+        if !apache.is_empty() {
+            let apache = listed(&apache);
+            notes.push(Note::protection(format!(
+                "the rules and passwords of {apache} are for Apache, and do not apply; {ACCESS}"
+            )));
+        }
+    }
+    if let Some((path, _)) = files
+        .texts()
+        .find(|(path, text)| path.ends_with(".py") && ["\"DYNO\"", "'DYNO'"].iter().any(|name| text.contains(name)))
+    {
+        notes.push(Note::warning(format!(
+            "{path} looks for Heroku's variable DYNO, and may use its settings for development unless you set that: `pontoon env set DYNO=web.1`"
+        )));
+    }
+    for script in [".profile", ".profile.d"].into_iter().filter(|path| is_there(path)) {
+        let source = if files.has_file(script) { ". ./.profile" } else { "for f in .profile.d/*.sh; do . $f; done" };
+        notes.push(Note::startup(format!(
+            "{script} does not run before the app starts, unlike on Heroku; begin the commands in the Procfile with `{source};`"
+        )));
+    }
+    notes
+}
