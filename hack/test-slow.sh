@@ -80,6 +80,10 @@ homes() {
 }
 
 released() {
+    if [ "$(git rev-parse --is-shallow-repository)" = true ]; then
+        echo "SKIPPED the upgrade from the released binary: this clone is shallow; git fetch --unshallow gets the history"
+        return
+    fi
     make released && make program && slow_tests "$released_tests"
 }
 
