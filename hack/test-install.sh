@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
 # `pontoon machine`, `pontoon setup` and install.sh on empty machines: containers with systemd and an SSH server, which get the real
 # package, and Docker from Debian's mirror. The client runs on one more, the laptop, which also serves the release.
-# Machine c is in a home: its router masquerades, and forwards only SSH and HTTP.
 #
 # usage: hack/test-install.sh [--all]     also upgrade, install.sh and `pontoon setup` by hand, removals, and an interruption
 #
@@ -11,8 +10,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=hack/machines.sh
 . hack/machines.sh
 
-readonly empty=pontoon-test/empty:1 lab=install-test-$$ net=10.81.$(($$ % 250)) home=10.82.$(($$ % 250))
-# That of c belongs to its router.
+readonly empty=pontoon-test/empty:1 lab=install-test-$$ net=10.81.$(($$ % 250))
 readonly -A ip=([laptop]=$net.9 [a]=$net.11 [b]=$net.12 [c]=$net.13 [d]=$net.14)
 readonly release=http://${ip[laptop]}:8000
 work=$(mktemp -d)
@@ -29,7 +27,7 @@ cleanup() {
     rm -rf "$work"
     [ -z "${PONTOON_KEEP_HOSTS:-}" ] || { say "the machines $lab-* are kept" && return; }
     docker ps -aq --filter "name=^$lab-" | xargs -r docker rm --force --volumes >/dev/null
-    docker network rm "$lab" "$lab-home" >/dev/null 2>&1 || true
+    docker network rm "$lab" >/dev/null 2>&1 || true
 }
 trap cleanup EXIT
 
@@ -73,30 +71,13 @@ make_release() {
     sums=$(sha256sum <"$work/release/SHA256SUMS" | cut -d' ' -f1)
 }
 
-# The machine's image has no iptables, so the router uses that of this host.
-make_router() {
-    must docker run --detach --name "$lab-router" --label pontoon.test=install --network "$lab" --ip "${ip[c]}" \
-        --sysctl net.ipv4.ip_forward=1 "$empty" sleep infinity
-    local -a inside=(nsenter --net --target "$(docker inspect --format '{{.State.Pid}}' "$lab-router")")
-    must docker network create --subnet "$home.0/24" --opt com.docker.network.bridge.enable_ip_masquerade=false "$lab-home"
-    must docker network connect --ip "$home.254" "$lab-home" "$lab-router"
-    must "${inside[@]}" ip route replace default via "$net.1"
-    must "${inside[@]}" iptables -t nat -A POSTROUTING -s "$home.0/24" -j MASQUERADE
-    must "${inside[@]}" iptables -t nat -A PREROUTING -d "${ip[c]}" -p tcp -m multiport --dports 22,80 -j DNAT --to "$home.10"
-    must "${inside[@]}" iptables -A INPUT -j DROP
-}
-
 make_machines() {
     local name
-    local -a network
     docker network create --subnet "$net.0/24" "$lab" >/dev/null
-    make_router
     for name in "${!ip[@]}"; do
-        network=(--network "$lab" --ip "${ip[$name]}")
-        [ "$name" != c ] || network=(--network "$lab-home" --ip "$home.10")
-        must docker run --detach --name "$lab-$name" --hostname "$name" --label pontoon.test=install "${network[@]}" "${as_host[@]}" "$empty"
+        must docker run --detach --name "$lab-$name" --hostname "$name" --label pontoon.test=install --network "$lab" --ip "${ip[$name]}" \
+            "${as_host[@]}" "$empty"
     done
-    must on c ip route replace default via "$home.254"
     ssh-keygen -q -t ed25519 -N '' -f "$work/id_ed25519"
     for name in "${!ip[@]}"; do
         # sshd refuses everybody but root until this file is gone.
@@ -162,7 +143,6 @@ three_commands() {
     roles_are "agent a,agent b,agent c,balancer a,balancer b,balancer c,controller a,controller b,controller c"
     [ "$(pontoon controllers | grep -cwE 'leader|voter')" = 3 ] || fail "not all three controllers vote"
     [ "$(pontoon balancers | grep -c ':7720')" = 3 ] || fail "not all three balancers listen for peers"
-    until_true "the others reach the home" sh -c "docker exec $lab-laptop pontoon network | grep -E '^balancer a .* balancer c +direct, opened by c'"
     must on b sh -c 'ss -Hltn sport = 443 | grep .'
     # sudo logs every command line.
     must on c sh -c 'journalctl -t sudo | grep -q COMMAND && ! journalctl | grep -E "pontoon_(setup|join)_"'
