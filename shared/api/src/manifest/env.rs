@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use pontoon_model::AppName;
 use serde::Deserialize;
 
+use super::secrets::is_variable;
+
 /// Of all names and values, in bytes. Every release stores them.
 const MAX_TOTAL: usize = 32 * 1024;
 
@@ -74,13 +76,8 @@ impl Variable {
 }
 
 pub(super) fn check(env: &BTreeMap<String, Variable>) -> Result<(), String> {
-    let is_name = |name: &str| {
-        (1..=128).contains(&name.len())
-            && !name.starts_with(|c: char| c.is_ascii_digit())
-            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
-    };
     for (name, variable) in env {
-        if !is_name(name) {
+        if !is_variable(name) || name.len() > 128 {
             return Err(format!("has {name:?}, which is not a variable name; use letters, digits and _"));
         }
         if name == "PORT" || name.starts_with("PONTOON_") {
