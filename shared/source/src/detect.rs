@@ -49,7 +49,7 @@ pub fn detect(files: &Inspection, history: &History) -> Result<Detected, SourceE
     let has_settings = own.as_ref().is_some_and(|own| !own.has_only_name());
     let own = own.unwrap_or_default();
     let import = if has_settings || history.ignores_platform_files { None } else { platforms::import(files, None)? };
-    let Some(Import { files: read, text, notes }) = import else {
+    let Some(Import { files: read, manifest, notes, .. }) = import else {
         let why = if has_settings { "because there is a pontoon.toml" } else { steps::AS_BEFORE };
         let note = |file| {
             Note::warning(format!(
@@ -58,7 +58,7 @@ pub fn detect(files: &Inspection, history: &History) -> Result<Detected, SourceE
         };
         return with_manifest(files, history, own, platforms::found(files).into_iter().map(note).collect());
     };
-    let (manifest, read) = (Manifest::parse_unnamed(&text).map_err(SourceError::Bad)?, read.join(" and "));
+    let read = read.join(" and ");
     let mut detected = with_manifest(files, history, Manifest { name: own.name, ..manifest }, notes).map_err(|error| {
         SourceError::Bad(format!(
             "{error}. The settings come from {read}; to change them, write them to a pontoon.toml with `pontoon import`"

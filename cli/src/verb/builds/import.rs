@@ -48,10 +48,9 @@ pub(super) fn run(format: Format, args: &ImportArgs) -> anyhow::Result<()> {
     let app = named.or_else(|| which_app::name_from_folder(&args.path));
     let app = app.ok_or_else(|| Usage("the name of this folder is not a valid app name: use --app NAME".into()))?;
 
-    let Import { files: read, text, mut notes } = read(&files, args)?;
+    let Import { files: read, text, manifest: imported, mut notes } = read(&files, args)?;
     let text = format!("name = \"{app}\"\n\n{text}");
-    let needed = Manifest::parse(&text).map_err(anyhow::Error::msg)?.env;
-    let mut steps: Vec<_> = needed.iter().filter_map(|(name, variable)| variable.command(name, &app)).collect();
+    let mut steps: Vec<_> = imported.env.iter().filter_map(|(name, variable)| variable.command(name, &app)).collect();
     steps.splice(..0, (!steps.is_empty()).then(|| format!("pontoon app create {app}")));
     steps.push("pontoon deploy".into());
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use anyhow::Context;
-use pontoon_api::manifest::{Encoding, Variable};
+use pontoon_api::manifest::{Encoding, Manifest, Variable};
 use pontoon_api::runtimes;
 use pontoon_model::{ProcessName, VolumeSettings};
 use toml::{Table, Value};
@@ -160,7 +160,8 @@ impl<'a> Draft<'a> {
         self.set(&["container", "stop_grace"], seconds.map(|seconds| seconds.min(MOST) as i64));
     }
 
-    pub(super) fn finish(self) -> Import {
+    /// The error says why the result is not a valid `pontoon.toml`.
+    pub(super) fn finish(self) -> Result<Import, String> {
         let mut text = String::new();
         for (section, keys) in &self.table {
             let _ = writeln!(text, "\n[{section}]");
@@ -171,7 +172,8 @@ impl<'a> Draft<'a> {
                 let _ = writeln!(text, "{key} = {value}");
             }
         }
-        Import { files: self.files, text: text.trim_start().to_owned(), notes: self.notes }
+        let manifest = Manifest::parse_unnamed(&text)?;
+        Ok(Import { files: self.files, text: text.trim_start().to_owned(), manifest, notes: self.notes })
     }
 }
 

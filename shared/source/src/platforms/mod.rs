@@ -35,12 +35,14 @@ const FORMATS: [(&str, Reader); 6] = [
 pub use fly::FILE as FLY_FILE;
 
 /// The settings of another platform.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Import {
     /// The files that were read.
     pub files: Vec<&'static str>,
     /// The text of the equivalent `pontoon.toml`.
     pub text: String,
+    /// That text, parsed and checked.
+    pub manifest: Manifest,
     /// What is not followed, and what to do about it.
     pub notes: Vec<Note>,
 }
@@ -63,9 +65,8 @@ pub fn import(files: &Inspection, chosen: Option<&str>) -> Result<Option<Import>
     let mut draft = Draft::new(files);
     let refused = |why: String| SourceError::Bad(format!("{why}. Correct it, or write the settings to a pontoon.toml"));
     draft.read(file, *reader).map_err(|error| refused(format!("{error:#}")))?;
-    let mut import = draft.finish();
-    Manifest::parse_unnamed(&import.text)
-        .map_err(|why| refused(format!("{file} has a setting that Pontoon cannot follow: {why}")))?;
+    let mut import =
+        draft.finish().map_err(|why| refused(format!("{file} has a setting that Pontoon cannot follow: {why}")))?;
     for other in found.iter().filter(|other| !import.files.contains(other)) {
         import.notes.push(Note::info(format!(
             "{other} is not read, because {file} is; to use it instead, run `pontoon import --from {other}`"
