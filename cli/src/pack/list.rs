@@ -119,7 +119,11 @@ fn check_rules(folder: &Path) -> Result<Vec<String>, ignore::Error> {
             );
             return Err(ignore::Error::WithPath { path, err: Box::new(io::Error::other(why).into()) });
         }
-        match unreadable(&path).filter(|_| name != DOCKER_IGNORE_FILE) {
+        // `docker_rules` decodes that one itself.
+        if name == DOCKER_IGNORE_FILE {
+            continue;
+        }
+        match unreadable(&path) {
             Some(why) if name == IGNORE_FILE => {
                 return Err(ignore::Error::WithPath { path, err: Box::new(io::Error::other(why).into()) });
             }
