@@ -62,11 +62,8 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 
 /// Parses the domain below which apps get their default host names.
 pub fn parse_base_domain(text: &str) -> Result<String, String> {
-    let domain = text.parse::<pontoon_model::Domain>().map_err(|error| error.to_string())?.to_string();
-    if domain.contains(['*', '/']) {
-        return Err("a base domain has no wildcard and no path; write for example apps.example.org".to_owned());
-    }
-    Ok(domain)
+    let domain = text.parse::<pontoon_model::Domain>().and_then(|domain| domain.check_base().map(|()| domain));
+    domain.map(|domain| domain.to_string()).map_err(|error| error.to_string())
 }
 
 /// Parses an address that other machines can connect to.
@@ -91,7 +88,7 @@ mod tests {
     #[test]
     fn a_base_domain_is_a_plain_host_name() {
         assert_eq!(parse_base_domain("Apps.Example.org").as_deref(), Ok("apps.example.org"));
-        for bad in ["", "*.example.org", "example.org/apps", "a b.org", "https://example.org"] {
+        for bad in ["", "*.example.org", "example.org/apps", "a b.org", "https://example.org", "192.0.2.1"] {
             assert!(parse_base_domain(bad).is_err(), "{bad}");
         }
     }

@@ -101,6 +101,7 @@ pub(crate) async fn set_base_domain(
     key: Key,
     Json(SetBaseDomain { base_domain }): Json<SetBaseDomain>,
 ) -> ApiResult<impl IntoResponse> {
+    parse(&base_domain)?.check_base().map_err(|error| ApiError::invalid(error.to_string()))?;
     api.change(key, command::ChangeSettings { base_domain }).await
 }
 

@@ -71,6 +71,21 @@ impl Domain {
         Ok(())
     }
 
+    /// Refuses a base domain below which the names of apps would not be reachable. One label is enough, as in `shop.lan`.
+    pub fn check_base(&self) -> Result<(), InvalidDomain> {
+        let invalid = |rule| InvalidDomain { given: self.to_string(), rule };
+        if self.wildcard().is_some() || self.path != "/" {
+            return Err(invalid("a base domain has no wildcard and no path; write for example apps.example.org"));
+        }
+        if self.host.parse::<Ipv4Addr>().is_ok() {
+            return Err(invalid(
+                "an IP address has no names below it; without a domain, write 192.0.2.1 as 192-0-2-1.sslip.io",
+            ));
+        }
+        let of_app = Self { host: format!("app.{}", self.host), ..self.clone() };
+        of_app.check_reachable().map_err(|error| invalid(error.rule))
+    }
+
     /// The part after the `*`, with its dot, if this is a wildcard.
     pub fn wildcard(&self) -> Option<&str> {
         self.host.strip_prefix('*')
@@ -160,6 +175,18 @@ mod tests {
             assert_eq!((domain.host(), domain.path(), domain.to_string().as_str()), (host, path, shown));
         }
         assert_eq!("*.a.b".parse::<Domain>().unwrap().wildcard(), Some(".a.b"));
+    }
+
+    #[test]
+    fn apps_are_reachable_below_a_base_domain() {
+        let check = |given: &str| given.parse::<Domain>().unwrap().check_base();
+        for (given, says) in
+            [("192.0.2.7", "sslip.io"), ("apps.7", "a number"), ("my_apps.org", "letters"), ("*.a.org", "wildcard")]
+        {
+            let error = check(given).unwrap_err().to_string();
+            assert!(error.contains(says) && error.contains(given), "{given}: {error}");
+        }
+        assert_eq!(["localhost", "lan", "192-0-2-7.sslip.io"].map(check), [Ok(()), Ok(()), Ok(())]);
     }
 
     #[test]
