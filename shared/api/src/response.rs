@@ -36,6 +36,7 @@ pub struct Status {
     pub balancers: u32,
     pub apps: u32,
     pub servos_ready: u32,
+    /// Those that should run; draining and stopping ones do not count.
     pub servos: u32,
     /// The feature level of the cluster. It rises automatically when all controllers run a version that supports the next one.
     #[serde(default)]

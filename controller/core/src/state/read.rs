@@ -285,6 +285,11 @@ impl State {
         self.tokens_by_hash.get(hash)
     }
 
+    /// Whether a servo counts as ready for people: it should run and is up. The last report of a lost host says nothing.
+    pub fn is_ready(&self, servo: &Servo) -> bool {
+        servo.desired.is_run() && servo.status.is_up() && !self.host_is(&servo.host, HostState::Lost)
+    }
+
     /// Whether a servo belongs to the live deployment, or to one that is replacing its servos one by one.
     pub fn is_live(&self, servo: &Servo) -> bool {
         self.apps.get(&servo.app).is_some_and(|app| self.is_live_of(app, servo))

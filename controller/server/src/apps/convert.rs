@@ -27,7 +27,7 @@ pub(crate) fn app(state: &State, app: &App, waiting: &WaitReasons) -> api::App {
         let scale = api::AppScale { count: count.anywhere, sites: count.in_site, memory: size.memory, cpu: size.cpu };
         (process.clone(), scale)
     });
-    let ready = state.servos_of(&app.name).filter(|servo| servo.status.is_up() && state.is_live(servo)).count();
+    let ready = state.servos_of(&app.name).filter(|servo| state.is_ready(servo) && state.is_live(servo)).count();
     api::App {
         name: app.name.clone(),
         created_at: app.created_at.0,
@@ -65,7 +65,7 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
     let up: Vec<_> = state
         .servos_of(&row.app)
         .filter(|servo| servo.deployment == row.id && servo.one_off.is_none())
-        .filter(|servo| servo.desired.is_run() && servo.status.is_up())
+        .filter(|servo| state.is_ready(servo))
         .collect();
     let mut servos = state.servos_of(&row.app).filter(|servo| servo.deployment == row.id && servo.one_off.is_none());
     let completed =

@@ -6,7 +6,7 @@ use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::State;
 use pontoon_core::plan::rollout;
-use pontoon_model::{App, AppName, HostState, ProcessName, Servo};
+use pontoon_model::{App, AppName, ProcessName, Servo};
 use pontoon_proto::RequestCounts;
 
 /// Server errors are a problem from this number and this percentage on.
@@ -45,9 +45,7 @@ fn processes_down(state: &State, app: &App) -> Vec<Problem> {
         release.iter().flat_map(|release| release.processes.keys()).filter(|process| **process != ProcessName::web());
     let problem = |process: &ProcessName| {
         let is_ready = |servo: &Servo| {
-            let is_running =
-                servo.desired.is_run() && servo.status.is_up() && !state.host_is(&servo.host, HostState::Lost);
-            (is_running || rollout::is_finished_job(state, servo))
+            (state.is_ready(servo) || rollout::is_finished_job(state, servo))
                 && servo.process == *process
                 && servo.one_off.is_none()
         };

@@ -64,7 +64,7 @@ fn to_response(state: &State, app: &model::App, beside: &model::SideRelease) -> 
         SideReleaseOrigin::Release { .. } => SideReleaseState::Starting,
     };
     let is_ready = |servo: &&std::sync::Arc<model::Servo>| {
-        Some(servo.deployment) == deployment && servo.process == web && servo.desired.is_run() && servo.status.is_up()
+        Some(servo.deployment) == deployment && servo.process == web && state.is_ready(servo)
     };
     let host = beside.release().map(|release| view::host_of_beside(state, &app.name, release));
     SideRelease {

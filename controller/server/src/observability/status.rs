@@ -130,11 +130,9 @@ impl<'a> ServoCounts<'a> {
         let mut serving: HashMap<_, _> = live.map(|app| (&app.name, (app, 0))).collect();
         let (mut total, mut ready) = (0, 0);
         let web = ProcessName::web();
-        // Ended one-offs are kept for a while, so that people can read their result.
-        let has_ended = |servo: &&Arc<Servo>| servo.one_off.is_some() && !servo.desired.is_run();
-        for servo in servos.filter(|servo| !has_ended(servo)) {
+        for servo in servos.filter(|servo| servo.desired.is_run()) {
             total += 1;
-            ready += usize::from(servo.status.is_up());
+            ready += usize::from(state.is_ready(servo));
             if servo.process == web
                 && servo.takes_requests()
                 && let Some((app, serving)) = serving.get_mut(&servo.app)
@@ -202,7 +200,7 @@ mod tests {
             servo(10, |servo| servo.app = "gone".parse().unwrap()),
         ];
         let counted = ServoCounts::new(&State::default(), &[&shop, &new], servos.iter());
-        assert_eq!((counted.total, counted.ready), (10, 9));
+        assert_eq!((counted.total, counted.ready), (9, 8));
         assert_eq!(counted.serving, HashMap::from([(&shop.name, 2)]));
     }
 }

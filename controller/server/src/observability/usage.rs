@@ -2,6 +2,7 @@
 
 use axum::extract::State as Context;
 use pontoon_api::usage::{HostUsage, ServoUsage, Usage};
+use pontoon_model::HostState;
 
 use crate::rest::Api;
 use crate::rest::caller::Caller;
@@ -10,7 +11,9 @@ use crate::rest::extract::{Json, Snapshot};
 pub(crate) async fn show(Context(api): Context<Api>, caller: Caller, Snapshot(state): Snapshot) -> Json<Usage> {
     let mut shown = Usage::default();
     for report in api.usage.of_all(api.consensus.id(), &api.members.peers).await {
-        let (Some(host), usage) = (state.host(&report.host), report.usage) else { continue };
+        // The last report of a lost host is out of date.
+        let host = state.host(&report.host).filter(|host| host.state != HostState::Lost);
+        let (Some(host), usage) = (host, report.usage) else { continue };
         if caller.can_read_all() {
             shown.hosts.push(HostUsage {
                 host: host.name.clone(),
