@@ -10,7 +10,7 @@ use pontoon_model::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::problems::Problem;
+use crate::problems::{Problem, ProblemKind};
 use crate::states::{
     BuildState, ControllerRole, DeploymentState, HostRuntime, HostState, ReleaseState, Role, ServoState,
 };
@@ -43,7 +43,7 @@ pub struct Status {
     pub feature_level: u32,
     /// Default host names are `APP.BASE_DOMAIN`.
     pub base_domain: String,
-    /// Problems of the cluster, one sentence each.
+    /// Problems of the cluster, one sentence each; the critical ones first.
     pub problems: Vec<String>,
     /// Since when this controller has seen each of them, in Unix milliseconds.
     #[serde(default)]
@@ -51,6 +51,24 @@ pub struct Status {
     /// The same problems in the same order, for programs.
     #[serde(default)]
     pub problem_details: Vec<Problem>,
+}
+
+impl Status {
+    /// The number of controllers, as in `3 (1 down)`.
+    pub fn controllers_text(&self) -> String {
+        self.with_down(self.controllers, ProblemKind::ControllerDown)
+    }
+
+    pub fn balancers_text(&self) -> String {
+        self.with_down(self.balancers, ProblemKind::BalancerDisconnected)
+    }
+
+    fn with_down(&self, all: u32, kind: ProblemKind) -> String {
+        match self.problem_details.iter().filter(|problem| problem.kind == kind).count() {
+            0 => all.to_string(),
+            down => format!("{all} ({down} down)"),
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

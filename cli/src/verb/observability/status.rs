@@ -55,9 +55,9 @@ fn show(status: &Status) -> String {
     let mut lines = vec![
         ("leader", or_none(status.leader.as_ref().map(|leader| format!("{leader}{silent}")))),
         ("answered by", format!("{} (version {}, index {})", status.controller, status.version, status.index)),
-        ("controllers", status.controllers.to_string()),
+        ("controllers", status.controllers_text()),
         ("hosts", format!("{} of {} up", status.hosts_up, status.hosts)),
-        ("balancers", status.balancers.to_string()),
+        ("balancers", status.balancers_text()),
         ("apps", status.apps.to_string()),
         ("servos", format!("{} of {} ready", status.servos_ready, status.servos)),
         ("base domain", status.base_domain.clone()),
@@ -69,6 +69,7 @@ fn show(status: &Status) -> String {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
+    use pontoon_api::problems::{Problem, ProblemKind, Severity};
 
     use super::*;
 
@@ -91,12 +92,12 @@ mod tests {
             base_domain: "localhost".into(),
             problems: vec!["host-west has been silent for 12 s".into()],
             problems_since: vec![1],
-            problem_details: Vec::new(),
+            problem_details: vec![Problem::new(Severity::Warning, ProblemKind::ControllerDown, "east", "")],
         };
         expect![[r#"
             leader:       east (does not answer)
             answered by:  north (version 0.1.0, index 42)
-            controllers:  3
+            controllers:  3 (1 down)
             hosts:        1 of 2 up
             balancers:    2
             apps:         1

@@ -70,8 +70,8 @@ fn health(status: &Status) -> Markup {
         dl.facts {
             div { dt { "Servos" } dd { (status.servos_ready) " of " (status.servos) " ready" } }
             div { dt { "Hosts" } dd { (status.hosts_up) " of " (status.hosts) " up" } }
-            div { dt { "Balancers" } dd { (status.balancers) } }
-            div { dt { "Controllers" } dd { (status.controllers) ", led by " (status.leader.as_deref().unwrap_or("none")) } }
+            div { dt { "Balancers" } dd { (status.balancers_text()) } }
+            div { dt { "Controllers" } dd { (status.controllers_text()) ", led by " (status.leader.as_deref().unwrap_or("none")) } }
         }
     }
 }

@@ -1,5 +1,6 @@
 //! `GET /v1/status`: a summary of the cluster and its problems.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -92,6 +93,7 @@ fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, repo
     let waiting = api.wait_reasons.by_app(state);
     let facts = AppFacts { apps: &apps, serving: &servos.serving, waiting: &waiting };
     problems.extend(problems::of_apps(state, reports, &facts, now));
+    problems.sort_by_key(|problem| Reverse(problem.severity));
     for problem in &mut problems {
         problem.since = api.feed.to_local_time(times.since(problem, now));
     }
