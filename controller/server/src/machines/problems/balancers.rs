@@ -13,7 +13,7 @@ pub(crate) fn disconnected(state: &State, connected: &BTreeSet<String>) -> impl 
             "balancer {name} in {site} is not connected to any controller: if it is running, it uses its last known routes"
         );
         Problem::new(Warning, Kind::BalancerDisconnected, name, message).next_step(format!(
-            "start it, or check its log. If it is gone for good, run `pontoon revoke balancer {name}`, or wait a day until it is removed"
+            "start it, or check its log. If its machine is gone for good, run `pontoon machine remove {name} --no-ssh`"
         ))
     })
 }

@@ -15,6 +15,8 @@ pub(crate) const MAX_LAG: u64 = 5_000;
 /// the new binary is stored beside the old one.
 pub(crate) const MIN_FREE_DISK: u64 = 512 * 1024 * 1024;
 
+const ADD_ONE: &str = "`pontoon machine add root@HOST --site NAME --roles controller`";
+
 /// What only the controller that is looking knows.
 pub(crate) struct ThisController<'a> {
     pub(crate) name: &'a ControllerName,
@@ -37,7 +39,7 @@ pub(crate) fn spare_voters(rows: &[Controller]) -> Option<usize> {
 /// What to do about a controller that does not respond. Without a majority, none can be removed.
 pub(crate) fn how_to_fix(row: &Controller, rows: &[Controller]) -> String {
     match spare_voters(rows) {
-        Some(_) => format!("start it, or `pontoon controller remove {}` if it is gone for good", row.name),
+        Some(_) => format!("start it, or `pontoon machine remove {} --no-ssh` if its machine is gone for good", row.name),
         None => "start it. If all controllers have new addresses, run `pontoon controller reconnect` on one. If too many are gone \
                  for good, run `pontoon controller recover --from-this-copy --config FILE` on a remaining one"
             .to_owned(),
@@ -110,11 +112,11 @@ fn even_voters(voters: usize) -> Option<Problem> {
     match voters {
         2 => Some(
             problem("only 2 controllers vote: if either fails, nothing can be changed".to_owned())
-                .next_step("add a third with `pontoon controller join`"),
+                .next_step(format!("add a third with {ADD_ONE}")),
         ),
         4.. if voters.is_multiple_of(2) => Some(
             problem(format!("{voters} controllers vote, which tolerates no more failures than {} would", voters - 1))
-                .next_step("add another with `pontoon controller join`, or remove one"),
+                .next_step(format!("add another with {ADD_ONE}, or remove one")),
         ),
         _ => None,
     }
@@ -183,7 +185,7 @@ pub(crate) mod tests {
         assert_eq!(
             one.to_string(),
             "controller c is not responding: if one more voter fails, the cluster loses its quorum; start it, or `pontoon \
-             controller remove c` if it is gone for good"
+             machine remove c --no-ssh` if its machine is gone for good"
         );
         let two = problems(|rows| rows.iter_mut().skip(1).for_each(|row| row.reachable = false));
         assert_eq!(
@@ -191,7 +193,7 @@ pub(crate) mod tests {
             [("b", Critical), ("c", Critical)]
         );
         let text = two[0].to_string();
-        assert!(text.contains("recover --from-this-copy") && !text.contains("controller remove"), "{text}");
+        assert!(text.contains("recover --from-this-copy") && !text.contains("machine remove"), "{text}");
         let five = problems(|rows| {
             joined(rows, &["d", "e"]);
             rows[0].reachable = false;

@@ -8,7 +8,7 @@ use pontoon_model::{Host, HostState, Timestamp};
 pub(crate) fn all(state: &State, now: Timestamp) -> Vec<Problem> {
     if state.hosts_that_belong().next().is_none() {
         let problem = Problem::new(Critical, Kind::NoHosts, Problem::CLUSTER, "no host has joined, so nothing can run");
-        return vec![problem.next_step("start an agent")];
+        return vec![problem.next_step("add one with `pontoon machine add root@HOST`")];
     }
     let of_host = |host| {
         [

@@ -107,7 +107,7 @@ fn gap(kind: GapKind, severity: Severity, subject: impl ToString, message: Strin
 
 fn join(what: &str, role: &str, failure: &Failure<'_>) -> String {
     let place = if failure.host.is_some() { "on another machine" } else { "in another site" };
-    format!("add {what} {place}: `pontoon token create --role {role}`")
+    format!("add {what} {place}: `pontoon machine add root@HOST --site NAME --roles {role}`")
 }
 
 fn quorum(rows: &[Controller], failure: &Failure<'_>) -> Option<Gap> {

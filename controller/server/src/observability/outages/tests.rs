@@ -38,7 +38,7 @@ fn a_lost_quorum_says_how_many_controllers_to_add() {
     let gaps = |rows| of_a(rows, &["a", "b"], &Resolved::default()).0.concat();
     for (sites, part) in [
         ("a", "add 2 controllers, each in another site"),
-        ("a b", "add a controller in another site"),
+        ("a b", "add a controller in another site: `pontoon machine add root@HOST --site NAME --roles controller`"),
         ("a a b", "1 of 3 controllers are left"),
         ("a a a", "add 4 controllers"),
     ] {
