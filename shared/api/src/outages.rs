@@ -20,6 +20,8 @@ pub struct Outage {
     pub site: SiteName,
     /// If only this host fails, with the controller and the balancer of its name.
     pub host: Option<HostName>,
+    /// Whether it has failed already, so that the gaps describe the present.
+    pub is_down: bool,
     /// The worst first. Without any, only the requests in flight are lost.
     pub gaps: Vec<Gap>,
 }

@@ -34,10 +34,12 @@ fn show_outages(Outages { outages, unchecked }: &Outages) -> String {
         let step = gap.next_step.as_ref().map(|step| format!("\n{:12}{step}", "")).unwrap_or_default();
         format!("\n  {:10}{}{step}", gap.severity.to_string(), output::one_line(&gap.message))
     };
-    let of_outage = |Outage { site, host, gaps }: &Outage| {
+    let of_outage = |Outage { site, host, is_down, gaps }: &Outage| {
         let what = host.as_ref().map_or(format!("site {site}"), |host| format!("host {host} in {site}"));
         let of_site = outages.iter().find(|other| other.site == *site && other.host.is_none() && host.is_some());
         match gaps.is_empty() {
+            true if *is_down => format!("Now that {what} is down, the others do its work."),
+            false if *is_down => format!("Now that {what} is down:{}", gaps.iter().map(of_gap).collect::<String>()),
             true => format!("If {what} fails, only requests in flight are lost."),
             false if of_site.is_some_and(|other| other.gaps == *gaps) => {
                 format!("If only {what} fails, the same happens.")

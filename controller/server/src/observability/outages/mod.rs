@@ -16,7 +16,7 @@ use pontoon_api::problems::Problem;
 use pontoon_api::problems::Severity::{self, Critical};
 use pontoon_api::states::{ControllerRole, GapKind};
 use pontoon_core::{State, outage};
-use pontoon_model::{HostName, SiteName, Timestamp};
+use pontoon_model::{HostName, HostState, SiteName, Timestamp};
 
 use super::problems::MachineReports;
 use super::status;
@@ -55,6 +55,16 @@ impl Failure<'_> {
     fn hits(&self, site: &SiteName, name: &str) -> bool {
         site == self.site && self.host.is_none_or(|host| host.as_str() == name)
     }
+
+    fn has_happened(&self, state: &State, reports: &MachineReports) -> bool {
+        let controllers = reports.controllers.iter().filter(|row| row.reachable && row.role != ControllerRole::Removed);
+        let hosts = state.hosts_that_belong().filter(|host| host.state != HostState::Lost);
+        let balancers = state.balancers().filter(|row| reports.balancers.contains(row.name.as_str()));
+        !(controllers.map(|row| (&row.site, row.name.as_str())))
+            .chain(hosts.map(|host| (&host.site, host.name.as_str())))
+            .chain(balancers.map(|row| (&row.site, row.name.as_str())))
+            .any(|(site, name)| self.hits(site, name))
+    }
 }
 
 fn examine(state: &State, reports: &MachineReports, names: &Resolved, now: Timestamp) -> Outages {
@@ -71,8 +81,9 @@ fn examine(state: &State, reports: &MachineReports, names: &Resolved, now: Times
         let has_several = machines.iter().filter(|(other, _)| *other == site).count() > 1;
         let hosts = state.hosts_that_belong().filter(|host| host.site == *site && is_small && has_several);
         for host in [None].into_iter().chain(hosts.map(|host| Some(&host.name))) {
-            let gaps = gaps(state, reports, names, &Failure { site, host }, now);
-            outages.push(Outage { site: site.clone(), host: host.cloned(), gaps });
+            let failure = Failure { site, host };
+            let (is_down, gaps) = (failure.has_happened(state, reports), gaps(state, reports, names, &failure, now));
+            outages.push(Outage { site: site.clone(), host: host.cloned(), is_down, gaps });
         }
     }
     Outages { outages, unchecked }

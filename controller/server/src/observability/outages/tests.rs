@@ -52,6 +52,19 @@ fn a_lost_quorum_says_how_many_controllers_to_add() {
 }
 
 #[test]
+fn a_site_is_down_once_none_of_its_roles_answers() {
+    let down = |controller_answers, connected: &[&str]| {
+        let mut controllers = voters("a b c");
+        controllers[0].reachable = controller_answers;
+        let balancers = connected.iter().map(ToString::to_string).collect();
+        let reports = MachineReports { controllers, balancers, ..MachineReports::default() };
+        let all = examine(&state(), &reports, &Resolved::default(), Timestamp(1)).outages;
+        all.iter().filter(|one| one.is_down).map(|one| one.site.to_string()).collect::<String>()
+    };
+    assert_eq!([down(false, &["b"]), down(true, &["b"]), down(false, &["a"])], ["a", "", ""]);
+}
+
+#[test]
 fn a_balancer_that_is_not_connected_does_not_count() {
     let (gaps, _) = of_a(voters("a b c"), &["a"], &Resolved::default());
     assert!(matches!(&gaps[..], [only] if only.starts_with("no balancer is left")), "{gaps:?}");
