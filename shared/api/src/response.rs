@@ -429,6 +429,16 @@ pub struct Balancer {
     /// How balancers of other sites reach it: an address, or `dials-out` if it connects to them. Null: they cannot.
     #[serde(default)]
     pub peer: Option<String>,
+    /// Whether it is connected to a controller. Null: the answering controller is too old to say.
+    #[serde(default)]
+    pub connected: Option<bool>,
+}
+
+impl Balancer {
+    /// Whether the other balancers cannot dial it, as behind NAT.
+    pub fn dials_out(&self) -> bool {
+        self.peer.as_deref().is_some_and(|peer| peer.parse() == Ok(pontoon_model::Reach::DialsOut))
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -12,9 +12,10 @@ pub async fn run(session: &Session) -> anyhow::Result<()> {
 fn list(balancers: &[Balancer]) -> String {
     let row = |one: &Balancer| {
         let (name, site) = (one.name.to_string(), one.site.to_string());
-        [name, site, one.listen.clone(), or_none(one.peer.as_ref()), or_none(one.applied)]
+        let state = one.connected.map(|connected| if connected { "up" } else { "disconnected" });
+        [name, site, one.listen.clone(), or_none(one.peer.as_ref()), or_none(one.applied), or_none(state)]
     };
-    table(["NAME", "SITE", "LISTEN", "PEER", "APPLIED"], balancers.iter().map(row))
+    table(["NAME", "SITE", "LISTEN", "PEER", "APPLIED", "STATE"], balancers.iter().map(row))
 }
 
 #[cfg(test)]
@@ -31,10 +32,11 @@ mod tests {
             listen: "127.0.0.1:8000".into(),
             applied: Some(42),
             peer: Some("127.0.0.1:7720".into()),
+            connected: Some(false),
         };
         expect![[r#"
-            NAME            SITE       LISTEN           PEER             APPLIED
-            balancer-east   dev.east   127.0.0.1:8000   127.0.0.1:7720   42"#]]
+            NAME            SITE       LISTEN           PEER             APPLIED   STATE
+            balancer-east   dev.east   127.0.0.1:8000   127.0.0.1:7720   42        disconnected"#]]
         .assert_eq(&list(&[balancer]));
     }
 }

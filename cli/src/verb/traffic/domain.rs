@@ -139,14 +139,25 @@ fn normalize(given: &str) -> Result<String, String> {
 
 /// The DNS records that point `host` to the balancers.
 fn records(host: &str, balancers: &[Balancer]) -> String {
+    let (hidden, dialable): (Vec<_>, Vec<_>) = balancers.iter().partition(|one| one.dials_out());
     let addresses: BTreeSet<_> =
-        balancers.iter().filter_map(|one| one.listen.parse::<SocketAddr>().ok()).map(|address| address.ip()).collect();
+        dialable.iter().filter_map(|one| one.listen.parse::<SocketAddr>().ok()).map(|address| address.ip()).collect();
     if addresses.is_empty() {
         return format!("create DNS records that point {host} to the balancers; `pontoon balancers` shows them");
     }
     let record = |ip: &std::net::IpAddr| format!("    {host}. {} {ip}", if ip.is_ipv4() { "A" } else { "AAAA" });
     let lines: Vec<String> = addresses.iter().map(record).collect();
-    format!("create these DNS records (use the balancers' public addresses if they differ):\n\n{}\n", lines.join("\n"))
+    let left_out = hidden.iter().map(|one| {
+        format!(
+            "\nbalancer {} cannot be dialled from outside its site: add its router's address only if that forwards ports 80 and 443\n",
+            one.name
+        )
+    });
+    format!(
+        "create these DNS records (use the balancers' public addresses if they differ):\n\n{}\n{}",
+        lines.join("\n"),
+        left_out.collect::<String>()
+    )
 }
 
 fn list(domains: &[Domain]) -> String {
@@ -201,13 +212,21 @@ mod tests {
             listen: listen.into(),
             applied: None,
             peer: None,
+            connected: None,
         };
-        let all = [balancer("192.0.2.1:80"), balancer("192.0.2.1:8080"), balancer("[2001:db8::1]:80")];
+        let all = [
+            balancer("192.0.2.1:80"),
+            balancer("192.0.2.1:8080"),
+            balancer("[2001:db8::1]:80"),
+            Balancer { peer: Some("dials-out".into()), ..balancer("192.168.1.5:80") },
+        ];
         expect![[r#"
             create these DNS records (use the balancers' public addresses if they differ):
 
                 a.example. A 192.0.2.1
                 a.example. AAAA 2001:db8::1
+
+            balancer lb cannot be dialled from outside its site: add its router's address only if that forwards ports 80 and 443
         "#]]
         .assert_eq(&records("a.example", &all));
         assert!(records("a.example", &[]).contains("`pontoon balancers` shows them"));

@@ -1,6 +1,6 @@
 //! Balancers, and their routes to servos.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use axum::extract::State as Context;
@@ -8,10 +8,12 @@ use axum::response::Response;
 use pontoon_api::query::RoutesQuery;
 use pontoon_api::{Balancer, Route};
 use pontoon_core::{State, view};
-use pontoon_model::{AppName, ServoId};
+use pontoon_model::{AppName, MachineRole, Reach, ServoId};
 use pontoon_proto::RequestsRow;
 
 use super::convert;
+use super::network::Graph;
+use crate::peers::connected_all;
 use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::error::ApiResult;
@@ -25,11 +27,24 @@ pub(crate) async fn list(
     paging: Paging<Balancer>,
     Snapshot(state): Snapshot,
 ) -> Paged<Balancer> {
+    let (connected, graph) = tokio::join!(connected(&api), Graph::gather(&api));
+    let dialable = graph.dialable_balancers();
     let shown = |balancer: &Arc<pontoon_model::Balancer>| {
-        let reach = state.edge().peer(&balancer.name).map(|row| row.reach);
-        convert::balancer(balancer, api.heartbeats.last_ack(&balancer.name), reach)
+        let name = &balancer.name;
+        let reach = match dialable.get(name.as_str()) {
+            Some(false) => Some(Reach::DialsOut),
+            _ => state.edge().peer(name).map(|row| row.reach),
+        };
+        convert::balancer(balancer, api.heartbeats.last_ack(name), reach, connected.contains(name.as_str()))
     };
     paging.page(state.balancers().map(shown))
+}
+
+/// The names of those with a session at any controller.
+pub(crate) async fn connected(api: &Api) -> BTreeSet<String> {
+    let others = connected_all(api.consensus.id(), &api.members.peers.others()).await;
+    let machines = others.into_iter().chain([api.connected.list()]).flat_map(|reply| reply.machines);
+    machines.filter(|machine| machine.role == MachineRole::Balancer).map(|machine| machine.name).collect()
 }
 
 pub(crate) async fn routes(

@@ -43,13 +43,19 @@ pub(crate) fn host(state: &State, host: &Host) -> api::Host {
     }
 }
 
-pub(crate) fn balancer(balancer: &Balancer, ack: Option<BalancerAck>, reach: Option<Reach>) -> api::Balancer {
+pub(crate) fn balancer(
+    balancer: &Balancer,
+    ack: Option<BalancerAck>,
+    reach: Option<Reach>,
+    connected: bool,
+) -> api::Balancer {
     api::Balancer {
         name: balancer.name.clone(),
         site: balancer.site.clone(),
         listen: balancer.listen.to_string(),
         applied: ack.map(|ack| ack.applied.0),
         peer: reach.map(|reach| reach.to_string()),
+        connected: Some(connected),
     }
 }
 

@@ -11,15 +11,15 @@ use pontoon_api::problems::Problem;
 use pontoon_api::states::ControllerRole;
 use pontoon_consensus::MemberStatus;
 use pontoon_core::State;
-use pontoon_model::{App, AppName, ControllerId, HostState, MachineRole, ProcessName, Servo};
+use pontoon_model::{App, AppName, ControllerId, HostState, ProcessName, Servo};
 use pontoon_proto::RequestCounts;
 
 use super::problems::{self, AppFacts, MachineReports, ProblemTimes};
 use crate::data::volumes;
-use crate::machines::controllers;
 use crate::machines::network::Graph;
 use crate::machines::problems::controllers::{ThisController, no_leader};
-use crate::peers::{connected_all, requests_all};
+use crate::machines::{balancers, controllers};
+use crate::peers::requests_all;
 use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::error::ApiResult;
@@ -48,12 +48,9 @@ pub(crate) async fn problems(api: &Api, times: &ProblemTimes) -> Vec<Problem> {
 
 /// Only the controllers, the connected balancers and the network.
 pub(super) async fn gather_machines(api: &Api, state: &State) -> MachineReports {
-    let others = api.members.peers.others();
-    let (controllers, connected, network) =
-        tokio::join!(controllers::rows(api, state), connected_all(api.consensus.id(), &others), Graph::gather(api));
-    let machines = connected.into_iter().chain([api.connected.list()]).flat_map(|reply| reply.machines);
-    let balancers = machines.filter(|machine| machine.role == MachineRole::Balancer).map(|machine| machine.name);
-    MachineReports { controllers, balancers: balancers.collect(), network, ..MachineReports::default() }
+    let (controllers, balancers, network) =
+        tokio::join!(controllers::rows(api, state), balancers::connected(api), Graph::gather(api));
+    MachineReports { controllers, balancers, network, ..MachineReports::default() }
 }
 
 /// Asks all controllers, which takes a second if one does not answer.
