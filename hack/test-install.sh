@@ -163,6 +163,9 @@ served_app() {
     must pontoon machine add "root@${ip[a]}" --site north --package /srv/release
     [ "$(processes)" = "$before" ] || fail "the same command again has restarted a role"
     refused "already set up as a in site north" pontoon machine add "root@${ip[a]}" --site west
+    refused "so it got no role" pontoon machine add "root@${ip[d]}" --package "$release" --sha256 "${sums//?/0}"
+    must pontoon machine remove d --address "root@${ip[d]}"
+    said "Pontoon was not set up on it"
     refused "already has a machine named a" pontoon machine add "root@${ip[d]}" --name a --package /srv/release
 }
 

@@ -74,8 +74,8 @@ async fn create_cluster(args: &AddArgs, context_name: Option<&str>, format: Form
 
     let progress = Progress::start();
     let advertise = options.advertise.clone().or(remote.dialled_ip().await.map(IpOrName::Ip));
+    remote.install(package.as_ref(), &machine, &progress).await?;
     let created = async {
-        remote.install(package.as_ref(), &machine, &progress).await?;
         let mut arguments = setup_options(&machine, advertise, options.timeout);
         arguments.extend(options.base_domain.iter().map(|domain| format!("--base-domain={domain}")));
         let login = read_login(&setup(&remote, "found", &arguments, Input::None).await?)?;
@@ -165,8 +165,8 @@ async fn join(
         timeout,
     );
     let progress = Progress::start();
+    remote.install(package.as_ref(), &machine, &progress).await?;
     let joined = async {
-        remote.install(package.as_ref(), &machine, &progress).await?;
         let token = SetupToken::create(client, grpc, &machine.site, &machine.roles, TOKEN_LIFE).await?;
         setup(&remote, "join", &arguments, Input::Text(&token.to_string())).await?;
         ready::wait(client, &machine, remote.is_learner(), timeout, &progress).await?;

@@ -3,13 +3,14 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use pontoon_api::call;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
 use super::package::Package;
 use super::preflight::{Facts, Flag, INSPECT};
-use super::{INSTALL, Machine, listed};
+use super::{CONTINUES, INSTALL, Machine, listed};
 use crate::client::Client;
 use crate::progress::Progress;
 use crate::verb::machines::ssh::{self, Destination, Input, Route, Ssh};
@@ -70,17 +71,20 @@ impl Remote {
         let name = &machine.name;
         if let Some(package) = package {
             progress.now(&format!("installing Pontoon for {} on {name}", self.facts.architecture()));
-            match package {
-                Package::File(path) => self.script(INSTALL, &["-"], Input::File(path)).await?,
+            let installed = match package {
+                Package::File(path) => self.script(INSTALL, &["-"], Input::File(path)).await,
                 Package::Release { url, sha256 } => {
                     let sha256 = sha256.map(|sha256| sha256.to_string()).unwrap_or_default();
-                    self.script(INSTALL, &[url, &sha256], Input::None).await?
+                    self.script(INSTALL, &[url, &sha256], Input::None).await
                 }
             };
+            installed.with_context(|| format!("cannot install Pontoon on {name}, so it got no role"))?;
         }
         if self.facts.needs_docker(&machine.roles) {
             progress.now(&format!("installing Docker on {name}"));
-            self.script(INSTALL, &["--docker"], Input::None).await?;
+            let installed = self.script(INSTALL, &["--docker"], Input::None).await;
+            installed
+                .with_context(|| format!("{name} has Pontoon, but no Docker, so it got no new role: {CONTINUES}"))?;
         }
         progress.now(&format!("starting {} on {name}", listed(&machine.roles, ", ")));
         Ok(())

@@ -11,6 +11,7 @@ use pontoon_model::{HostName, MachineRole};
 use serde_json::json;
 
 use super::layout::{Layout, votes};
+use super::preflight::Flag;
 use super::remote::Remote;
 use super::{Roles, WILDCARD_DNS, listed};
 use crate::args::{GlobalArgs, parse_duration};
@@ -72,7 +73,12 @@ pub(super) async fn run(session: &Session, args: &RemoveArgs, global: &GlobalArg
     };
     let said = wait::unless_interrupted(async { removed.await.context(unfinished.clone()) }, &unfinished).await?;
     let left: Vec<_> = said.lines().filter_map(|line| line.strip_prefix("left: ")).collect();
-    if remote.is_some() {
+    let uninstalled = remote.as_ref().is_some_and(|Remote { facts, .. }| {
+        facts.has(Flag::Pontoon) || facts.has(Flag::Key) || !facts.roles().is_empty()
+    });
+    if remote.is_some() && !uninstalled {
+        notes.push("Pontoon was not set up on it.".to_owned());
+    } else if uninstalled {
         let all = left.iter().copied().chain(["Docker and its images"]);
         notes.push(format!("Pontoon is uninstalled from it. Left there: {}.", all.collect::<Vec<_>>().join("; ")));
     }
@@ -84,7 +90,7 @@ pub(super) async fn run(session: &Session, args: &RemoveArgs, global: &GlobalArg
         true => format!("{name} has no role in the cluster"),
         false => format!("removed {name} from the cluster: {}", listed(&roles, ", ")),
     };
-    let report = json!({ "name": name, "roles": roles, "uninstalled": remote.is_some(), "left": left });
+    let report = json!({ "name": name, "roles": roles, "uninstalled": uninstalled, "left": left });
     Ok(output::print(session.format, &report, |_| format!("{done}\n\n{}", notes.join("\n")))?)
 }
 
