@@ -37,9 +37,11 @@ const KEPT_FOR_EACH_PRUNED: usize = 4;
 
 /// Returns its key. Unless the remote has failed, an error means that the repository is damaged.
 pub(super) fn prepare(remote: &Arc<Remote>, password: &str, job: &Backup, cache: &Path) -> io::Result<MasterKey> {
-    if job.parent.is_none() {
-        // It may be that of another repository.
-        folder::remove(cache)?;
+    // Only for the space: each repository has its own folder in it. The library's threads of an interrupted job may still write there.
+    if job.parent.is_none()
+        && let Err(error) = folder::remove(cache)
+    {
+        tracing::debug!(%error, "cannot remove the cache of an earlier repository");
     }
     let closed = repository(remote, cache).map_err(brief)?;
     if remote.files(FileKind::Config)?.is_empty() {
