@@ -113,12 +113,21 @@ pub async fn join(address: SocketAddr, token: &JoinText, who: &Who<'_>, folder: 
 /// Whether the cluster of `token` has revoked the key in `folder`. Then the machine cannot join with it.
 pub async fn is_revoked(address: SocketAddr, token: &JoinText, folder: &Path) -> Result<bool, JoinError> {
     let KeyId(key) = KeyId::of_request(&Identity::request(&Identity::load_or_make_key(folder)?)?)?;
+    Ok(revoked_keys(address, token).await?.contains(&Digest(key)))
+}
+
+/// Fails unless a controller of the token's cluster answers at `address`. The token's secret is not sent.
+pub async fn check_controller(address: SocketAddr, token: &JoinText) -> Result<(), JoinError> {
+    revoked_keys(address, token).await.map(drop)
+}
+
+async fn revoked_keys(address: SocketAddr, token: &JoinText) -> Result<Vec<Digest>, JoinError> {
     let mut client = EnrolmentClient::new(pinned_channel(address, token.authority)?);
     let request = RevokedRequest { role: machine_role(token.role) };
     match timeout(ANSWER, client.revoked(request)).await {
-        Ok(Ok(reply)) => Ok(reply.into_inner().keys.contains(&Digest(key))),
+        Ok(Ok(reply)) => Ok(Vec::from_iter(reply.into_inner().keys)),
         // Older controllers report this only when the machine tries to join.
-        Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => Ok(false),
+        Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => Ok(Vec::new()),
         Ok(Err(status)) => Err(call_error(address, token.role, &status)),
         Err(_) => Err(timeout_error(address)),
     }

@@ -10,7 +10,7 @@ mod renewal;
 mod revoked;
 
 pub use controllers::ControllerList;
-pub use join::{JoinError, Who, is_revoked, join};
+pub use join::{JoinError, Who, check_controller, is_revoked, join};
 pub use pontoon_proto::{Admitted, Contact};
 pub use remembered::ControllersFile;
 pub use renewal::{Renewal, RenewalRequests, apply_trust};

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
-use pontoon_enrol::{is_revoked, role_of};
+use pontoon_enrol::{check_controller, is_revoked, role_of};
 use pontoon_kit::IpOrName;
 use pontoon_kit::pki::{Fingerprint, JoinText};
 use pontoon_model::MachineRole;
@@ -25,18 +25,27 @@ pub(super) fn folder(role: MachineRole) -> anyhow::Result<PathBuf> {
     join::folder_of(None, role_of(role))
 }
 
-/// The first controller of the token that accepts a connection.
+/// The first controller of the token that answers. At the private address of one in another home, there may be a stranger.
 pub(super) fn reachable_controller(token: &SetupToken, facts: &Facts) -> anyhow::Result<SocketAddr> {
     // Behind NAT, a machine may not reach its own public address.
     let own = facts.roles().contains(&MachineRole::Controller).then(|| SocketAddr::new(own_address(), GRPC_PORT));
+    let (&role, secret) = token.secrets.first_key_value().context("the token is for no role; create another")?;
+    let check = |address| {
+        join::connect(address)?;
+        block_on(async { Ok(check_controller(address, &join_text(token, role, secret)).await?) })
+    };
     let mut first_error = None;
     for address in token.grpc.iter().map(|text| join::address_of(text)).chain(own.map(Ok)) {
-        match address.and_then(|address| join::connect(address).map(|_| address)) {
+        match address.and_then(|address| check(address).map(|()| address)) {
             Ok(address) => return Ok(address),
             Err(error) => first_error = first_error.or(Some(error)),
         }
     }
     Err(first_error.unwrap_or_else(|| anyhow!("the token names no controller; create another")))
+}
+
+fn join_text(token: &SetupToken, role: MachineRole, secret: &str) -> JoinText {
+    JoinText { role: role_of(role), authority: Fingerprint(token.authority.0), secret: secret.to_owned() }
 }
 
 /// Roles that have joined already are only started.
@@ -49,7 +58,7 @@ pub(super) fn join_and_start(
 ) -> anyhow::Result<()> {
     for (&role, secret) in token.secrets.iter().filter(|(role, _)| machine.has(**role)) {
         progress.now(&format!("starting the {role}"));
-        let token = JoinText { role: role_of(role), authority: Fingerprint(token.authority.0), secret: secret.clone() };
+        let token = join_text(token, role, secret);
         let must_join = must_join(role, &token, controller)?;
         if must_join {
             let args = JoinArgs {
