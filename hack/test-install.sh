@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # `pontoon machine`, `pontoon setup` and install.sh on empty machines: containers with systemd and an SSH server, which get the real
 # package, and Docker from Debian's mirror. The client runs on one more, the laptop, which also serves the release.
+# Machine c is in a home: its router masquerades, and forwards only SSH and HTTP.
 #
-# usage: hack/test-install.sh [--all]     also upgrade, install.sh and `pontoon setup` by hand, removals, and an interruption
+# usage: hack/test-install.sh [--all]     also upgrade, install.sh and `pontoon setup` by hand, removals, an interruption, and IPv6
 #
 # PONTOON_KEEP_HOSTS=1 leaves the machines for a look; `docker rm -fv $(docker ps -qf label=pontoon.test=install)` ends them.
 set -euo pipefail
@@ -10,7 +11,8 @@ cd "$(dirname "$0")/.."
 # shellcheck source=hack/machines.sh
 . hack/machines.sh
 
-readonly empty=pontoon-test/empty:1 lab=install-test-$$ net=10.81.$(($$ % 250))
+readonly empty=pontoon-test/empty:1 lab=install-test-$$ net=10.81.$(($$ % 250)) home=192.168.178
+# That of c belongs to its router.
 readonly -A ip=([laptop]=$net.9 [a]=$net.11 [b]=$net.12 [c]=$net.13 [d]=$net.14)
 readonly release=http://${ip[laptop]}:8000
 work=$(mktemp -d)
@@ -53,6 +55,8 @@ until_true() { # WHAT COMMAND…
 
 untouched() { must on "$1" sh -c '! ls -d /usr/bin/pontoon /var/lib/pontoon /etc/pontoon 2>/dev/null | grep .'; }
 
+lead() { pontoon status | grep "^leader: *$1\$" >/dev/null || must pontoon controller transfer-leader "$1"; }
+
 roles_are() { # "ROLE NAME,…"
     local found
     found=$(pontoon machines | awk 'NR > 1 { print $1, $2 }' | sort | paste -sd,)
@@ -60,7 +64,8 @@ roles_are() { # "ROLE NAME,…"
 }
 
 # With the Host header: nothing here resolves a name at sslip.io.
-serves() { on laptop curl -sSf -m 5 -H "Host: procfile-hello.$2" "http://${ip[$1]}/" | grep Hello; }
+serves_at() { on laptop curl -sSf -m 5 -H "Host: procfile-hello.$2" "http://$1/" | grep Hello; }
+serves() { serves_at "${ip[$1]}" "$2"; }
 
 # ---- the lab -----------------------------------------------------------------------------------------------------
 
@@ -71,13 +76,36 @@ make_release() {
     sums=$(sha256sum <"$work/release/SHA256SUMS" | cut -d' ' -f1)
 }
 
+# The cable to c is a veth pair: on a bridge of Docker's, this host would masquerade what the router forwards.
+make_router() {
+    local router machine name
+    must docker run --detach --name "$lab-router" --label pontoon.test=install --network "$lab" --ip "${ip[c]}" \
+        --sysctl net.ipv4.ip_forward=1 "$empty" sleep infinity
+    router=$(docker inspect --format '{{.State.Pid}}' "$lab-router")
+    machine=$(docker inspect --format '{{.State.Pid}}' "$lab-c")
+    # With this host's programs, since the image has no iptables.
+    must nsenter --net --target "$router" sh -ec "
+        ip link add lan mtu \$(ip -o link show eth0 | cut -d' ' -f5) type veth peer eth0 netns $machine
+        ip address add $home.1/24 dev lan && ip link set lan up
+        iptables -t nat -A POSTROUTING -o eth0 -j MASQUERADE
+        iptables -t nat -A PREROUTING -i eth0 -p tcp -m multiport --dports 22,80 -j DNAT --to $home.10
+        iptables -A INPUT -i eth0 -j DROP
+        iptables -A FORWARD -i eth0 -m conntrack ! --ctstate ESTABLISHED,RELATED,DNAT -j DROP"
+    # The others try the private address, which must not lead out of the lab.
+    for name in laptop a b d; do must on "$name" ip route add "$home.0/24" via "${ip[c]}"; done
+    must on c sh -ec "ip address add $home.10/24 dev eth0 && ip link set eth0 up && ip route add default via $home.1"
+}
+
 make_machines() {
     local name
+    local -a network
     docker network create --subnet "$net.0/24" "$lab" >/dev/null
     for name in "${!ip[@]}"; do
-        must docker run --detach --name "$lab-$name" --hostname "$name" --label pontoon.test=install --network "$lab" --ip "${ip[$name]}" \
-            "${as_host[@]}" "$empty"
+        network=(--network "$lab" --ip "${ip[$name]}")
+        [ "$name" != c ] || network=(--network none)
+        must docker run --detach --name "$lab-$name" --hostname "$name" --label pontoon.test=install "${network[@]}" "${as_host[@]}" "$empty"
     done
+    make_router
     ssh-keygen -q -t ed25519 -N '' -f "$work/id_ed25519"
     for name in "${!ip[@]}"; do
         # sshd refuses everybody but root until this file is gone.
@@ -142,7 +170,8 @@ three_commands() {
 
     roles_are "agent a,agent b,agent c,balancer a,balancer b,balancer c,controller a,controller b,controller c"
     [ "$(pontoon controllers | grep -cwE 'leader|voter')" = 3 ] || fail "not all three controllers vote"
-    [ "$(pontoon balancers | grep -c ':7720')" = 3 ] || fail "not all three balancers listen for peers"
+    peers_are() { [ "$(pontoon balancers | awk 'NR > 1 { print $4 }' | paste -sd' ')" = "$*" ]; }
+    until_true "a and b listen for peers, and c dials them" peers_are "${ip[a]}:7720" "${ip[b]}:7720" dials-out
     must on b sh -c 'ss -Hltn sport = 443 | grep .'
     # sudo logs every command line.
     must on c sh -c 'journalctl -t sudo | grep -q COMMAND && ! journalctl | grep -E "pontoon_(setup|join)_"'
@@ -153,7 +182,10 @@ served_app() {
     load_images a b c
     must pontoon deploy /srv/procfile-hello
     for name in a b c; do until_true "$name serves the app" serves "$name" "${ip[a]//./-}.sslip.io"; done
+    refused "an IP address has no names below it" pontoon domain base "${ip[a]}"
     must pontoon domain base apps.test
+    said "balancer c cannot be dialled"
+    if grep -F "$home." "$log"; then fail "a DNS record with the private address of the home"; fi
     until_true "the app is served below the new base domain" serves b apps.test
     say "every site serves an app, also below a new base domain"
 
@@ -193,6 +225,8 @@ on_the_machine() {
     say "install.sh and pontoon setup make a cluster of one machine"
     refused "of another cluster" pontoon machine add "root@${ip[d]}"
     refused "already belongs to a cluster" pontoon machine add "root@${ip[d]}" --new-cluster
+    # So the token names c first.
+    lead c
     pontoon machine token --site south >"$work/token" 2>"$log" || fail "pontoon machine token"
     refused "of another cluster" into d pontoon setup --join - <"$work/token"
 
@@ -203,8 +237,13 @@ on_the_machine() {
     untouched d
 
     must "${install[@]}" "$sums" <packaging/install.sh
+    # In d's own network, something else has the private address of c.
+    must on d ip address add "$home.10/32" dev lo
+    must on d systemd-run --unit stranger python3 -m http.server --bind "$home.10" 7710
+    until_true "a stranger listens" on d curl -sf "http://$home.10:7710/"
     must into d pontoon setup --join - <"$work/token"
     said "d is up in site south: agent"
+    must on d sh -c "systemctl stop stranger && ip address delete $home.10/32 dev lo"
     # As after a power cut between the certificate and the configuration.
     must on d sh -c 'systemctl stop pontoon-agent && rm /var/lib/pontoon/agent/config.toml'
     must into d pontoon setup --join - <"$work/token"
@@ -214,7 +253,7 @@ on_the_machine() {
 }
 
 remove_and_add_again() {
-    must pontoon controller transfer-leader c
+    lead c
     must pontoon machine remove c
     roles_are "agent a,agent b,balancer a,balancer b,controller a,controller b"
     must on c sh -c '! ls -d /usr/bin/pontoon /var/lib/pontoon/[abc]* 2>/dev/null | grep . && ! pgrep -x pontoon'
@@ -245,6 +284,32 @@ lose_a_site() {
     say "the cluster survives the loss of its first site"
 }
 
+# b and d are freed, and make a new cluster.
+ipv6_only() {
+    local name
+    local -A ip6=([laptop]=fd81::9 [b]=fd81::12 [d]=fd81::14)
+    must pontoon machine remove b
+    must pontoon machine remove d --address "root@${ip[d]}"
+    for name in b d; do must into "$name" sh -s -- "$release" "$sums" <packaging/install.sh; done
+    load_images d
+    for name in "${!ip6[@]}"; do
+        must nsenter --net --target "$(docker inspect --format '{{.State.Pid}}' "$lab-$name")" sh -ec "
+            sysctl net.ipv6.conf.all.disable_ipv6=0
+            ip address add ${ip6[$name]}/64 dev eth0 nodad
+            ip -4 address flush dev eth0"
+    done
+    must pontoon machine add "root@[${ip6[d]}]" --site north --new-cluster --context six
+    said "APP.fd81-0-0-0-0-0-0-14.sslip.io"
+    must pontoon machine add "op@[${ip6[b]}]:2222" --site east
+    must pontoon domain base apps.test
+    said "AAAA ${ip6[b]}"
+    must pontoon deploy /srv/procfile-hello
+    # So one of the balancers has to go to the other site.
+    must pontoon scale 1 --app procfile-hello
+    for name in b d; do until_true "$name serves the app over IPv6" serves_at "[${ip6[$name]}]" apps.test; done
+    say "two machines without IPv4 serve an app"
+}
+
 main() {
     [ $# = 0 ] || [ "$*" = --all ] || fail "unknown argument: $*"
     if ! docker version --format '{{.Server.Version}}' >/dev/null 2>&1; then
@@ -263,6 +328,7 @@ main() {
         remove_and_add_again
     fi
     lose_a_site
+    [ $# = 0 ] || ipv6_only
 }
 
 [ "${BASH_SOURCE[0]}" != "$0" ] || main "$@"
