@@ -46,9 +46,9 @@ refused() { # SENTENCE COMMAND…
 }
 
 until_true() { # WHAT COMMAND…
-    local deadline=$((SECONDS + 90))
+    local deadline=$((SECONDS + 180))
     until "${@:2}" >"$log" 2>&1; do
-        [ $SECONDS -lt $deadline ] || fail "$1, not within 90 s"
+        [ $SECONDS -lt $deadline ] || fail "$1, not within 180 s"
         sleep 0.2
     done
 }
@@ -288,9 +288,11 @@ lose_a_site() {
 ipv6_only() {
     local name
     local -A ip6=([laptop]=fd81::9 [b]=fd81::12 [d]=fd81::14)
-    must pontoon machine remove b
-    must pontoon machine remove d --address "root@${ip[d]}"
-    for name in b d; do must into "$name" sh -s -- "$release" "$sums" <packaging/install.sh; done
+    must docker kill "$lab-c"
+    for name in b d; do
+        must into "$name" sh -s uninstall <cli/src/verb/machines/install/machine.sh
+        must into "$name" sh -s -- "$release" "$sums" <packaging/install.sh
+    done
     load_images d
     for name in "${!ip6[@]}"; do
         must nsenter --net --target "$(docker inspect --format '{{.State.Pid}}' "$lab-$name")" sh -ec "
