@@ -32,7 +32,7 @@ use super::read::Reads;
 use super::runtime;
 use super::snapshot::{SnapshotError, SnapshotStore};
 use super::state_machine::{StateFeed, StateMachine};
-use super::timing::{Pace, TimingNow, TimingState, TimingTask};
+use super::timing::{Pace, TimingNow, TimingState, TimingTask, drive_ticks};
 use super::types::{Peer, Raft, SnapshotMeta};
 
 /// Why the consensus does not start.
@@ -184,6 +184,8 @@ impl Consensus {
         let background = CancellationToken::new();
         runtime::spawn(background.clone().run_until_cancelled_owned(levels.run()));
         runtime::spawn(background.clone().run_until_cancelled_owned(measuring.run()));
+        let ticking = drive_ticks(raft.clone(), heard.clone(), pace.clone());
+        runtime::spawn(background.clone().run_until_cancelled_owned(ticking));
         let following = health.clone().follow(config.name.clone(), log.disk_health());
         runtime::spawn(background.clone().run_until_cancelled_owned(following));
         runtime::spawn(background.clone().run_until_cancelled_owned(yielding));

@@ -58,18 +58,16 @@ pub(super) fn watch_leadership(raft: &Raft, heard: LastHeard, pace: Pace) -> Lea
                 biased;
                 changed = server.changed() => changed.is_err(),
                 changed = data.changed(), if !is_settled => changed.is_err(),
-                () = tokio::time::sleep_until(check_at) => {
-                    check_at = tokio::time::Instant::now() + pace.timing().heartbeat;
-                    false
-                }
+                () = tokio::time::sleep_until(check_at) => false,
                 () = sender.closed() => return,
             };
             let fatal = all.borrow_watched().running_state.clone().err();
             ended |= fatal.is_some();
-            let now = match ended {
-                true => Leadership::unknown(),
+            let (now, valid_for) = match ended {
+                true => (Leadership::unknown(), Duration::ZERO),
                 false => leadership_from(&server.borrow_and_update(), &data.borrow_and_update(), &heard, pace.timing()),
             };
+            check_at = tokio::time::Instant::now() + valid_for;
             is_settled = now.leading || now.leader != Some(ControllerId(server.borrow_watched().id));
             sender.send_if_modified(|before| {
                 let changed = !before.same(&now);
@@ -96,33 +94,33 @@ pub(super) fn watch_leadership(raft: &Raft, heard: LastHeard, pace: Pace) -> Lea
 }
 
 /// Derives the leadership from the metrics. These alone are not enough: openraft names the leader it last voted for,
-/// however long ago that one was heard.
+/// however long ago that one was heard. Also returns how long the result holds unless they change.
 fn leadership_from(
     server: &RaftServerMetrics<TypeConfig>,
     data: &RaftDataMetrics<TypeConfig>,
     heard: &LastHeard,
     timing: Timing,
-) -> Leadership {
+) -> (Leadership, Duration) {
     let recent: Duration = timing.election_max * 2;
     let term = server.vote.leader_id().term;
     let mut leadership = Leadership { term, ..Leadership::unknown() };
     let leads = server.state == ServerState::Leader && server.current_leader == Some(server.id);
     // A leader that is the only voter gets no acknowledgements: the last ones it knows are from before the others left.
     let alone = server.membership_config.voter_ids().all(|id| id == server.id);
-    let alive = if leads && alone {
-        true
+    let silence = if leads && alone {
+        Duration::ZERO
     } else if leads {
-        data.last_quorum_acked.is_none_or(|acked| acked.elapsed() < recent)
+        data.last_quorum_acked.map_or(Duration::ZERO, |acked| acked.elapsed())
     } else {
-        heard.last().is_some_and(|last| last.elapsed() < recent)
+        heard.last().map_or(recent, |last| last.elapsed())
     };
-    if alive {
+    if silence < recent {
         leadership.leader = server.current_leader.map(ControllerId);
         // A new leader's first entry is blank; once it is applied, so are all entries of its predecessors.
         let applied_term = data.last_applied.as_ref().map(|id| **id.committed_leader_id());
         leadership.leading = leads && applied_term == Some(term);
     }
-    leadership
+    (leadership, recent.saturating_sub(silence).max(timing.heartbeat))
 }
 
 /// Waits until `found` returns a value for what is watched, checking after each change; none when the consensus stops.
@@ -165,7 +163,8 @@ mod tests {
         let timing = Timing::lan();
         let long_ago = InstantOf::<TypeConfig>::now() - timing.election_max * 3;
         let data = RaftDataMetrics { last_quorum_acked: Some(long_ago.into()), ..Default::default() };
-        let leader = |voters: &[u64]| leadership_from(&leader_of(voters), &data, &LastHeard::default(), timing).leader;
+        let leader =
+            |voters: &[u64]| leadership_from(&leader_of(voters), &data, &LastHeard::default(), timing).0.leader;
         assert_eq!(leader(&[1, 2, 3]), None);
         assert_eq!(leader(&[1]), Some(ControllerId(1)));
         assert_eq!(leader(&[2]), None, "it leads, and does not vote");

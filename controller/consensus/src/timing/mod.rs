@@ -4,9 +4,11 @@ mod choice;
 mod flush;
 mod measure;
 mod pace;
+mod ticks;
 
 pub(crate) use self::flush::FlushTimes;
 pub use self::measure::TimingNow;
 pub(crate) use self::measure::{TimingState, TimingTask};
 pub use self::pace::PacedInstant;
 pub(crate) use self::pace::{Pace, real};
+pub(crate) use self::ticks::drive_ticks;
