@@ -8,13 +8,14 @@ use pontoon_kit::CancellationToken;
 use pontoon_model::{BalancerName, ControllerId, HostName, Incarnation, RouteVersion, ServoId};
 use pontoon_proto::{BalancerAck, BusyServos, Heartbeat, PortReport, RelayBatch};
 use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep_until};
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
 use crate::leader::LeaderMemory;
 use pontoon_consensus::{Leadership, Peers, StateFeed};
 
-/// Batching interval: the leader gets five batches a second from each controller, whatever the number of agents.
+/// Batching interval: the leader gets at most five batches a second from each controller, whatever the number of agents.
 const BATCH_EVERY: Duration = Duration::from_millis(200);
 /// The leader answers from memory, so a slower one is gone; the next batch is due by then anyway.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -32,6 +33,8 @@ pub struct Heartbeats {
 #[derive(Debug, Default)]
 struct Inner {
     table: Mutex<Table>,
+    /// There is something to send.
+    pending: Notify,
     urgent: Notify,
 }
 
@@ -53,6 +56,7 @@ impl Heartbeats {
     /// Records an agent's heartbeat.
     pub fn note_agent(&self, name: &HostName, incarnation: Incarnation, heartbeat: Heartbeat) {
         self.lock().hosts.insert(name.clone(), (incarnation, heartbeat));
+        self.inner.pending.notify_one();
     }
 
     /// Records which route version a balancer has applied. A change goes to the leader at once: a deployment waits for
@@ -62,6 +66,7 @@ impl Heartbeats {
         table.balancers.insert(name.clone(), ack);
         let changed = table.last_acks.insert(name.clone(), ack) != Some(ack);
         drop(table);
+        self.inner.pending.notify_one();
         if changed {
             self.inner.urgent.notify_one();
         }
@@ -151,14 +156,22 @@ pub struct Relay {
 
 impl Relay {
     pub async fn run(self, shutdown: CancellationToken) {
+        let mut sent_at = Instant::now();
         loop {
+            let due = async {
+                self.heartbeats.inner.pending.notified().await;
+                if sent_at.elapsed() < BATCH_EVERY {
+                    sleep_until(sent_at + BATCH_EVERY).await;
+                }
+            };
             tokio::select! {
                 () = self.heartbeats.inner.urgent.notified() => {}
-                () = tokio::time::sleep(BATCH_EVERY) => {}
+                () = due => {}
                 () = shutdown.cancelled() => return,
             }
             let (batch, busy) = self.heartbeats.take_batch(self.own);
             if !batch.hosts.is_empty() || !batch.balancers.is_empty() {
+                sent_at = Instant::now();
                 self.send(batch, &busy).await;
             }
         }
