@@ -63,7 +63,7 @@ impl Current {
             PrivateKeyDer::from_pem_slice(identity.key.as_bytes())
                 .map_err(|error| PkiError::Pem { what: "a key", why: error.to_string() })
         };
-        let verifiers = Verifiers::new(&roots, &revoked)?;
+        let verifiers = Verifiers::new(&chain, &roots, &revoked)?;
         // Include the authorities: joining machines compare them with the fingerprint in their token.
         let shown = chain.iter().chain(&roots).cloned().collect();
         let mut server = ServerConfig::builder_with_provider(provider())

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
@@ -11,7 +12,7 @@ use rustls::{CertificateError, DistinguishedName, Error, RootCertStore};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::provider;
-use crate::pki::{KeyId, PkiError};
+use crate::pki::{BACKDATED, KeyId, PkiError, Role, Validity, peer_of};
 
 /// The verifiers for both sides.
 pub(super) struct Verifiers {
@@ -20,7 +21,11 @@ pub(super) struct Verifiers {
 }
 
 impl Verifiers {
-    pub(super) fn new(roots: &[CertificateDer<'static>], revoked: &Arc<BTreeSet<KeyId>>) -> Result<Self, PkiError> {
+    pub(super) fn new(
+        own: &[CertificateDer<'static>],
+        roots: &[CertificateDer<'static>],
+        revoked: &Arc<BTreeSet<KeyId>>,
+    ) -> Result<Self, PkiError> {
         let mut store = RootCertStore::empty();
         for root in roots {
             store.add(root.clone()).map_err(PkiError::Tls)?;
@@ -34,9 +39,11 @@ impl Verifiers {
             .allow_unauthenticated()
             .build()
             .map_err(|error| PkiError::Tls(Error::General(error.to_string())))?;
+        let of_balancer = own.first().filter(|own| peer_of(own).is_ok_and(|peer| peer.role == Role::Balancer));
+        let earliest = of_balancer.and_then(valid_from);
         Ok(Self {
-            of_servers: Arc::new(Unrevoked { inner: of_servers, revoked: revoked.clone() }),
-            of_clients: Arc::new(Unrevoked { inner: of_clients, revoked: revoked.clone() }),
+            of_servers: Arc::new(Unrevoked { inner: of_servers, revoked: revoked.clone(), earliest }),
+            of_clients: Arc::new(Unrevoked { inner: of_clients, revoked: revoked.clone(), earliest }),
         })
     }
 }
@@ -44,6 +51,9 @@ impl Verifiers {
 #[derive(Debug)]
 struct Unrevoked<V: ?Sized> {
     revoked: Arc<BTreeSet<KeyId>>,
+    /// For a balancer, when its own certificate became valid. Controllers and agents sign and stamp things with their clock, so
+    /// they stay disconnected until it is set.
+    earliest: Option<UnixTime>,
     inner: Arc<V>,
 }
 
@@ -52,6 +62,22 @@ impl<V: ?Sized> Unrevoked<V> {
         let key = KeyId::of(certificate).map_err(|_| CertificateError::BadEncoding)?;
         if self.revoked.contains(&key) { Err(CertificateError::Revoked.into()) } else { Ok(()) }
     }
+
+    /// The time at which a peer's certificates are checked. A clock before `earliest` is not set yet, as on a Raspberry Pi after a
+    /// power cut; the newest certificate then shows how late it is at least.
+    fn time(&self, now: UnixTime, end_entity: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> UnixTime {
+        match self.earliest {
+            Some(earliest) if now < earliest => {
+                intermediates.iter().chain([end_entity]).filter_map(valid_from).fold(earliest, Ord::max)
+            }
+            _ => now,
+        }
+    }
+}
+
+fn valid_from(certificate: &CertificateDer<'_>) -> Option<UnixTime> {
+    let from = Validity::of(certificate).ok()?.made - BACKDATED;
+    from.duration_since(UNIX_EPOCH).ok().map(UnixTime::since_unix_epoch)
 }
 
 impl ServerCertVerifier for Unrevoked<WebPkiServerVerifier> {
@@ -64,6 +90,7 @@ impl ServerCertVerifier for Unrevoked<WebPkiServerVerifier> {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         self.check(end_entity)?;
+        let now = self.time(now, end_entity, intermediates);
         self.inner.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
     }
 
@@ -92,8 +119,48 @@ impl ClientCertVerifier for Unrevoked<dyn ClientCertVerifier> {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         self.check(end_entity)?;
+        let now = self.time(now, end_entity, intermediates);
         self.inner.verify_client_cert(end_entity, intermediates, now)
     }
 
     crate::standard_signature_checks!();
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, SystemTime};
+
+    use rcgen::{CertificateParams, Issuer, KeyPair};
+
+    use super::*;
+    use crate::pki::{Authority, certificates};
+
+    const DAY: Duration = Duration::from_secs(24 * 3600);
+
+    /// Whether a machine of `role` accepts a peer whose certificate is valid for a day from `from`: as a server, and as a client.
+    fn accepts(role: Role, clock: UnixTime, from: SystemTime) -> [bool; 2] {
+        let authority = Authority::create().unwrap();
+        let own = certificates("own", &authority.issue(role, "pi").unwrap().certificate).unwrap();
+        let roots = certificates("roots", authority.certificate()).unwrap();
+        let verifiers = Verifiers::new(&own, &roots, &Arc::default()).unwrap();
+        let issuer = Issuer::from_ca_cert_pem(authority.certificate(), KeyPair::from_pem(authority.key()).unwrap());
+        let mut params = CertificateParams::new(["peer".to_owned()]).unwrap();
+        (params.not_before, params.not_after) = (from.into(), (from + DAY).into());
+        let peer = params.signed_by(&KeyPair::generate().unwrap(), &issuer.unwrap()).unwrap();
+        [
+            verifiers.of_servers.verify_server_cert(peer.der(), &[], &"peer".try_into().unwrap(), &[], clock).is_ok(),
+            verifiers.of_clients.verify_client_cert(peer.der(), &[], clock).is_ok(),
+        ]
+    }
+
+    #[test]
+    fn a_balancer_whose_clock_is_not_set_accepts_peers_unless_they_are_known_to_have_expired() {
+        let (unset, now) = (UnixTime::since_unix_epoch(Duration::ZERO), SystemTime::now());
+        assert_eq!(accepts(Role::Balancer, unset, now), [true; 2]);
+        assert_eq!(accepts(Role::Balancer, unset, now + 30 * DAY), [true; 2], "renewed after its own");
+        assert_eq!(accepts(Role::Balancer, unset, now - 30 * DAY), [false; 2]);
+        assert_eq!(accepts(Role::Balancer, UnixTime::now(), now + 30 * DAY), [false; 2], "a clock that is set counts");
+        assert_eq!(accepts(Role::Controller, unset, now), [false; 2]);
+        assert_eq!(accepts(Role::Agent, unset, now), [false; 2]);
+    }
 }
