@@ -54,8 +54,9 @@ fn add_apps(all: &mut Metrics, state: &State) {
     for app in state.apps().filter(|app| app.live.is_some()) {
         let labels: Labels<'_> = &[("app", &app.name)];
         // Not those of previews, which take none of the app's own requests.
-        let serves =
-            |servo: &&Arc<Servo>| servo.process == web && servo.takes_requests() && state.is_live_of(app, servo);
+        let serves = |servo: &&Arc<Servo>| {
+            servo.process == web && servo.takes_requests() && state.is_ready(servo) && state.is_live_of(app, servo)
+        };
         let ready = state.servos_of(&app.name).filter(serves).count();
         all.add("pontoon_app_servos_ready", Kind::Gauge, labels, ready);
         all.add("pontoon_app_servos_wanted", Kind::Gauge, labels, app.scale_of(&web).count.total());

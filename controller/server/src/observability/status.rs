@@ -134,6 +134,7 @@ impl<'a> ServoCounts<'a> {
             ready += usize::from(state.is_ready(servo));
             if servo.process == web
                 && servo.takes_requests()
+                && state.is_ready(servo)
                 && let Some((app, serving)) = serving.get_mut(&servo.app)
             {
                 *serving += usize::from(state.is_live_of(app, servo));
