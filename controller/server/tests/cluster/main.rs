@@ -184,6 +184,8 @@ async fn no_machine_can_act_as_another() {
 async fn state_and_blobs_survive_a_restart() {
     let mut cluster = Cluster::start(3).await;
     cluster.send(0, create_app("kept")).await;
+    until("the app to reach another controller", async || cluster.try_send(1, call::show_app(&parsed("kept"))).await)
+        .await;
     let source = cluster.upload(1, "kept", archive(&[("index.html", "x")])).await;
     for node in 0..3 {
         cluster.stop(node).await;
