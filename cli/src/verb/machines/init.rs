@@ -69,7 +69,7 @@ pub struct InitArgs {
     #[arg(long, value_parser = parse_cluster)]
     pub(super) cluster: Option<String>,
     /// Base domain: each app is served at APP.DOMAIN
-    #[arg(long, value_name = "DOMAIN", default_value = "localhost")]
+    #[arg(long, value_name = "DOMAIN", default_value = "localhost", value_parser = crate::args::parse_base_domain)]
     pub(super) base_domain: String,
     /// Folder for keys, configuration and data [default: /var/lib/pontoon/controller]
     #[arg(long, value_name = "DIR")]
