@@ -78,7 +78,7 @@ impl Remote {
                     self.script(INSTALL, &[url, &sha256], Input::None).await
                 }
             };
-            installed.with_context(|| format!("cannot install Pontoon on {name}, so it got no role"))?;
+            installed.with_context(|| format!("cannot install Pontoon on {name}, so it got no role: {CONTINUES}"))?;
         }
         if self.facts.needs_docker(&machine.roles) {
             progress.now(&format!("installing Docker on {name}"));
