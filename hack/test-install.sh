@@ -280,6 +280,7 @@ lose_a_site() {
     until_true "c serves the app" serves c apps.test
     refused "if it is gone, add --no-ssh" pontoon machine remove a
     must pontoon machine remove a --no-ssh
+    refused "the only controller that this computer reaches" pontoon machine remove b
     roles_are "agent b,agent c,balancer b,balancer c,controller b,controller c"
     say "the cluster survives the loss of its first site"
 }

@@ -1,11 +1,13 @@
 //! Sends the calls of [`pontoon_api::call`]: one method for each kind of response.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
+use futures_util::future::join_all;
 use pontoon_api::media::{Events, Lines};
-use pontoon_api::{Call, Changed};
+use pontoon_api::{Call, Changed, Status, call};
 use reqwest::Response;
 use serde::de::DeserializeOwned;
 
@@ -23,6 +25,17 @@ impl Client {
     pub async fn send<T: DeserializeOwned>(&self, call: Call<T>) -> Result<T, ClientError> {
         let outgoing = Outgoing::new(call.into_request());
         self.fetch(&outgoing).await?.parse(&outgoing)
+    }
+
+    /// The names of the controllers that answer this client.
+    pub(crate) async fn reachable_controllers(&self) -> Vec<String> {
+        let outgoing = &Outgoing::new(call::show_status().into_request());
+        let name = async |url: &String| {
+            let body = self.send_to(url, outgoing, true).await.ok()?.bytes().await.ok()?;
+            serde_json::from_slice::<Status>(&body).ok().map(|status| status.controller)
+        };
+        let urls: BTreeSet<_> = self.urls.iter().cloned().chain(self.known_urls()).collect();
+        join_all(urls.iter().map(name)).await.into_iter().flatten().collect()
     }
 
     /// Sends a call with an archive of `size` bytes as its body.

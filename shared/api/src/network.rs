@@ -12,6 +12,16 @@ pub struct Network {
     pub paths: Vec<NetworkPath>,
     /// Machines that report nothing: they are down, reach no controller, or run an earlier version.
     pub silent: Vec<NetworkMachine>,
+    /// The controllers that other machines cannot do without.
+    #[serde(default)]
+    pub needed_controllers: Vec<NeededController>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NeededController {
+    pub name: String,
+    /// The roles of other machines that would be cut off from the remaining controllers if it were removed.
+    pub needed_by: Vec<NetworkMachine>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -94,6 +94,6 @@ mod tests {
             balancer b     site-b   balancer c         relayed by a                         31.0 ms
 
             no report from host c: down, cut off from the controllers, or not upgraded yet"#]]
-        .assert_eq(&text(&Network { paths, silent: vec![machine(Agent, "c")] }));
+        .assert_eq(&text(&Network { paths, silent: vec![machine(Agent, "c")], needed_controllers: Vec::new() }));
     }
 }

@@ -15,7 +15,9 @@ use pontoon_model::{ControllerId, ControllerName, MachineRole, MemoryBytes, Site
 use pontoon_proto::{MeasuredReply, MembershipRequest};
 use tokio::time::{Instant, sleep};
 
+use super::network::Graph;
 use super::problems::controllers::is_voter;
+use super::problems::network::open_a_port;
 use crate::peers::{PeerStatus, inspect, inspect_all, measure_all};
 use crate::rest::Api;
 use crate::rest::error::{ApiError, ApiResult};
@@ -139,6 +141,7 @@ pub(crate) async fn remove(
     if !force && members.iter().any(|member| member.name == name && votes(member)) {
         let stay: Vec<ControllerId> =
             members.iter().filter(|member| member.name != name && votes(member)).map(|member| member.id).collect();
+        check_not_relaying(&api, &name).await?;
         if let Some(how_far) = wait_for_blobs(&api, &stay).await {
             return Ok(in_progress(format!(
                 "before {name} is removed, a majority of the others must have its bundles: {how_far}"
@@ -162,6 +165,19 @@ pub(crate) async fn remove(
         api.propose(key, revocation).await?;
     }
     Ok(Json(MembershipChanged { done: true, how_far: None, revoked }).into_response())
+}
+
+/// Raft would accept the removal, since the others answer through this controller until it is gone.
+async fn check_not_relaying(api: &Api, name: &ControllerName) -> ApiResult<()> {
+    let graph = Graph::gather(api).await;
+    let cut_off = graph.cut_off_without(name.as_str()).into_iter().filter(|(role, _)| *role == MachineRole::Controller);
+    let cut_off: Vec<_> = cut_off.map(|(_, name)| name.as_str()).collect();
+    if cut_off.is_empty() {
+        return Ok(());
+    }
+    let (names, next) = (cut_off.join(", "), open_a_port(&cut_off));
+    let message = format!("{name} was not removed, because {names} reach other controllers only through it; {next}");
+    Err(ApiError::conflict(message))
 }
 
 pub(crate) async fn promote(Context(api): Context<Api>, Path(name): Path<ControllerName>) -> ApiResult<Response> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::extract::State as Context;
-use pontoon_api::network::{Network, NetworkMachine, NetworkPath};
+use pontoon_api::network::{NeededController, Network, NetworkMachine, NetworkPath};
 use pontoon_api::states::NetworkWay;
 use pontoon_core::State;
 use pontoon_model::{MachineRole, SiteName};
@@ -91,6 +91,21 @@ impl Graph {
         voters.iter().map(|one| voters.iter().filter(|other| is_connected(one, other)).count()).max().unwrap_or(0)
     }
 
+    /// The roles of other machines that would be cut off without `controller`: agents and balancers that dial no other, and
+    /// controllers that would reach no other.
+    pub(crate) fn cut_off_without(&self, controller: &str) -> Vec<&Machine> {
+        let left: Vec<&str> = self.dialled_by.keys().map(String::as_str).filter(|name| *name != controller).collect();
+        let is_cut_off = |machine: &&Machine| match machine {
+            (_, name) if name == controller => false,
+            (MachineRole::Controller, name) => {
+                left.len() > 1
+                    && left.iter().all(|other| other == name || self.most_connected(&[name, other], &left) < 2)
+            }
+            _ => left.iter().all(|other| !self.dialled_by[*other].contains_key(machine)),
+        };
+        self.dialled_by.get(controller).into_iter().flat_map(BTreeMap::keys).filter(is_cut_off).collect()
+    }
+
     fn shown(&self, state: &State) -> Network {
         let sites: BTreeMap<Machine, &SiteName> = (state.controllers())
             .map(|row| ((MachineRole::Controller, row.name.to_string()), &row.site))
@@ -121,8 +136,13 @@ impl Graph {
                 paths.push(NetworkPath { from, to, way, via, round_trip_ms });
             }
         }
+        let needed = |name: &String| {
+            let needed_by: Vec<_> = self.cut_off_without(name).into_iter().filter_map(shown).collect();
+            (!needed_by.is_empty()).then(|| NeededController { name: name.clone(), needed_by })
+        };
         Network {
             paths,
+            needed_controllers: self.dialled_by.keys().filter_map(needed).collect(),
             silent: sites.keys().filter(|key| !self.presences.contains_key(key)).filter_map(shown).collect(),
         }
     }

@@ -1,5 +1,6 @@
 //! `pontoon machine remove`: undoes `machine add`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -16,6 +17,7 @@ use super::remote::Remote;
 use super::{Roles, WILDCARD_DNS, listed};
 use crate::args::{GlobalArgs, parse_duration};
 use crate::client::Client;
+use crate::client::released::lacks_endpoint;
 use crate::context::{Contexts, variables_set};
 use crate::error::Usage;
 use crate::progress::Progress;
@@ -115,8 +117,32 @@ async fn roles_to_remove(client: &Client, args: &RemoveArgs) -> anyhow::Result<R
             "{name} has the only controller: give another machine one with `pontoon machine add ADDRESS --roles controller`, or \
              remove the other machines first"
         );
+        if own.iter().any(|one| one.role == MachineRole::Controller) {
+            check_not_needed(client, name).await?;
+        }
     }
     Ok(own.iter().map(|one| one.role).collect())
+}
+
+/// Refuses to remove the last controller that another machine, or this client, reaches.
+async fn check_not_needed(client: &Client, name: &str) -> anyhow::Result<()> {
+    const NEXT: &str = "first add a machine that can be reached, with `pontoon machine add ADDRESS --roles controller`";
+    let needed = match client.send(call::show_network()).await {
+        // Released controllers do not relay.
+        Err(error) if lacks_endpoint(&error) => Vec::new(),
+        network => network?.needed_controllers,
+    };
+    let needed_by = needed.iter().filter(|one| one.name == name).flat_map(|one| &one.needed_by);
+    let cut_off = Vec::from_iter(needed_by.map(|machine| machine.name.as_str()).collect::<BTreeSet<_>>()).join(", ");
+    ensure!(
+        cut_off.is_empty(),
+        "removing {name} would cut off {cut_off} from the cluster, so nothing was changed: {NEXT}"
+    );
+    ensure!(
+        client.reachable_controllers().await.iter().any(|other| other != name),
+        "{name} has the only controller that this computer reaches, so nothing was changed: log in to another one, or {NEXT}"
+    );
+    Ok(())
 }
 
 /// Makes sure that SSH works, and leads to the machine that is meant.

@@ -12,9 +12,12 @@ fn path(role: MachineRole, name: &str, way: Option<Way>) -> Path {
     Path { role, name: name.into(), way, round_trip: None }
 }
 
-/// Controllers with one-letter names, each in a site of its own. Only those in `open` can be dialled.
-fn sites_at_risk(all: &str, open: &str) -> Vec<String> {
-    let names = |letters: &str| letters.chars().map(String::from).collect::<Vec<_>>();
+fn names(letters: &str) -> Vec<String> {
+    letters.chars().map(String::from).collect()
+}
+
+/// Controllers with one-letter names, each in a site of its own, and an agent `x` elsewhere. Only those in `open` can be dialled.
+fn graph(all: &str, open: &str) -> Graph {
     let controller = |from: &String| {
         let way = |to: &String| match (open.contains(to), open.contains(from)) {
             (true, _) => Way::Direct,
@@ -29,13 +32,20 @@ fn sites_at_risk(all: &str, open: &str) -> Vec<String> {
         )
     };
     let reply = |name: String| NetworkReply {
-        machines: names(if open.contains(&name) { all } else { &name }).iter().map(controller).collect(),
+        machines: names(if open.contains(&name) { all } else { &name })
+            .iter()
+            .map(controller)
+            .chain(open.contains(&name).then(|| machine(MachineRole::Agent, "x", Vec::new())))
+            .collect(),
         controller: name,
         released_balancers: Vec::new(),
     };
+    Graph::new(names(all).into_iter().map(reply))
+}
+
+fn sites_at_risk(all: &str, open: &str) -> Vec<String> {
     let rows: Vec<_> = names(all).iter().map(|name| row(name, name, "voter")).collect();
-    let graph = Graph::new(names(all).into_iter().map(reply));
-    sites_that_relay_the_quorum(&rows, &graph).into_iter().map(|problem| problem.subject).collect()
+    sites_that_relay_the_quorum(&rows, &graph(all, open)).into_iter().map(|problem| problem.subject).collect()
 }
 
 #[test]
@@ -44,6 +54,20 @@ fn it_takes_two_reachable_controllers_to_survive_any_site() {
     assert_eq!(sites_at_risk("abcde", "b"), ["b"]);
     for (all, open) in [("abc", "ab"), ("abc", "abc"), ("abcde", "ab"), ("a", "a"), ("ab", "a")] {
         assert_eq!(sites_at_risk(all, open), Vec::<String>::new(), "{open} of {all}");
+    }
+}
+
+#[test]
+fn the_last_controller_that_can_be_dialled_is_needed() {
+    for (all, open, without, cut_off) in [
+        ("abc", "a", "a", "bcx"),
+        ("ab", "a", "a", "x"),
+        ("abc", "a", "b", ""),
+        ("abc", "ab", "a", ""),
+        ("abcde", "ab", "b", ""),
+    ] {
+        let found: String = graph(all, open).cut_off_without(without).iter().map(|(_, name)| name.as_str()).collect();
+        assert_eq!(found, cut_off, "{open} of {all} without {without}");
     }
 }
 
