@@ -123,6 +123,9 @@ generate::endpoints! {
         /// Deploys an older release again; by default the one that was live before.
         Rollback: POST "/v1/apps/{app}/rollback", OwnApp,
             rollback(app: &AppName), optional_body Rollback => Changed;
+        /// Deploys the build of another app, with this app's variables. The token must cover both apps.
+        PromoteFrom: POST "/v1/apps/{app}/promote", OwnApp,
+            promote_from(app: &AppName), body side_release::PromoteFrom => Changed;
         /// An app's canaries and previews, including those that are still being built.
         ListBeside: GET "/v1/apps/{app}/beside", ReadApp,
             list_beside(app: &AppName) => Vec<side_release::SideRelease>;

@@ -48,3 +48,16 @@ pub struct SideRelease {
     /// Unix milliseconds.
     pub since: u64,
 }
+
+/// Deploys the build of another app.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PromoteFrom {
+    pub from: pontoon_model::AppName,
+    /// A release of that app; by default its live one.
+    #[serde(default)]
+    pub release: Option<ReleaseNumber>,
+    /// The version name of the new release; by default that of the original.
+    #[serde(default)]
+    pub version: Option<String>,
+}

@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use anyhow::anyhow;
 use clap::{Args, Subcommand};
-use pontoon_api::side_release::{Promote, SetSideRelease, SideRelease};
+use pontoon_api::side_release::{Promote, PromoteFrom, SetSideRelease, SideRelease};
 use pontoon_api::{Changed, Deployment, call};
 use pontoon_model::{AppName, CanaryPlan, ReleaseNumber};
 
@@ -105,6 +105,9 @@ pub struct WhichArgs {
 pub struct PromoteArgs {
     /// Release to promote, e.g. v3 or 1.1.0-rc1; required if there are several previews or canaries
     pub release: Option<ReleaseRef>,
+    /// Deploy the build of this other app: its live release, unless you name one
+    #[arg(long, value_name = "APP")]
+    pub from: Option<AppName>,
     /// Give the release this version, e.g. 1.1.0
     #[arg(long = "as", value_name = "VERSION")]
     pub version: Option<String>,
@@ -166,13 +169,18 @@ pub async fn preview(session: &Session, verb: Preview) -> anyhow::Result<()> {
     }
 }
 
-/// `pontoon promote`: makes a side release the live one.
+/// `pontoon promote`: makes a side release, or the build of another app, the live release.
 pub async fn promote(session: &Session, args: PromoteArgs) -> anyhow::Result<()> {
     let app = app_of(&args.app)?;
     let named = match args.release {
-        Some(release) => Some(release.find(session, &app).await?),
+        Some(release) => Some(release.find(session, args.from.as_ref().unwrap_or(&app)).await?),
         None => None,
     };
+    if let Some(from) = args.from {
+        let wanted = PromoteFrom { from, release: named, version: args.version };
+        let changed = session.client.send(call::promote_from(&app, &wanted)).await?;
+        return wait::change(session, &app, changed, &args.wait, "promoting").await;
+    }
     let release = side_release(session, &app, named, "pontoon promote").await?;
     let changed = session.client.send(call::promote_beside(&app, release, &Promote { version: args.version })).await?;
     wait::change(session, &app, changed, &args.wait, "promoting").await

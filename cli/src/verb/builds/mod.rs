@@ -56,7 +56,7 @@ pub enum Command {
     /// Send a share of an app's requests to another release
     #[command(subcommand)]
     Canary(canary::Canary),
-    /// Make a preview or canary the live release
+    /// Make a preview, a canary or the build of another app the live release
     Promote(canary::PromoteArgs),
     /// Build the base images for builds and servos
     #[cfg(feature = "server")]

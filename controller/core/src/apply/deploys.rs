@@ -31,23 +31,8 @@ impl State {
         if let Some(version) = &command.settings.version {
             self.check_version_name(&app, version, None)?;
         }
-        let kind = self.live_release(&app.name).and_then(|live| Some(&live.settings.service.as_ref()?.kind));
-        if let Some(kind) = kind.filter(|kind| command.settings.service.as_ref().is_none_or(|new| new.kind != **kind)) {
-            return Err(Rejected::conflict(format!(
-                "{} is a {kind} service and this source is not, so it would replace the service and get its files; choose another app \
-                 with --app",
-                app.name
-            )));
-        }
-        let volumes = &command.settings.volumes;
-        volumes.iter().try_for_each(|(name, volume)| volume.check(name)).map_err(Rejected::invalid)?;
-        if command.settings.replica.is_some() && crate::replica::wanted(self, &app.name).is_none() {
-            crate::replica::check_sites(self, &app.name)?;
-        }
-        self.check_grant(&app.name, &command.settings)?;
-        check_rules(&command.settings.autoscale)?;
-        self.check_initial_scale(&app, &command.settings.initial_scale)?;
         let mut settings = ReleaseSettings::clone(&command.settings);
+        self.check_settings(&app, &settings)?;
         let mut generated = std::mem::take(&mut settings.generated_env);
         generated.retain(|name, _| !app.env.contains_key(name));
         if !generated.is_empty() {
@@ -71,6 +56,32 @@ impl State {
             self.expect_side_release(&app.name, id, wanted);
         }
         Ok(id)
+    }
+
+    /// Whether a release with these settings may run as `app`.
+    pub(super) fn check_settings(&self, app: &App, settings: &ReleaseSettings) -> Result<(), Rejected> {
+        let kind = self.live_release(&app.name).and_then(|live| Some(&live.settings.service.as_ref()?.kind));
+        if let Some(kind) = kind.filter(|kind| settings.service.as_ref().is_none_or(|new| new.kind != **kind)) {
+            return Err(Rejected::conflict(format!(
+                "{} is a {kind} service and this source is not, so it would replace the service and get its files; choose another app \
+                 with --app",
+                app.name
+            )));
+        }
+        let volumes = &settings.volumes;
+        volumes.iter().try_for_each(|(name, volume)| volume.check(name)).map_err(Rejected::invalid)?;
+        if settings.replica.is_some() && crate::replica::wanted(self, &app.name).is_none() {
+            crate::replica::check_sites(self, &app.name)?;
+        }
+        self.check_grant(&app.name, settings)?;
+        check_rules(&settings.autoscale)?;
+        self.check_initial_scale(app, &settings.initial_scale)
+    }
+
+    pub(super) fn add_initial_scale(&self, app: &mut App, settings: &ReleaseSettings) {
+        let mut scale = settings.initial_scale.clone();
+        scale.retain(|process, _| self.takes_initial_scale(app, process));
+        app.scale.extend(scale);
     }
 
     pub(super) fn cancel_build(&mut self, command: &CancelBuild) -> Outcome {
@@ -125,9 +136,7 @@ impl State {
             return Ok(Reply::Done);
         }
         let mut app = self.app_or_reject(&build.app)?;
-        let mut scale = build.settings.initial_scale.clone();
-        scale.retain(|process, _| self.takes_initial_scale(&app, process));
-        app.scale.extend(scale);
+        self.add_initial_scale(&mut app, &build.settings);
         let architecture = self.hosts.get(&command.host).and_then(|host| host.facts.architecture.clone());
         let (mut env, mut preview) = (app.env.clone(), build.settings.preview.clone());
         if let Some(plan) = &mut preview {
@@ -263,7 +272,7 @@ impl State {
         }
     }
 
-    fn make_release(&mut self, mut app: App, mut release: Release) -> Reply {
+    pub(super) fn make_release(&mut self, mut app: App, mut release: Release) -> Reply {
         app.releases_made += 1;
         release.number = ReleaseNumber(app.releases_made);
         let (name, number) = (app.name.clone(), release.number);

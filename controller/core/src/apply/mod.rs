@@ -23,6 +23,7 @@ mod pools;
 pub mod ports;
 mod project_deploys;
 mod projects;
+mod promote;
 mod replica;
 mod replication;
 mod sealing;
@@ -133,6 +134,7 @@ impl State {
             Command::ChangeProject(command) => self.as_a_whole(|state| state.change_project_settings(command)),
             Command::DestroyProject(command) => self.as_a_whole(|state| state.destroy_project(command)),
             Command::SetTemplateSource(command) => self.set_template_source(command),
+            Command::PromoteRelease(command) => self.promote_release(command),
             Command::StageEnv(command) => self.stage_env(command),
             Command::BuildSource(command) => self.build_source(command),
             Command::StartBuild(command) => {
@@ -258,6 +260,7 @@ fn changes_settings_of(command: &Command) -> Option<&AppName> {
         Command::SetScale(command) => &command.app,
         Command::ScaleByRules(command) => &command.app,
         Command::SetAutoscale(command) => &command.app,
+        Command::PromoteRelease(command) => &command.app,
         Command::Rollback(command) => &command.app,
         Command::AdvanceVolumeTask(command) => &command.app,
         _ => return None,

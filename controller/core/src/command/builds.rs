@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pontoon_model::{
     AppName, BlobRef, BuildFacts, BuildId, BuildOutcome, HealthCheck, HostName, Language, Process, ProcessName,
-    ReleaseSettings, wire,
+    ReleaseNumber, ReleaseSettings, wire,
 };
 use serde::{Deserialize, Serialize};
 
@@ -53,4 +53,15 @@ pub struct EndBuild {
 pub struct CancelBuild {
     pub app: AppName,
     pub build: BuildId,
+}
+
+/// Deploys the build of another app's release, with the variables of `app`.
+#[wire(kind = 251, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PromoteRelease {
+    pub app: AppName,
+    pub from: AppName,
+    pub release: ReleaseNumber,
+    /// Instead of the release's own version name.
+    pub version: Option<String>,
 }

@@ -193,6 +193,7 @@ commands! {
     DestroyProject,
     SetTemplateSource,
     NoteDnsFailover,
+    PromoteRelease,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

@@ -48,6 +48,7 @@ const MATRIX: &[(&str, &str, &str)] = &[
     ("POST", "/v1/apps/{app}/jobs/{job}", "yes no yes no"),
     ("DELETE", "/v1/apps/{app}/builds/{build}", "yes no yes no"),
     ("GET", "/v1/apps/{app}/builds/{build}/log", "yes yes yes no"),
+    ("POST", "/v1/apps/{app}/promote", "yes no yes no"),
     ("GET", "/git/{app}/info/refs", "yes no yes no"),
     ("POST", "/git/{app}/git-receive-pack", "yes no yes no"),
     ("POST", "/git/{app}/pull", "yes no yes no"),

@@ -135,7 +135,12 @@ pub(crate) fn release(state: &State, app: &App, release: &Release) -> api::Relea
             Some(Phase::Failed { reason, .. }) => Some(reason.clone()),
             _ => None,
         },
-        reason: release.reason.to_string(),
+        reason: match (&release.reason, &release.settings.promoted_from) {
+            (pontoon_model::ReleaseReason::Deploy { .. }, Some((from, number))) => {
+                format!("promoted from {from} {number}")
+            }
+            (reason, _) => reason.to_string(),
+        },
         language: release.language,
         runtime: runtimes::label(&release.settings.builder_of(release.language)),
         bundle: release.bundle.digest,

@@ -54,6 +54,8 @@ pub(crate) async fn start(
         // Only for people to read, so a push works during an upgrade.
         detected.settings.commit = None;
         check_no_own_steps(&detected)?;
+    } else {
+        detected.settings.required_env = variables::required(&detected.manifest);
     }
     detected.settings.version = body.version;
     detected.settings.canary = body.canary.map(checked).transpose()?;

@@ -4,6 +4,7 @@ mod convert;
 pub(crate) mod download;
 pub(crate) mod git;
 pub(crate) mod handlers;
+pub(crate) mod promote;
 mod release_storage;
 pub(crate) mod source;
 mod variables;

@@ -1,6 +1,6 @@
 //! The variables that a source needs or generates.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use data_encoding::{BASE64, HEXLOWER};
 use pontoon_api::PreviewSettings;
@@ -46,6 +46,12 @@ pub(super) fn check(
              FILE --app {app}`, and deploy again"
         ))),
     }
+}
+
+/// The variables whose values are not in the source.
+pub(super) fn required(manifest: &Manifest) -> BTreeSet<String> {
+    let without_value = manifest.env.iter().filter(|(_, variable)| !matches!(variable, Variable::Value(_)));
+    without_value.map(|(name, _)| name).chain(manifest.secrets.keys()).cloned().collect()
 }
 
 pub(super) fn generates(manifest: &Manifest) -> bool {

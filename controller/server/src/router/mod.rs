@@ -83,6 +83,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::ShowDeployment => route(endpoint, builds::handlers::deployment),
         Endpoint::ListReleases => route(endpoint, apps::releases::list),
         Endpoint::Rollback => route(endpoint, apps::releases::rollback),
+        Endpoint::PromoteFrom => route(endpoint, builds::promote::from),
         Endpoint::Restart => route(endpoint, apps::releases::restart),
         Endpoint::SetScale => route(endpoint, apps::handlers::scale),
         Endpoint::ShowAutoscale => route(endpoint, autoscale::handlers::show),

@@ -134,6 +134,12 @@ pub struct ReleaseSettings {
     /// The git commit that it was built from.
     #[since(5)]
     pub commit: Option<crate::Commit>,
+    /// The variables that `[env]` requires or generates, and those of `[secrets]`.
+    #[since(5)]
+    pub required_env: BTreeSet<String>,
+    /// The release of another app whose build this is.
+    #[since(5)]
+    pub promoted_from: Option<(crate::AppName, crate::ReleaseNumber)>,
 }
 
 /// A canary that gets a larger share of the requests in steps, and goes live after the last one, as long as it does no worse than the

@@ -1,0 +1,41 @@
+//! Deploys the build of one app as another.
+
+use axum::extract::State as Context;
+use pontoon_api::Changed;
+use pontoon_api::side_release::PromoteFrom;
+use pontoon_core::command::PromoteRelease;
+use pontoon_model::AppName;
+
+use crate::apps::releases::removes_web;
+use crate::rest::Api;
+use crate::rest::caller::Caller;
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Path, state_at};
+use crate::rest::params::find_app;
+
+pub(crate) async fn from(
+    Context(api): Context<Api>,
+    caller: Caller,
+    key: Key,
+    Path(app): Path<AppName>,
+    Json(PromoteFrom { from, release, version }): Json<PromoteFrom>,
+) -> ApiResult<Applied<Changed>> {
+    // A build may contain its app's secrets.
+    if !caller.can_change(&from) {
+        return Err(caller.forbidden(&format!("deploy:{from}")));
+    }
+    // A controller that lags would promote the release before the one that was just tested.
+    let state = state_at(&api.feed, api.consensus.reads().index().await?).await?;
+    let live = find_app(&state, &from)?.live.map(|live| live.release);
+    let release =
+        release.or(live).ok_or_else(|| ApiError::conflict(format!("{from} has no live release; deploy it first")))?;
+    // A database is refused for a better reason.
+    let original = state.release(&from, release).filter(|row| row.settings.service.is_none());
+    if let Some(way_out) = original.and_then(|row| removes_web(&state, &app, &row.processes)) {
+        return Err(ApiError::conflict(format!(
+            "{release} of {from} has no web process, so {app} would stop serving requests. To remove web on purpose, {way_out} first"
+        )));
+    }
+    api.change(key, PromoteRelease { app, from, release, version }).await
+}
