@@ -13,6 +13,7 @@ use std::rc::Rc;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use pontoon_api::source::{MAX_ENTRIES, MAX_PACKED, MAX_UNPACKED};
+pub use pontoon_source::packed::Packed;
 use tempfile::NamedTempFile;
 
 pub use image::pack_image;
@@ -68,46 +69,6 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self { packed: MAX_PACKED.0, unpacked: MAX_UNPACKED.0, entries: MAX_ENTRIES }
-    }
-}
-
-/// A packed directory; the archive is a temporary file that is deleted with this value.
-#[derive(Debug)]
-pub struct Packed {
-    pub file: NamedTempFile,
-    /// Its length in bytes.
-    pub size: u64,
-    /// The files and links in it, in alphabetical order.
-    pub files: Vec<PathBuf>,
-    /// Sockets, pipes and devices that were left out.
-    pub left_out: Vec<PathBuf>,
-    /// Folders of installed packages that were left out although no ignore file names them.
-    pub installed: Vec<PathBuf>,
-    /// Files and folders that were ignored.
-    pub ignored: Vec<PathBuf>,
-    /// Packed files that look as if they contained passwords or private keys.
-    pub secrets: Vec<PathBuf>,
-    /// Those of `ignored` that only `.dockerignore` names.
-    pub docker_ignored: Vec<PathBuf>,
-    /// About ignore rules that cannot be read.
-    pub warnings: Vec<String>,
-}
-
-impl Packed {
-    pub fn new(file: NamedTempFile, size: u64, files: Vec<PathBuf>) -> Self {
-        let [left_out, installed, ignored, secrets, docker_ignored] = Default::default();
-        Self { file, size, files, left_out, installed, ignored, secrets, docker_ignored, warnings: Vec::new() }
-    }
-
-    /// A `.dockerignore` may have been written for another build than that with `runtime`.
-    pub fn docker_note(&self, runtime: &str) -> Option<String> {
-        let names: Vec<_> = self.docker_ignored.iter().map(|path| path.to_string_lossy()).collect();
-        (!names.is_empty() && !runtime.starts_with("dockerfile")).then(|| {
-            format!(
-                "warning: {DOCKER_IGNORE_FILE} leaves out {}, although no Dockerfile is built; a {IGNORE_FILE} replaces its rules",
-                pontoon_source::listed(&names)
-            )
-        })
     }
 }
 

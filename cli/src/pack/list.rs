@@ -9,17 +9,10 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use ignore::gitignore::Gitignore;
 use ignore::{DirEntry, WalkBuilder};
-use pontoon_api::source::MAX_TEXT;
-use pontoon_source::ignore_rules::{leave_out, rules_of};
+use pontoon_source::ignore_rules::{MAX_RULES, leave_out, rules_of};
+use pontoon_source::packed::{SEARCHED_BYTES, is_secret};
 
 use super::{DOCKER_IGNORE_FILE, IGNORE_FILE};
-
-/// How many bytes of a file are searched for a private key: PEM has its label at the beginning.
-pub(crate) const SEARCHED_BYTES: u64 = 4096;
-
-/// Longest file of ignore rules, in bytes: people write a few kilobytes. With a `**` in each rule, this length takes
-/// 200 MB of memory.
-pub(crate) const MAX_RULES: u64 = MAX_TEXT.0;
 
 #[derive(Debug, Default)]
 pub(crate) struct Listed {
@@ -217,16 +210,6 @@ pub(super) fn left_out(folder: &Path, packed: &[PathBuf]) -> Vec<PathBuf> {
 pub(crate) fn secrets<'a>(folder: &Path, packed: &'a [PathBuf]) -> Vec<&'a Path> {
     let is_secret = |path: &&PathBuf| is_secret(path, || start_of(path)) && path.is_file();
     packed.iter().filter(is_secret).filter_map(|path| path.strip_prefix(folder).ok()).collect()
-}
-
-/// Whether a file may contain passwords or a private key. `start` returns its first [`SEARCHED_BYTES`].
-pub(crate) fn is_secret(path: &Path, start: impl FnOnce() -> Vec<u8>) -> bool {
-    let Some(name) = path.file_name().map(|name| name.to_string_lossy().to_ascii_lowercase()) else { return false };
-    if name == ".env" || name.starts_with(".env.") {
-        return !["example", "sample", "template", "dist", "defaults"].iter().any(|end| name.ends_with(end));
-    }
-    let may_be_key = name.ends_with(".pem") || name.ends_with(".key") || name.starts_with("id_");
-    may_be_key && String::from_utf8_lossy(&start()).contains("PRIVATE KEY-----")
 }
 
 /// Empty if the file cannot be read.

@@ -9,13 +9,16 @@ use ignore::gitignore::{Gitignore, GitignoreBuilder};
 pub const IGNORE_FILE: &str = ".pontoonignore";
 /// Used if there is no [`IGNORE_FILE`].
 pub const DOCKER_IGNORE_FILE: &str = ".dockerignore";
+/// Longest file of ignore rules, in bytes: people write a few kilobytes. With a `**` in each rule, this length takes
+/// 200 MB of memory.
+pub const MAX_RULES: u64 = pontoon_api::source::MAX_TEXT.0;
 /// Files that a build needs, though people leave them out of their images.
 const READ_BY_BUILDS: [&str; 3] = ["Dockerfile", "Procfile", "pontoon.toml"];
 
 /// The rules of a `.pontoonignore` or, if `is_dockers`, of a `.dockerignore` at the top of a source.
 pub fn rules_of(text: &str, is_dockers: bool) -> Result<Gitignore, ignore::Error> {
     let mut rules = GitignoreBuilder::new("");
-    for line in text.trim_start_matches('\u{feff}').lines() {
+    for line in text.trim_start_matches('\u{feff}').split(['\n', '\r']) {
         let rule = if is_dockers { docker_rule(line) } else { Some(line.to_owned()) };
         if let Some(rule) = rule {
             rules.add_line(None, &rule)?;

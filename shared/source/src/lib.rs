@@ -5,6 +5,7 @@
 //! for each service of a compose file, [`templates`] make compose files, and [`platforms`] translates the files of Heroku, Fly and others.
 
 mod archive;
+pub mod commit;
 pub mod compose;
 mod detect;
 pub mod dotenv;
@@ -17,6 +18,7 @@ mod locks;
 mod node;
 mod note;
 mod own_image;
+pub mod packed;
 mod path;
 mod php;
 pub mod platforms;

@@ -16,6 +16,7 @@ use pontoon_api::{
     App, AppScale, Build, CreateApp, DownloadSource, ErrorCode, PreviewSettings, Source, StartBuild, call,
 };
 use pontoon_model::{AppName, DeploymentId, ProcessName, check_version_name};
+use pontoon_source::packed::secret_warning;
 
 use super::canary::CanaryShare;
 use super::staged::Staged;
@@ -301,17 +302,6 @@ fn length_of(archive: &Path) -> anyhow::Result<u64> {
         bail!("{} is {}, but the size limit of a source is {MAX_PACKED}", archive.display(), size(length));
     }
     Ok(length)
-}
-
-/// Only a warning, as the app may need the file.
-pub(super) fn secret_warning(path: &Path) -> String {
-    let is_env = path.file_name().is_some_and(|name| name.to_string_lossy().to_ascii_lowercase().starts_with(".env"));
-    let path = path.display();
-    let instead = if is_env { format!(", and set its values with `pontoon env import {path}`") } else { String::new() };
-    format!(
-        "warning: {path} looks like a secret and is uploaded with the source, so an app that serves its folder would expose it; \
-         unless the app needs it, add it to .pontoonignore{instead}"
-    )
 }
 
 /// Process types that somebody has scaled, or seen at their scale, before this deploy: 0 servos of them are no

@@ -1,8 +1,6 @@
 //! `pontoon git`: prepares a repository for deploys with `git push`, and is the hook that deploys them on a controller.
 
 #[cfg(feature = "server")]
-mod commit;
-#[cfg(feature = "server")]
 mod deploy;
 #[cfg(feature = "server")]
 mod pre_receive;

@@ -6,8 +6,8 @@ use std::fs::{self, File};
 use anyhow::Context as _;
 use pontoon_api::call;
 use pontoon_model::{AppName, Digest};
+use pontoon_source::commit::Repository;
 
-use super::commit;
 use crate::args::AppArg;
 use crate::output;
 use crate::pack::Packed;
@@ -15,6 +15,7 @@ use crate::session::Session;
 use crate::verb::builds::compose;
 use crate::verb::builds::deploy::{self, DeployArgs};
 
+const HERE: Repository<'_> = Repository { git: &|| std::process::Command::new("git") };
 /// Locked while a commit is deployed.
 const LOCK_FILE: &str = "push.lock";
 /// Tells the controller which bundle, or deploy of a project, this repository's branch has made live.
@@ -29,21 +30,10 @@ pub(super) fn lock_file() -> anyhow::Result<File> {
     File::create(LOCK_FILE).context("cannot open the repository's lock")
 }
 
-/// Packs the commit `id`, and warns of files that it lacks.
 pub(super) fn packed(id: &str) -> anyhow::Result<Packed> {
-    let commit = commit::pack(id, is_project())?;
-    for name in commit::submodules(id)? {
-        output::note(&format!(
-            "warning: {name} is a submodule, whose files are not pushed; if the app needs them, commit them here, or use `pontoon deploy`"
-        ));
-    }
-    for path in &commit.pointers {
-        output::note(&format!(
-            "warning: {} is in Git LFS, and only a pointer to it was pushed; `pontoon deploy` uploads the file itself",
-            path.display()
-        ));
-    }
-    Ok(commit.packed)
+    let mut packed = HERE.pack(&HERE.tree(id, None)?, is_project(), &std::env::temp_dir())?;
+    packed.warnings.drain(..).for_each(|warning| output::note(&warning));
+    Ok(packed)
 }
 
 pub(super) async fn run(session: &Session, app: &AppName, id: &str, packed: Packed) -> anyhow::Result<()> {
@@ -53,7 +43,7 @@ pub(super) async fn run(session: &Session, app: &AppName, id: &str, packed: Pack
         return Ok(());
     }
     let named = AppArg { app: Some(app.clone()) };
-    let commit = Some(commit::describe(id)?);
+    let commit = Some(HERE.describe(id)?);
     deploy::run(session, DeployArgs { app: named, packed: Some(packed), commit, ..DeployArgs::for_dev(".".into()) })
         .await?;
     // Without it, the next push only sends the branch as a new one.

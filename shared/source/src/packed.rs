@@ -1,0 +1,71 @@
+//! A source that was packed from a folder or a commit, and what its user should know about it.
+
+use std::path::{Path, PathBuf};
+
+use tempfile::NamedTempFile;
+
+use crate::ignore_rules::{DOCKER_IGNORE_FILE, IGNORE_FILE};
+
+/// How many bytes of a file are searched for a private key: PEM has its label at the beginning.
+pub const SEARCHED_BYTES: u64 = 4096;
+
+/// A packed directory; the archive is a temporary file that is deleted with this value.
+#[derive(Debug)]
+pub struct Packed {
+    pub file: NamedTempFile,
+    /// Its length in bytes.
+    pub size: u64,
+    /// The files and links in it, in alphabetical order.
+    pub files: Vec<PathBuf>,
+    /// Sockets, pipes and devices that were left out.
+    pub left_out: Vec<PathBuf>,
+    /// Folders of installed packages that were left out although no ignore file names them.
+    pub installed: Vec<PathBuf>,
+    /// Files and folders that were ignored.
+    pub ignored: Vec<PathBuf>,
+    /// Packed files that look as if they contained passwords or private keys.
+    pub secrets: Vec<PathBuf>,
+    /// Those of `ignored` that only `.dockerignore` names.
+    pub docker_ignored: Vec<PathBuf>,
+    /// About ignore rules that cannot be read.
+    pub warnings: Vec<String>,
+}
+
+impl Packed {
+    pub fn new(file: NamedTempFile, size: u64, files: Vec<PathBuf>) -> Self {
+        let [left_out, installed, ignored, secrets, docker_ignored] = Default::default();
+        Self { file, size, files, left_out, installed, ignored, secrets, docker_ignored, warnings: Vec::new() }
+    }
+
+    /// A `.dockerignore` may have been written for another build than that with `runtime`.
+    pub fn docker_note(&self, runtime: &str) -> Option<String> {
+        let names: Vec<_> = self.docker_ignored.iter().map(|path| path.to_string_lossy()).collect();
+        (!names.is_empty() && !runtime.starts_with("dockerfile")).then(|| {
+            format!(
+                "warning: {DOCKER_IGNORE_FILE} leaves out {}, although no Dockerfile is built; a {IGNORE_FILE} replaces its rules",
+                crate::listed(&names)
+            )
+        })
+    }
+}
+
+/// Whether a file may contain passwords or a private key. `start` returns its first [`SEARCHED_BYTES`].
+pub fn is_secret(path: &Path, start: impl FnOnce() -> Vec<u8>) -> bool {
+    let Some(name) = path.file_name().map(|name| name.to_string_lossy().to_ascii_lowercase()) else { return false };
+    if name == ".env" || name.starts_with(".env.") {
+        return !["example", "sample", "template", "dist", "defaults"].iter().any(|end| name.ends_with(end));
+    }
+    let may_be_key = name.ends_with(".pem") || name.ends_with(".key") || name.starts_with("id_");
+    may_be_key && String::from_utf8_lossy(&start()).contains("PRIVATE KEY-----")
+}
+
+/// Only a warning, as the app may need the file.
+pub fn secret_warning(path: &Path) -> String {
+    let is_env = path.file_name().is_some_and(|name| name.to_string_lossy().to_ascii_lowercase().starts_with(".env"));
+    let path = path.display();
+    let instead = if is_env { format!(", and set its values with `pontoon env import {path}`") } else { String::new() };
+    format!(
+        "warning: {path} looks like a secret and is uploaded with the source, so an app that serves its folder would expose it; \
+         unless the app needs it, add it to .pontoonignore{instead}"
+    )
+}
