@@ -71,3 +71,6 @@ pub(crate) const SPENT_ONE_OFFS: u32 = 5;
 
 /// `[env]`, build commands and hooks, the files of other platforms, and the commits of releases.
 pub const PLATFORM_FILES: u32 = 5;
+
+/// From this level on repositories can be connected.
+pub const GIT: u32 = 5;

@@ -392,6 +392,20 @@ fn commands() -> Vec<Command> {
         DestroyProject { project: name("shop"), volumes: true }.into(),
         SetTemplateSource { name: "all".into(), url: Some("https://example.org/meta.json".into()) }.into(),
         NoteDnsFailover { trouble: Some(DnsTrouble::NoAddress) }.into(),
+        PromoteRelease {
+            app: name("web"),
+            from: name("staging"),
+            release: ReleaseNumber(3),
+            version: Some("1.0".into()),
+        }
+        .into(),
+        ChangeGit { app: name("web"), change: GitChange::Approve { number: 7, commit: "a".repeat(40) } }.into(),
+        NoteGit {
+            app: name("web"),
+            generation: 4,
+            note: GitNote::OpenPreview { number: 7, trusted: true, env: crate::git::rules().env }.into(),
+        }
+        .into(),
         #[cfg(feature = "next-level")]
         NextLevelProbe { app, note: "n".into() }.into(),
     ]
@@ -502,6 +516,26 @@ fn backup_target() -> BackupTarget {
         passphrase: "passphrase".into(),
         every_s: 86_400,
         bundles: true,
+    }
+}
+
+fn git_row() -> git::GitRow {
+    let (commit, at) = (Commit::new(&"a".repeat(40), "Tea", "Add tea").unwrap(), Timestamp(9));
+    let attempt = |outcome| {
+        let (commit, tree, notes) = (commit.clone(), Some("b".into()), vec!["note".into()]);
+        Some(git::Attempt { commit, at, asked: 2, tree, build: Some(BuildId(3)), outcome, notes, reported: true })
+    };
+    git::GitRow {
+        source: git::GitSource { branch: Some("main".into()), dir: Some("web".into()) },
+        remote: Some(crate::git::remote("https://forge/me/shop")),
+        previews: Some(crate::git::rules()),
+        deliveries: vec![(at, Digest([1; 32]))],
+        approved: [(7, commit.id.clone())].into(),
+        checks: [(git::Part::Branch, git::Check { asked: 2, error: Some("why".into()) })].into(),
+        head: attempt(git::Outcome::Live(ReleaseNumber(1))),
+        pulls: [(7, git::PullRequest { attempt: attempt(git::Outcome::Failed("why".into())), comment: Some(5) })]
+            .into(),
+        ..git::GitRow::new(name("shop"))
     }
 }
 
@@ -812,6 +846,8 @@ fn commands_with_later_fields() -> Vec<Command> {
         env: [("MODE".into(), "live".into())].into(),
         generated_env: [("KEY".into(), Secret::from("x"))].into(),
         reads_platform_files: true,
+        required_env: ["KEY".into()].into(),
+        promoted_from: Some((name("staging"), ReleaseNumber(3))),
         commit: pontoon_model::Commit::new(&"a".repeat(40), "Tea", "Add tea").ok(),
         replica: Some(Failover::Auto),
         container: ContainerSettings { hostname: Some("queue".into()), ..Default::default() },
@@ -1152,6 +1188,9 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "FirstIdRow", &pontoon_core::FirstIdRow { app: name("web"), id: 7 });
     let trouble = DnsTrouble::HookFailed { addresses: [[192, 0, 2, 1].into()].into(), error: "why".into() };
     row(&mut text, "DnsFailoverRow", &DnsFailoverRow { trouble });
+    row(&mut text, "GitRow", &git_row());
+    let preview_of = Some(git::PreviewOf { app: name("shop"), number: 7, trusted: true });
+    row(&mut text, "App.preview_of", &App { preview_of, ..App::new(name("shop-pr-7"), at) });
     expect_file!["golden/rows.txt"].assert_eq(&text.lowest);
     expect_file!["golden/rows-json.txt"].assert_eq(&text.json);
 }

@@ -8,6 +8,7 @@ mod data;
 mod destroyed_apps;
 mod edge;
 mod firewall;
+mod git;
 mod golden;
 mod outages;
 mod pools;

@@ -44,6 +44,7 @@ pub use base::time::Timestamp;
 pub use base::units::{CpuMillis, MemoryBytes};
 pub use builds::build::{Build, BuildFacts, BuildOutcome, BuildState, ImageFacts};
 pub use builds::commit::Commit;
+pub use builds::git;
 pub use builds::runtime::Runtime;
 pub use data::archive::{
     ArchivePosition, BaseBackup, BaseReason, ChunkHeader, ChunkSeries, RecoveryTarget, RestorableRange, WalArchive,

@@ -63,8 +63,18 @@ impl State {
     pub(super) fn destroy_app(&mut self, command: &DestroyApp) -> Outcome {
         let app = self.app_or_reject(&command.name)?;
         self.check_detached(&app.name)?;
+        self.remove_app_with_rows(&app);
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn remove_app_with_rows(&mut self, app: &App) {
+        self.close_previews(&app.name);
+        self.git.remove(&app.name);
         if self.group_of(&app.name).is_none() {
             self.release_volumes(&app.name);
+        }
+        if app.preview_of.is_some() {
+            self.delete_data(&app.name);
         }
         self.leave_project(&app.name);
         self.links.remove(&app.name);
@@ -86,7 +96,6 @@ impl State {
         self.remove_webhooks_of(&app.name);
         self.first_ids.remove(&app.name);
         self.remove_edge_rows_of(&app.name);
-        Ok(Reply::Done)
     }
 
     pub(super) fn set_scale(&mut self, command: &SetScale) -> Outcome {

@@ -32,6 +32,9 @@ impl State {
             self.check_version_name(&app, version, None)?;
         }
         let mut settings = ReleaseSettings::clone(&command.settings);
+        if app.preview_of.is_some() {
+            super::previews::keep_small(&mut settings);
+        }
         self.check_settings(&app, &settings)?;
         let mut generated = std::mem::take(&mut settings.generated_env);
         generated.retain(|name, _| !app.env.contains_key(name));

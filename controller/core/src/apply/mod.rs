@@ -9,6 +9,7 @@ mod deploys;
 mod dns_failover;
 pub mod edge;
 mod firewall;
+mod git;
 mod hooks;
 mod in_place;
 mod jobs;
@@ -21,6 +22,7 @@ mod one_offs;
 pub(crate) mod ops;
 mod pools;
 pub mod ports;
+mod previews;
 mod project_deploys;
 mod projects;
 mod promote;
@@ -135,6 +137,8 @@ impl State {
             Command::DestroyProject(command) => self.as_a_whole(|state| state.destroy_project(command)),
             Command::SetTemplateSource(command) => self.set_template_source(command),
             Command::PromoteRelease(command) => self.promote_release(command),
+            Command::ChangeGit(command) => self.as_a_whole(|state| state.change_git(command)),
+            Command::NoteGit(command) => self.as_a_whole(|state| state.note_git(command)),
             Command::StageEnv(command) => self.stage_env(command),
             Command::BuildSource(command) => self.build_source(command),
             Command::StartBuild(command) => {

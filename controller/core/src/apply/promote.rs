@@ -51,6 +51,11 @@ impl State {
                 "databases and the services of a compose file cannot be promoted; deploy them from their source",
             ));
         }
+        if self.app(from).is_some_and(|row| row.preview_of.is_some()) {
+            return Err(Rejected::invalid(format!(
+                "{from} is the preview of a pull request, and was built without cron jobs and replicas; merge the pull request instead"
+            )));
+        }
         let needed = settings.required_env.iter().chain(settings.files.values());
         let is_missing = |variable: &&String| !app.env.contains_key(*variable) && !settings.env.contains_key(*variable);
         let missing: Vec<_> = needed.filter(is_missing).map(String::as_str).collect();

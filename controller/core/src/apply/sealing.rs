@@ -136,6 +136,10 @@ impl State {
                 let secrets = self.backups.iter_mut().flat_map(|row| Arc::make_mut(row).target.secrets_mut());
                 secrets.filter(|secret| *secret == from).for_each(|secret| *secret = to.clone());
             }
+            SecretPlace::Git { app } => {
+                let secrets = self.git.get_mut(app).into_iter().flat_map(|row| Arc::make_mut(row).secrets_mut());
+                secrets.filter(|secret| *secret == from).for_each(|secret| *secret = to.clone());
+            }
             SecretPlace::LogDrain { name } => {
                 let drain = self.log_drains.as_mut().and_then(|row| Arc::make_mut(row).drains.get_mut(name));
                 drain.filter(|drain| drain.url == *from).into_iter().for_each(|drain| drain.url = to.clone());

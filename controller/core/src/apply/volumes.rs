@@ -112,11 +112,15 @@ impl State {
             self.make_idle(app)?;
             self.delete_snapshots(app, |_| true);
         }
+        self.expire_leftovers(app);
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn expire_leftovers(&mut self, app: &AppName) {
         let now = self.header.time;
         self.change_copies(app, |copies| {
             copies.leftovers.iter_mut().for_each(|leftover| leftover.delete_at = Some(now))
         });
-        Ok(Reply::Done)
     }
 
     pub(super) fn forget_leftover(&mut self, ForgetLeftover { app, location }: &ForgetLeftover) -> Outcome {

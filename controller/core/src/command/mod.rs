@@ -5,6 +5,7 @@ mod apps;
 mod builds;
 mod cluster;
 mod data;
+mod git;
 mod legacy;
 mod machines;
 mod observability;
@@ -19,6 +20,7 @@ pub use apps::*;
 pub use builds::*;
 pub use cluster::*;
 pub use data::*;
+pub use git::*;
 pub use legacy::*;
 pub use machines::*;
 pub use observability::*;
@@ -194,6 +196,8 @@ commands! {
     SetTemplateSource,
     NoteDnsFailover,
     PromoteRelease,
+    ChangeGit,
+    NoteGit,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

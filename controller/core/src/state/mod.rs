@@ -20,6 +20,7 @@ mod trust;
 mod unsettled;
 
 use imbl::{OrdMap, OrdSet};
+use pontoon_model::git::GitRow;
 use pontoon_model::{
     ApiToken, App, AppName, AutoscaleRow, BackupsRow, Balancer, BalancerName, Build, BuildId, ChosenTiming, Controller,
     ControllerId, CopiesRow, Deployment, DeploymentId, Digest, DnsFailoverRow, Host, HostName, JobsRow, LinksRow,
@@ -64,6 +65,7 @@ pub struct State {
     /// `None` without webhooks.
     pub(crate) webhooks: Option<Arc<WebhooksRow>>,
     pub(crate) autoscale: OrdMap<AppName, Arc<AutoscaleRow>>,
+    pub(crate) git: OrdMap<AppName, Arc<GitRow>>,
     pub(crate) pools: OrdMap<String, Arc<PoolRow>>,
     pub(crate) volumes: OrdMap<AppName, Arc<VolumesRow>>,
     pub(crate) copies: OrdMap<AppName, Arc<CopiesRow>>,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use pontoon_model::git::GitRow;
 use pontoon_model::wire::{self, Envelope, Wire, WireError, decode_envelope};
 use pontoon_model::{
     AccessRow, AcmeRow, ApiToken, App, AuthorityRow, AutoscaleRow, BackupsRow, Balancer, Build, Certificate, Challenge,
@@ -73,6 +74,7 @@ impl State {
             .chain(rows(self.first_ids.values().cloned(), level))
             .chain(rows(self.projects.values().cloned(), level))
             .chain(rows(self.template_sources.iter().cloned(), level))
+            .chain(rows(self.git.values().cloned(), level))
             .chain(rows(self.dns_failover.iter().cloned(), level))
             .chain(self.edge_stamp().iter().map(wire::encode).collect::<Vec<_>>())
             .chain(self.answers.rows().map(|row| wire::encode(&row)))
@@ -247,6 +249,10 @@ impl State {
             Project::KIND => {
                 let row = decode_envelope::<Project>(&envelope)?;
                 self.projects.insert(row.name.clone(), row.into());
+            }
+            GitRow::KIND => {
+                let row = decode_envelope::<GitRow>(&envelope)?;
+                self.git.insert(row.app.clone(), row.into());
             }
             DnsFailoverRow::KIND => self.dns_failover = Some(decode_envelope::<DnsFailoverRow>(&envelope)?.into()),
             TemplateSources::KIND => {

@@ -50,7 +50,12 @@ impl State {
             let place = |name: &String| SecretPlace::Project { project: row.name.clone(), name: name.clone() };
             row.variables.iter().map(move |(name, value)| (place(name), value))
         });
+        let of_git = self
+            .git
+            .values()
+            .flat_map(|row| row.secrets().map(|secret| (SecretPlace::Git { app: row.app.clone() }, secret)));
         environments
+            .chain(of_git)
             .chain(of_projects)
             .chain(repositories)
             .chain(previous)

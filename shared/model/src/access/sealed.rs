@@ -141,6 +141,8 @@ pub enum SecretPlace {
     Repository { app: AppName },
     /// A variable of a project.
     Project { project: crate::ProjectName, name: String },
+    /// The credentials for an app's repository, and the variables of its previews.
+    Git { app: AppName },
 }
 
 impl SecretPlace {
@@ -158,6 +160,7 @@ impl SecretPlace {
             Self::LogDrain { name } => format!("log drain\0{name}"),
             Self::Pool { name } => format!("pool\0{name}"),
             Self::Repository { app } => format!("repository\0{app}"),
+            Self::Git { app } => format!("git\0{app}"),
             Self::Project { project, name } => format!("project\0{project}\0{name}"),
         }
         .into_bytes()
@@ -178,6 +181,7 @@ impl fmt::Display for SecretPlace {
             Self::LogDrain { name } => write!(f, "the URL of the log drain {name}"),
             Self::Pool { name } => write!(f, "the secret of the pool {name}"),
             Self::Repository { app } => write!(f, "the password of the snapshots of {app}"),
+            Self::Git { app } => write!(f, "a secret in the git settings of {app}"),
             Self::Project { project, name } => write!(f, "the variable {name} of the project {project}"),
         }
     }

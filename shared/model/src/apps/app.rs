@@ -36,6 +36,9 @@ pub struct App {
     /// `None` in the project `default`.
     #[since(5)]
     pub project: Option<crate::ProjectName>,
+    /// Set if the cluster made it for a pull request, and will destroy it.
+    #[since(5)]
+    pub preview_of: Option<crate::git::PreviewOf>,
     /// Stands in for a field of a later Pontoon version; exists only in test builds.
     #[cfg(feature = "next-level")]
     #[since(6)]
@@ -57,6 +60,7 @@ impl App {
             deployment: None,
             labels: Labels::default(),
             project: None,
+            preview_of: None,
             #[cfg(feature = "next-level")]
             note: String::new(),
         }

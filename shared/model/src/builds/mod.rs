@@ -2,4 +2,5 @@
 
 pub mod build;
 pub mod commit;
+pub mod git;
 pub mod runtime;
