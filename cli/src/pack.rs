@@ -14,7 +14,6 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use pontoon_api::source::{MAX_ENTRIES, MAX_PACKED, MAX_UNPACKED};
 pub use pontoon_source::packed::Packed;
-use tempfile::NamedTempFile;
 
 pub use image::pack_image;
 pub use pontoon_source::ignore_rules::{DOCKER_IGNORE_FILE, IGNORE_FILE};

@@ -30,6 +30,18 @@ pub(crate) fn read_secret(what: &str, from_stdin: bool) -> anyhow::Result<String
     ask_silently(what).with_context(|| format!("cannot read the {name}"))
 }
 
+/// Reads the password of `user` for basic auth, and returns `USER:PASSWORD`.
+pub(crate) fn read_login(user: &str) -> anyhow::Result<String> {
+    anyhow::ensure!(
+        !user.is_empty() && !user.contains(':'),
+        Usage("a user name must not be empty or contain a colon".into())
+    );
+    let line = read_secret(&format!("password of {user}"), !io::stdin().is_terminal())?;
+    let password = line.trim_end_matches(['\r', '\n']);
+    anyhow::ensure!(!password.is_empty(), Usage("the password is empty; type one, or pipe it in".into()));
+    Ok(format!("{user}:{password}"))
+}
+
 #[cfg(not(unix))]
 fn read_silently() -> io::Result<String> {
     console::Term::stderr().read_secure_line()

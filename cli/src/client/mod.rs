@@ -121,6 +121,9 @@ impl Outgoing {
         let downloads = matches!(
             self.request.endpoint(),
             Endpoint::DownloadSource
+                | Endpoint::ConnectGit
+                | Endpoint::DisconnectGit
+                | Endpoint::SetPreviews
                 | Endpoint::DeployProject
                 | Endpoint::DeployTemplate
                 | Endpoint::PutTemplateSource

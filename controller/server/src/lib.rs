@@ -5,7 +5,7 @@
 //!
 //! 1. On top, [`node`] starts and wires everything. [`router`] maps REST endpoints to handlers, and [`peer_service`]
 //!    answers the other controllers.
-//! 2. The features, each with its handlers, leader tasks and problems: [`observability`], [`projects`], [`data`], [`traffic`],
+//! 2. The features, each with its handlers, leader tasks and problems: [`observability`], [`git_sync`], [`projects`], [`data`], [`traffic`],
 //!    [`builds`], [`scaling`], [`apps`], [`machines`] and [`access`].
 //! 3. What features build on: [`rest`] (authentication, extractors, errors), [`history`], [`sessions`] with agents and
 //!    balancers, [`leader`], [`trust`] (certificates of machines), [`sealing`] (encryption at rest), [`peers`],
@@ -23,6 +23,7 @@ pub mod data;
 mod error;
 #[cfg(test)]
 mod fixture;
+mod git_sync;
 mod history;
 mod leader;
 mod machines;

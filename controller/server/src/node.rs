@@ -356,6 +356,8 @@ impl Parts {
         builds::add_leader_tasks(runner, api);
         traffic::add_leader_tasks(runner, api, &self.config, self.memory.clone());
         data::add_leader_tasks(runner, api, self.tunnels.clone());
+        let (downloads, repositories) = (Downloads::new(&self.config.source_networks), self.repositories.clone());
+        runner.add(crate::git_sync::GitSync { api: api.clone(), downloads, repositories });
         observability::add_leader_tasks(runner, api);
     }
 

@@ -9,6 +9,7 @@ mod needs;
 
 use std::collections::BTreeMap;
 
+use pontoon_model::git::GitSource;
 use pontoon_model::labels::Labels;
 use pontoon_model::{
     AppLimits, AppName, AutoscaleRules, BuildId, ControllerName, DeploymentId, Digest, HostName, Link, MachineRole,
@@ -150,6 +151,33 @@ generate::endpoints! {
         /// names. The token is the password, and errors are plain text.
         Pull: POST "/git/{app}/pull", OwnApp,
             pull(app: &AppName), query PullQuery, upload PushEvent => Progress<Text>;
+        /// An app's git settings, the newest commit of its repository, and the previews of its pull requests.
+        ShowGit: GET "/v1/apps/{app}/git", ReadApp,
+            show_git(app: &AppName) => git::GitStatus;
+        /// Sets the branch and folder that `git push` deploys, for an app without a connected repository.
+        SetGitSource: PUT "/v1/apps/{app}/git/source", OwnApp,
+            set_git_source(app: &AppName), body GitSource => Changed;
+        /// Checks that a repository can be read, and from then on deploys the newest commit of its branch.
+        ConnectGit: PUT "/v1/apps/{app}/git", OwnApp,
+            connect_git(app: &AppName), body git::ConnectGit => git::GitChanged;
+        /// Stops deploying from the repository, and destroys the previews. The app keeps running.
+        DisconnectGit: DELETE "/v1/apps/{app}/git", OwnApp,
+            disconnect_git(app: &AppName) => git::GitChanged;
+        /// Checks the repository now, and retries commits that have failed.
+        SyncGit: POST "/v1/apps/{app}/git/sync", OwnApp,
+            sync_git(app: &AppName) => Changed;
+        /// Gives each pull request a preview. Existing ones are made anew.
+        SetPreviews: PUT "/v1/apps/{app}/git/previews", Admin,
+            set_previews(app: &AppName), body git::SetPreviews => Changed;
+        /// Destroys the previews of pull requests with their data, and makes no more.
+        EndPreviews: DELETE "/v1/apps/{app}/git/previews", OwnApp,
+            end_previews(app: &AppName) => Changed;
+        /// Lets one commit of an outsider's pull request run as a preview.
+        ApprovePull: POST "/v1/apps/{app}/git/approvals", OwnApp,
+            approve_pull(app: &AppName), body git::ApprovePull => Changed;
+        /// The webhook of a connected repository. Any event makes the cluster check the repository. Errors are plain text.
+        GitEvent: POST "/git/{app}/events", Signature,
+            git_event(app: &AppName), upload PushEvent => Text;
     }
 
     /// Projects, which compose files and templates make.
@@ -531,7 +559,8 @@ impl Endpoint {
     /// repeated promotion or transfer reports its progress.
     pub fn takes_idempotency_key(self) -> bool {
         use Endpoint::{
-            CreateService, DownloadSource, ImportVolume, PromoteController, Pull, Push, TransferLeader, UploadSource,
+            CreateService, DownloadSource, GitEvent, ImportVolume, PromoteController, Pull, Push, TransferLeader,
+            UploadSource,
         };
         let ignores_it = matches!(
             self,
@@ -542,6 +571,7 @@ impl Endpoint {
                 | DownloadSource
                 | Push
                 | Pull
+                | GitEvent
                 | CreateService
                 | PromoteController
                 | TransferLeader
@@ -564,7 +594,10 @@ mod tests {
             let of_app = ["/v1/apps/{app}", "/git/{app}/"].iter().any(|start| row.path().starts_with(start));
             assert!(of_app || !matches!(row.needs(), Needs::ReadApp | Needs::OwnApp), "{row:?}");
             // A change is never open to tokens with read access.
-            assert!(row.method() == "GET" || matches!(row.needs(), Needs::OwnApp | Needs::OwnApps | Needs::Admin));
+            assert!(
+                row.method() == "GET"
+                    || matches!(row.needs(), Needs::OwnApp | Needs::OwnApps | Needs::Admin | Needs::Signature)
+            );
         }
     }
 }

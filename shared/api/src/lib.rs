@@ -13,6 +13,7 @@ pub mod dns;
 pub mod edge;
 pub mod endpoint;
 pub mod error;
+pub mod git;
 pub mod history;
 pub mod jobs;
 pub mod list;

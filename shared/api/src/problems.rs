@@ -69,6 +69,8 @@ pub enum ProblemKind {
     AppServerErrors,
     AppSlow,
     AppWaiting,
+    GitSyncFailing,
+    GitDeployFailed,
     /// The subject is `APP/VOLUME`.
     VolumeFull,
     VolumeHostLost,

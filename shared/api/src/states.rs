@@ -56,6 +56,21 @@ macro_rules! open_enums {
 }
 
 open_enums! {
+    /// What became of a commit of a connected repository.
+    CommitState {
+        /// It is from an outsider.
+        NeedsApproval = "needs_approval",
+        /// There are as many previews as allowed.
+        Waiting = "waiting",
+        Deploying = "deploying",
+        Deployed = "deployed",
+        /// It does not change the app's folder.
+        Unchanged = "unchanged",
+        Failed = "failed",
+        /// Its preview was removed.
+        Removed = "removed",
+    }
+
     /// How one machine reaches another. All but `plain` are encrypted from end to end.
     NetworkWay {
         Direct = "direct",

@@ -13,7 +13,7 @@ const SERVER: &[&[&str]] = &[
     // What features build on.
     &["peers", "network", "sealing", "error", "tasks", "trust", "leader", "sessions", "history", "rest"],
     // The features.
-    &["access", "machines", "apps", "scaling", "builds", "traffic", "data", "projects", "observability"],
+    &["access", "machines", "apps", "scaling", "builds", "traffic", "data", "projects", "git_sync", "observability"],
     // What wires them.
     &["peer_service", "router", "node", FIXTURE],
 ];

@@ -9,9 +9,10 @@ use pontoon_api::query::DeployProjectQuery;
 use pontoon_api::{Status, call};
 use pontoon_model::{Grant, ProjectName};
 use pontoon_source::compose::{self, Options, Service, Values};
+use pontoon_source::packed::secret_warning;
 use serde_json::json;
 
-use super::deploy::{DeployArgs, secret_warning};
+use super::deploy::DeployArgs;
 use super::project::follow;
 use crate::args::Format;
 use crate::client::Client;

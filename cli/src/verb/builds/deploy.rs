@@ -143,7 +143,7 @@ impl DeployArgs {
 }
 
 /// Parses `TYPE` or `TYPE=COUNT`.
-fn parse_process(text: &str) -> Result<(ProcessName, u32), String> {
+pub(super) fn parse_process(text: &str) -> Result<(ProcessName, u32), String> {
     let (name, count) = text.split_once('=').unwrap_or((text, "1"));
     let count = count.parse().ok().filter(|count| *count > 0);
     let count = count.ok_or_else(|| format!("{text:?} has no number of servos; write worker or worker=2"))?;
@@ -467,7 +467,7 @@ pub(crate) async fn until_live(
 }
 
 /// Prints the build's log until it ends, and returns the deployment that it started.
-async fn follow_build(
+pub(super) async fn follow_build(
     client: &Client,
     app: &AppName,
     mut build: Build,

@@ -1,12 +1,15 @@
-//! `pontoon git`: prepares a repository for deploys with `git push`, and is the hook that deploys them on a controller.
+//! `pontoon git`: connects a repository, prepares one for deploys with `git push`, and is the hook that deploys them on a controller.
 
+mod connect;
 #[cfg(feature = "server")]
 mod deploy;
 #[cfg(feature = "server")]
 mod pre_receive;
+mod previews;
 #[cfg(feature = "server")]
 mod pull;
 mod remote;
+mod status;
 mod webhook;
 
 use std::io::Write;
@@ -17,11 +20,27 @@ use clap::Subcommand;
 use pontoon_api::{ErrorCode, call};
 use pontoon_model::{AppName, ProjectName};
 
+use crate::args::AppArg;
 use crate::client::Client;
 use crate::session::Session;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
+    /// Deploy a branch of a repository now, and after every push
+    Connect(connect::ConnectArgs),
+    /// Show the connected repository, its newest commit, and the previews of its pull requests
+    Status(AppArg),
+    /// Check the repository now, and retry what has failed
+    Sync(AppArg),
+    /// Stop deploying from the repository and destroy its previews; the app keeps running
+    Disconnect(AppArg),
+    /// Run each pull request as an app of its own
+    #[command(subcommand)]
+    Previews(previews::Verb),
+    /// Let a commit of an outsider's pull request run as a preview, without variables and data
+    Approve(previews::ApproveArgs),
+    /// Set the branch and folder that `git push` deploys; one that is left out goes back to its default
+    Set(connect::SourceArgs),
     /// Add the cluster to this repository as a remote: `git push` then deploys the app
     Remote(remote::RemoteArgs),
     /// Print a URL that deploys the app after each push to GitHub, GitLab, Gitea, Forgejo or Bitbucket
@@ -38,6 +57,13 @@ pub enum Verb {
 
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
+        Verb::Connect(args) => connect::connect(session, args).await,
+        Verb::Status(app) => status::show(session, &app).await,
+        Verb::Sync(app) => connect::sync(session, &app).await,
+        Verb::Disconnect(app) => connect::disconnect(session, &app).await,
+        Verb::Previews(verb) => previews::run(session, verb).await,
+        Verb::Approve(args) => previews::approve(session, args).await,
+        Verb::Set(args) => connect::set(session, &args).await,
         Verb::Remote(args) => remote::add(session, &args).await,
         Verb::Webhook(args) => webhook::create(session, &args).await,
         #[cfg(feature = "server")]

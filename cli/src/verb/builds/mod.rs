@@ -30,7 +30,7 @@ pub enum Command {
     Deploy(Box<deploy::DeployArgs>),
     /// Write a pontoon.toml from app.json, fly.toml, render.yaml, railway.json or nixpacks.toml
     Import(import::ImportArgs),
-    /// Deploy with `git push`
+    /// Deploy from a repository or with `git push`, and preview pull requests
     #[command(subcommand)]
     Git(git::Verb),
     /// Manage the services of a compose file or a template as one project

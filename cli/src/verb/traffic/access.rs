@@ -1,18 +1,14 @@
 //! `pontoon access`: redirects to or from `www.`, and basic auth.
 
-use std::io::{self, IsTerminal};
-
-use anyhow::Context as _;
 use clap::{Args, Subcommand, ValueEnum};
 use pontoon_api::call;
 use pontoon_api::edge::{Access, ChangeAccess};
 use pontoon_model::Www;
 
 use crate::args::AppArg;
-use crate::error::Usage;
 use crate::output::{self, NONE, table};
 use crate::session::{Session, app_of};
-use crate::silent::ask_silently;
+use crate::silent::read_login;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
@@ -80,29 +76,13 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             (app, ChangeAccess { login: Some(None), ..ChangeAccess::default() }, "basic auth is off")
         }
         Verb::Password(PasswordArgs { user, app, .. }) => {
-            let user = user.unwrap_or_default();
-            if user.is_empty() || user.contains(':') {
-                return Err(Usage("a user name must not be empty or contain a colon".into()).into());
-            }
-            let login = format!("{user}:{}", read_password(&user)?);
+            let login = read_login(&user.unwrap_or_default())?;
             let message = "basic auth is on: the app now requires this user name and password";
             (app, ChangeAccess { login: Some(Some(login)), ..ChangeAccess::default() }, message)
         }
     };
     let changed = session.client.send(call::change_access(&app_of(&app)?, &change)).await?;
     Ok(output::print(session.format, &changed, |_| message.to_owned())?)
-}
-
-fn read_password(user: &str) -> anyhow::Result<String> {
-    let line = match io::stdin().is_terminal() {
-        true => ask_silently(&format!("password of {user}")),
-        false => io::read_to_string(io::stdin()),
-    };
-    let password = line.context("cannot read the password")?.trim_end_matches(['\r', '\n']).to_owned();
-    if password.is_empty() {
-        return Err(Usage("the password is empty; type one, or pipe it in".into()).into());
-    }
-    Ok(password)
 }
 
 fn show(access: &Access) -> String {

@@ -49,6 +49,15 @@ const MATRIX: &[(&str, &str, &str)] = &[
     ("DELETE", "/v1/apps/{app}/builds/{build}", "yes no yes no"),
     ("GET", "/v1/apps/{app}/builds/{build}/log", "yes yes yes no"),
     ("POST", "/v1/apps/{app}/promote", "yes no yes no"),
+    ("GET", "/v1/apps/{app}/git", "yes yes yes no"),
+    ("PUT", "/v1/apps/{app}/git", "yes no yes no"),
+    ("DELETE", "/v1/apps/{app}/git", "yes no yes no"),
+    ("PUT", "/v1/apps/{app}/git/source", "yes no yes no"),
+    ("POST", "/v1/apps/{app}/git/sync", "yes no yes no"),
+    ("PUT", "/v1/apps/{app}/git/previews", "yes no no no"),
+    ("DELETE", "/v1/apps/{app}/git/previews", "yes no yes no"),
+    ("POST", "/v1/apps/{app}/git/approvals", "yes no yes no"),
+    ("POST", "/git/{app}/events", "signature"),
     ("GET", "/git/{app}/info/refs", "yes no yes no"),
     ("POST", "/git/{app}/git-receive-pack", "yes no yes no"),
     ("POST", "/git/{app}/pull", "yes no yes no"),
@@ -243,6 +252,13 @@ async fn every_endpoint_accepts_exactly_the_scopes_of_the_matrix() {
         ];
         let given = numbered.iter().fold(given, |path, part| path.replace(part, "7"));
         let given = given.replace("{token}", "t999").replace("{role}", "agent");
+        if *allowed == "signature" {
+            for token in known.map(Some).into_iter().chain(unknown.map(|(_, token, _)| token)) {
+                assert_eq!(api.open(method, &given, token, None, fresh_address()).await.status(), 401, "{row:?}");
+                cells += 1;
+            }
+            continue;
+        }
         for (kind, token, part) in unknown {
             let answer = api.ask(method, &given, token, body(path), fresh_address()).await;
             let found = (answer.status, answer.code());
@@ -301,6 +317,7 @@ fn has_reached(path: &str, status: u16) -> bool {
             "/projects/7/env",
             "/projects/7/deploy",
             "/t999",
+            "/git/previews",
             "/backups/stored",
             "/service-url",
             "/service-update",

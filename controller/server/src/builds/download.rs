@@ -12,7 +12,7 @@ use pontoon_api::ErrorCode;
 use pontoon_kit::{Network, network};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::redirect::Policy;
-use reqwest::{Client, Response, Url};
+use reqwest::{Client, ClientBuilder, Response, Url};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
@@ -36,9 +36,8 @@ pub enum DownloadError {
     #[error("{host} cannot be resolved: {why}")]
     Unknown { host: String, why: String },
     #[error(
-        "{host} is at the private address {address}, which controllers do not download from. Download the file \
-         yourself and run `pontoon deploy FILE`, or allow the network with `source_networks` in the controllers' \
-         configuration"
+        "{host} is at the private address {address}, which controllers do not download from. Allow the network with \
+         `source_networks` in the controllers' configuration, or get the source yourself and run `pontoon deploy`"
     )]
     Private { host: String, address: IpAddr },
     #[error("{host} answered {status}; for a private archive, write https://USER:PASSWORD@{host}/...")]
@@ -100,21 +99,37 @@ impl Downloads {
         Ok(format!("{host}:{port}:{}", addresses.join(",")))
     }
 
-    /// Begins to download the archive at `url`.
-    pub async fn open(&self, url: &str) -> Result<Download, DownloadError> {
-        let url = Url::parse(url).map_err(|_| DownloadError::Url)?;
-        let host = self.check_url(&url)?;
-        let broken = |why: String| DownloadError::Failed { host: host.clone(), why };
-        let (redirects, resolver) = (self.clone(), self.clone());
-        let client = Client::builder()
-            .use_preconfigured_tls(web::system_roots().and_then(web::tls).map_err(broken)?)
+    /// For a client that connects only to allowed addresses, once its URLs are checked.
+    fn client(&self) -> Result<ClientBuilder, String> {
+        Ok(Client::builder()
+            .use_preconfigured_tls(web::system_roots().and_then(web::tls)?)
             .user_agent(concat!("pontoon/", env!("CARGO_PKG_VERSION")))
             .connect_timeout(CONNECT_TIMEOUT)
             .read_timeout(IDLE_TIMEOUT)
             .timeout(TIMEOUT)
             // Through a proxy, nobody could check the address.
             .no_proxy()
-            .dns_resolver(Arc::new(resolver))
+            .dns_resolver(Arc::new(self.clone())))
+    }
+
+    /// A client for URLs below `base`. It follows no redirects.
+    pub fn api_client(&self, base: &str) -> Result<Client, DownloadError> {
+        let host = self.check_url(&Url::parse(base).map_err(|_| DownloadError::Url)?)?;
+        let built = self
+            .client()
+            .and_then(|client| client.redirect(Policy::none()).build().map_err(|error| with_causes(&error)));
+        built.map_err(|why| DownloadError::Failed { host, why })
+    }
+
+    /// Begins to download the archive at `url`.
+    pub async fn open(&self, url: &str) -> Result<Download, DownloadError> {
+        let url = Url::parse(url).map_err(|_| DownloadError::Url)?;
+        let host = self.check_url(&url)?;
+        let broken = |why: String| DownloadError::Failed { host: host.clone(), why };
+        let redirects = self.clone();
+        let client = self
+            .client()
+            .map_err(broken)?
             .redirect(Policy::custom(move |next| match redirects.check_url(next.url()) {
                 Ok(_) if next.previous().len() <= MAX_REDIRECTS => next.follow(),
                 Ok(_) => next.stop(),

@@ -11,7 +11,7 @@ use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
-use crate::rest::extract::{Json, Key, Path, state_at};
+use crate::rest::extract::{Json, Key, Path};
 use crate::rest::params::find_app;
 
 pub(crate) async fn from(
@@ -26,7 +26,7 @@ pub(crate) async fn from(
         return Err(caller.forbidden(&format!("deploy:{from}")));
     }
     // A controller that lags would promote the release before the one that was just tested.
-    let state = state_at(&api.feed, api.consensus.reads().index().await?).await?;
+    let state = api.newest_state().await?;
     let live = find_app(&state, &from)?.live.map(|live| live.release);
     let release =
         release.or(live).ok_or_else(|| ApiError::conflict(format!("{from} has no live release; deploy it first")))?;

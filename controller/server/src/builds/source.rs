@@ -93,7 +93,7 @@ pub(crate) fn permit(api: &Api) -> ApiResult<SemaphorePermit<'_>> {
 }
 
 /// Inspects a received source, and stores it unless this is a dry run.
-async fn accept(api: &Api, app: &AppName, dry_run: bool, mut incoming: Incoming) -> ApiResult<Source> {
+pub(crate) async fn accept(api: &Api, app: &AppName, dry_run: bool, mut incoming: Incoming) -> ApiResult<Source> {
     let path = incoming.flushed().await?.to_owned();
     let history = history(&api.feed.snapshot(), app);
     let Prepared { inspection, detected, converted, top_folder } =

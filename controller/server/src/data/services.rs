@@ -149,6 +149,24 @@ pub(crate) async fn create(
         Some(primary) => plan_standby(&api, &state, &body, primary)?,
         None => plan(&api, &state, &body).await?,
     };
+    check_source(&api, &body, &plan).await?;
+    api.propose(Key::none(), command::CreateApp { name: name.clone() }).await?;
+    let created = set_up(&api, &body, plan).await;
+    if created.is_err() {
+        api.propose(Key::none(), command::DestroyApp { name: name.clone() }).await?;
+    }
+    created
+}
+
+/// Makes the existing app `name` an empty service like `original`. Returns the index of its build.
+pub(crate) async fn set_up_like(api: &Api, name: &AppName, original: &AppName) -> ApiResult<u64> {
+    let body = CreateService { like: Some(original.clone()), ..CreateService::named(name.clone()) };
+    let plan = plan(api, &api.feed.snapshot(), &body).await?;
+    check_source(api, &body, &plan).await?;
+    Ok(set_up(api, &body, plan).await?.index)
+}
+
+async fn check_source(api: &Api, body: &CreateService, plan: &Plan) -> ApiResult<()> {
     if let Some((original, source)) = body.standby_of.as_ref().or(body.like.as_ref()).zip(plan.source) {
         api.fetcher.ensure(&source).await.map_err(|_| {
             ApiError::conflict(format!(
@@ -157,12 +175,7 @@ pub(crate) async fn create(
             ))
         })?;
     }
-    api.propose(Key::none(), command::CreateApp { name: name.clone() }).await?;
-    let created = set_up(&api, &body, plan).await;
-    if created.is_err() {
-        api.propose(Key::none(), command::DestroyApp { name: name.clone() }).await?;
-    }
-    created
+    Ok(())
 }
 
 /// Checks that its name is free, and that there are hosts for its replicas.

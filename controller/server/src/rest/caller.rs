@@ -99,12 +99,15 @@ impl Caller {
     }
 
     /// Like [`Self::check`], with what projects add to it: the name of a project or of its group stands for all its apps, and a grant that
-    /// amounts to root leaves them to admins.
+    /// amounts to root leaves them to admins. The token of an app also covers its previews.
     pub(crate) fn check_in(&self, state: &State, needs: Needs, path: &str) -> ApiResult<()> {
         let is_of_app = matches!(needs, Needs::OwnApp | Needs::ReadApp) && !self.token.is_admin();
         let Some(name) = is_of_app.then(|| app_in(path).parse::<AppName>().ok()).flatten() else {
             return self.check(needs, path);
         };
+        if state.app(&name).and_then(|app| app.preview_of.as_ref()).is_some_and(|of| self.deploys(of.app.as_str())) {
+            return Ok(());
+        }
         let whole = match path.starts_with("/git/") {
             true => pushed_project(state, &name),
             false => state.group_named(&name).filter(|_| state.app(&name).is_none()),
@@ -134,7 +137,7 @@ impl Caller {
                 Needs::OwnApp => self.deploys(app()),
                 // The handler checks the apps, which are in the body.
                 Needs::OwnApps => self.token.scopes.iter().any(|scope| matches!(scope, Scope::Deploy(_))),
-                Needs::Admin => false,
+                Needs::Admin | Needs::Signature => false,
             };
         if allowed {
             return Ok(());
@@ -144,7 +147,7 @@ impl Caller {
             Needs::ReadApp => format!("read or deploy:{}", app()),
             Needs::OwnApp => format!("deploy:{}", app()),
             Needs::OwnApps => "deploy:APP of each app".to_owned(),
-            Needs::Admin => "admin".to_owned(),
+            Needs::Admin | Needs::Signature => "admin".to_owned(),
         }))
     }
 

@@ -2,12 +2,12 @@
 
 use axum::response::{IntoResponse, Response};
 use pontoon_api::Changed;
-use pontoon_core::{Command, KeyedCommand, Outcome, Reply};
+use pontoon_core::{Command, KeyedCommand, Outcome, Reply, State};
 use serde::Serialize;
 
 use super::Api;
 use super::error::{ApiError, ApiResult};
-use super::extract::{Json, Key};
+use super::extract::{Json, Key, state_at};
 use super::index_header::{INDEX_HEADER, index_value};
 
 /// The response to a change, with its log index in a header.
@@ -25,6 +25,11 @@ impl<T: Serialize> IntoResponse for Applied<T> {
 }
 
 impl Api {
+    /// A state with every change that was acknowledged before this call, by any controller.
+    pub(crate) async fn newest_state(&self) -> ApiResult<std::sync::Arc<State>> {
+        state_at(&self.feed, self.consensus.reads().index().await?).await
+    }
+
     /// Proposes a command and waits until it is applied by some controller. A rejection becomes an error.
     pub(crate) async fn propose(&self, key: Key, command: impl Into<Command>) -> ApiResult<(Reply, u64)> {
         let (mut outcomes, index) = self.propose_all(key, vec![command.into()]).await?;

@@ -33,6 +33,10 @@ impl ApiError {
         self
     }
 
+    pub(crate) fn code(&self) -> ErrorCode {
+        self.0.code
+    }
+
     pub(crate) fn is_conflict(&self) -> bool {
         self.0.code == ErrorCode::Conflict
     }

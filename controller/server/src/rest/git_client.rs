@@ -23,6 +23,11 @@ pub(crate) fn is_of_git(path: &str) -> bool {
 
 /// Answers a request of git.
 pub(crate) async fn answer(rest: &Rest, mut request: Request, from: IpAddr) -> Response {
+    // A forge signs its events instead. Every other handler refuses a request without a caller.
+    if request.uri().path().ends_with("/events") {
+        let Ok(answer) = rest.route(request).await;
+        return in_plain_text(answer).await;
+    }
     let Some(bearer) = request.headers().get(AUTHORIZATION).and_then(as_bearer) else {
         // Git asks its user for a password only after it was refused without one, so this is no failure to record.
         discard_body(request.into_body()).await;

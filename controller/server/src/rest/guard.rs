@@ -81,6 +81,9 @@ where
     // may be in-flight.
     fn call(self, request: Request, state: S) -> Self::Future {
         Box::pin(async move {
+            if self.needs == Needs::Signature {
+                return self.handler.call(request, state).await;
+            }
             let api = Api::from_ref(&state);
             let Some(caller) = request.extensions().get::<Caller>().cloned() else {
                 return missing_caller().into_response();

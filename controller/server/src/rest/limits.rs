@@ -20,6 +20,9 @@ const BACKUPS: usize = 1;
 /// Concurrent pushes: each has several processes, and may use 2 GiB of disk. They last until the release is live.
 const PUSHES: usize = 8;
 
+/// Concurrent fetches from connected repositories; further ones wait. Git needs about 100 MB for a large one.
+const FETCHES: usize = 3;
+
 /// Connected terminal sessions: each may hold 2 MiB of packets on a slow connection.
 const TERMINALS: usize = 64;
 
@@ -34,6 +37,7 @@ pub struct Limits {
     pub(crate) streams: Arc<Semaphore>,
     pub(crate) backups: Arc<Semaphore>,
     pub(crate) pushes: Arc<Semaphore>,
+    pub(crate) fetches: Arc<Semaphore>,
     pub(crate) terminals: Arc<Semaphore>,
     pub(crate) connections: Arc<Semaphore>,
 }
@@ -48,6 +52,7 @@ impl Default for Limits {
             streams: permits(STREAMS),
             backups: permits(BACKUPS),
             pushes: permits(PUSHES),
+            fetches: permits(FETCHES),
             terminals: permits(TERMINALS),
             connections: permits(CONNECTIONS),
         }

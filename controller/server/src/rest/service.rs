@@ -83,7 +83,7 @@ impl Rest {
 
     /// A router is always ready and never fails. Not an `async fn`, whose future would hold the request beside the
     /// response.
-    fn route(&self, request: Request<Body>) -> RouteFuture<Infallible> {
+    pub(super) fn route(&self, request: Request<Body>) -> RouteFuture<Infallible> {
         self.routes.clone().call(request)
     }
 }

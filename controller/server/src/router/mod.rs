@@ -23,7 +23,7 @@ use crate::rest::{Api, Rest, error};
 use crate::scaling::autoscale::ScalingStatuses;
 use crate::scaling::{autoscale, pools};
 use crate::traffic::acme;
-use crate::{access, apps, builds, data, machines, observability, projects, traffic};
+use crate::{access, apps, builds, data, git_sync, machines, observability, projects, traffic};
 
 /// [`Api`], and what features keep for themselves. A handler extracts the parts that it needs, never the whole.
 pub(crate) struct Shared {
@@ -52,6 +52,12 @@ impl FromRef<Arc<Shared>> for projects::upload::GitSources {
     }
 }
 
+impl FromRef<Arc<Shared>> for git_sync::GitSync {
+    fn from_ref(shared: &Arc<Shared>) -> Self {
+        Self { api: shared.api.clone(), downloads: shared.downloads.clone(), repositories: shared.repositories.clone() }
+    }
+}
+
 /// The REST API with all its handlers.
 pub(crate) fn rest(shared: Shared) -> Rest {
     Rest::new(shared.api.clone(), routes(shared))
@@ -72,6 +78,15 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::BeginPush => route(endpoint, builds::git::references),
         Endpoint::Push => route(endpoint, builds::git::push),
         Endpoint::Pull => route(endpoint, builds::git::pull),
+        Endpoint::ShowGit => route(endpoint, git_sync::handlers::show),
+        Endpoint::SetGitSource => route(endpoint, git_sync::handlers::set_source),
+        Endpoint::ConnectGit => route(endpoint, git_sync::connect::connect),
+        Endpoint::DisconnectGit => route(endpoint, git_sync::connect::disconnect),
+        Endpoint::SyncGit => route(endpoint, git_sync::handlers::sync),
+        Endpoint::SetPreviews => route(endpoint, git_sync::handlers::set_previews),
+        Endpoint::EndPreviews => route(endpoint, git_sync::handlers::end_previews),
+        Endpoint::ApprovePull => route(endpoint, git_sync::handlers::approve),
+        Endpoint::GitEvent => route(endpoint, git_sync::events::receive),
         Endpoint::ShowBuild => route(endpoint, builds::handlers::show),
         Endpoint::ListDeployments => route(endpoint, builds::handlers::deployments),
         Endpoint::CancelDeployment => route(endpoint, builds::handlers::cancel_deployment),

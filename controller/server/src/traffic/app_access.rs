@@ -37,7 +37,7 @@ pub(crate) async fn change(
         None => None,
     };
     // At least as new as any change that was acknowledged before.
-    let state = api.feed.at(api.consensus.reads().index().await?).await;
+    let state = api.newest_state().await?;
     find_app(&state, &app)?;
     let (mut access, seen): (model::Access, u64) = state.edge().access_of(&app);
     access.www = www.unwrap_or(access.www);
@@ -56,7 +56,7 @@ pub(crate) async fn set_limits(
     Path(app): Path<AppName>,
     Json(limits): Json<AppLimits>,
 ) -> ApiResult<impl IntoResponse> {
-    let state = api.feed.at(api.consensus.reads().index().await?).await;
+    let state = api.newest_state().await?;
     find_app(&state, &app)?;
     let (access, seen): (model::Access, u64) = state.edge().access_of(&app);
     let limits = Some(limits).filter(|limits| *limits != AppLimits::default());
@@ -64,7 +64,7 @@ pub(crate) async fn set_limits(
 }
 
 /// Parses `USER:PASSWORD` and hashes the password. The error does not quote the input.
-fn hashed(given: &str) -> ApiResult<Login> {
+pub(crate) fn hashed(given: &str) -> ApiResult<Login> {
     match given.split_once(':') {
         Some((user, password)) if !user.is_empty() && !password.is_empty() && given.len() <= MAX_LOGIN => {
             Ok(Login { user: user.to_owned(), hash: password::hash(password) })

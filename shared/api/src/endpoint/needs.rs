@@ -24,6 +24,8 @@ pub enum Needs {
     OwnApps,
     /// Full access to the cluster.
     Admin,
+    /// No token counts. The handler checks a webhook's signature.
+    Signature,
 }
 
 impl Needs {
@@ -35,6 +37,9 @@ impl Needs {
             Self::ReadApp => "`read`, `deploy:APP` or `admin`",
             Self::OwnApp | Self::OwnApps => "`deploy:APP` or `admin`",
             Self::Admin => "`admin`",
+            Self::Signature => {
+                "none; the webhook's secret signs the body in `X-Hub-Signature-256`, or is in `X-Gitlab-Token`"
+            }
         }
     }
 }

@@ -50,6 +50,9 @@ pub(super) fn describe(endpoint: Endpoint, schemas: &mut SchemaGenerator) -> Val
         "parameters": operation.parameters,
         "responses": operation.responses,
     });
+    if endpoint.needs() == crate::Needs::Signature {
+        described["security"] = json!([]);
+    }
     if let Some(body) = operation.body {
         described["requestBody"] = body;
     }

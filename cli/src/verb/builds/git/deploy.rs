@@ -26,12 +26,18 @@ fn is_project() -> bool {
     std::env::var_os("PONTOON_PUSHED_PROJECT").is_some()
 }
 
+/// The app's own setting, instead of `main` and `master`.
+pub(super) fn branch() -> Option<String> {
+    std::env::var("PONTOON_GIT_BRANCH").ok()
+}
+
 pub(super) fn lock_file() -> anyhow::Result<File> {
     File::create(LOCK_FILE).context("cannot open the repository's lock")
 }
 
 pub(super) fn packed(id: &str) -> anyhow::Result<Packed> {
-    let mut packed = HERE.pack(&HERE.tree(id, None)?, is_project(), &std::env::temp_dir())?;
+    let folder = std::env::var("PONTOON_GIT_DIR").ok();
+    let mut packed = HERE.pack(&HERE.tree(id, folder.as_deref())?, is_project(), &std::env::temp_dir())?;
     packed.warnings.drain(..).for_each(|warning| output::note(&warning));
     Ok(packed)
 }

@@ -11,8 +11,8 @@ use super::{deploy, git};
 use crate::output;
 use crate::session::Session;
 
-/// The branches that are deployed.
-const DEPLOYED: [&str; 2] = ["refs/heads/main", "refs/heads/master"];
+/// The branches that are deployed by default.
+const DEPLOYED: [&str; 2] = ["main", "master"];
 
 #[derive(Debug, Args)]
 pub struct HookArgs {
@@ -32,8 +32,10 @@ pub(super) async fn run(session: &Session, args: HookArgs) -> anyhow::Result<()>
     let app = args.app;
     let input = io::read_to_string(io::stdin()).context("cannot read what was pushed")?;
     let updates: Vec<Update<'_>> = input.lines().filter_map(update).collect();
-    let Some(update) = to_deploy(&updates, &app)? else {
-        if let Some(hint) = hint(&updates) {
+    let own = deploy::branch();
+    let branches = own.as_deref().map_or(DEPLOYED.to_vec(), |own| vec![own]);
+    let Some(update) = to_deploy(&updates, &app, &branches)? else {
+        if let Some(hint) = hint(&updates, branches[0]) {
             output::note(&hint);
         }
         return Ok(());
@@ -60,8 +62,14 @@ fn existing(id: &str) -> &str {
 }
 
 /// The update that is deployed, if there is one.
-fn to_deploy<'a, 'b>(updates: &'a [Update<'b>], app: &AppName) -> anyhow::Result<Option<&'a Update<'b>>> {
-    let mut deployed = updates.iter().filter(|update| DEPLOYED.contains(&update.name));
+fn to_deploy<'a, 'b>(
+    updates: &'a [Update<'b>],
+    app: &AppName,
+    branches: &[&str],
+) -> anyhow::Result<Option<&'a Update<'b>>> {
+    let mut deployed = updates
+        .iter()
+        .filter(|update| update.name.strip_prefix("refs/heads/").is_some_and(|name| branches.contains(&name)));
     let first = deployed.next();
     ensure!(
         deployed.next().is_none(),
@@ -75,13 +83,13 @@ fn to_deploy<'a, 'b>(updates: &'a [Update<'b>], app: &AppName) -> anyhow::Result
 }
 
 /// How to deploy another branch or a tag that was pushed.
-fn hint(updates: &[Update<'_>]) -> Option<String> {
+fn hint(updates: &[Update<'_>], branch: &str) -> Option<String> {
     let pushed = updates.iter().find(|update| !existing(update.new).is_empty())?;
     let name = short(pushed.name);
     // What is behind a tag.
     let commit = if pushed.name.starts_with("refs/tags/") { "^{}" } else { "" };
     Some(format!(
-        "{name} was stored, but not deployed; to deploy it, push it to main: git push pontoon '{name}{commit}:main'"
+        "{name} was stored, but not deployed; to deploy it, push it to {branch}: git push pontoon '{name}{commit}:{branch}'"
     ))
 }
 
@@ -97,8 +105,8 @@ mod tests {
 
     fn decide(input: &str) -> Result<Option<String>, String> {
         let updates: Vec<Update<'_>> = input.lines().filter_map(update).collect();
-        let chosen = to_deploy(&updates, &"shop".parse().unwrap()).map_err(|error| error.to_string())?;
-        Ok(chosen.map(|update| update.name.to_owned()).or_else(|| hint(&updates)))
+        let chosen = to_deploy(&updates, &"shop".parse().unwrap(), &DEPLOYED).map_err(|error| error.to_string())?;
+        Ok(chosen.map(|update| update.name.to_owned()).or_else(|| hint(&updates, "main")))
     }
 
     #[test]

@@ -10,8 +10,6 @@ use crate::session::Session;
 
 /// Where the fetched commit is kept.
 const FETCHED: &str = "refs/fetched/branch";
-/// The branch that `git push` to the controller deploys, so that both can be used.
-const DEPLOYED: &str = "refs/heads/main";
 /// Largest file that git may write: the limit of a push.
 const MAX_FILE: u64 = 1024 * 1024 * 1024;
 
@@ -32,10 +30,12 @@ pub(super) async fn run(session: &Session, PullArgs { app, url, branch }: PullAr
     setrlimit(Resource::RLIMIT_FSIZE, MAX_FILE, MAX_FILE)?;
     git(&["fetch", "--quiet", "--depth=1", "--no-tags", "--", &url, &format!("+refs/heads/{branch}:{FETCHED}")], "")?;
     let new = git(&["rev-parse", FETCHED], "")?;
-    if git(&["rev-parse", "--quiet", "--verify", DEPLOYED], "").is_ok_and(|old| old == new) {
+    // The branch that `git push` to the controller deploys, so that both can be used.
+    let deployed = format!("refs/heads/{}", deploy::branch().as_deref().unwrap_or("main"));
+    if git(&["rev-parse", "--quiet", "--verify", &deployed], "").is_ok_and(|old| old == new) {
         output::note(&format!("{branch} is already deployed"));
         return Ok(());
     }
     deploy::run(session, &app, &new, deploy::packed(&new)?).await?;
-    git(&["update-ref", DEPLOYED, &new], "").map(drop)
+    git(&["update-ref", &deployed, &new], "").map(drop)
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::Args;
+use pontoon_api::{ErrorCode, call};
 use pontoon_kit::file;
 use pontoon_model::{AppName, Digest};
 use reqwest::Url;
@@ -66,13 +67,23 @@ pub async fn add(session: &Session, args: &RemoteArgs) -> anyhow::Result<()> {
     }
     let branch = git(&["symbolic-ref", "--short", "HEAD"], "").unwrap_or_default();
     let folder = git(&["rev-parse", "--show-prefix"], "").unwrap_or_default();
+    let source = match client.send(call::show_git(&app)).await {
+        // Compose files and released controllers have no such settings.
+        Err(error)
+            if error.is_not_found() || matches!(error.code(), Some(ErrorCode::Invalid | ErrorCode::Forbidden)) =>
+        {
+            Default::default()
+        }
+        status => status?.source,
+    };
+    let pushed = source.branch.unwrap_or_else(|| refspec(&branch).to_string());
     let done = serde_json::json!({ "remote": name, "url": url });
     output::print(session.format, &done, |_| {
-        format!("added the remote {name}: {url}\ndeploy with: git push {name} {}", refspec(&branch))
+        format!("added the remote {name}: {url}\ndeploy with: git push {name} {pushed}")
     })?;
-    if let Some(folder) = folder.strip_suffix('/') {
+    if let Some(folder) = folder.strip_suffix('/').filter(|_| source.dir.is_none()) {
         output::note(&format!(
-            "that deploys the whole repository; to deploy only this folder, run at its top: git subtree push --prefix={} {name} main",
+            "that deploys the whole repository; to deploy only this folder, run: pontoon git set --dir {} --app {app}",
             pontoon_kit::shell::quoted(folder)
         ));
     }

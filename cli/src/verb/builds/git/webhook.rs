@@ -64,12 +64,13 @@ fn hint(controller: &Url, has_own_authority: bool) -> Option<String> {
     let address: Option<IpAddr> = host.trim_matches(['[', ']']).parse().ok();
     if address.is_some_and(|address| !network::is_public(address)) {
         return Some(format!(
-            "warning: {host} is a private address, which GitHub and others outside your network cannot reach; a job there can use \
-             `git push` or `pontoon deploy` instead"
+            "warning: {host} is a private address, which GitHub and others outside your network cannot reach; Gitea and Forgejo \
+             need it in ALLOWED_HOST_LIST. `pontoon git connect` works without a webhook"
         ));
     }
     (controller.scheme() == "https" && has_own_authority).then(|| {
-        "the controllers' certificate is signed by your cluster, so switch off the webhook's certificate check (\"SSL verification\")"
+        "the controllers' certificate is signed by your cluster, so switch off the webhook's certificate check (\"SSL verification\"). Gitea and \
+         Forgejo have only SKIP_TLS_VERIFY under [webhook] in their configuration"
             .to_owned()
     })
 }

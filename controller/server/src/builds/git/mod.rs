@@ -15,12 +15,13 @@ use axum::response::Response;
 use http::request::Parts;
 use pontoon_api::query::GitServiceQuery;
 use pontoon_core::State;
+use pontoon_model::git::GitSource;
 use pontoon_model::{App, AppName, Digest};
 use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio::sync::OwnedSemaphorePermit;
 
-pub(crate) use pull::{pull, remote_settings};
+pub(crate) use pull::{login_setting, pull, remote_settings};
 pub use repositories::{Repositories, remove_unused};
 
 use crate::rest::caller::Caller;
@@ -103,9 +104,17 @@ async fn open(git: &Git, name: &AppName) -> ApiResult<Arc<App>> {
         Some(project) => project.deploy.as_ref().map(|deploy| Digest::of(&deploy.id.to_be_bytes())),
         None => state.live_release(name).map(|release| release.bundle.digest),
     };
-    let opened = app.clone();
-    on_worker(git, move |repositories| repositories.open(&opened, live)).await?;
+    let (opened, branch) = (app.clone(), source_of(&state, name).branch);
+    on_worker(git, move |repositories| repositories.open(&opened, live, branch.as_deref())).await?;
     Ok(app)
+}
+
+fn source_of(state: &State, name: &AppName) -> GitSource {
+    state
+        .git_of(name)
+        .filter(|_| pushed_project(state, name).is_none())
+        .map(|row| row.source.clone())
+        .unwrap_or_default()
 }
 
 /// The app that a repository belongs to. A project counts as an app of its name and age.
@@ -145,6 +154,8 @@ async fn deploy_with(
     if git.api.feed.look(|state| pushed_project(state, app).is_some()) {
         command.env("PONTOON_PUSHED_PROJECT", app.as_str());
     }
+    let GitSource { branch, dir } = git.api.feed.look(|state| source_of(state, app));
+    command.envs(branch.map(|branch| ("PONTOON_GIT_BRANCH", branch))).envs(dir.map(|dir| ("PONTOON_GIT_DIR", dir)));
     let stop = git.api.shutdown.child_token();
     running.keep((folder, stop.clone().drop_guard()));
     tokio::spawn(serve(listener, git.rest.clone(), None, stop));

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::backend::Running;
-use super::{Git, app_of, deploy_with, open, owner, permit};
+use super::{Git, app_of, deploy_with, open, owner, permit, source_of};
 use crate::apps::env;
 use crate::builds::download::Downloads;
 use crate::rest::error::{ApiError, ApiResult};
@@ -25,8 +25,8 @@ use crate::rest::{Api, auth};
 
 /// Largest event in bytes. GitHub sends up to 25 MB, but for a push at most 2,048 commits.
 const MAX_EVENT: usize = 8 * 1024 * 1024;
-/// GitHub waits 10 s for an answer, and shows it.
-const ANSWER_WITHIN: Duration = Duration::from_secs(8);
+/// Gitea and Forgejo wait 5 s for an answer, and GitHub 10 s.
+const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 /// Time limit for a deploy, which may wait for an earlier one.
 const DEPLOY_TIMEOUT: Duration = Duration::from_secs(2 * 60 * 60);
 /// The app's variable with the password for a private repository.
@@ -120,6 +120,7 @@ pub(crate) async fn pull(
     let url = event.url().ok_or_else(|| {
         ApiError::invalid("the event names no repository: this URL is for a webhook that reports pushes")
     })?;
+    let branch = branch.or_else(|| git.api.feed.look(|state| source_of(state, &app).branch));
     let is_wanted = |pushed: &&str| match &branch {
         Some(branch) => pushed == branch,
         None => ["main", "master"].contains(pushed),
@@ -190,11 +191,15 @@ async fn settings(
         None => (&find_app(&state, app)?.env, env::place(app, PASSWORD)),
     };
     if let Some(password) = variables.get(PASSWORD) {
-        let password = api.sealing.open_one(&place, password)?;
-        let login = if password.contains(':') { password } else { format!("{USER}:{password}") };
-        settings.push(("http.extraHeader", format!("Authorization: Basic {}", BASE64.encode(login.as_bytes()))));
+        settings.push(login_setting(&api.sealing.open_one(&place, password)?));
     }
     Ok(settings)
+}
+
+/// Git's setting for a token, or for `USER:PASSWORD`.
+pub(crate) fn login_setting(given: &str) -> (&'static str, String) {
+    let login = if given.contains(':') { given.to_owned() } else { format!("{USER}:{given}") };
+    ("http.extraHeader", format!("Authorization: Basic {}", BASE64.encode(login.as_bytes())))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use pontoon_consensus::StateFeed;
@@ -91,7 +91,7 @@ pub struct Repositories {
     /// The program `pontoon`.
     program: Option<Arc<Path>>,
     /// Set once the files for all repositories are written.
-    is_ready: Arc<OnceLock<()>>,
+    is_ready: Arc<Mutex<bool>>,
 }
 
 impl Repositories {
@@ -123,7 +123,7 @@ impl Repositories {
     }
 
     /// Makes the repository of `app` ready for a push. `live` is the bundle that the app runs.
-    pub(super) fn open(&self, app: &App, live: Option<Digest>) -> Result<(), GitError> {
+    pub(super) fn open(&self, app: &App, live: Option<Digest>, branch: Option<&str>) -> Result<(), GitError> {
         let path = self.path(app);
         if size_of(&path) > MAX_REPOSITORY {
             fs::remove_dir_all(&path)?;
@@ -133,14 +133,17 @@ impl Repositories {
         if deployed != live.map(|digest| digest.to_string()).unwrap_or_default() {
             // The app has been deployed in another way since. So git must neither refuse this push because it lacks older commits, nor say
             // that everything is up to date.
-            let updates = self.git(&path, &MOVE_BRANCHES, "")?;
+            let own = branch.map(|branch| format!("refs/heads/{branch}"));
+            let updates = self.git(&path, &[&MOVE_BRANCHES[..], own.as_deref().as_slice()].concat(), "")?;
             self.git(&path, &["update-ref", "--stdin"], &updates)?;
         }
         Ok(())
     }
 
     fn write_common_files(&self) -> io::Result<()> {
-        if self.is_ready.get().is_some() {
+        // Held throughout, or a second caller would delete the temporary folder of the first.
+        let mut is_ready = self.is_ready.lock().unwrap_or_else(PoisonError::into_inner);
+        if *is_ready {
             return Ok(());
         }
         let temporary = self.folder.join("tmp");
@@ -151,7 +154,7 @@ impl Repositories {
         fs::create_dir_all(self.folder.join("hooks"))?;
         file::replace(&self.folder.join(".gitconfig"), CONFIG.as_bytes(), 0o644)?;
         file::replace(&self.folder.join("hooks/pre-receive"), HOOK.as_bytes(), 0o755)?;
-        let _ = self.is_ready.set(());
+        *is_ready = true;
         Ok(())
     }
 
@@ -221,6 +224,31 @@ impl Repositories {
         Some(command.into())
     }
 
+    /// An empty bare repository.
+    pub(crate) async fn scratch(&self) -> Result<TempDir, ApiError> {
+        let repositories = self.clone();
+        let prepare = move || {
+            repositories.write_common_files()?;
+            let folder = repositories.temporary_folder()?;
+            repositories.init(folder.path()).map(|()| folder)
+        };
+        on_worker(move || Ok(prepare()?)).await
+    }
+
+    /// Whether a repository should be begun anew.
+    pub(crate) async fn is_too_large(&self, folder: &Path) -> Result<bool, ApiError> {
+        let folder = folder.to_owned();
+        on_worker(move || Ok(size_of(&folder) > MAX_REPOSITORY)).await
+    }
+
+    /// A command that runs in `folder`, with these settings of git.
+    pub(crate) fn command(&self, program: &str, folder: &Path, settings: &[(&str, String)]) -> Command {
+        let mut command = Command::new(program);
+        self.set_environment(&mut command);
+        configure_remote(command.current_dir(folder), settings);
+        command
+    }
+
     /// The files of a branch, a tag or a commit of the repository at `url`, as a tar archive.
     pub(crate) async fn fetch(
         &self,
@@ -228,15 +256,9 @@ impl Repositories {
         reference: &str,
         settings: &[(&str, String)],
     ) -> Result<fs::File, ApiError> {
-        let repositories = self.clone();
-        let prepare = move || {
-            repositories.write_common_files()?;
-            let folder = repositories.temporary_folder()?;
-            repositories.init(folder.path()).map(|()| folder)
-        };
-        let (folder, mut command) = (on_worker(move || Ok(prepare()?)).await?, Command::new("sh"));
-        self.set_environment(&mut command);
-        configure_remote(command.args(["-c", FETCH, "sh", url, reference]).current_dir(folder.path()), settings);
+        let folder = self.scratch().await?;
+        let mut command = self.command("sh", folder.path(), settings);
+        command.args(["-c", FETCH, "sh", url, reference]);
         let fetched = pontoon_kit::program::run(&mut command.into(), pontoon_api::source::DOWNLOAD_TIMEOUT).await;
         fetched.map_err(|error| ApiError::new(pontoon_api::ErrorCode::BadSource, format!("git {error}")))?;
         Ok(fs::File::open(folder.path().join("files.tar")).map_err(GitError::Disk)?)

@@ -1,0 +1,130 @@
+//! `pontoon git connect`, `sync`, `disconnect` and `set`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use clap::Args;
+use pontoon_api::call;
+use pontoon_api::git::ConnectGit;
+use pontoon_api::states::CommitState;
+use pontoon_model::AppName;
+use pontoon_model::git::GitSource;
+
+use super::status;
+use crate::args::{AppArg, parse_duration};
+use crate::error::Usage;
+use crate::session::{Session, app_of};
+use crate::silent::read_secret;
+use crate::{output, small_file};
+
+#[derive(Debug, Args)]
+pub struct SourceArgs {
+    /// Branch to deploy [default: the repository's default branch; for `git push`, main or master]
+    #[arg(long)]
+    branch: Option<String>,
+    /// Folder of the app, from the top of the repository, e.g. apps/web
+    #[arg(long, value_name = "FOLDER")]
+    dir: Option<String>,
+    #[command(flatten)]
+    app: AppArg,
+}
+
+impl SourceArgs {
+    fn source(&self) -> GitSource {
+        GitSource { branch: self.branch.clone(), dir: self.dir.clone() }
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct ConnectArgs {
+    /// HTTPS or SSH URL of the repository [default: the connected one, whose other settings then stay]
+    #[arg(value_name = "URL")]
+    repository: Option<String>,
+    #[command(flatten)]
+    source: SourceArgs,
+    /// Read an access token from standard input: for a private repository, commit statuses and previews. USER:TOKEN only fetches
+    #[arg(long)]
+    token_stdin: bool,
+    /// Private SSH key without a passphrase, for an SSH URL
+    #[arg(long, value_name = "FILE")]
+    deploy_key: Option<PathBuf>,
+    /// Start page of the forge, if it is not the top of the repository's host
+    #[arg(long, value_name = "URL", requires = "token_stdin")]
+    forge_url: Option<String>,
+    /// URL at which the forge reaches a controller, for the webhook [default: the one that you use]
+    #[arg(long, value_name = "URL")]
+    controller_url: Option<String>,
+    /// Check the repository this often, besides after webhooks [default: 1m]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    poll: Option<Duration>,
+}
+
+pub(super) fn seconds(time: Duration) -> u32 {
+    time.as_secs().try_into().unwrap_or(u32::MAX)
+}
+
+pub(super) async fn connect(session: &Session, args: ConnectArgs) -> anyhow::Result<()> {
+    let (client, app) = (&session.client, app_of(&args.source.app)?);
+    let known = client.send(call::show_git(&app)).await?.connection;
+    let url = args.repository.or(known.as_ref().map(|known| known.url.clone()));
+    let read = |path: PathBuf| {
+        small_file::read(&path, small_file::MOST_PEM).with_context(|| format!("cannot read {}", path.display()))
+    };
+    let wanted = ConnectGit {
+        url: url.ok_or_else(|| Usage(format!("{app} has no repository yet: give its URL")))?,
+        source: args.source.source(),
+        deploy_key: args.deploy_key.map(read).transpose()?,
+        token: args.token_stdin.then(|| read_secret("token", true)).transpose()?,
+        forge_url: args.forge_url,
+        controller_url: args
+            .controller_url
+            .or(known.and_then(|known| known.controller_url))
+            .or(client.known_urls().into_iter().next()),
+        poll_seconds: args.poll.map(seconds),
+    };
+    output::note("checking the repository");
+    let changed = client.send(call::connect_git(&app, &wanted)).await?;
+    changed.notes.iter().for_each(|note| output::note(note));
+    let left = format!("{app} is connected, and the next push or `pontoon git sync --app {app}` tries again");
+    follow_branch(session, &app, changed.index).await.inspect_err(|_| output::note(&left))
+}
+
+pub(super) async fn sync(session: &Session, app: &AppArg) -> anyhow::Result<()> {
+    let app = app_of(app)?;
+    // A check during a deploy does not look for newer commits.
+    status::until(session, &app, "waiting for the deploy in progress", |status| {
+        let head = status.connection.as_ref().and_then(|connection| connection.head.as_ref());
+        head.is_none_or(|head| head.state != CommitState::Deploying)
+    })
+    .await?;
+    follow_branch(session, &app, session.client.send(call::sync_git(&app)).await?.index).await
+}
+
+async fn follow_branch(session: &Session, app: &AppName, index: u64) -> anyhow::Result<()> {
+    let status = status::until(session, app, "fetching the newest commit", |status| {
+        status.connection.as_ref().is_none_or(|connection| connection.checked >= index)
+    });
+    let connection = status.await?.connection.with_context(|| format!("{app} was disconnected meanwhile"))?;
+    if let Some(head) =
+        connection.head.filter(|head| connection.error.is_none() || head.state == CommitState::Deploying)
+    {
+        status::follow(session, app, &head).await?;
+    }
+    match connection.error {
+        Some(error) => bail!(error),
+        None => Ok(()),
+    }
+}
+
+pub(super) async fn disconnect(session: &Session, app: &AppArg) -> anyhow::Result<()> {
+    let app = app_of(app)?;
+    let changed = session.client.send(call::disconnect_git(&app)).await?;
+    changed.notes.iter().for_each(|note| output::note(note));
+    Ok(output::print(session.format, &changed, |_| format!("{app} is disconnected, and keeps running"))?)
+}
+
+pub(super) async fn set(session: &Session, args: &SourceArgs) -> anyhow::Result<()> {
+    session.client.send(call::set_git_source(&app_of(&args.app)?, &args.source())).await?;
+    status::show(session, &args.app).await
+}

@@ -1,0 +1,142 @@
+//! `pontoon git status`, and following what the cluster does with a commit.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{bail, ensure};
+use pontoon_api::call;
+use pontoon_api::git::{CommitDeploy, GitStatus, Previews, PullRequest};
+use pontoon_api::states::CommitState;
+use pontoon_model::{AppName, Commit};
+
+use crate::args::AppArg;
+use crate::output::{self, age, exactly, or_none, pairs, table};
+use crate::progress::Progress;
+use crate::session::{Session, app_of};
+use crate::verb::builds::deploy::follow_build;
+use crate::wait;
+
+const POLL: Duration = Duration::from_millis(250);
+/// Longer than a fetch and a build may take.
+const TIMEOUT: Duration = Duration::from_secs(3_600);
+
+pub(super) async fn show(session: &Session, app: &AppArg) -> anyhow::Result<()> {
+    let app = app_of(app)?;
+    let status = session.client.send(call::show_git(&app)).await?;
+    Ok(output::print(session.format, &status, |status| text(&app, status))?)
+}
+
+pub(super) async fn until(
+    session: &Session,
+    app: &AppName,
+    what: &str,
+    is_done: impl Fn(&GitStatus) -> bool,
+) -> anyhow::Result<GitStatus> {
+    let (progress, began) = (Progress::start(), Instant::now());
+    let continues = format!("the cluster continues; see `pontoon git status --app {app}`");
+    let waiting = async {
+        loop {
+            let status = session.client.send(call::show_git(app)).await?;
+            if is_done(&status) {
+                return Ok(status);
+            }
+            ensure!(began.elapsed() < TIMEOUT, "still {what} after an hour; {continues}");
+            progress.now(what);
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    wait::unless_interrupted(waiting, &continues).await
+}
+
+/// Shows the build and the deployment of a commit in `app`, if they are still in progress.
+pub(super) async fn follow(session: &Session, app: &AppName, head: &CommitDeploy) -> anyhow::Result<()> {
+    let (client, progress) = (&session.client, Progress::start());
+    progress.line(&output::escaped(&commit(&head.commit)));
+    head.notes.iter().for_each(|note| progress.line(&output::escaped(note)));
+    let build = match (&head.state, head.build) {
+        (CommitState::Deploying, Some(build)) => build,
+        (CommitState::Failed | CommitState::NeedsApproval, _) => {
+            bail!("{} was not deployed: {}", head.commit.short(), head.reason.as_deref().unwrap_or("it needs approval"))
+        }
+        _ => return Ok(output::print(session.format, head, state)?),
+    };
+    let deploying = async {
+        let build = wait::appeared(async || client.send(call::show_build(app, build)).await).await?;
+        let deployment = follow_build(client, app, build, &progress).await?;
+        wait::deployment(client, app, deployment, &progress).await
+    };
+    let deployment = wait::unless_interrupted(deploying, "the deployment continues in the cluster").await?;
+    wait::live(session, app, &deployment, progress).await
+}
+
+fn commit(commit: &Commit) -> String {
+    format!("{} {} ({})", commit.short(), commit.subject, commit.author)
+}
+
+fn state(head: &CommitDeploy) -> String {
+    match head.state {
+        CommitState::Deployed => format!("deployed as {}", or_none(head.release)),
+        CommitState::Deploying => format!("deploying build {}", or_none(head.build)),
+        CommitState::NeedsApproval => "needs approval".into(),
+        CommitState::Waiting => "waiting: limit of previews reached".into(),
+        CommitState::Unchanged => "no changes in the app's folder".into(),
+        ref other => other.to_string(),
+    }
+}
+
+fn text(app: &AppName, GitStatus { source, connection, previews }: &GitStatus) -> String {
+    let mut rows = vec![
+        ("repository", connection.as_ref().map_or("not connected".into(), |connection| connection.url.clone())),
+        ("branch", source.branch.clone().unwrap_or("main or master".into())),
+        ("folder", source.dir.clone().unwrap_or(".".into())),
+    ];
+    let Some(connection) = connection else { return pairs(rows) };
+    let webhook = connection
+        .last_webhook_at
+        .map_or("no webhook has arrived yet".into(), |at| format!("last webhook {} ago", age(at)));
+    rows.push(("polled", format!("every {}; {webhook}", exactly(Duration::from_secs(connection.poll_seconds.into())))));
+    rows.extend(connection.head.iter().flat_map(|head| [("commit", commit(&head.commit)), ("state", state(head))]));
+    rows.push(("previews", previews.as_ref().map_or("off".into(), rules)));
+    let errors = connection.error.iter().chain(previews.iter().flat_map(|previews| &previews.error));
+    rows.extend(errors.map(|error| ("error", error.clone())));
+    let mut parts = vec![pairs(rows)];
+    parts.extend(
+        connection.head.iter().map(|head| Vec::from_iter(head.reason.iter().chain(&head.notes).cloned()).join("\n")),
+    );
+    parts.extend(
+        previews
+            .iter()
+            .filter(|previews| !previews.pull_requests.is_empty())
+            .flat_map(|previews| pulls(app, &previews.pull_requests)),
+    );
+    parts.retain(|part| !part.is_empty());
+    parts.join("\n\n")
+}
+
+fn rules(previews: &Previews) -> String {
+    let idle = exactly(Duration::from_secs(previews.sleep_after_seconds.into()));
+    let mut parts = vec![format!("at most {}", previews.limit), format!("scale to zero after {idle}")];
+    parts.extend(previews.processes.iter().map(|(process, count)| format!("{process}={count}")));
+    parts.extend(previews.user.iter().map(|user| format!("basic auth as {user}")));
+    parts.extend(previews.fork.iter().map(|service| format!("a fork of {service}")));
+    parts.extend((!previews.variables.is_empty()).then(|| format!("variables {}", previews.variables.join(", "))));
+    parts.join("; ")
+}
+
+/// The table, and what does not fit into it.
+fn pulls(app: &AppName, pulls: &[PullRequest]) -> [String; 2] {
+    let row = |PullRequest { number, app, url, head }: &PullRequest| {
+        let (state, commit) =
+            head.as_ref().map_or(("preparing".into(), String::new()), |head| (state(head), commit(&head.commit)));
+        [number.to_string(), state, or_none(app.as_ref()), or_none(url.as_ref()), commit]
+    };
+    let detail = |PullRequest { number, head, .. }: &PullRequest| match head.as_ref()? {
+        head if head.state == CommitState::NeedsApproval => {
+            Some(format!("{number}: after a review, run `pontoon git approve {number} {} --app {app}`", head.commit.id))
+        }
+        head => Some(format!("{number}: {}", head.reason.as_ref()?)),
+    };
+    [
+        table(["PULL", "STATE", "APP", "URL", "COMMIT"], pulls.iter().map(row)),
+        Vec::from_iter(pulls.iter().filter_map(detail)).join("\n"),
+    ]
+}

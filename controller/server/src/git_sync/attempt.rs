@@ -1,0 +1,164 @@
+//! From a fetched commit to a build, and from the build to a commit status. The same for a branch and for a pull request.
+
+use axum::extract::State as Context;
+use pontoon_api::source::MAX_PACKED;
+use pontoon_api::{ErrorCode, StartBuild};
+use pontoon_core::{State, view};
+use pontoon_model::git::{Attempt, GitRow, Outcome};
+use pontoon_model::{AppName, Build, BuildOutcome, BuildState, Commit, Phase};
+use pontoon_source::packed::secret_warning;
+
+use super::forge::{Status, Verdict};
+use super::shortened;
+use super::task::Watcher;
+use crate::apps::convert::urls;
+use crate::builds::{handlers, source};
+use crate::rest::error::ApiResult;
+use crate::rest::extract::{Json, Key, Path};
+
+/// Where a checkout keeps the commit in question.
+pub(super) const FETCHED: &str = "refs/fetched/head";
+/// Of the notes about one commit. The most important ones come first.
+const MOST_NOTES: usize = 20;
+/// Of a note or a reason, in characters.
+const LONGEST_TEXT: usize = 1_000;
+
+/// The attempt with the outcome of its build and deployment, if that is news.
+pub(super) fn advanced(state: &State, attempt: &Attempt) -> Option<Attempt> {
+    let build = attempt.build.and_then(|id| state.build(id));
+    let outcome = match (&attempt.outcome, build) {
+        (Outcome::Deploying, None) => Outcome::Failed("its build was removed".into()),
+        (Outcome::Deploying, Some(build)) => {
+            outcome_of(state, build).unwrap_or_else(|| Outcome::Failed("its release was removed".into()))
+        }
+        // It may crash while it is being watched.
+        (Outcome::Live(_), Some(build)) => outcome_of(state, build)?,
+        _ => return None,
+    };
+    (outcome != attempt.outcome).then(|| Attempt { outcome, reported: false, ..attempt.clone() })
+}
+
+fn outcome_of(state: &State, build: &Build) -> Option<Outcome> {
+    match &build.state {
+        BuildState::Queued | BuildState::Running { .. } => return Some(Outcome::Deploying),
+        BuildState::Ended { outcome: BuildOutcome::Failed { reason, .. }, .. } => {
+            return Some(Outcome::Failed(format!("{reason}; see `pontoon builds log {}`", build.id)));
+        }
+        BuildState::Ended { .. } => {}
+    }
+    let release = state.release_of_build(&build.app, build.id)?;
+    // Its later deployments are restarts.
+    let first = state
+        .deployments()
+        .rev()
+        .find(|row| row.app == build.app && row.release == release.number && row.started_at == release.created_at)?;
+    Some(match &first.phase {
+        Phase::Failed { reason, .. } => Outcome::Failed(reason.clone()),
+        phase if phase.is_over() => Outcome::Live(release.number),
+        _ => Outcome::Deploying,
+    })
+}
+
+pub(super) fn url_of(state: &State, app: &AppName) -> Option<String> {
+    urls(state, &view::default_host(state, state.app(app)?)).into_iter().next()
+}
+
+/// Makes a refusal the outcome of `attempt`. Errors that may pass are returned, so that the commit is tried again.
+pub(super) fn conclude(mut attempt: Attempt, result: ApiResult<()>) -> ApiResult<Attempt> {
+    match result {
+        Ok(()) => {}
+        Err(error) if matches!(error.code(), ErrorCode::Unavailable | ErrorCode::Busy | ErrorCode::Internal) => {
+            return Err(error);
+        }
+        Err(error) => attempt.outcome = Outcome::Failed(shortened(&error.into_detail().message, LONGEST_TEXT)),
+    }
+    Ok(attempt)
+}
+
+/// Whether `attempt` has the same files as the one before it, which has not failed. Without a folder every commit counts, as people
+/// push empty ones to deploy again.
+pub(super) fn is_unchanged(row: &GitRow, attempt: &Attempt, before: &Attempt) -> bool {
+    row.source.dir.is_some()
+        && attempt.tree == before.tree
+        && matches!(before.outcome, Outcome::Live(_) | Outcome::Unchanged)
+}
+
+/// Never with a reason or a text of the commit: the forge's readers may be strangers, and it would render markup.
+pub(super) fn summary(app: &AppName, outcome: &Outcome) -> (Verdict, String) {
+    match outcome {
+        Outcome::NeedsApproval => (Verdict::Pending, "Waiting for a maintainer to run `pontoon git approve`".into()),
+        Outcome::Waiting => (Verdict::Pending, "Waiting until another preview is removed".into()),
+        Outcome::Deploying => (Verdict::Pending, "Deploying".into()),
+        Outcome::Live(release) => (Verdict::Success, format!("Deployed as {release}")),
+        Outcome::Unchanged => (Verdict::Success, "No changes in the app's folder".into()),
+        Outcome::Failed(_) => (Verdict::Failure, format!("Failed; `pontoon git status --app {app}` says why")),
+        Outcome::Closed => (Verdict::Success, "The preview was removed".into()),
+    }
+}
+
+impl Watcher {
+    pub(super) fn attempt(&self, row: &GitRow, commit: Commit, outcome: Outcome) -> Attempt {
+        let at = self.connection.api.feed.now();
+        Attempt { commit, at, asked: row.asked, tree: None, build: None, outcome, notes: Vec::new(), reported: false }
+    }
+
+    /// A new attempt for the fetched commit. It has failed already if the commit lacks the app's folder.
+    pub(super) async fn fetched(&self, row: &GitRow) -> ApiResult<Attempt> {
+        let commit = self.checkout.inspect(|repository, _| repository.describe(FETCHED)).await?;
+        let (id, dir) = (commit.id.clone(), row.source.dir.clone());
+        let tree = self.checkout.inspect(move |repository, _| repository.tree(&id, dir.as_deref())).await;
+        let attempt = Attempt { tree: tree.as_ref().ok().cloned(), ..self.attempt(row, commit, Outcome::Deploying) };
+        conclude(attempt, tree.map(drop))
+    }
+
+    /// Starts the build of `attempt` as `app`, as `pontoon deploy` would.
+    pub(super) async fn build(&self, app: &AppName, attempt: &mut Attempt, before: Option<&Attempt>) -> ApiResult<()> {
+        let (api, tree) = (&self.connection.api, attempt.tree.clone().unwrap_or_default());
+        let packed = self.checkout.inspect(move |repository, folder| repository.pack(&tree, false, folder)).await?;
+        let source = source::accept(api, app, false, api.store.copy(packed.file.path(), MAX_PACKED).await?).await?;
+        let secrets = packed.secrets.iter().map(|path| secret_warning(path));
+        let notes: Vec<_> = source
+            .notes
+            .into_iter()
+            .chain(secrets)
+            .chain(packed.docker_note(&source.runtime))
+            .chain(packed.warnings)
+            .collect();
+        attempt.notes = notes.iter().take(MOST_NOTES).map(|note| shortened(note, LONGEST_TEXT)).collect();
+        attempt
+            .notes
+            .extend((notes.len() > MOST_NOTES).then(|| format!("and {} more warnings", notes.len() - MOST_NOTES)));
+
+        // A previous leader may have started it, and not got to note that.
+        let since = before.map_or(self.connection.row()?.since, |before| before.at);
+        let is_it = |build: &Build| {
+            build.created_at >= since
+                && Some(build.id) != before.and_then(|before| before.build)
+                && build.settings.commit.as_ref() == Some(&attempt.commit)
+        };
+        let newest = api.feed.look(|state| {
+            state.builds().filter(|build| build.app == *app && build.settings.rebuilds.is_none()).last().cloned()
+        });
+        attempt.build = Some(match newest.filter(|build| is_it(build)) {
+            Some(build) => build.id,
+            None => {
+                let wanted = StartBuild { commit: Some(attempt.commit.clone()), ..StartBuild::of(source.digest) };
+                handlers::start(Context(api.clone()), Key::none(), Path(app.clone()), Json(wanted)).await?.body.id
+            }
+        });
+        Ok(())
+    }
+
+    pub(super) async fn set_status(
+        &mut self,
+        attempt: &Attempt,
+        context: &str,
+        reference: &str,
+        url: Option<&str>,
+    ) -> ApiResult<()> {
+        let Some(forge) = &mut self.forge else { return Ok(()) };
+        let (verdict, description) = summary(&self.connection.app, &attempt.outcome);
+        let status = Status { commit: &attempt.commit.id, reference, context, verdict, description: &description, url };
+        forge.set_status(&status).await.map_err(|error| error.failed_to("set a commit status"))
+    }
+}

@@ -1,0 +1,246 @@
+//! Connects a repository after trying it, and disconnects it.
+
+use std::ops::RangeInclusive;
+
+use axum::extract::State as Context;
+use pontoon_api::git::{ConnectGit, GitChanged};
+use pontoon_core::command::{ChangeGit, GitChange};
+use pontoon_core::{State, level};
+use pontoon_kit::network::is_public;
+use pontoon_model::AppName;
+use pontoon_model::git::{Forge, ForgeKind, GitRemote, GitRow, GitSource};
+use reqwest::Url;
+
+use super::address::{Address, host_of, web_url};
+use super::attempt::FETCHED;
+use super::checkout::{Checkout, Credentials};
+use super::forge::ForgeClient;
+use super::{GitSync, open, seal};
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Path};
+
+const POLL_SECONDS: u32 = 60;
+const POLL_RANGE: RangeInclusive<u32> = 10..=86_400;
+/// In bytes: an RSA key of 16,384 bits fits.
+const LONGEST_SECRET: usize = 16 * 1024;
+
+pub(crate) async fn connect(
+    Context(sync): Context<GitSync>,
+    key: Key,
+    Path(app): Path<AppName>,
+    Json(body): Json<ConnectGit>,
+) -> ApiResult<Applied<GitChanged>> {
+    let (api, address) = (&sync.api, Address::parse(&body.url)?);
+    api.require_level(level::GIT, "connecting a repository").await?;
+    let state = api.newest_state().await?;
+    state.check_takes_git(&app)?;
+    let before = state.git_of(&app).map_or_else(|| GitRow::new(app.clone()), |row| GitRow::clone(row));
+    // Credentials never go to another server than the one that they were given for.
+    let same = before.remote.as_ref().filter(|remote| remote.url == address.text);
+    let poll_secs = body.poll_seconds.or(same.map(|remote| remote.poll_secs)).unwrap_or(POLL_SECONDS);
+    if !POLL_RANGE.contains(&poll_secs) {
+        return Err(ApiError::invalid("a repository can be polled every 10 s to once a day"));
+    }
+    let controller = body.controller_url.as_deref().map(|url| web_url(url, "--controller-url")).transpose()?;
+    let known = same.map(|remote| Credentials::of(api, &app, remote)).transpose()?;
+    let credentials = credentials(&body, &address, known.unwrap_or_default()).await?;
+    let kept = if same.is_some() || before.remote.is_none() { before.source.clone() } else { GitSource::default() };
+    let source =
+        GitSource { branch: body.source.branch.clone().or(kept.branch), dir: body.source.dir.clone().or(kept.dir) };
+
+    let mut checkout = Checkout::new(&sync, address.clone(), credentials.clone()).await?;
+    let source = tried(&mut checkout, source.checked().map_err(ApiError::invalid)?).await?;
+    let mut notes = Vec::new();
+    let forge = find_forge(&sync, &address, &body, same.and_then(|remote| remote.forge.clone()), &mut notes).await?;
+    if before.previews.is_some() && (same.is_none() || forge.is_none()) {
+        notes.push("previews are off, since they were set up for the previous connection".to_owned());
+    }
+    let webhook_url = webhook_url(&app, &address, controller).await;
+    let secret = same.map_or_else(
+        || Ok(format!("{:032x}", rand::random::<u128>())),
+        |remote| open(api, &app, &remote.webhook_secret),
+    )?;
+    let host_key = checkout.host_key()?;
+    if let Some(line) = host_key.as_ref().filter(|_| credentials.host_key.is_none()) {
+        notes.push(format!(
+            "from now on, {} must have this SSH host key: {}",
+            address.host(),
+            line.trim_start_matches("forge").trim()
+        ));
+    }
+    let command = |state: &State| {
+        let sealed = |text: &Option<String>| text.as_ref().map(|text| seal(api, state, &app, text)).transpose();
+        let remote = GitRemote {
+            url: address.text.clone(),
+            token: sealed(&credentials.token)?,
+            deploy_key: sealed(&credentials.deploy_key)?,
+            host_key: host_key.clone(),
+            forge: forge.clone(),
+            webhook_secret: seal(api, state, &app, &secret)?,
+            webhook_url: webhook_url.clone(),
+            poll_secs,
+        };
+        Ok(ChangeGit { app: app.clone(), change: GitChange::Connect(source.clone(), remote.into()) })
+    };
+    let (_, index) = api.propose_sealed(key, command).await?;
+    if same.is_none_or(|remote| remote.webhook_url != webhook_url) {
+        notes.extend(remove_webhook(&sync, &before).await);
+    }
+    notes.push(match webhook_url {
+        Some(url) => add_webhook(&sync, forge.zip(credentials.token), &url, &secret).await,
+        None => {
+            "there is no webhook, as the forge has no public URL of a controller; --controller-url gives one".to_owned()
+        }
+    });
+    notes.push(format!("the repository is polled every {poll_secs} s"));
+    Ok(Applied { index, body: GitChanged { index, notes } })
+}
+
+pub(crate) async fn disconnect(
+    Context(sync): Context<GitSync>,
+    key: Key,
+    Path(app): Path<AppName>,
+) -> ApiResult<Applied<GitChanged>> {
+    let before = sync.api.newest_state().await?.git_of(&app).cloned();
+    let (_, index) = sync.api.propose(key, ChangeGit { app, change: GitChange::Disconnect }).await?;
+    let mut notes = Vec::new();
+    if let Some(row) = before {
+        notes.extend(remove_webhook(&sync, &row).await);
+    }
+    Ok(Applied { index, body: GitChanged { index, notes } })
+}
+
+async fn credentials(body: &ConnectGit, address: &Address, mut known: Credentials) -> ApiResult<Credentials> {
+    if let Some(token) = body.token.as_deref().map(str::trim) {
+        if token.is_empty() || token.len() > LONGEST_SECRET || token.contains(char::is_control) {
+            return Err(ApiError::invalid("the token is empty, too long, or has several lines"));
+        }
+        for url in [address.forge_url(None)?, address.forge_url(body.forge_url.as_deref())?] {
+            if url.scheme() == "http" && is_on_internet(host_of(&url)).await {
+                return Err(ApiError::invalid("the token would cross the internet unencrypted; use an https:// URL"));
+            }
+        }
+        known.token = Some(token.to_owned());
+    } else if body.forge_url.is_some() {
+        return Err(ApiError::invalid("--forge-url needs a token; add --token-stdin"));
+    }
+    if let Some(key) = &body.deploy_key {
+        if !key.contains("PRIVATE KEY-----") || key.len() > LONGEST_SECRET {
+            return Err(ApiError::invalid(
+                "the deploy key is not a private key of OpenSSH; give the file without .pub",
+            ));
+        }
+        // OpenSSH reads neither CRLF nor a last line without its end.
+        let lines: Vec<_> = key.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty()).collect();
+        (known.deploy_key, known.host_key) = (Some(lines.join("\n") + "\n"), None);
+    }
+    match (address.is_ssh(), &known.deploy_key) {
+        (true, None) => Err(ApiError::invalid(
+            "an SSH URL needs a deploy key: run `ssh-keygen -t ed25519 -N '' -f deploy-key`, add deploy-key.pub to the repository, \
+             and give --deploy-key deploy-key. Or use the https:// URL",
+        )),
+        (false, Some(_)) => {
+            Err(ApiError::invalid("a deploy key needs the repository's SSH URL, as in git@HOST:OWNER/NAME.git"))
+        }
+        _ => Ok(known),
+    }
+}
+
+/// Checks that the branch and the folder exist, and fills in the default branch.
+async fn tried(checkout: &mut Checkout, GitSource { branch, dir }: GitSource) -> ApiResult<GitSource> {
+    let default = checkout.default_branch().await?.filter(|name| GitSource::is_branch(name));
+    let branch = branch.or_else(|| default.clone());
+    let branch = branch.ok_or_else(|| {
+        ApiError::invalid("the repository has no default branch; push a commit, or name one with --branch")
+    })?;
+    if !checkout.tips(&[&branch]).await?.contains_key(&branch) {
+        let hint = default.map(|name| format!("; its default branch is {name}")).unwrap_or_default();
+        return Err(ApiError::invalid(format!("the repository has no branch {branch}{hint}")));
+    }
+    if let Some(dir) = dir.clone() {
+        checkout.fetch(&[(&format!("refs/heads/{branch}"), FETCHED)], 1).await?;
+        checkout.inspect(move |repository, _| repository.tree(&repository.describe(FETCHED)?.id, Some(&dir))).await?;
+    }
+    Ok(GitSource { branch: Some(branch), dir })
+}
+
+async fn find_forge(
+    sync: &GitSync,
+    address: &Address,
+    body: &ConnectGit,
+    known: Option<Forge>,
+    notes: &mut Vec<String>,
+) -> ApiResult<Option<Forge>> {
+    let token = match body.token.as_deref().map(str::trim) {
+        None if known.is_some() => return Ok(known),
+        Some(token) if !token.contains(':') => token,
+        _ => {
+            notes.push("without a token for the forge's API, there are no commit statuses and no previews".to_owned());
+            return Ok(None);
+        }
+    };
+    let is_expected = known.is_some() || address.is_ssh() || body.forge_url.is_some();
+    let start = address.forge_url(body.forge_url.as_deref())?;
+    let mut refusals = Vec::new();
+    for forge in known.filter(|_| body.forge_url.is_none()).map_or_else(|| address.forges(&start), |known| vec![known])
+    {
+        match ForgeClient::new(&sync.downloads, forge.clone(), token.to_owned())?.check().await {
+            Ok(()) => return Ok(Some(forge)),
+            Err(error) => refusals.push(error),
+        }
+    }
+    // The APIs that it does not have answer 404.
+    let why = refusals.iter().min_by_key(|error| error.is_gone()).map(ToString::to_string).unwrap_or_default();
+    let message = format!("no API of GitHub, GitLab, Gitea or Forgejo accepts the token: {why}");
+    if is_expected {
+        return Err(ApiError::invalid(format!("{message}. If the forge is not at {start}, add --forge-url")));
+    }
+    notes.push(format!("warning: there are no commit statuses and no previews, since {message}"));
+    Ok(None)
+}
+
+async fn is_on_internet(host: &str) -> bool {
+    let found = tokio::time::timeout(std::time::Duration::from_secs(10), tokio::net::lookup_host((host, 0))).await;
+    // An unknown host counts as public, which is the careful answer for tokens.
+    found.ok().and_then(Result::ok).is_none_or(|mut found| found.any(|address| is_public(address.ip())))
+}
+
+/// `None` if a forge on the internet would have to call a private address.
+async fn webhook_url(app: &AppName, address: &Address, controller: Option<Url>) -> Option<String> {
+    let controller = controller?;
+    let may_reach = is_on_internet(host_of(&controller)).await || !is_on_internet(address.host()).await;
+    may_reach.then(|| format!("{}/git/{app}/events", controller.as_str().trim_end_matches('/')))
+}
+
+/// Returns a note for the user.
+async fn add_webhook(sync: &GitSync, forge: Option<(Forge, String)>, url: &str, secret: &str) -> String {
+    let by_hand = format!("to deploy right after each push, add a webhook for {url} with the secret {secret}");
+    let Some((forge, token)) = forge else { return by_hand };
+    let hint = match forge.kind {
+        ForgeKind::Gitea => {
+            "; Gitea and Forgejo need ALLOWED_HOST_LIST under [webhook] for a private address, and SKIP_TLS_VERIFY for the cluster's own certificate"
+        }
+        ForgeKind::GitHub | ForgeKind::GitLab => "",
+    };
+    let adding = async {
+        let mut client = ForgeClient::new(&sync.downloads, forge, token)?;
+        client.add_webhook(url, secret).await.map_err(|error| error.failed_to("add a webhook"))
+    };
+    match adding.await {
+        Ok(()) => format!("added a webhook for {url}{hint}"),
+        Err(error) => format!("warning: {}\n{by_hand}{hint}", error.into_detail().message),
+    }
+}
+
+/// Returns a note for the user if it may be left.
+async fn remove_webhook(sync: &GitSync, row: &GitRow) -> Option<String> {
+    let url = row.remote.as_ref()?.webhook_url.as_ref()?;
+    let is_removed = match sync.forge(row) {
+        Ok(Some(mut client)) => client.remove_webhook(url).await.is_ok(),
+        Ok(None) | Err(_) => false,
+    };
+    (!is_removed).then(|| {
+        format!("if {} has a webhook for {url}, remove it", row.remote.as_ref().map_or("", |remote| &remote.url))
+    })
+}

@@ -1,0 +1,269 @@
+//! The APIs of GitHub, GitLab and Gitea: pull requests, commit statuses, comments and webhooks. Gitea's is mostly that of GitHub.
+
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use http::{HeaderMap, Method, StatusCode};
+use pontoon_kit::clock;
+use pontoon_model::Commit;
+use pontoon_model::git::{Forge, ForgeKind, GitSource};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::shortened;
+use crate::builds::download::Downloads;
+use crate::causes::with_causes;
+use crate::rest::error::{ApiError, ApiResult};
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// In bytes: a page of pull requests with the longest descriptions.
+const MAX_ANSWER: usize = 16 * 1024 * 1024;
+/// Gitea's largest page is 50 items.
+const PAGE: &str = "per_page=50&limit=50";
+/// In seconds, after a rate limit: if the forge does not say how long, and at most.
+const PAUSE: (u64, u64) = (60, 3_600);
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ForgeError {
+    #[error("the forge limits the rate of requests; Pontoon waits as long as it asks")]
+    RateLimited,
+    #[error("the forge answers {status} ({message}){}", hint(*status))]
+    Refused { status: StatusCode, message: String },
+    #[error("the forge does not answer: {0}")]
+    Unreachable(String),
+    #[error("the forge's answer is not that of an API that Pontoon knows")]
+    Unknown,
+}
+
+fn hint(status: StatusCode) -> &'static str {
+    match status.as_u16() {
+        403 => "; check that the token is valid and has this permission, or connect with USER:TOKEN, which uses no API",
+        401 | 404 => "; check that the token is valid and has this permission",
+        _ => "",
+    }
+}
+
+impl ForgeError {
+    pub(super) fn failed_to(self, what: &str) -> ApiError {
+        ApiError::conflict(format!("cannot {what}: {self}"))
+    }
+
+    pub(super) fn is_gone(&self) -> bool {
+        matches!(self, Self::Refused { status: StatusCode::NOT_FOUND, .. })
+    }
+}
+
+/// An open pull request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Pull {
+    pub(super) number: u32,
+    /// With the author and the title of the pull request.
+    pub(super) head: Commit,
+    /// `None` if it comes from a fork.
+    pub(super) branch: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Pending,
+    Success,
+    Failure,
+}
+
+pub(super) struct Status<'a> {
+    pub(super) commit: &'a str,
+    pub(super) reference: &'a str,
+    pub(super) context: &'a str,
+    pub(super) verdict: Verdict,
+    pub(super) description: &'a str,
+    pub(super) url: Option<&'a str>,
+}
+
+pub(super) struct ForgeClient {
+    forge: Forge,
+    token: String,
+    http: reqwest::Client,
+    paused_until: Instant,
+}
+
+impl ForgeClient {
+    pub(super) fn new(downloads: &Downloads, forge: Forge, token: String) -> ApiResult<Self> {
+        Ok(Self { http: downloads.api_client(&forge.api)?, forge, token, paused_until: Instant::now() })
+    }
+
+    /// One of two values, by the kind of API.
+    fn or_gitlab<T>(&self, usual: T, gitlab: T) -> T {
+        if self.forge.kind == ForgeKind::GitLab { gitlab } else { usual }
+    }
+
+    /// Whether it is this kind of forge, and the token may see the repository.
+    pub(super) async fn check(&mut self) -> Result<(), ForgeError> {
+        let repository = self.send(Method::GET, "", None).await?;
+        repository.get(self.or_gitlab("full_name", "path_with_namespace")).map(drop).ok_or(ForgeError::Unknown)
+    }
+
+    /// Where the repository has the commits of a pull request, also of one from a fork.
+    pub(super) fn reference(&self, number: u32) -> String {
+        format!("refs/{}/{number}/head", self.or_gitlab("pull", "merge-requests"))
+    }
+
+    /// The most recently updated pull requests into `base`.
+    pub(super) async fn open_pulls(&mut self, base: &str) -> Result<Vec<Pull>, ForgeError> {
+        let branch: String = form_urlencoded::byte_serialize(base.as_bytes()).collect();
+        let path = match self.forge.kind {
+            ForgeKind::GitHub => format!("/pulls?state=open&sort=updated&direction=desc&base={branch}&{PAGE}"),
+            ForgeKind::Gitea => format!("/pulls?state=open&sort=recentupdate&base_branch={branch}&{PAGE}"),
+            ForgeKind::GitLab => {
+                format!("/merge_requests?state=opened&order_by=updated_at&target_branch={branch}&{PAGE}")
+            }
+        };
+        let listed = self.send(Method::GET, &path, None).await?;
+        Ok(listed
+            .as_array()
+            .ok_or(ForgeError::Unknown)?
+            .iter()
+            .take(100)
+            .filter_map(|pull| self.read_pull(pull, base))
+            .collect())
+    }
+
+    /// `None` if it is closed or deleted, or has another base by now.
+    pub(super) async fn open_pull(&mut self, number: u32, base: &str) -> Result<Option<Pull>, ForgeError> {
+        match self.send(Method::GET, &format!("/{}/{number}", self.or_gitlab("pulls", "merge_requests")), None).await {
+            Ok(pull) if pull["state"].is_string() => Ok(self.read_pull(&pull, base)),
+            Ok(_) => Err(ForgeError::Unknown),
+            Err(error) if error.is_gone() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn read_pull(&self, pull: &Value, base: &str) -> Option<Pull> {
+        let field = |usual, gitlab| pull.pointer(self.or_gitlab(usual, gitlab)).unwrap_or(&Value::Null);
+        if pull["state"] != self.or_gitlab("open", "opened") || field("/base/ref", "/target_branch") != base {
+            return None;
+        }
+        let from = field("/head/repo/id", "/source_project_id");
+        let is_own = from.is_u64() && from == field("/base/repo/id", "/target_project_id");
+        let [author, title] =
+            [field("/user/login", "/author/username"), &pull["title"]].map(|text| text.as_str().unwrap_or_default());
+        Some(Pull {
+            number: field("/number", "/iid").as_u64()?.try_into().ok()?,
+            head: Commit::new(field("/head/sha", "/sha").as_str()?, author, title).ok()?,
+            branch: field("/head/ref", "/source_branch")
+                .as_str()
+                .filter(|name| is_own && GitSource::is_branch(name))
+                .map(str::to_owned),
+        })
+    }
+
+    pub(super) async fn set_status(&mut self, status: &Status<'_>) -> Result<(), ForgeError> {
+        let state = match status.verdict {
+            Verdict::Pending => "pending",
+            Verdict::Success => "success",
+            Verdict::Failure => self.or_gitlab("failure", "failed"),
+        };
+        // GitHub refuses a longer description.
+        let mut body =
+            json!({ "state": state, "context": status.context, "description": shortened(status.description, 140) });
+        if let Some(url) = status.url {
+            body["target_url"] = url.into();
+        }
+        if self.forge.kind == ForgeKind::GitLab {
+            body["ref"] = status.reference.into();
+        }
+        match self.send(Method::POST, &format!("/statuses/{}", status.commit), Some(body)).await {
+            // GitLab's answer to the state that a status has already.
+            Err(ForgeError::Refused { message, .. }) if message.contains("Cannot transition status") => Ok(()),
+            sent => sent.map(drop),
+        }
+    }
+
+    /// Rewrites the comment `known`, or adds one. Returns its id.
+    pub(super) async fn comment(&mut self, number: u32, known: Option<u64>, text: &str) -> Result<u64, ForgeError> {
+        let all = self.or_gitlab(format!("/issues/{number}/comments"), format!("/merge_requests/{number}/notes"));
+        let body = Some(json!({ "body": text }));
+        if let Some(id) = known {
+            let (method, path) =
+                self.or_gitlab((Method::PATCH, format!("/issues/comments/{id}")), (Method::PUT, format!("{all}/{id}")));
+            return match self.send(method, &path, body).await {
+                // Whoever has deleted it does not want another.
+                Err(error) if error.is_gone() => Ok(id),
+                sent => sent.map(|_| id),
+            };
+        }
+        self.send(Method::POST, &all, body).await?["id"].as_u64().ok_or(ForgeError::Unknown)
+    }
+
+    /// The certificate is not checked, since the cluster's own authority has usually signed it.
+    pub(super) async fn add_webhook(&mut self, url: &str, secret: &str) -> Result<(), ForgeError> {
+        self.remove_webhook(url).await?;
+        let config = json!({ "url": url, "content_type": "json", "secret": secret, "insecure_ssl": "1" });
+        let body = match self.forge.kind {
+            ForgeKind::GitHub => {
+                json!({ "name": "web", "active": true, "events": ["push", "pull_request"], "config": config })
+            }
+            ForgeKind::Gitea => {
+                json!({ "type": "gitea", "active": true, "events": ["push", "delete", "pull_request"], "config": config })
+            }
+            ForgeKind::GitLab => {
+                json!({ "url": url, "token": secret, "push_events": true, "merge_requests_events": true, "enable_ssl_verification": false })
+            }
+        };
+        self.send(Method::POST, "/hooks", Some(body)).await.map(drop)
+    }
+
+    pub(super) async fn remove_webhook(&mut self, url: &str) -> Result<(), ForgeError> {
+        let (hooks, place) =
+            (self.send(Method::GET, &format!("/hooks?{PAGE}"), None).await?, self.or_gitlab("/config/url", "/url"));
+        for hook in hooks.as_array().ok_or(ForgeError::Unknown)? {
+            if let Some(id) = hook["id"].as_u64().filter(|_| hook.pointer(place).is_some_and(|found| found == url)) {
+                self.send(Method::DELETE, &format!("/hooks/{id}"), None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn send(&mut self, method: Method, path: &str, body: Option<Value>) -> Result<Value, ForgeError> {
+        if Instant::now() < self.paused_until {
+            return Err(ForgeError::RateLimited);
+        }
+        let unreachable = |error: reqwest::Error| ForgeError::Unreachable(with_causes(&error.without_url()));
+        let mut request =
+            self.http.request(method, format!("{}{path}", self.forge.api)).bearer_auth(&self.token).timeout(TIMEOUT);
+        if let Some(body) = body {
+            request = request.json(&body);
+        }
+        let (mut response, mut bytes) = (request.send().await.map_err(unreachable)?, Vec::new());
+        while let Some(part) = response.chunk().await.map_err(unreachable)? {
+            bytes.extend_from_slice(&part);
+            if bytes.len() > MAX_ANSWER {
+                return Err(ForgeError::Unknown);
+            }
+        }
+        let (status, answer) = (response.status(), serde_json::from_slice::<Value>(&bytes));
+        if status.is_success() {
+            return if bytes.is_empty() { Ok(Value::Null) } else { answer.map_err(|_| ForgeError::Unknown) };
+        }
+        let said = answer.ok().and_then(|answer| answer.get("message").or(answer.get("error")).map(Value::to_string));
+        let message = shortened(said.as_deref().unwrap_or("no reason given"), 200);
+        match rate_limit(status, response.headers(), &message, clock::unix_millis() / 1_000) {
+            Some(pause) => {
+                self.paused_until = Instant::now() + pause;
+                Err(ForgeError::RateLimited)
+            }
+            None => Err(ForgeError::Refused { status, message }),
+        }
+    }
+}
+
+/// How long to wait, if a refusal is a rate limit. GitHub answers 403 or 429.
+fn rate_limit(status: StatusCode, headers: &HeaderMap, message: &str, now: u64) -> Option<Duration> {
+    let number = |name: &str| headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
+    let reset = number("x-ratelimit-reset").filter(|_| number("x-ratelimit-remaining") == Some(0));
+    let asked = number("retry-after").or(reset.map(|at| at.saturating_sub(now)));
+    let is_limit = status == StatusCode::TOO_MANY_REQUESTS
+        || (status == StatusCode::FORBIDDEN && (asked.is_some() || message.contains("rate limit")));
+    is_limit.then(|| Duration::from_secs(asked.unwrap_or(PAUSE.0).clamp(1, PAUSE.1)))
+}

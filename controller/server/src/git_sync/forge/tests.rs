@@ -1,0 +1,128 @@
+//! GitHub and GitLab, by their API references. The cluster tests use a real Gitea.
+
+use std::sync::{Arc, Mutex};
+
+use axum::response::IntoResponse;
+use expect_test::expect;
+
+use super::*;
+
+const SHA: &str = "6dcb09b5b57875f334f61aebed695e2e4193db5e";
+
+type Requests = Arc<Mutex<Vec<String>>>;
+
+/// A forge that gives these answers in turn, and notes the requests.
+async fn forge(kind: ForgeKind, answers: Vec<(u16, Value)>) -> (ForgeClient, Requests) {
+    let (requests, answers) = (Requests::default(), Arc::new(Mutex::new(answers.into_iter())));
+    let seen = requests.clone();
+    let answer = move |method: Method, uri: http::Uri, headers: HeaderMap, body: String| async move {
+        assert!(headers["authorization"] == "Bearer token" && headers.contains_key("user-agent"));
+        seen.lock().unwrap().push(format!("{method} {uri} {body}").trim_end().to_owned());
+        let (status, answer) = answers.lock().unwrap().next().unwrap();
+        (StatusCode::from_u16(status).unwrap(), answer.to_string()).into_response()
+    };
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let api = format!("http://{}/repo", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
+    let downloads = Downloads::new(&["127.0.0.0/8".parse().unwrap()]);
+    (ForgeClient::new(&downloads, Forge { kind, api }, "token".into()).unwrap(), requests)
+}
+
+fn failure() -> Status<'static> {
+    Status {
+        commit: SHA,
+        reference: "topic",
+        context: "pontoon/shop",
+        verdict: Verdict::Failure,
+        description: "Failed",
+        url: Some("http://shop/"),
+    }
+}
+
+/// `pulls` are one of the repository, one of a fork, and one of a deleted fork.
+async fn requests(kind: ForgeKind, pulls: [Value; 3], hooks: Value) -> String {
+    let made = || (201, json!({ "id": 9 }));
+    let answers =
+        vec![(200, json!(pulls)), (404, json!({})), made(), made(), made(), (200, hooks), (204, Value::Null), made()];
+    let (mut forge, requests) = forge(kind, answers).await;
+    let pull = |branch: Option<&str>| Pull {
+        number: 7,
+        head: Commit::new(SHA, "tea", "Title").unwrap(),
+        branch: branch.map(str::to_owned),
+    };
+    assert_eq!(forge.open_pulls("a&b").await.unwrap(), [Some("topic"), None, None].map(pull));
+    assert_eq!(forge.open_pull(8, "a&b").await.unwrap(), None);
+    forge.set_status(&failure()).await.unwrap();
+    let id = forge.comment(7, None, "one").await.unwrap();
+    forge.comment(7, Some(id), "two").await.unwrap();
+    forge.add_webhook("https://ours", "secret").await.unwrap();
+    requests.lock().unwrap().join("\n")
+}
+
+#[tokio::test]
+async fn requests_to_github() {
+    let pull = |repo: Value| {
+        json!({ "id": 1, "number": 7, "state": "open", "title": "Title", "user": { "login": "tea" },
+            "head": { "ref": "topic", "sha": SHA, "repo": repo }, "base": { "ref": "a&b", "repo": { "id": 3 } } })
+    };
+    let hooks =
+        json!([{ "id": 4, "config": { "url": "https://other" } }, { "id": 5, "config": { "url": "https://ours" } }]);
+    expect![[r#"
+        GET /repo/pulls?state=open&sort=updated&direction=desc&base=a%26b&per_page=50&limit=50
+        GET /repo/pulls/8
+        POST /repo/statuses/6dcb09b5b57875f334f61aebed695e2e4193db5e {"context":"pontoon/shop","description":"Failed","state":"failure","target_url":"http://shop/"}
+        POST /repo/issues/7/comments {"body":"one"}
+        PATCH /repo/issues/comments/9 {"body":"two"}
+        GET /repo/hooks?per_page=50&limit=50
+        DELETE /repo/hooks/5
+        POST /repo/hooks {"active":true,"config":{"content_type":"json","insecure_ssl":"1","secret":"secret","url":"https://ours"},"events":["push","pull_request"],"name":"web"}"#]].assert_eq(
+        &requests(ForgeKind::GitHub, [json!({ "id": 3 }), json!({ "id": 2 }), Value::Null].map(pull), hooks).await,
+    );
+}
+
+#[tokio::test]
+async fn requests_to_gitlab() {
+    let pull = |project: Value| {
+        json!({ "id": 1, "iid": 7, "state": "opened", "title": "Title", "author": { "username": "tea" }, "sha": SHA,
+            "source_branch": "topic", "source_project_id": project, "target_branch": "a&b", "target_project_id": 3 })
+    };
+    let hooks = json!([{ "id": 4, "url": "https://other" }, { "id": 5, "url": "https://ours" }]);
+    expect![[r#"
+        GET /repo/merge_requests?state=opened&order_by=updated_at&target_branch=a%26b&per_page=50&limit=50
+        GET /repo/merge_requests/8
+        POST /repo/statuses/6dcb09b5b57875f334f61aebed695e2e4193db5e {"context":"pontoon/shop","description":"Failed","ref":"topic","state":"failed","target_url":"http://shop/"}
+        POST /repo/merge_requests/7/notes {"body":"one"}
+        PUT /repo/merge_requests/7/notes/9 {"body":"two"}
+        GET /repo/hooks?per_page=50&limit=50
+        DELETE /repo/hooks/5
+        POST /repo/hooks {"enable_ssl_verification":false,"merge_requests_events":true,"push_events":true,"token":"secret","url":"https://ours"}"#]].assert_eq(&requests(ForgeKind::GitLab, [json!(3), json!(2), Value::Null].map(pull), hooks).await);
+}
+
+#[tokio::test]
+async fn a_forge_that_fails_closes_no_pull_request_and_one_that_limits_is_left_alone() {
+    let limited = json!({ "message": "You have exceeded a secondary rate limit" });
+    let (mut forge, requests) =
+        forge(ForgeKind::GitHub, vec![(502, json!({})), (200, json!({})), (403, limited)]).await;
+    assert!(matches!(forge.open_pull(7, "main").await, Err(ForgeError::Refused { .. })));
+    assert!(matches!(forge.open_pull(7, "main").await, Err(ForgeError::Unknown)));
+    for _ in 0..3 {
+        assert!(matches!(forge.set_status(&failure()).await, Err(ForgeError::RateLimited)));
+    }
+    assert_eq!(requests.lock().unwrap().len(), 3);
+}
+
+#[test]
+fn a_rate_limit_lasts_as_long_as_the_forge_says() {
+    let pause = |status, headers: &[(&str, &str)]| {
+        let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
+        rate_limit(StatusCode::from_u16(status).unwrap(), &headers, "", 1_000).map(|pause| pause.as_secs())
+    };
+    assert_eq!(pause(429, &[("retry-after", "7")]), Some(7));
+    assert_eq!(pause(429, &[("retry-after", "999999")]), Some(3_600));
+    assert_eq!(pause(403, &[("x-ratelimit-remaining", "0"), ("x-ratelimit-reset", "1300")]), Some(300));
+    assert_eq!(
+        pause(403, &[("x-ratelimit-remaining", "9"), ("x-ratelimit-reset", "1300")]),
+        None,
+        "a missing permission"
+    );
+}

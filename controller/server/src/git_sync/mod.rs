@@ -1,0 +1,43 @@
+//! Connected repositories (decision 0044). The leader compares each with the last commits that it has tried, regularly and when a
+//! webhook arrives. A webhook only says when to look, so its order, number and content do not matter.
+
+mod address;
+mod attempt;
+mod branch;
+mod checkout;
+pub(crate) mod connect;
+pub(crate) mod events;
+mod forge;
+mod fork;
+pub(crate) mod handlers;
+mod previews;
+pub(crate) mod problems;
+mod task;
+
+use pontoon_model::{AppName, Secret, SecretPlace};
+
+use crate::builds::download::Downloads;
+use crate::builds::git::Repositories;
+use crate::rest::Api;
+use crate::rest::error::ApiResult;
+
+/// What the handlers and the leader's task need.
+#[derive(Clone)]
+pub(crate) struct GitSync {
+    pub(crate) api: Api,
+    pub(crate) downloads: Downloads,
+    pub(crate) repositories: Repositories,
+}
+
+fn open(api: &Api, app: &AppName, secret: &Secret) -> ApiResult<String> {
+    Ok(api.sealing.open_one(&SecretPlace::Git { app: app.clone() }, secret)?)
+}
+
+fn seal(api: &Api, state: &pontoon_core::State, app: &AppName, text: &str) -> ApiResult<Secret> {
+    Ok(api.sealing.seal(state.trust(), &SecretPlace::Git { app: app.clone() }, text)?)
+}
+
+/// For text that another machine has chosen, and that enters the state.
+fn shortened(text: &str, characters: usize) -> String {
+    text.trim().chars().map(|c| if c.is_control() && c != '\n' { ' ' } else { c }).take(characters).collect()
+}
