@@ -107,6 +107,7 @@ set_up_tests() {
     is_there httpwg || compile httpwg-cli --version 0.2.5 || say "there is no httpwg: the test that asks with it is skipped"
     hack/browser.sh >/dev/null || say "there is no Playwright: the test of the dashboard is skipped"
     hack/python-tools.sh >/dev/null || say "there is no moto: the tests of backups in S3 and of pools are skipped"
+    is_there gitea || install_from_conda_forge gitea || say "there is no Gitea: the tests of connected repositories are skipped"
     hack/postfix.sh || say "there is no Postfix: the test of e-mail alerts is skipped"
     hack/rsyslog.sh || say "there is no rsyslog: the test of log drains is skipped"
 }

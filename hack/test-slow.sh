@@ -121,7 +121,7 @@ one_slice() {
 }
 
 everything() {
-    local job more_rounds='test(power_cut) | test(damage) | test(growth) | test(simulation::tests)'
+    local job more_rounds='test(power_cut) | test(damage) | test(growth) | test(simulation::tests) | test(git_sync::the_newest)'
     PONTOON_SLOW=1 PONTOON_SIM_SEEDS=$((${#short_jobs[@]} * seeds)) run "long tests" slow_tests "($long_tests) | $more_rounds"
     PONTOON_HTTP1=hyper run "the balancer with hyper" nextest --profile hyper
     for job in "${all_jobs[@]}"; do run_job "$job"; done

@@ -12,6 +12,7 @@ pub mod cluster;
 pub mod controllers;
 pub mod disk;
 pub mod docker;
+pub mod gitea;
 pub mod http;
 pub mod lab;
 pub mod load;

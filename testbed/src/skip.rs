@@ -82,6 +82,11 @@ pub fn acme_or_skip(test: &str) -> bool {
     or_skip(test, Pebble::usable(), REQUIRE_ACME)
 }
 
+/// Like [`docker_or_skip`], for tests with a forge.
+pub fn gitea_or_skip(test: &str) -> bool {
+    or_skip(test, crate::gitea::Gitea::usable(), "PONTOON_REQUIRE_GITEA")
+}
+
 /// Like [`docker_or_skip`], for tests with a syslog server.
 pub fn syslog_or_skip(test: &str) -> bool {
     or_skip(test, Rsyslog::usable(), REQUIRE_SYSLOG)

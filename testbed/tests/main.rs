@@ -15,6 +15,7 @@ mod dev;
 mod disaster;
 mod failures;
 mod faults;
+mod git_sync;
 mod joining;
 mod lab;
 mod links;
