@@ -4,6 +4,7 @@ mod acme;
 mod affinity;
 mod browser;
 mod clients;
+mod compression;
 mod dial_out;
 mod differential;
 mod domains;

@@ -1188,6 +1188,8 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "FirstIdRow", &pontoon_core::FirstIdRow { app: name("web"), id: 7 });
     let trouble = DnsTrouble::HookFailed { addresses: [[192, 0, 2, 1].into()].into(), error: "why".into() };
     row(&mut text, "DnsFailoverRow", &DnsFailoverRow { trouble });
+    let traffic = Traffic { compress: true, ..Traffic::default() };
+    row(&mut text, "TrafficRow.compress", &TrafficRow { app: name("web"), traffic, version: 3 });
     row(&mut text, "GitRow", &git_row());
     let preview_of = Some(git::PreviewOf { app: name("shop"), number: 7, trusted: true });
     row(&mut text, "App.preview_of", &App { preview_of, ..App::new(name("shop-pr-7"), at) });

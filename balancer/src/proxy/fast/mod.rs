@@ -297,7 +297,8 @@ impl<S: Stream> Connection<'_, S> {
         let Some(mut route) = worker.table.find(&host, &target[..head.path_len]) else { return Flow::HandOver };
         let settings = route.app.settings().clone();
         let traffic = &settings.traffic;
-        if traffic.http2 || traffic.retry_unsafe || !traffic.retry_statuses.is_empty() || route.app.guard().is_some() {
+        let retries = traffic.retry_unsafe || !traffic.retry_statuses.is_empty();
+        if traffic.http2 || traffic.compress || retries || route.app.guard().is_some() {
             return Flow::HandOver;
         }
         let meta = RequestMeta {

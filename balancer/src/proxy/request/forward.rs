@@ -18,6 +18,7 @@ use crate::proxy::request::access;
 use crate::proxy::request::attempts::Attempts;
 use crate::proxy::request::authority::{self, BadTarget};
 use crate::proxy::request::challenge;
+use crate::proxy::request::compress::{self, Coding};
 use crate::proxy::request::headers;
 use crate::proxy::request::health;
 use crate::proxy::request::pages::Page;
@@ -82,6 +83,7 @@ pub(crate) async fn answer(
         ListenPorts { tls: worker.listen_ports.tls.filter(|_| !client.behind_proxy), ..worker.listen_ports };
     let admitted = rules::check(&RequestMeta::of(&parts, &body, listen_ports), &settings, client, &host)
         .and_then(|()| access::check(worker, &mut parts, &route, client, &host));
+    let accepted = settings.traffic.compress.then(|| Coding::accepted_by(&parts));
     let answered = match admitted {
         Ok(()) => {
             let mut exchange = Exchange::new(Request::from_parts(parts, body), &context, Origin::User, unread);
@@ -104,7 +106,11 @@ pub(crate) async fn answer(
             completion.answered(&context, &route, started, delivered.response.response.status().as_u16(), Some(servo));
             completion.log.iter_mut().zip(exchange.id()).for_each(|(log, id)| log.set_request_id(id));
             let cookie = pipeline::session_cookie(&context, &attempts, &route, servo);
-            pass_on(&context, exchange, delivered, cookie, completion)
+            let mut response = pass_on(&context, exchange, delivered, cookie, completion);
+            if let Some(encoder) = accepted.and_then(|coding| compress::begin(&mut response, coding)) {
+                response.body_mut().encode_with(encoder);
+            }
+            response
         }
         Err(page) => {
             completion.answered(&context, &route, started, page.status().as_u16(), None);

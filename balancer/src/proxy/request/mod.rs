@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod attempts;
 pub(crate) mod authority;
 pub(crate) mod challenge;
+pub(crate) mod compress;
 pub(crate) mod date;
 pub(crate) mod forward;
 pub(crate) mod headers;

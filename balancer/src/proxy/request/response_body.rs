@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use hyper::body::Incoming;
 use crate::proxy::client::activity::STREAM_WRITE_TIMEOUT;
 use crate::proxy::client::local;
 use crate::proxy::client::write_timeout::StallTimer;
+use crate::proxy::request::compress::Encoder;
 use crate::proxy::request::pipeline::Completion;
 use crate::proxy::upstream::pool::{self, Pool, Sender};
 use crate::table::InFlight;
@@ -22,6 +23,8 @@ pub(crate) struct ResponseBody {
     /// The app's idle timeout for both directions.
     idle: Option<Duration>,
     completion: Completion,
+    /// Until it has written its end.
+    encoder: Option<Encoder>,
 }
 
 /// Size of the pieces in which HTTP/2 responses are passed to hyper: one frame. A client that accepts one piece within
@@ -42,6 +45,8 @@ pub(crate) enum ResponseError {
     Servo(#[from] hyper::Error),
     #[error("the servo sent no response data for {0:?}")]
     Idle(Duration),
+    #[error("cannot compress the response")]
+    Encode(#[from] std::io::Error),
 }
 
 /// A servo's connection while its response is being read.
@@ -55,7 +60,7 @@ pub(crate) struct Lease {
 impl ResponseBody {
     pub(crate) fn page(page: Bytes, completion: Completion) -> Self {
         let page = Some(page).filter(|page| !page.is_empty());
-        Self { kind: Kind::Page(page), idle: None, completion }
+        Self { kind: Kind::Page(page), idle: None, completion, encoder: None }
     }
 
     /// `lease`: none for responses from a peer. `idle`: how long to wait for more data.
@@ -66,7 +71,7 @@ impl ResponseBody {
         idle: Option<Duration>,
     ) -> Self {
         let kind = Kind::Servo { incoming, rest: Bytes::new(), lease, stall: StallTimer::default() };
-        let mut body = Self { kind, idle, completion };
+        let mut body = Self { kind, idle, completion, encoder: None };
         body.end_if_read();
         body
     }
@@ -79,6 +84,24 @@ impl ResponseBody {
         {
             Lease::end(lease.take());
         }
+    }
+
+    pub(crate) fn encode_with(&mut self, encoder: Encoder) {
+        self.encoder = Some(encoder);
+    }
+
+    fn poll_encoded(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, ResponseError>>> {
+        let frame = ready!(self.poll_piece(cx));
+        let Some(mut encoder) = self.encoder.take() else { return Poll::Ready(frame) };
+        let encoded = match frame.transpose()?.map(Frame::into_data) {
+            Some(Ok(data)) => encoder.encode(&data).inspect(|_| self.encoder = Some(encoder)),
+            // Trailers that no header has announced are dropped, as HTTP allows.
+            Some(Err(_)) | None => {
+                self.kind = Kind::Page(None);
+                encoder.finish()
+            }
+        };
+        Poll::Ready(Some(Ok(Frame::data(encoded?))))
     }
 
     fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, ResponseError>>> {
@@ -139,7 +162,7 @@ impl Body for ResponseBody {
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, ResponseError>>> {
         let this = self.get_mut();
-        let polled = this.poll_piece(cx);
+        let polled = this.poll_encoded(cx);
         match &polled {
             Poll::Ready(Some(Ok(_))) => {
                 local::piece_sent(this.completion.serving.activity(), this.idle.unwrap_or(STREAM_WRITE_TIMEOUT))
@@ -152,7 +175,7 @@ impl Body for ResponseBody {
     fn is_end_stream(&self) -> bool {
         match &self.kind {
             Kind::Page(page) => page.is_none(),
-            Kind::Servo { incoming, rest, .. } => rest.is_empty() && incoming.is_end_stream(),
+            Kind::Servo { incoming, rest, .. } => self.encoder.is_none() && rest.is_empty() && incoming.is_end_stream(),
         }
     }
 
@@ -160,6 +183,7 @@ impl Body for ResponseBody {
     fn size_hint(&self) -> SizeHint {
         match &self.kind {
             Kind::Page(page) => SizeHint::with_exact(page.as_ref().map_or(0, |page| page.len() as u64)),
+            Kind::Servo { .. } if self.encoder.is_some() => SizeHint::default(),
             Kind::Servo { incoming, .. } => incoming.size_hint(),
         }
     }

@@ -25,7 +25,7 @@ pub enum Verb {
     },
     /// Change an app's traffic settings
     #[command(after_help = "\
-Settings: affinity, retry_unsafe, http2, https_only, maintenance (on or off); hold, slow_start, first_byte, idle, hsts
+Settings: affinity, compress, retry_unsafe, http2, https_only, maintenance (on or off); hold, slow_start, first_byte, idle, hsts
 (times like 10s); body, head (sizes like 10MiB); rate, servo_requests (numbers); retry_statuses (like 502,503);
 error_page, maintenance_page (HTML, or @FILE). NAME= resets a setting to its default.")]
     Set(SetArgs),
@@ -71,6 +71,7 @@ enum Kind {
 /// Name on the command line, field in the API, type.
 const SETTINGS: &[(&str, &str, Kind)] = &[
     ("affinity", "affinity", Kind::Switch),
+    ("compress", "compress", Kind::Switch),
     ("retry_unsafe", "retry_unsafe", Kind::Switch),
     ("retry_statuses", "retry_statuses", Kind::Statuses),
     ("hold", "hold_ms", Kind::Millis),
@@ -257,7 +258,7 @@ fn millis(text: &str) -> Result<u64, String> {
 }
 
 fn show(traffic: &Traffic) -> String {
-    let fields = |settings: &pontoon_model::Traffic| serde_json::to_value(settings).unwrap_or_default();
+    let fields = |settings: &pontoon_model::Traffic| settings.fields().unwrap_or_default();
     let (now, defaults) = (fields(&traffic.settings), fields(&pontoon_model::Traffic::default()));
     let rows = SETTINGS
         .iter()
@@ -310,7 +311,7 @@ mod tests {
 
     #[test]
     fn every_setting_can_be_shown_and_parsed_back() {
-        let defaults = serde_json::to_value(pontoon_model::Traffic::default()).unwrap();
+        let defaults = pontoon_model::Traffic::default().fields().unwrap();
         let mut fields: Vec<_> = SETTINGS.iter().map(|setting| setting.1).collect();
         fields.sort_unstable();
         let mut known: Vec<_> = defaults.as_object().unwrap().keys().collect();

@@ -130,7 +130,7 @@ pub(crate) async fn change_traffic(
     loop {
         tries += 1;
         // At least as new as any change that was acknowledged before.
-        let state = api.feed.at(api.consensus.reads().index().await?).await;
+        let state = api.newest_state().await?;
         find_app(&state, &app)?;
         let (now, version) = state.edge().traffic_of(&app);
         let traffic = merge(&now, &changes)?;
@@ -147,7 +147,7 @@ pub(crate) async fn change_traffic(
 
 /// Applies `changes` to the settings `now`. Refuses unknown settings and invalid values.
 fn merge(now: &model::Traffic, changes: &ChangeTraffic) -> ApiResult<model::Traffic> {
-    let fields = |traffic: &model::Traffic| match serde_json::to_value(traffic) {
+    let fields = |traffic: &model::Traffic| match traffic.fields() {
         Ok(Value::Object(fields)) => Ok(fields),
         Ok(_) => Err(ApiError::unavailable("settings cannot be read here")),
         Err(error) => Err(ApiError::internal(&error)),

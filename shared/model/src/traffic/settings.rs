@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::{AppName, wire};
 
 /// The traffic settings of an app. The defaults suit most apps.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Traffic {
     /// Session affinity: a signed cookie keeps a browser on the same servo while that is up.
@@ -47,6 +48,9 @@ pub struct Traffic {
     pub maintenance_page: String,
     /// HTML of the page for requests that no servo answers; empty: the default page.
     pub error_page: String,
+    /// Whether text responses are compressed with zstd or gzip for clients that accept it. Left out if false.
+    #[since(5)]
+    pub compress: bool,
 }
 
 impl Traffic {
@@ -68,6 +72,13 @@ impl Traffic {
     pub const RETRY_STATUSES: RangeInclusive<u16> = 500..=599;
     /// Largest `hsts_seconds`: two years, as the preload lists of browsers require.
     pub const MOST_HSTS_SECONDS: u32 = 63_072_000;
+
+    /// As a JSON object, also with the fields that are left out while they have their default.
+    pub fn fields(&self) -> serde_json::Result<serde_json::Value> {
+        let mut fields = serde_json::to_value(self)?;
+        fields["compress"] = self.compress.into();
+        Ok(fields)
+    }
 
     /// Validates the settings. The error is a sentence for the user.
     pub fn check(&self) -> Result<(), String> {
@@ -123,6 +134,7 @@ impl Default for Traffic {
             idle_ms: 0,
             http2: false,
             rate: 0,
+            compress: false,
             https_only: false,
             hsts_seconds: 0,
             maintenance: false,
