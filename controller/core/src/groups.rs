@@ -45,7 +45,7 @@ pub(crate) fn is_granted(state: &State, release: &Release, host: &HostName) -> b
 
 /// Agents of earlier versions report no instance.
 pub(crate) fn runs_groups(host: &Host) -> bool {
-    host.facts.instance.is_some() && host.runtime != RuntimeKind::Process
+    host.has_level_5() && host.runtime != RuntimeKind::Process
 }
 
 /// Whether the next servo must be on the host of its group.

@@ -355,7 +355,7 @@ pub fn refusal(state: &State, host: &Host, want: &Want<'_>) -> Option<Refusal> {
         return Some(Refusal::Unlabelled);
     }
     // An agent of an earlier version would run it without a lease.
-    let is_unfenced = want.runs_on.needs_lease() && host.facts.instance.is_none();
+    let is_unfenced = want.runs_on.needs_lease() && !host.has_level_5();
     if want.runs_on.has_volumes() && (is_unfenced || !has_place_for_volumes(state, host, owner())) {
         return Some(Refusal::Volumeless);
     }
@@ -474,8 +474,7 @@ pub(crate) fn choose_builder(
 ) -> Result<Arc<Host>, NoFit> {
     // An agent of an earlier version does not report what an image declares, and would skip the app's own steps.
     let is_unfit = |host: &Host| {
-        (state.project_of(want.app).is_some() && !groups::runs_groups(host))
-            || (has_own_steps && host.facts.instance.is_none())
+        (state.project_of(want.app).is_some() && !groups::runs_groups(host)) || (has_own_steps && !host.has_level_5())
     };
     let fitting = fitting(state, want, |host| match is_unfit(host) {
         true => Some(Refusal::Unprivileged),

@@ -191,7 +191,7 @@ fn fitting<'a>(
         .map_err(|rejected| rejected.message)?;
     // Only agents that know members report their instance.
     hosts.retain(|host| {
-        host.facts.instance.is_some() && first.is_none_or(|first| first.facts.architecture == host.facts.architecture)
+        host.has_level_5() && first.is_none_or(|first| first.facts.architecture == host.facts.architecture)
     });
     hosts.sort_by_key(|host| Reverse(placement::free(state, host)));
     Ok(hosts)
@@ -200,7 +200,7 @@ fn fitting<'a>(
 /// Refuses unless a service on `first` could get all its members now.
 pub fn check_room(state: &State, app: &AppName, first: &HostName, memory: MemoryBytes) -> Result<(), Rejected> {
     let host = state.host(first);
-    if host.is_some_and(|host| host.facts.instance.is_none()) {
+    if host.is_some_and(|host| !host.has_level_5()) {
         return Err(Rejected::conflict(format!(
             "the agent of {first} is too old to run a member of {app}; upgrade it"
         )));

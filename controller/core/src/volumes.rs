@@ -134,7 +134,7 @@ pub fn open_repository<'a>(state: &'a State, app: &AppName, place: &Place) -> Op
 
 /// Whether the host can work with repositories and updates. Agents of earlier versions report no instance.
 pub fn has_updates(state: &State, host: &HostName) -> bool {
-    state.feature_level() >= level::VOLUME_UPDATES && state.host(host).is_some_and(|host| host.facts.instance.is_some())
+    state.feature_level() >= level::VOLUME_UPDATES && state.host(host).is_some_and(|host| host.has_level_5())
 }
 
 pub(crate) fn takes_snapshots(state: &State, host: &Host) -> bool {

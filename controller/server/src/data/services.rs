@@ -404,8 +404,8 @@ async fn check_update(api: &Api, state: &State, name: &AppName, how: &UpdateServ
     };
     let kind = &settings_of(state, name)?.kind;
     let kind = Kind::ALL.into_iter().find(|known| known.name == kind).ok_or_else(|| own(""))?;
-    // Agents of earlier versions report no instance, and cannot refresh images.
-    let has_old_agent = how.refresh && state.hosts_that_belong().any(|host| host.facts.instance.is_none());
+    // Agents of earlier versions cannot refresh images.
+    let has_old_agent = how.refresh && state.hosts_that_belong().any(|host| !host.has_level_5());
     if state.feature_level() < level::SERVICE_CAPABILITIES || has_old_agent {
         return Err(ApiError::conflict("some controllers or agents run an older Pontoon; upgrade them first"));
     }

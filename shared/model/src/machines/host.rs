@@ -101,6 +101,11 @@ fn is_false(value: &bool) -> bool {
 }
 
 impl Host {
+    /// Whether its agent follows the instructions of feature level 5. Earlier ones report no instance.
+    pub fn has_level_5(&self) -> bool {
+        self.facts.instance.is_some()
+    }
+
     /// Whether its machine was revoked and none with another key has registered since. Incarnation 0 marks that: real ones are
     /// higher.
     pub fn is_shut_out(&self) -> bool {
