@@ -67,35 +67,46 @@ cache_folder() { # NAME
 # A hash over standard input and this build image's own scripts.
 cache_key() { { cat /pontoon/build /pontoon/build-lib.sh; cat; } | sha256sum | cut -c1-32; }
 
-# Puts the tree saved as NAME under KEY back into /app; false when there is none.
-cache_restore() { # NAME KEY
-    local saved=$cache/$1-$2.tar
-    has_cache && [ -f "$saved" ] || return 1
-    if ! tar -C /app -xf "$saved"; then
-        rm -rf "$saved" "${1:?}"
-        return 1
-    fi
+# Prints the folder that was saved as NAME under KEY; false when there is none.
+cache_find() { # NAME KEY
+    local -a saved=("$cache/$1-$2".*.tree)
+    has_cache && [ -d "${saved[0]}" ] || return 1
     # Newest by use, not by age, is what stays.
-    touch "$saved" 2>/dev/null || true
+    touch "${saved[0]}"
+    echo "${saved[0]}"
 }
 
-# Saves the tree at /app/NAME; a cache that is full or read-only never fails a build.
+# Copies it back into /app.
+cache_restore() { # NAME KEY
+    local saved
+    saved=$(cache_find "$@") || return 1
+    cp -aT "$saved" "$1" || { rm -rf "$saved" "${1:?}"; return 1; }
+}
+
+# Makes /app/NAME a link to it instead, for a build that does not change it. The agent packs such a folder only once.
+cache_link() { # NAME KEY
+    local saved
+    [ -n "${PONTOON_LAYERS-}" ] && saved=$(cache_find "$@") && rm -rf "${1:?}" && ln -s "$saved" "$1"
+}
+
+# Saves the folder /app/NAME, under a name that no other content ever gets. A cache that is full or read-only never fails a build.
 cache_save() { # NAME KEY
     has_cache || return 0
-    local saved=$cache/$1-$2.tar part
-    part=$(mktemp "$cache/$1-part.XXXXXX") || return 0
-    # A rename, so that a build beside this one never reads half a file.
-    if tar -C /app -cf "$part" "$1" && mv "$part" "$saved"; then
-        cache_prune "$1"
+    local part
+    part=$(mktemp -d "$cache/$1-part.XXXXXXXXXX") || return 0
+    step "Saving $1 in the build cache"
+    # So that neither a build beside this one nor one after a power cut finds half of it.
+    if cp -aT "$1" "$part" && touch "$part" && sync -f "$part" && mv -T "$part" "$cache/$1-$2.${part##*.}.tree"; then
+        cache_prune "$1" || note "could not remove old copies of $1 from the build cache"
     else
-        rm -f "$part"
+        rm -rf "$part" || true
         note "could not save $1 in the build cache"
     fi
 }
 
 cache_prune() { # NAME
-    find "$cache" -maxdepth 1 -name "$1-*.tar" -printf '%T@ %p\n' | sort -rn | tail -n +$((cache_kept + 1)) |
-        cut -d' ' -f2- | while IFS= read -r old; do rm -f "$old"; done
-    # Left by builds that were killed while saving.
-    find "$cache" -maxdepth 1 -name "$1-part.*" -mmin +60 -delete
+    find "$cache" -maxdepth 1 -name "$1-*.tree" -printf '%T@ %p\n' | sort -rn | tail -n +$((cache_kept + 1)) |
+        cut -d' ' -f2- | while IFS= read -r old; do mv -T "$old" "$old.old"; done
+    # Also what builds that were killed have left, and the archives of earlier images.
+    find "$cache" -maxdepth 1 \( -name "$1-*.old" -o -name "$1-*.tar" -o -name "$1-part.*" -cmin +60 \) -exec rm -rf {} +
 }

@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use std::path::{Component, Path, PathBuf};
 
 use pontoon_kit::clock;
-use tar::{Archive, Builder, EntryType, Header};
+use tar::{Archive, Builder, Entry, EntryType, Header};
 
 /// User and group id of all files in a servo or build.
 pub const APP_ID: u64 = 10_001;
@@ -17,6 +17,8 @@ const WHITEOUT: &str = ".wh.";
 const ELF: &[u8] = b"\x7fELF";
 /// The folder inside a bundle that holds the app.
 pub const APP_FOLDER: &str = "app";
+/// The first file of a bundle that has layers. It is outside of the app's folder, so released agents refuse such a bundle.
+pub const LAYER_LIST: &str = "pontoon-layers.json";
 
 /// Limits of an archive's contents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,42 +77,50 @@ fn copy(
         let Some(name) = inner_name(&entry.path()?, strip)? else { continue };
         let path = Path::new(below).join(&name);
         budget.spend(entry.size())?;
-        let mut header = Header::new_gnu();
-        header.set_uid(owner);
-        header.set_gid(owner);
-        // Without setuid and sticky bits.
-        header.set_mode(entry.header().mode()? & 0o777);
-        let date = entry.header().mtime().unwrap_or(0);
-        header.set_mtime(if date == 0 { undated } else { date });
-        match entry.header().entry_type() {
-            EntryType::Directory => {
-                header.set_entry_type(EntryType::Directory);
-                header.set_size(0);
-                builder.append_data(&mut header, &path, io::empty())?;
-            }
-            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                header.set_entry_type(EntryType::Regular);
-                header.set_size(entry.size());
-                builder.append_data(&mut header, &path, &mut entry)?;
-            }
-            EntryType::Symlink => {
-                let Some(target) = entry.link_name()? else { continue };
-                header.set_entry_type(EntryType::Symlink);
-                header.set_size(0);
-                builder.append_link(&mut header, &path, &target)?;
-            }
-            EntryType::Link => {
-                let Some(target) = entry.link_name()? else { continue };
-                let Some(target) = inner_name(&target, strip)? else { continue };
-                header.set_entry_type(EntryType::Link);
-                header.set_size(0);
-                builder.append_link(&mut header, &path, Path::new(below).join(target))?;
-            }
-            _ => {}
-        }
+        let date = entry.header().mtime().ok().filter(|date| *date != 0).unwrap_or(undated);
+        let original = hard_link(&entry, strip)?.map(|target| Path::new(below).join(target));
+        append(&mut builder, &mut entry, &path, original, owner, date)?;
     }
     builder.into_inner()?.flush()?;
     Ok(())
+}
+
+/// The file that an entry is a hard link to, below the folder `strip`.
+pub(crate) fn hard_link(entry: &Entry<'_, impl Read>, strip: Option<&str>) -> Result<Option<PathBuf>, ArchiveError> {
+    let target = entry.link_name()?.filter(|_| entry.header().entry_type().is_hard_link());
+    target.map_or(Ok(None), |target| inner_name(&target, strip))
+}
+
+/// Writes a file, a folder or a link as `path`, and nothing for other entries. `original` is what a hard link leads to.
+pub(crate) fn append(
+    builder: &mut Builder<impl Write>,
+    entry: &mut Entry<'_, impl Read>,
+    path: &Path,
+    original: Option<PathBuf>,
+    owner: u64,
+    date: u64,
+) -> io::Result<()> {
+    let (kind, mut header) = (entry.header().entry_type(), Header::new_gnu());
+    header.set_uid(owner);
+    header.set_gid(owner);
+    // Without setuid and sticky bits.
+    header.set_mode(entry.header().mode()? & 0o777);
+    header.set_mtime(date);
+    header.set_entry_type(kind);
+    header.set_size(0);
+    match kind {
+        EntryType::Directory => builder.append_data(&mut header, path, io::empty()),
+        EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
+            header.set_entry_type(EntryType::Regular);
+            header.set_size(entry.size());
+            builder.append_data(&mut header, path, entry)
+        }
+        EntryType::Symlink => {
+            entry.link_name()?.map_or(Ok(()), |target| builder.append_link(&mut header, path, target))
+        }
+        EntryType::Link => original.map_or(Ok(()), |target| builder.append_link(&mut header, path, target)),
+        _ => Ok(()),
+    }
 }
 
 /// Unpacks the app of a bundle into `folder`, which is created. The tar library refuses links that lead out of it.
@@ -143,7 +153,7 @@ pub fn is_portable(bundle: &Path) -> Result<bool, ArchiveError> {
     Ok(true)
 }
 
-fn folder_entry(builder: &mut Builder<impl Write>) -> Result<(), ArchiveError> {
+pub(crate) fn folder_entry(builder: &mut Builder<impl Write>) -> Result<(), ArchiveError> {
     let mut header = Header::new_gnu();
     header.set_entry_type(EntryType::Directory);
     header.set_uid(APP_ID);
@@ -154,8 +164,8 @@ fn folder_entry(builder: &mut Builder<impl Write>) -> Result<(), ArchiveError> {
     Ok(())
 }
 
-/// The entry's path below the folder; `None` for the folder itself and for whiteouts.
-fn inner_name(path: &Path, strip: Option<&str>) -> Result<Option<PathBuf>, ArchiveError> {
+/// The entry's path below the folder; `None` for the folder itself, for whiteouts and for the list of layers.
+pub(crate) fn inner_name(path: &Path, strip: Option<&str>) -> Result<Option<PathBuf>, ArchiveError> {
     let outside = || ArchiveError::Outside(path.display().to_string());
     let mut clean = PathBuf::new();
     for component in path.components() {
@@ -167,24 +177,25 @@ fn inner_name(path: &Path, strip: Option<&str>) -> Result<Option<PathBuf>, Archi
         }
     }
     let inner = match strip {
+        Some(_) if clean == Path::new(LAYER_LIST) => return Ok(None),
         Some(folder) => clean.strip_prefix(folder).map_err(|_| outside())?.to_owned(),
         None => clean,
     };
     Ok(Some(inner).filter(|inner| !inner.as_os_str().is_empty()))
 }
 
-struct Budget {
+pub(crate) struct Budget {
     limits: Limits,
     files: u64,
     bytes: u64,
 }
 
 impl Budget {
-    fn new(limits: Limits) -> Self {
+    pub(crate) fn new(limits: Limits) -> Self {
         Self { limits, files: 0, bytes: 0 }
     }
 
-    fn spend(&mut self, bytes: u64) -> Result<(), ArchiveError> {
+    pub(crate) fn spend(&mut self, bytes: u64) -> Result<(), ArchiveError> {
         self.files += 1;
         self.bytes = self.bytes.saturating_add(bytes);
         if self.files > self.limits.files || self.bytes > self.limits.bytes {

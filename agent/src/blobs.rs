@@ -140,6 +140,8 @@ impl Blobs {
             let (_, digest, size) = hashing.finish()?;
             let blob = BlobRef { digest, size: MemoryBytes(size) };
             let path = folder.join(blob.digest.to_string());
+            // A layer that is used again counts as new, so that it is not collected first.
+            fs::File::open(&file)?.set_modified(SystemTime::now())?;
             fs::rename(&file, &path)?;
             Ok((blob, path))
         });
@@ -165,13 +167,13 @@ impl Blobs {
             .try_for_each(|name| fs::remove_file(self.folder.join(name)))
     }
 
-    /// The parts of an image; none if the blob is something else.
-    fn parts_of(&self, bundle: Digest) -> Vec<Digest> {
+    /// The layers of a bundle; none if the blob is something else.
+    pub(crate) fn parts_of(&self, bundle: Digest) -> Vec<Digest> {
         let path = self.path(bundle);
         let may_be_image = fs::metadata(&path).is_ok_and(|file| file.len() <= LARGEST_OF_IMAGE);
         // A source is in another format.
         let parts = if may_be_image { saved_image::parts_of(&path).unwrap_or_default() } else { Vec::new() };
-        parts.into_iter().map(|part| part.digest).collect()
+        parts.into_iter().chain(crate::layers::of(&path).unwrap_or_default()).map(|part| part.digest).collect()
     }
 }
 

@@ -161,8 +161,21 @@ impl Builds {
         let folder = tempfile::Builder::new().prefix("parts-").tempdir_in(&self.temporary);
         let folder = folder.map_err(|error| format!("cannot write to {}: {error}", self.temporary.display()))?;
         let parts = folder.path().to_owned();
-        let job = BuildJob { spec, source, bundle: bundle.to_path_buf(), parts, output, cancel: cancel.clone() };
+        let job = BuildJob {
+            spec,
+            source,
+            bundle: bundle.to_path_buf(),
+            parts,
+            blobs: Arc::clone(&self.blobs),
+            output: output.clone(),
+            cancel: cancel.clone(),
+        };
         self.runtime.build(job).await.map_err(|error| error.to_string())?;
+        let at = Some(Timestamp(pontoon_kit::clock::unix_millis()));
+        // Only fails if nothing reads the log.
+        let _ = output
+            .send(LogLine { at, stderr: false, text: "-----> Storing what is new on the controllers".into() })
+            .await;
         let mut facts = BuildFacts::default();
         for part in parts_in(folder.path()).map_err(|error| error.to_string())? {
             facts.parts.push(self.store(part, &cancel).await?.0);
@@ -171,7 +184,11 @@ impl Builds {
         if is_image {
             facts.image = self.runtime.image_facts(blob.digest).await.map_err(|error| error.to_string())?;
         }
-        let checking = tokio::task::spawn_blocking(move || !is_image && archive::is_portable(&path).unwrap_or(false));
+        let files: Vec<_> =
+            [path].into_iter().chain(facts.parts.iter().map(|part| self.blobs.path(part.digest))).collect();
+        let checking = tokio::task::spawn_blocking(move || {
+            !is_image && files.iter().all(|file| archive::is_portable(file).unwrap_or(false))
+        });
         facts.portable = checking.await.unwrap_or(false);
         Ok((blob, facts))
     }

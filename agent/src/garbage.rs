@@ -41,8 +41,10 @@ impl Garbage {
         loop {
             let (needed, is_low) = (needed.borrow().clone(), *low_disk.borrow_and_update());
             self.expire_caches().await;
+            let with_layers =
+                needed.iter().flat_map(|bundle| self.blobs.parts_of(*bundle)).chain(needed.iter().copied()).collect();
             if self.runtime.kind() != RuntimeKind::Process
-                && let Err(error) = self.runtime.collect_garbage(needed.iter().copied().collect(), is_low).await
+                && let Err(error) = self.runtime.collect_garbage(with_layers, is_low).await
             {
                 tracing::warn!(%error, "cannot remove unused bundles");
             }

@@ -28,6 +28,7 @@ mod hashing;
 mod instance;
 mod internal;
 mod kept_logs;
+mod layers;
 mod lines;
 mod logs;
 mod mtu;

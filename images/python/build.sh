@@ -31,9 +31,37 @@ lister() {
     fi
 }
 
-# True when requirements.txt alone does not say what is installed (it names other files or this directory).
-names_local_files() {
-    grep -qE '^[[:space:]]*(-r|-c|-e|--requirement|--constraint|--editable|\.|/)|file:|@[[:space:]]*\.' requirements.txt
+# Prints a requirements file and those that it includes; false if it names a package in the source, or the files include each other.
+all_requirements() { # FILE DEPTH
+    local other
+    [ -f "$1" ] && [ "$2" -lt 5 ] || return 1
+    # Without the zero bytes of UTF-16.
+    tr -d '\0\r' <"$1" | LC_ALL=C sed $'1s/^[\x80-\xff]*//' >"$HOME/requirements.$2"
+    ! grep -qaE '^[[:space:]]*(-e|--editable|\.|/|[[:alnum:]_.-]+(/|\.whl|\.tar\.gz))|file:|@[[:space:]]*\.' "$HOME/requirements.$2" || return 1
+    cat "$1"
+    while read -r other || [ -n "$other" ]; do
+        all_requirements "$(dirname "$1")/$other" $(($2 + 1)) || return 1
+    done < <(sed -nE 's/^[[:space:]]*(-r|-c|--requirement|--constraint)[ =]*([^[:space:]]+).*/\2/p' "$HOME/requirements.$2")
+}
+
+# Prints all that decides what a tool installs; false if the app's own files do too, or there is no lock file.
+pinned_by() { # TOOL
+    $python -VV
+    echo "$1 ${PONTOON_SERVER-}"
+    env | grep -E '^(PIP|UV|POETRY|PIPENV)_' | sort
+    case $1 in
+        pip) all_requirements requirements.txt 0 ;;
+        uv) ! grep -qsE '^source = \{ (editable|directory|path) ' uv.lock && ! grep -qsE '^\[(build-system|tool\.uv\.sources)' pyproject.toml &&
+            cat uv.lock pyproject.toml 2>/dev/null ;;
+        poetry) ! grep -qsE '^type = "(directory|file)"' poetry.lock && cat poetry.lock pyproject.toml 2>/dev/null ;;
+        pipenv) ! grep -qsE '"(path|file|editable)":' Pipfile.lock && cat Pipfile.lock 2>/dev/null ;;
+        *) return 1 ;;
+    esac
+}
+
+# The app's own steps may install further packages, so they get a copy.
+link_venv() { # KEY
+    [ -z "${PONTOON_COMMAND-}$has_hooks${PONTOON_ASSETS-}" ] && cache_link .venv "$1" && export PYTHONDONTWRITEBYTECODE=1
 }
 
 # The venv holds no pip of its own: it would triple the bundle of a small app.
@@ -172,16 +200,14 @@ run_hook pre_compile
 tool=$(lister)
 # A .venv that came with the source is another machine's.
 rm -rf .venv
-if [ "$tool" = pip ] && ! names_local_files; then
-    key=$({ $python -VV; echo "${PONTOON_SERVER-}"; cat requirements.txt; } | cache_key)
-    if cache_restore .venv "$key"; then
-        step "Requirements unchanged, restored from the build cache"
-    else
-        install_packages pip
-        cache_save .venv "$key"
-    fi
+if ! key=$(pinned_by "$tool" | cache_key); then
+    install_packages "$tool"
+elif link_venv "$key" || cache_restore .venv "$key"; then
+    step "Requirements unchanged, restored from the build cache"
 else
     install_packages "$tool"
+    [ ! -d .venv ] || cache_save .venv "$key"
+    link_venv "$key" || true
 fi
 [ -d .venv ] || note "no requirements.txt, pyproject.toml or Pipfile that names a package: no packages to install"
 if [ -n "${PONTOON_COMMAND-}$has_hooks" ]; then

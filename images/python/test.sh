@@ -97,7 +97,7 @@ test_cache_keeps_three() {
         source_with requirements.txt "$package"
         build python-3.13 "$source"
     done
-    [ "$(find "$work/cache" -name '.venv-*.tar' | wc -l)" = 3 ] || fail "the cache should keep three: $(ls -A "$work/cache")"
+    [ "$(find "$work/cache" -name '.venv-*.tree' | wc -l)" = 3 ] || fail "the cache should keep three: $(ls -A "$work/cache")"
     pass "python: the cache keeps the three newest"
 }
 

@@ -81,9 +81,8 @@ impl Starter {
             self.build_base_image(&spec).await?;
             slot = StartSlot(Arc::clone(&self.starting).acquire_owned().await.expect("it is never closed"));
         }
-        // The large layers of an image are fetched while it is prepared.
-        let prepares = !again && spec.runtime().is_image();
-        let launch = Launch { port, ..self.fetch(spec, prepares).await.map_err(StartFailure::Other)? };
+        // Its layers are fetched while it is prepared.
+        let launch = Launch { port, ..self.fetch(spec, !again).await.map_err(StartFailure::Other)? };
         let _permit = self.permit().await;
         let found = if again { self.runtime.restart(launch).await } else { self.runtime.start(launch).await };
         Ok((found?, slot))

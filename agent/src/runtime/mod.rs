@@ -15,7 +15,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use pontoon_model::{AppName, BuildSpec, Digest, ImageFacts, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp};
+use pontoon_model::{
+    AppName, BlobRef, BuildSpec, Digest, ImageFacts, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp,
+};
 use pontoon_proto::{ClientTerminal, LogLine};
 use tokio::io::AsyncWrite;
 use tokio::sync::{mpsc, watch};
@@ -74,8 +76,29 @@ pub struct Launch {
     pub bundle: PathBuf,
     /// Its host port, if it listens on one.
     pub port: Option<u16>,
-    /// For the parts of an image.
+    /// For its layers.
     pub(crate) blobs: Option<Arc<Blobs>>,
+}
+
+impl Launch {
+    /// The layers of its bundle, lowest first, and then the bundle itself. Not for images.
+    pub(crate) fn layers(&self) -> Result<Vec<BlobRef>, String> {
+        let below = crate::layers::of(&self.bundle).map_err(|error| error.to_string())?;
+        Ok(below.into_iter().chain([self.spec.bundle]).collect())
+    }
+
+    /// The file of one of these, fetched if necessary.
+    pub(crate) async fn file_of(&self, layer: BlobRef) -> Result<PathBuf, String> {
+        if layer == self.spec.bundle {
+            return Ok(self.bundle.clone());
+        }
+        self.blobs
+            .as_ref()
+            .ok_or("its layers cannot be fetched")?
+            .ensure(layer)
+            .await
+            .map_err(|error| error.to_string())
+    }
 }
 
 /// Everything that is needed to run a build.
@@ -86,8 +109,10 @@ pub struct BuildJob {
     pub source: PathBuf,
     /// The file to write the bundle to (a tar.zst).
     pub bundle: PathBuf,
-    /// An empty folder for the parts of an image.
+    /// An empty folder for its layers.
     pub parts: PathBuf,
+    /// Has the layers of earlier builds.
+    pub(crate) blobs: Arc<Blobs>,
     /// Receives its output, line by line.
     pub output: mpsc::Sender<LogLine>,
     pub cancel: CancellationToken,

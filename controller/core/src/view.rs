@@ -259,6 +259,7 @@ fn build_spec<E>(
         runtime: build.settings.runtime.is_some().then(|| build.settings.builder_of(build.language)),
         dockerfile,
         cache_id: state.first_id_of(&build.app),
+        layered: state.hosts_that_belong().all(|host| host.has_level_5()),
     })
 }
 

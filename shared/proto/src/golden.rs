@@ -276,7 +276,8 @@ fn level_5(text: &mut String) {
         container_suffix: Some("web.web".into()),
         ..servo()
     };
-    let build = BuildSpec { runtime, dockerfile: Some("Dockerfile".into()), cache_id: Some(4), ..build_spec() };
+    let build =
+        BuildSpec { runtime, dockerfile: Some("Dockerfile".into()), cache_id: Some(4), layered: true, ..build_spec() };
     message(text, "AgentDirective::Assignment", &AgentDirective::Assignment(assignment(servo, build, 5)));
     message(text, "AgentDirective::Runtimes", &AgentDirective::Runtimes(vec![Runtime::new("node-24", &[])]));
     replicated_services(text);

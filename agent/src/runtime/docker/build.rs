@@ -3,23 +3,23 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader, Seek};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use bollard::body_try_stream;
 use bollard::errors::Error as EngineError;
 use bollard::models::{ContainerCreateBody, HostConfig};
 use bollard::query_parameters::{
-    CreateContainerOptionsBuilder, DownloadFromContainerOptionsBuilder, InspectContainerOptions, KillContainerOptions,
-    ListContainersOptionsBuilder, UploadToContainerOptionsBuilder,
+    CreateContainerOptionsBuilder, InspectContainerOptions, KillContainerOptions, ListContainersOptionsBuilder,
+    UploadToContainerOptionsBuilder,
 };
 use flate2::read::GzDecoder;
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::StreamExt;
 use pontoon_model::{BuildSpec, Runtime, Timestamp};
 use pontoon_proto::LogLine;
 use tar::{Builder, EntryType, Header};
 use tokio::sync::mpsc;
-use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
+use tokio_util::io::ReaderStream;
 
 use super::image_builder::Needed;
 use super::servo::{LOG_FILE, limits, log_config};
@@ -97,7 +97,7 @@ impl DockerRuntime {
         self.put_source(name, &job.source).await?;
         network::start(&self.engine, &self.settings, name).await.map_err(engine_failed)?;
         self.follow(name, job).await?;
-        self.take_bundle(name, job.bundle.clone()).await
+        self.take_bundle(name, job).await
     }
 
     /// Whether the build image is one of a released version, whose script would skip the app's own steps.
@@ -124,6 +124,7 @@ impl DockerRuntime {
     fn build_body(&self, spec: &BuildSpec, needed: Needed) -> ContainerCreateBody {
         let mut env: BTreeMap<String, String> = spec.env.clone();
         env.extend(PROXY_VARIABLES.iter().filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?))));
+        env.extend(spec.layered.then(|| ("PONTOON_LAYERS".to_owned(), "1".to_owned())));
         let mut binds = vec![format!("{}:/cache", caches::name_of(&self.settings, spec))];
         if let Some(bundle) = &self.settings.ca_bundle {
             binds.push(format!("{}:{CA_INSIDE}:ro", bundle.display()));
@@ -213,21 +214,6 @@ impl DockerRuntime {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
-
-    /// Packs the folder `/app` of the container into a bundle.
-    async fn take_bundle(&self, name: &str, to: PathBuf) -> Result<(), RuntimeError> {
-        let options = DownloadFromContainerOptionsBuilder::default().path("/app").build();
-        let stream = self.engine.download_from_container(name, Some(options));
-        let stream = stream.map_err(|error| io::Error::other(describe(&error))).boxed();
-        let reader = SyncIoBridge::new(StreamReader::new(stream));
-        tokio::task::spawn_blocking(move || pack(reader, &to))
-            .await
-            .map_err(|error| failed(error.to_string()))?
-            .map_err(|error| match error {
-                ArchiveError::TooLarge(_) => failed(format!("the built app is too large: {error}")),
-                other => failed(format!("cannot pack the built app: {}", with_causes(&other))),
-            })
-    }
 }
 
 /// A Procfile app without `bin/build`, such as a database, has nothing to build. Its packages are then not installed a second time, in a
@@ -276,7 +262,7 @@ pub(super) fn with_causes(error: &dyn std::error::Error) -> String {
     }
 }
 
-async fn log(output: &mpsc::Sender<LogLine>, text: &str) {
+pub(super) async fn log(output: &mpsc::Sender<LogLine>, text: &str) {
     let at = Some(Timestamp(pontoon_kit::clock::unix_millis()));
     // The reader may have stopped already; this line is not essential.
     let _ = output.send(LogLine { at, stderr: true, text: text.to_owned() }).await;
@@ -300,11 +286,4 @@ fn source_tar(source: &Path, folder: &Path) -> Result<File, ArchiveError> {
     builder.into_inner()?;
     file.rewind()?;
     Ok(file)
-}
-
-fn pack(reader: impl io::Read, to: &Path) -> Result<(), ArchiveError> {
-    let mut encoder = zstd::Encoder::new(File::create(to)?, ZSTD_LEVEL)?;
-    archive::rewrite(reader, &mut encoder, Some(archive::APP_FOLDER), archive::LIMITS)?;
-    encoder.finish()?.sync_all()?;
-    Ok(())
 }

@@ -1,4 +1,4 @@
-//! Images of bundles: the run image of the runtime plus a layer with the files of the app.
+//! Images of bundles: the run image of the runtime plus the app's dependencies and its other files, each as a layer.
 //!
 //! The image is loaded into Docker like a saved image, but without the layers that Docker already has.
 //! For 400 files on fuse-overlayfs this took 0.4 s, compared to 2.7 s with `COPY` in a Docker build. If
@@ -7,7 +7,7 @@
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io::{self, BufWriter, Seek};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -62,7 +62,6 @@ impl Images {
     ) -> Result<String, RuntimeError> {
         let digest = launch.spec.bundle.digest;
         let failed = |why: String| RuntimeError::Prepare { bundle: digest, why };
-        let base_name = &launch.spec.runtime().run_image();
         // The tag contains the id of the run image, so that an update of the run image leads to a new image.
         let tag = format!("{}-{}", digest.short(), short_id(base));
         if self.is_known(digest, &tag) {
@@ -72,7 +71,7 @@ impl Images {
         let image = format!("{REPOSITORY}:{tag}");
         if !self.is_known(digest, &tag) {
             if engine.inspect_image(&image).await.is_err() {
-                create(engine, settings, launch, base, base_name, &image).await.map_err(failed)?;
+                create(engine, settings, launch, base, &image).await.map_err(failed)?;
             }
             if let Ok(mut known) = self.known.lock() {
                 known.insert((digest, tag));
@@ -129,15 +128,37 @@ fn short_id(image: &ImageInspect) -> String {
     id.trim_start_matches("sha256:").chars().take(12).collect()
 }
 
+/// Makes an image for each layer on top of that of the one before, unless an earlier release has left it.
 async fn create(
     engine: &Docker,
     settings: &DockerSettings,
     launch: &Launch,
     base: &ImageInspect,
+    image: &str,
+) -> Result<(), String> {
+    let (mut below, run_image) = (base.clone(), launch.spec.runtime().run_image());
+    for layer in launch.layers()? {
+        let name = match layer == launch.spec.bundle {
+            true => image.to_owned(),
+            false => format!("{REPOSITORY}:{}-{}", layer.digest.short(), short_id(&below)),
+        };
+        if engine.inspect_image(&name).await.is_err() {
+            add_layer(engine, settings, launch.file_of(layer).await?, &below, &run_image, &name).await?;
+        }
+        below = engine.inspect_image(&name).await.map_err(|error| describe(&error))?;
+    }
+    Ok(())
+}
+
+async fn add_layer(
+    engine: &Docker,
+    settings: &DockerSettings,
+    bundle: PathBuf,
+    base: &ImageInspect,
     base_name: &str,
     image: &str,
 ) -> Result<(), String> {
-    let (bundle, folder) = (launch.bundle.clone(), settings.temporary.clone());
+    let folder = settings.temporary.clone();
     let (layer, diff_id, size) = tokio::task::spawn_blocking(move || layer_of(&bundle, &folder))
         .await
         .map_err(|error| error.to_string())?
@@ -148,7 +169,7 @@ async fn create(
         Ok(()) => Ok(()),
         Err(why) => {
             tracing::info!(image, why, "Docker cannot load a single layer; committing a container instead");
-            commit(engine, second, launch, base_name, image).await
+            commit(engine, second, base, base_name, image).await
         }
     }
 }
@@ -219,10 +240,10 @@ fn saved_image(diff_id: &str, size: u64, base: &ImageInspect, base_name: &str, i
 }
 
 /// Creates the image by copying the files into a container and committing it: slower, but supported everywhere.
-async fn commit(engine: &Docker, mut layer: File, launch: &Launch, base: &str, image: &str) -> Result<(), String> {
-    let name = format!("pontoon-prepare-{}-{:08x}", launch.spec.bundle.digest.short(), rand::random::<u32>());
+async fn commit(engine: &Docker, mut layer: File, below: &ImageInspect, base: &str, image: &str) -> Result<(), String> {
+    let name = format!("pontoon-prepare-{}-{:08x}", short_id(below), rand::random::<u32>());
     let options = CreateContainerOptionsBuilder::default().name(&name).build();
-    let body = ContainerCreateBody { image: Some(base.into()), ..Default::default() };
+    let body = ContainerCreateBody { image: below.id.clone(), ..Default::default() };
     let failed = |error: bollard::errors::Error| describe(&error);
     engine.create_container(Some(options), body).await.map_err(failed)?;
     let committed = async {

@@ -3,6 +3,7 @@
 mod base_image;
 mod build;
 mod buildkit;
+mod bundle;
 pub(crate) mod caches;
 mod classic;
 mod dockerfile;
@@ -114,6 +115,7 @@ pub struct DockerRuntime {
     just_ended: events::JustEnded,
     endpoints: watch::Sender<Arc<[Endpoint]>>,
     pauses: watch::Sender<pause::Pauses>,
+    cached_layers: bundle::CachedLayers,
     limits: SupportedLimits,
 }
 
@@ -157,6 +159,7 @@ impl DockerRuntime {
             just_ended: events::JustEnded::default(),
             endpoints: watch::Sender::default(),
             pauses: watch::Sender::default(),
+            cached_layers: bundle::CachedLayers::default(),
             limits,
         })
     }

@@ -143,14 +143,18 @@ impl ProcessRuntime {
         }
         // Remove what is left of an interrupted start.
         self.remove_servo(servo).await?;
-        let (app, bundle) = (self.folder(servo).join(archive::APP_FOLDER), launch.bundle.clone());
+        let prepare = |why: String| RuntimeError::Prepare { bundle: launch.spec.bundle.digest, why };
+        let (app, mut files) = (self.folder(servo).join(archive::APP_FOLDER), Vec::new());
+        for layer in launch.layers().map_err(prepare)? {
+            files.push(launch.file_of(layer).await.map_err(prepare)?);
+        }
         let folder = self.folder(servo);
         let unpacked = tokio::task::spawn_blocking(move || {
-            let reader = zstd::Decoder::new(fs::File::open(bundle)?)?;
-            archive::unpack(reader, &folder, archive::LIMITS)?;
+            for file in files {
+                archive::unpack(zstd::Decoder::new(fs::File::open(file)?)?, &folder, archive::LIMITS)?;
+            }
             fs::create_dir_all(app).map_err(archive::ArchiveError::Io)
         });
-        let prepare = |why: String| RuntimeError::Prepare { bundle: launch.spec.bundle.digest, why };
         let unpacked = unpacked.await.map_err(|error| prepare(error.to_string()))?;
         unpacked.map_err(|error| prepare(error.to_string()))?;
         self.spawn(launch).await

@@ -107,7 +107,7 @@ pub struct ReleaseSettings {
     /// The bundles of a release for other architectures.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub other_bundles: BTreeMap<Architecture, BlobRef>,
-    /// The parts of those bundles that are images, by the bundle's digest.
+    /// The layers of its bundles, by the bundle's digest.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub parts: BTreeMap<Digest, Vec<BlobRef>>,
     /// Only of builds that make an existing release for another architecture.

@@ -90,7 +90,7 @@ pub struct BuildFacts {
     /// Its output, if the controllers have stored it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log: Option<BlobRef>,
-    /// The parts of an image, without which its bundle is useless. They are stored like the bundle.
+    /// The layers of an image or of dependencies, without which its bundle is useless. They are stored like the bundle.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<BlobRef>,
     #[serde(skip_serializing_if = "Option::is_none")]

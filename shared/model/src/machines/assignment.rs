@@ -214,6 +214,9 @@ pub struct BuildSpec {
     /// Tells the app's build cache from that of a destroyed app with the same name. `None` for apps from before level 5.
     #[since(5)]
     pub cache_id: Option<u64>,
+    /// Whether all hosts can run a bundle whose dependencies are layers of their own.
+    #[since(5)]
+    pub layered: bool,
 }
 
 impl BuildSpec {
@@ -223,7 +226,19 @@ impl BuildSpec {
     /// A build with the default size and no further instructions.
     pub fn new(id: BuildId, app: AppName, source: BlobRef, language: Language, timeout: Duration) -> Self {
         let (env, size) = (BTreeMap::new(), Size::default());
-        Self { id, app, source, language, env, size, timeout, runtime: None, dockerfile: None, cache_id: None }
+        Self {
+            id,
+            app,
+            source,
+            language,
+            env,
+            size,
+            timeout,
+            runtime: None,
+            dockerfile: None,
+            cache_id: None,
+            layered: false,
+        }
     }
 
     /// What it is built with.
