@@ -45,6 +45,8 @@ pub struct Container {
 pub enum State {
     /// Being started or stopped: wait until that is done.
     Busy,
+    /// Like `Busy`, but its processes have ended, and only its container is left to remove.
+    Exited,
     Running,
     /// The process ended, but its container still exists. Restart it at `retry_at` or later.
     Ended {
@@ -63,7 +65,7 @@ pub enum State {
 /// An action on one servo.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Fetch and unpack its files, while the servo that it replaces still runs.
+    /// Fetch and unpack its files, and start its container without the command, while the servo that it replaces still runs.
     Prepare(ServoId),
     /// Create and start its container.
     Start(ServoId),
@@ -85,11 +87,15 @@ pub fn diff(want: &Assignment, have: &[Container], now: Timestamp) -> Vec<Action
     let have_by_id: BTreeMap<ServoId, &Container> = have.iter().map(|container| (container.servo, container)).collect();
     let wanted: BTreeMap<ServoId, &ServoSpec> = want.servos.iter().map(|spec| (spec.id, spec)).collect();
     let must_wait = |spec: &ServoSpec| {
+        let is_in_the_way = |other: &&Container| other.state != State::Exited || !can_overlap(spec);
         let replaces = spec.replaces.is_some_and(|old| {
-            have_by_id.contains_key(&old) || wanted.get(&old).is_some_and(|old| old.desired != Desired::Stop)
+            have_by_id.get(&old).is_some_and(is_in_the_way)
+                || wanted.get(&old).is_some_and(|old| old.desired != Desired::Stop)
         });
         let has_volumes = !spec.one_off && !spec.volumes.is_empty();
-        replaces || (has_volumes && have.iter().any(|other| is_predecessor(other, wanted.get(&other.servo), spec)))
+        replaces
+            || (has_volumes
+                && have.iter().filter(is_in_the_way).any(|other| is_predecessor(other, wanted.get(&other.servo), spec)))
     };
     let mut actions: Vec<Action> = wanted
         .values()
@@ -105,10 +111,18 @@ pub fn diff(want: &Assignment, have: &[Container], now: Timestamp) -> Vec<Action
     let unwanted = have_by_id.values().filter(|container| !wanted.contains_key(&container.servo));
     actions.extend(
         unwanted
-            .filter(|container| container.state != State::Busy)
+            .filter(|container| !matches!(container.state, State::Busy | State::Exited))
             .map(|container| Action::Stop { servo: container.servo, grace: GRACE_UNKNOWN }),
     );
     actions
+}
+
+/// Whether its container may exist beside that of the servo which it replaces. Those of a group have names in its network, and may
+/// have ports of the host. While it has no suffix, the agent may be downgraded to one that knows no waiting containers.
+pub fn can_overlap(spec: &ServoSpec) -> bool {
+    spec.replaces.is_some()
+        && spec.container_suffix.is_some()
+        && (spec.group.is_none() && spec.member.is_none() && spec.container.host.privileges().next().is_none())
 }
 
 /// Whether `other` is a servo of the same app that is on its way out. It may write to the volumes until it has ended, and the lock files of
@@ -128,7 +142,7 @@ fn action_for(spec: &ServoSpec, have: Option<&Container>, now: Timestamp) -> Opt
     };
     let foreign = container.origin.as_ref().is_some_and(|origin| *origin != Origin::of(spec));
     match (spec.desired, container.state) {
-        (_, State::Busy) => None,
+        (_, State::Busy | State::Exited) => None,
         // Left by an earlier cluster of the same name: it has the same id, but is another servo.
         (_, State::Running | State::Ended { .. }) if foreign => Some(stop),
         (Desired::Stop, _) => Some(stop),

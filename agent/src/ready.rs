@@ -17,6 +17,8 @@ use crate::runtime::Runtime;
 
 /// First interval between checks. Short, as most servos are ready within a second, and a deployment waits for that.
 const FAST_INTERVAL: Duration = Duration::from_millis(50);
+/// While nothing listens, which costs the app nothing. During an in-place deploy, requests wait for this.
+const CONNECT_INTERVAL: Duration = Duration::from_millis(10);
 /// How long the first interval is used.
 const FAST_PHASE: Duration = Duration::from_secs(3);
 /// Later interval between checks.
@@ -96,7 +98,13 @@ impl Check {
         let started = Instant::now();
         loop {
             let left = timeout.saturating_sub(started.elapsed());
-            let health = self.run(left.clamp(ANSWER_TIMEOUT, PAGE_TIMEOUT)).await;
+            let health = match self.run(left.clamp(ANSWER_TIMEOUT, PAGE_TIMEOUT)).await {
+                None if !left.is_zero() => {
+                    tokio::time::sleep(CONNECT_INTERVAL).await;
+                    continue;
+                }
+                health => health.unwrap_or_else(|| self.not_listening()),
+            };
             let waited = started.elapsed();
             match health {
                 Health::Good => return Health::Good,
@@ -111,19 +119,23 @@ impl Check {
     }
 
     pub async fn once(&self) -> Health {
-        self.run(PAGE_TIMEOUT).await
+        self.run(PAGE_TIMEOUT).await.unwrap_or_else(|| self.not_listening())
     }
 
-    /// Runs one check. `page_timeout` is the timeout if no path is configured.
-    async fn run(&self, page_timeout: Duration) -> Health {
-        if let Some(command) = &self.command {
-            return command.run().await;
-        }
-        let Some(stream) = self.connect().await else {
-            let port = self.address.port();
-            let why = format!("nothing listens on port {port} (the app must listen on 0.0.0.0 and on $PORT)");
-            return Health::Bad(why, None);
-        };
+    fn not_listening(&self) -> Health {
+        let port = self.address.port();
+        Health::Bad(format!("nothing listens on port {port} (the app must listen on 0.0.0.0 and on $PORT)"), None)
+    }
+
+    /// Runs one check; `None` if nothing listens. `page_timeout` is the timeout if no path is configured.
+    async fn run(&self, page_timeout: Duration) -> Option<Health> {
+        Some(match &self.command {
+            Some(command) => command.run().await,
+            None => self.request(self.connect().await?, page_timeout).await,
+        })
+    }
+
+    async fn request(&self, stream: TcpStream, page_timeout: Duration) -> Health {
         let (path, host) = match (&self.path, &self.host) {
             (None, None) => return Health::Good,
             (path, host) => (path.as_deref().unwrap_or("/"), host.as_deref().unwrap_or("localhost")),

@@ -3,6 +3,7 @@
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -13,6 +14,16 @@ use crate::arguments::{Arguments, Pid1};
 const OPEN_FILES: u64 = 1 << 20;
 /// Images with s6-overlay 3 have this folder. It refuses to run unless it is PID 1.
 const S6_OVERLAY: &str = "/package/admin/s6-overlay";
+
+/// Requests wait for this, and a gate is closed for seconds only.
+const GATE_POLL: Duration = Duration::from_millis(3);
+
+/// Waits for the agent, which either opens the gate or removes the container.
+pub fn await_gate(file: &Path) {
+    while !file.metadata().is_ok_and(|gate| gate.len() > 0) {
+        std::thread::sleep(GATE_POLL);
+    }
+}
 
 pub fn raise_open_files() {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);

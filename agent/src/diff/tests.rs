@@ -110,6 +110,17 @@ fn a_servo_that_replaces_another_is_prepared_first_and_starts_when_that_one_has_
 }
 
 #[test]
+fn only_a_servo_that_can_overlap_starts_before_the_old_container_is_removed() {
+    let have = [container(1, State::Exited), container(2, State::Prepared)];
+    let actions = |container_suffix| {
+        let new = ServoSpec { replaces: Some(ServoId(1)), container_suffix, ..spec(2) };
+        diff(&assignment(vec![ServoSpec { desired: Desired::Stop, ..spec(1) }, new]), &have, NOW)
+    };
+    assert_eq!(actions(Some("shop.web".into())), [Action::Start(ServoId(2))]);
+    assert_eq!(actions(None), []);
+}
+
+#[test]
 fn a_servo_with_volumes_starts_only_after_its_predecessor_has_ended() {
     let mut new = spec(2);
     new.volumes =

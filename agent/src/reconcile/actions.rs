@@ -80,7 +80,7 @@ impl Reconciler {
                     let track = self.tracks.entry(servo).or_insert_with(|| Track::new(servo));
                     track.phase = Phase::Busy;
                     track.report.status = ServoStatus::Starting;
-                    self.tasks.prepare((*spec).clone());
+                    self.tasks.prepare((*spec).clone(), self.journal.memory().ports.of(servo).filter(|_| ready));
                 }
                 Action::Start(servo) | Action::Restart(servo) => {
                     let (Some(spec), true) = (specs.get(&servo), ready) else { continue };
@@ -118,6 +118,7 @@ impl Reconciler {
             .iter()
             .filter_map(|action| match action {
                 Action::Start(servo) | Action::Restart(servo) => specs.get(servo).copied(),
+                Action::Prepare(servo) => specs.get(servo).copied().filter(|spec| diff::can_overlap(spec)),
                 _ => None,
             })
             .collect();

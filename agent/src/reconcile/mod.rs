@@ -72,6 +72,8 @@ pub(crate) enum Note {
     Written(Vec<(ServoId, MemoryBytes)>),
     /// Another servo can be started.
     SlotFree,
+    /// Comes before `Stopped`, if the servo is removed.
+    Exited(ServoId),
     Stopped {
         servo: ServoId,
         removed: bool,
@@ -306,7 +308,7 @@ impl Reconciler {
     fn settle(&mut self, servo: ServoId) -> Option<&mut Track> {
         self.epoch += 1;
         let track = self.tracks.get_mut(&servo)?;
-        track.settled = self.epoch;
+        (track.settled, track.has_exited) = (self.epoch, false);
         Some(track)
     }
 
@@ -436,6 +438,7 @@ impl Reconciler {
             }
             Note::Written(written) => self.limit_written(&written),
             Note::SlotFree => {}
+            Note::Exited(servo) => self.tracks.get_mut(&servo).into_iter().for_each(|track| track.has_exited = true),
             Note::Stopped { servo, removed, result } => self.stopped(servo, removed, result),
             Note::Probed { servo, attempt, check, result } => self.probed(servo, attempt, check, result),
             Note::Health { servo, attempt, status } => {

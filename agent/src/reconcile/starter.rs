@@ -8,6 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc};
 
 use super::Note;
 use crate::blobs::Blobs;
+use crate::diff::can_overlap;
 use crate::runtime::{Found, Launch, Runtime, RuntimeError};
 
 /// Containers that are created in parallel. On two cores, more are not faster.
@@ -41,6 +42,21 @@ impl From<RuntimeError> for StartFailure {
 #[derive(Debug)]
 pub(crate) struct StartSlot(#[expect(dead_code, reason = "held, not read")] OwnedSemaphorePermit);
 
+/// Layers are fetched while a servo is prepared, and the wait for them is reported.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Prepare {
+    Always,
+    IfLayered,
+    Never,
+}
+
+/// A bundle that cannot be read fails when it is started.
+async fn has_layers(launch: &Launch) -> bool {
+    let bundle = launch.bundle.clone();
+    let read = move || crate::layers::of(&bundle).is_ok_and(|layers| !layers.is_empty());
+    launch.spec.runtime().is_image() || tokio::task::spawn_blocking(read).await.unwrap_or(false)
+}
+
 pub(super) struct Starter {
     runtime: Arc<dyn Runtime>,
     blobs: Arc<Blobs>,
@@ -60,11 +76,16 @@ impl Starter {
         Arc::clone(&self.starting).try_acquire_owned().ok().map(StartSlot)
     }
 
-    pub(super) async fn prepare(&self, spec: ServoSpec) -> Result<(), String> {
+    pub(super) async fn prepare(&self, spec: ServoSpec, port: Option<u16>) -> Result<(), String> {
         if self.runtime.lacks_base_image(&spec).await {
             self.build_base_image(&spec).await.map_err(|error| error.to_string())?;
         }
-        self.fetch(spec, true).await.map(drop)
+        let launch = Launch { port, ..self.fetch(spec, Prepare::Always).await? };
+        if can_overlap(&launch.spec) && launch.spec.listens == port.is_some() {
+            let _permit = self.permit().await;
+            self.runtime.start_early(launch).await.map_err(|error| error.to_string())?;
+        }
+        Ok(())
     }
 
     /// `again`: it has a container, which has exited.
@@ -75,14 +96,16 @@ impl Starter {
         again: bool,
         mut slot: StartSlot,
     ) -> Result<(Found, StartSlot), StartFailure> {
-        if !again && self.runtime.lacks_base_image(&spec).await {
+        // One that replaces another is usually prepared, and requests wait for it. If not, the runtime gets what it lacks.
+        let prepares = !again && !can_overlap(&spec);
+        if prepares && self.runtime.lacks_base_image(&spec).await {
             // Other servos must be able to start meanwhile.
             drop(slot);
             self.build_base_image(&spec).await?;
             slot = StartSlot(Arc::clone(&self.starting).acquire_owned().await.expect("it is never closed"));
         }
-        // Its layers are fetched while it is prepared.
-        let launch = Launch { port, ..self.fetch(spec, !again).await.map_err(StartFailure::Other)? };
+        let prepare = if prepares { Prepare::IfLayered } else { Prepare::Never };
+        let launch = Launch { port, ..self.fetch(spec, prepare).await.map_err(StartFailure::Other)? };
         let _permit = self.permit().await;
         let found = if again { self.runtime.restart(launch).await } else { self.runtime.start(launch).await };
         Ok((found?, slot))
@@ -92,12 +115,12 @@ impl Starter {
         self.waiting(spec.id, WaitsFor::BaseImage, self.runtime.provide_base_image(spec.runtime())).await
     }
 
-    async fn fetch(&self, spec: ServoSpec, prepares: bool) -> Result<Launch, String> {
+    async fn fetch(&self, spec: ServoSpec, prepare: Prepare) -> Result<Launch, String> {
         let servo = spec.id;
         let mut fetching = std::pin::pin!(async {
             let bundle = self.blobs.ensure(spec.bundle).await.map_err(|error| error.to_string())?;
             let launch = Launch { spec, bundle, port: None, blobs: Some(Arc::clone(&self.blobs)) };
-            if prepares {
+            if prepare == Prepare::Always || (prepare == Prepare::IfLayered && has_layers(&launch).await) {
                 let _permit = self.permit().await;
                 self.runtime.prepare(launch.clone()).await.map_err(|error| error.to_string())?;
             }

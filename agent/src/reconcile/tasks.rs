@@ -72,9 +72,9 @@ impl Tasks {
         self.spawn(async move { Note::Written(runtime.written().await) });
     }
 
-    pub(super) fn prepare(&self, spec: ServoSpec) {
+    pub(super) fn prepare(&self, spec: ServoSpec, port: Option<u16>) {
         let (starter, servo) = (Arc::clone(&self.starter), spec.id);
-        self.spawn_for(servo, async move { Note::Prepared { servo, result: starter.prepare(spec).await } });
+        self.spawn_for(servo, async move { Note::Prepared { servo, result: starter.prepare(spec, port).await } });
     }
 
     pub(super) fn start(&self, spec: ServoSpec, port: Option<u16>, again: bool, slot: StartSlot) {
@@ -95,12 +95,20 @@ impl Tasks {
         owner: Option<(AppName, String)>,
     ) {
         let (runtime, stops, kept) = (Arc::clone(&self.runtime), Arc::clone(&self.stops), self.kept_logs.clone());
-        let in_flight = self.in_flight.clone();
+        let (in_flight, notes) = (self.in_flight.clone(), self.notes.clone());
         self.spawn_for(servo, async move {
             let _ = tokio::time::timeout(drain, in_flight.until_idle(servo)).await;
             let _permit = stops.acquire().await;
-            let mut result = runtime.stop(servo, grace).await;
+            let exit = if remove { runtime.exit_of(servo).await } else { None };
+            // Fails only if the agent is stopping.
+            let report_exit = async || drop(notes.send(Note::Exited(servo)).await);
+            let mut stopping = runtime.stop(servo, grace);
+            let mut result = tokio::select! {
+                result = &mut stopping => result,
+                Some(()) = futures_util::future::OptionFuture::from(exit) => tokio::join!(report_exit(), stopping).1,
+            };
             if remove && result.is_ok() {
+                report_exit().await;
                 if let Some((app, source)) = &owner {
                     kept.keep(&*runtime, servo, app, source).await;
                 }

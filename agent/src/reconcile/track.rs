@@ -19,6 +19,8 @@ pub(super) struct Track {
     pub(super) crashes: u32,
     /// It is a job that has ended with code 0.
     pub(super) has_completed: bool,
+    /// It is being removed, and its processes have ended.
+    pub(super) has_exited: bool,
     pub(super) running_since: Timestamp,
     pub(super) report: ServoReport,
     /// Stops the health checks when dropped.
@@ -60,6 +62,7 @@ impl Track {
             attempt: 0,
             crashes: 0,
             has_completed: false,
+            has_exited: false,
             running_since: Timestamp(0),
             report,
             probe: None,
@@ -70,6 +73,7 @@ impl Track {
     pub(super) fn container(&self) -> Option<Container> {
         let state = match self.phase {
             Phase::Absent => return None,
+            Phase::Busy if self.has_exited => State::Exited,
             Phase::Busy => State::Busy,
             Phase::Running => State::Running,
             Phase::Ended { .. } if self.has_completed => State::Spent,

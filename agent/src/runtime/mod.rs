@@ -231,6 +231,16 @@ pub trait Runtime: Send + Sync + 'static {
     /// Does what can be done before a servo starts and takes long, such as unpacking its files.
     fn prepare(&self, launch: Launch) -> BoxFuture<'_, Result<(), RuntimeError>>;
 
+    /// Does all of [`start`](Self::start) but running the command. Until then the servo is not listed, but it must be removed.
+    fn start_early(&self, _launch: Launch) -> BoxFuture<'_, Result<(), RuntimeError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// What ends with the last process of a running servo, if that is known before [`stop`](Self::stop) returns.
+    fn exit_of(&self, _servo: ServoId) -> BoxFuture<'_, Option<BoxFuture<'static, ()>>> {
+        Box::pin(std::future::ready(None))
+    }
+
     /// Creates and starts a servo.
     fn start(&self, launch: Launch) -> BoxFuture<'_, Result<Found, RuntimeError>>;
 

@@ -9,6 +9,7 @@ mod classic;
 mod dockerfile;
 mod events;
 mod files;
+mod gate;
 mod group_networks;
 mod host_access;
 mod image;
@@ -116,6 +117,7 @@ pub struct DockerRuntime {
     endpoints: watch::Sender<Arc<[Endpoint]>>,
     pauses: watch::Sender<pause::Pauses>,
     cached_layers: bundle::CachedLayers,
+    waiting: gate::Waiting,
     limits: SupportedLimits,
 }
 
@@ -160,6 +162,7 @@ impl DockerRuntime {
             endpoints: watch::Sender::default(),
             pauses: watch::Sender::default(),
             cached_layers: bundle::CachedLayers::default(),
+            waiting: gate::Waiting::default(),
             limits,
         })
     }
@@ -313,6 +316,14 @@ impl Runtime for DockerRuntime {
 
     fn prepare(&self, launch: Launch) -> BoxFuture<'_, Result<(), RuntimeError>> {
         Box::pin(async move { self.program(&launch).await.map(drop) })
+    }
+
+    fn start_early(&self, launch: Launch) -> BoxFuture<'_, Result<(), RuntimeError>> {
+        Box::pin(async move { self.start_waiting(&launch).await })
+    }
+
+    fn exit_of(&self, servo: ServoId) -> BoxFuture<'_, Option<BoxFuture<'static, ()>>> {
+        Box::pin(self.watch_exit(servo))
     }
 
     fn start(&self, launch: Launch) -> BoxFuture<'_, Result<Found, RuntimeError>> {

@@ -62,6 +62,10 @@ impl DockerRuntime {
             if let Some(name) = container.names.iter().flatten().next() {
                 self.names.found(servo, name);
             }
+            if self.is_abandoned(servo) {
+                self.remove_servo(servo).await?;
+                continue;
+            }
             if container.state == Some(ContainerSummaryStateEnum::PAUSED) && !self.is_paused_on_purpose(servo) {
                 self.resume_found(servo).await;
             }
@@ -98,7 +102,9 @@ impl DockerRuntime {
                 });
             }
             let published = port.and_then(|port| published(port, self.settings.listen_ip));
-            found.push(Found { servo, origin, state, published, probe, limits_enforced: self.limits.memory });
+            if !self.is_gate_closed(servo) {
+                found.push(Found { servo, origin, state, published, probe, limits_enforced: self.limits.memory });
+            }
         }
         if **self.endpoints.borrow() != *endpoints {
             self.endpoints.send_replace(endpoints.into());
@@ -132,6 +138,9 @@ impl DockerRuntime {
     pub(super) async fn start_servo(&self, launch: Launch) -> Result<Found, RuntimeError> {
         let servo = launch.spec.id;
         let failed = |error: EngineError| RuntimeError::Start { servo, why: describe(&error) };
+        if let Some(found) = self.open_gate(&launch).await? {
+            return Ok(found);
+        }
         match self.create(&launch).await? {
             Ok(()) => {}
             // Left over from an interrupted start: the name is reserved for this servo, which was never reported.
@@ -182,7 +191,7 @@ impl DockerRuntime {
         Ok((image, Program { words, port: INSIDE_PORT, own_image: false, has_own_port: spec.container.leaves_port }))
     }
 
-    async fn create(&self, launch: &Launch) -> Result<Result<(), EngineError>, RuntimeError> {
+    pub(super) async fn create(&self, launch: &Launch) -> Result<Result<(), EngineError>, RuntimeError> {
         let spec = &launch.spec;
         let (image, program) = self.program(launch).await?;
         let program = match awaited_command(&spec.command) {
@@ -198,6 +207,7 @@ impl DockerRuntime {
         let mounts = [self.provide_files(spec)?, self.provide_lease(spec)?, volumes, of_image].concat();
         let mut body = self.body(launch, image, program);
         body.host_config.get_or_insert_default().mounts = Some(mounts);
+        self.add_gate(spec.id, &mut body);
         let mut _network = None;
         if let Some(group) = spec.group.as_ref().filter(|_| !spec.container.host.network) {
             _network = Some(self.group_networks.lock().await);
@@ -215,7 +225,7 @@ impl DockerRuntime {
         })
     }
 
-    async fn run(&self, launch: &Launch) -> Result<Found, RuntimeError> {
+    pub(super) async fn run(&self, launch: &Launch) -> Result<Found, RuntimeError> {
         let servo = launch.spec.id;
         // After a restart of the machine they are gone.
         self.provide_files(&launch.spec)?;
@@ -233,6 +243,10 @@ impl DockerRuntime {
         self.endpoints.send_replace(Arc::default());
         let is_checked = launch.port.is_some() || launch.spec.health_command.is_some();
         let container = if is_checked { self.inspect(servo).await? } else { None };
+        Ok(self.found(launch, container))
+    }
+
+    pub(super) fn found(&self, launch: &Launch, container: Option<ContainerInspectResponse>) -> Found {
         // If the servo has exited immediately, it has no address any more, and must be reported as exited.
         let state = match container.as_ref().and_then(|container| container.state.clone()) {
             Some(state) if state.running == Some(false) => ended(&state),
@@ -241,14 +255,14 @@ impl DockerRuntime {
         let bindings = container.as_ref().and_then(|container| container.host_config.as_ref()?.port_bindings.as_ref());
         let inside = bindings.and_then(|ports| ports.keys().find_map(|port| port.strip_suffix("/tcp"))?.parse().ok());
         let networks = container.and_then(|container| container.network_settings?.networks);
-        Ok(Found {
-            servo,
+        Found {
+            servo: launch.spec.id,
             origin: Some(crate::diff::Origin::of(&launch.spec)),
             state,
             published: launch.port.map(|port| SocketAddr::new(self.settings.listen_ip, port)),
             probe: address(networks, inside.unwrap_or(INSIDE_PORT)),
             limits_enforced: self.limits.memory,
-        })
+        }
     }
 
     fn body(&self, launch: &Launch, image: String, program: Program) -> ContainerCreateBody {
@@ -305,6 +319,7 @@ impl DockerRuntime {
     }
 
     pub(super) async fn stop_servo(&self, servo: ServoId, grace: Duration) -> Result<(), RuntimeError> {
+        let grace = if self.is_gate_closed(servo) { Duration::ZERO } else { grace };
         let engine = self.engine.clone().with_timeout(grace + STOP_MARGIN);
         let options = StopContainerOptionsBuilder::default().t(grace.as_secs() as i32).build();
         match engine.stop_container(&self.servo_name(servo), Some(options)).await {
@@ -320,6 +335,7 @@ impl DockerRuntime {
             .await
             .map_err(|error| RuntimeError::Stop { servo, why: describe(&error) })?;
         files::remove(&self.settings, servo);
+        self.remove_gate(servo);
         self.remove_mounts(servo).await;
         self.names.forget(servo);
         Ok(())
