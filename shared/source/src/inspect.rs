@@ -21,6 +21,8 @@ use super::{SourceError, go, java, own_image, platforms};
 const LONGEST_SHEBANG: u64 = 256;
 /// The most that is kept of all files together. Large workspaces have less than a tenth of it in their manifests.
 const MAX_KEPT: MemoryBytes = MemoryBytes::mib(16);
+/// How much of a `composer.lock` is read. That of a new Laravel app has 300 kB.
+const MAX_LOCK: MemoryBytes = MemoryBytes::mib(4);
 /// Largest global PAX header, in bytes: `git archive` writes one comment.
 const MAX_GLOBAL_HEADER: u64 = 64 * 1024;
 
@@ -414,10 +416,15 @@ fn read_text<R: Read>(inspection: &mut Inspection, path: &str, entry: &mut Entry
     if !is_read(path) && !bytes.starts_with(b"#!") {
         return Ok(());
     }
-    if entry.size() > MAX_TEXT.0 && (WHOLE.contains(&path) || path.eq_ignore_ascii_case("Procfile")) {
-        return Err(Fault::Refused(format!("is larger than {MAX_TEXT}")));
+    let most = if path == "composer.lock" { MAX_LOCK } else { MAX_TEXT };
+    if entry.size() > most.0 && (WHOLE.contains(&path) || path.eq_ignore_ascii_case("Procfile")) {
+        return Err(Fault::Refused(format!("is larger than {most}")));
     }
-    entry.take(MAX_TEXT.0 - LONGEST_SHEBANG).read_to_end(&mut bytes).map_err(Fault::Unreadable)?;
+    // Half of it could look whole. The deploy names it instead.
+    if entry.size() > most.0 && platforms::is_platform_file(path) {
+        return Ok(());
+    }
+    entry.take(most.0 - LONGEST_SHEBANG).read_to_end(&mut bytes).map_err(Fault::Unreadable)?;
     inspection.note_script(path, &bytes);
     if is_read(path) {
         inspection.keep(path, &text::decode_lossy(&bytes));

@@ -231,3 +231,16 @@ fn more_than_the_limit_of_entries_is_refused_as_too_large() {
     let Err(SourceError::TooLarge(message)) = inspect(&encoder.finish().unwrap()[..]) else { panic!("not refused") };
     assert!(message.contains("50000 entries"), "{message}");
 }
+
+#[test]
+fn settings_are_read_whole_or_named() {
+    let long = " ".repeat(400_000);
+    let tar = Tar::new()
+        .file("composer.lock", long.as_bytes())
+        .file("fly.toml", long.as_bytes())
+        .link("render.yaml", "fly.toml");
+    let files = inspect(&tar.gz()[..]).unwrap();
+    assert_eq!(files.text("composer.lock").map(str::len), Some(long.len()));
+    let notes = format!("{:?}", platforms::unread::notes(&files, "php", false));
+    assert!(notes.contains("fly.toml is not read") && notes.contains("render.yaml is not read"), "{notes}");
+}

@@ -54,6 +54,14 @@ pub(crate) fn notes(files: &Inspection, language: &str, is_site: bool) -> Vec<No
         rows.map(|(path, owner, next)| kind(format!("{path} is for {owner}, and is not read; {next}"))).collect()
     };
     let mut notes = of(&OTHERS, Note::info);
+    for (file, _) in super::FORMATS.iter().filter(|(file, _)| files.has_file(file) && files.text(file).is_none()) {
+        if files.text("pontoon.toml").is_none() {
+            let most = pontoon_api::source::MAX_TEXT;
+            notes.push(Note::startup(format!(
+                "{file} is not read, because it is a link or larger than {most}; replace it with a plain file"
+            )));
+        }
+    }
     // An image or a buildpack decides itself what it does with the others.
     if ["dockerfile", "image", "buildpack"].contains(&language) {
         return notes;
