@@ -3,6 +3,7 @@
 mod agent;
 mod docker;
 mod docker_image;
+mod docker_redeploy;
 mod full_disk;
 mod neighbours;
 mod process;
