@@ -21,6 +21,7 @@ mod placing;
 mod planner;
 mod ports;
 mod postgres;
+mod redeploy;
 mod scale;
 mod settled;
 mod soak;
@@ -41,9 +42,11 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 type Bench = (&'static str, fn() -> Result<()>);
 
 /// Name and body of each bench.
-const BENCHES: [Bench; 21] = [
+const BENCHES: [Bench; 23] = [
     ("scale", scale::run),
     ("deploy", deploy::run),
+    ("redeploy", redeploy::one_line),
+    ("in-place", redeploy::in_place),
     ("store", store::run),
     ("ceiling", ceiling::run),
     ("failover", failover::lan),

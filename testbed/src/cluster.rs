@@ -1,6 +1,7 @@
 //! A cluster of separate processes on loopback: three controllers, two agents, two balancers.
 
 use std::collections::BTreeSet;
+use std::fs::DirEntry;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -253,21 +254,18 @@ impl Cluster {
 
     /// Names of the blobs and temporary files of each controller.
     pub fn blobs(&self) -> Vec<BTreeSet<String>> {
-        fn files(folder: &Path, found: &mut BTreeSet<String>) {
-            for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
-                if entry.path().is_dir() {
-                    files(&entry.path(), found);
-                } else {
-                    found.insert(entry.file_name().to_string_lossy().into_owned());
-                }
-            }
-        }
-        let of = |file: &RoleFile| {
-            let mut found = BTreeSet::new();
-            files(&file.data_dir.join("blobs"), &mut found);
-            found
-        };
-        self.files.controllers.iter().map(of).collect()
+        let name = |entry: &DirEntry| entry.file_name().to_string_lossy().into_owned();
+        self.files
+            .controllers
+            .iter()
+            .map(|file| files_under(&file.data_dir.join("blobs")).iter().map(name).collect())
+            .collect()
+    }
+
+    /// What the blobs of the first controller take.
+    pub fn blob_bytes(&self) -> u64 {
+        let files = files_under(&self.files.controllers[0].data_dir.join("blobs"));
+        files.iter().filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
     }
 
     /// Waits until every controller has the bundle of every release of `app`.
@@ -404,4 +402,9 @@ fn layout(folder: &Path, options: Options, [servos_east, servos_west]: &[Block; 
         stop_servos_on_exit: false,
         source_networks: Vec::new(),
     })
+}
+
+fn files_under(folder: &Path) -> Vec<DirEntry> {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.flat_map(|entry| if entry.path().is_dir() { files_under(&entry.path()) } else { vec![entry] }).collect()
 }
