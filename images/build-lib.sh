@@ -28,7 +28,8 @@ run_hook() { # pre_compile|post_compile
     [ -n "$has_hooks" ] && [ -f "bin/$1" ] || return 0
     step "Running bin/$1"
     chmod +x "bin/$1"
-    BUILD_DIR=/app CACHE_DIR=$(cache_folder hooks) "bin/$1" 2>&1 | indent || fail "bin/$1 failed; its output is above"
+    BUILD_DIR=/app CACHE_DIR=$(cache_folder hooks) "bin/$1" 2>&1 | indent ||
+        fail "bin/$1 failed; its output is above. If a program is missing, name its Debian package in an Aptfile"
 }
 
 # Runs [build] command; false if there is none.

@@ -75,7 +75,8 @@ into_venv() { # PIP_ARGUMENTS...
 get_tool() { # NAME
     $python -m venv "$HOME/tools" && "$HOME/tools/bin/python" -m pip install --quiet "$1" 2>&1 | indent ||
         fail "could not install $1, which reads the app's list of packages; pip's message is above"
-    PATH=$HOME/tools/bin:$PATH
+    # Last, because it has a python, too.
+    PATH=$PATH:$HOME/tools/bin
 }
 
 # What to do after pip has failed. It reports an index that it cannot reach as a package without a matching version.
@@ -213,6 +214,8 @@ fi
 if [ -n "${PONTOON_COMMAND-}$has_hooks" ]; then
     make_venv
     lend_pip
+    # They may call it, also when the packages came from the cache.
+    [ "${tool:-pip}" = pip ] || [ -d "$HOME/tools" ] || get_tool "$tool"
 fi
 build_assets
 collect_static

@@ -135,6 +135,13 @@ test_own_steps() {
     [ "$(cat "$tree/order")" = assets ] && [[ $output != *'Getting Node'* ]] || fail "$(cat "$tree/order") $output"
     pass "python: hooks, a command with pip, and assets with a cached Node.js"
     PONTOON_COMMAND='false | cat; echo more' build_fails python-3.13 "$source" 'the build command failed'
+
+    source_with pyproject.toml $'[project]\nname = "tea"\nversion = "1"\ndependencies = ["six"]' uv.lock $'version = 1\nrequires-python = ">=3.11"'
+    for _ in installed cached; do
+        PONTOON_COMMAND='python -c "import six"; uv --version; msgfmt --version' build python-3.13 "$source"
+    done
+    output_has 'restored from the build cache'
+    pass "python: own steps get the app's Python, its package manager and gettext, with and without the cache"
 }
 
 test_python
