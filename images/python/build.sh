@@ -147,10 +147,12 @@ install_packages() { # TOOL
 
 # As on Heroku, and with the app's variables. A site can run without: what fails is told and does not stop the build.
 collect_static() {
-    [ -f manage.py ] && [ -z "${DISABLE_COLLECTSTATIC-}" ] && .venv/bin/python -c 'import django' 2>/dev/null || return 0
+    local manage
+    for manage in manage.py */manage.py */*/manage.py; do [ ! -f "$manage" ] || break; done
+    [ -f "$manage" ] && [ -z "${DISABLE_COLLECTSTATIC-}" ] && .venv/bin/python -c 'import django' 2>/dev/null || return 0
     step "Collecting Django's static files"
     local log=$HOME/collectstatic
-    .venv/bin/python manage.py collectstatic --noinput >"$log" 2>&1 && { tail -n 1 "$log" | indent; return; }
+    .venv/bin/python "./$manage" collectstatic --noinput >"$log" 2>&1 && { tail -n 1 "$log" | indent; return; }
     if grep -q "Unknown command: 'collectstatic'\|STATIC_ROOT" "$log"; then
         note "the settings name no STATIC_ROOT: nothing is collected"
         return

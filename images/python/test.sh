@@ -86,6 +86,7 @@ test_django() {
     output_has '1 static file copied'
     [ -f "$tree/collected/tea.css" ] || fail "collectstatic did not run: $output"
     sed -i '/STATIC_ROOT/d' "$source/tea.py"
+    mkdir "$source/back" && mv "$source"/*.py "$source/back"
     build python-3.13 "$source"
     output_has 'nothing is collected'
     pass "python: Django's static files are collected"
