@@ -98,7 +98,9 @@ pub fn pack(folder: &Path, limits: Limits) -> Result<Packed, PackError> {
     let secrets = list::secrets(folder, &entries).into_iter().map(Path::to_owned).collect();
     let [installed, docker_ignored] =
         [installed, docker_ignored].map(|paths| paths.iter().map(|path| below(folder, path).to_owned()).collect());
-    Ok(Packed { file, size, files, left_out, installed, ignored, secrets, docker_ignored, warnings })
+    let mut packed = Packed { file, size, files, left_out, installed, ignored, secrets, docker_ignored, warnings };
+    packed.warnings.extend(packed.settings_note());
+    Ok(packed)
 }
 
 /// Writes the archive. Returns the files in it, and the sockets, pipes and devices that were left out.

@@ -319,6 +319,13 @@ fn what_only_a_dockerignore_leaves_out_is_named_unless_a_dockerfile_is_built() {
 }
 
 #[test]
+fn settings_that_a_dockerignore_leaves_out_are_named() {
+    let warnings = |rules| pack_all(tree(&[(".dockerignore", rules), ("app.json", "{}")]).path()).warnings.concat();
+    assert!(warnings("*.json").contains("add the line !app.json"));
+    assert_eq!(warnings("*.json\n!app.json"), "");
+}
+
+#[test]
 fn ignore_rules_that_cannot_be_read_are_not_skipped_silently() {
     let utf16: Vec<u8> = "\u{feff}secret\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
     let with = |name: &str, rules: &[u8]| {

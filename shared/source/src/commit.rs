@@ -60,11 +60,12 @@ impl Repository<'_> {
         let mut archiving = command.spawn().context("cannot run git")?;
         let tar = archiving.stdout.take().context("git has no output")?;
         // After a refusal, git ends because its output is closed.
-        let (packed, status) = (repack(tar, rules.as_ref().map(|(rules, _)| rules), temporary), archiving.wait()?);
+        let (packed, status) = (repack(tar, rules.as_ref(), temporary), archiving.wait()?);
         let mut packed = packed?;
         ensure!(status.success(), "git cannot read the files of the commit");
         if rules.is_some_and(|(_, is_dockers)| is_dockers) {
             packed.docker_ignored.clone_from(&packed.ignored);
+            packed.warnings.extend(packed.settings_note());
         }
         let listed = self.text(&["ls-tree", "-r", "-d", "-z", tree])?;
         let submodules = listed.split('\0').filter_map(|line| line.strip_prefix("160000 ")?.split_once('\t'));
@@ -98,7 +99,7 @@ impl Repository<'_> {
     }
 }
 
-fn repack(mut tar: impl Read, rules: Option<&Gitignore>, temporary: &Path) -> anyhow::Result<Packed> {
+fn repack(mut tar: impl Read, rules: Option<&(Gitignore, bool)>, temporary: &Path) -> anyhow::Result<Packed> {
     let file = tempfile::Builder::new().prefix("pontoon-source-").suffix(".tar.gz").tempfile_in(temporary)?;
     let mut output = Builder::new(GzEncoder::new(BufWriter::new(file.as_file()), Compression::default()));
     let mut unpacked = 0;
@@ -112,7 +113,8 @@ fn repack(mut tar: impl Read, rules: Option<&Gitignore>, temporary: &Path) -> an
         let (kind, path) = (entry.header().entry_type(), entry.path()?.into_owned());
         unpacked += entry.size();
         ensure!(unpacked <= MAX_UNPACKED.0, "the files of the commit exceed the size limit of {MAX_UNPACKED}");
-        if rules.is_some_and(|rules| leave_out(rules, &path, kind.is_dir())) && path.as_os_str() != FLY_FILE {
+        let rules = rules.filter(|(_, is_dockers)| !is_dockers || path.as_os_str() != FLY_FILE);
+        if rules.is_some_and(|(rules, _)| leave_out(rules, &path, kind.is_dir())) {
             ignored.push(path);
             continue;
         }
@@ -179,7 +181,7 @@ mod tests {
             ("public.pem", "-----BEGIN CERTIFICATE-----"),
         ];
         let rules = rules_of("\u{feff}docs/\r\n", false).unwrap();
-        let packed = repack(&tar(&files)[..], Some(&rules), &std::env::temp_dir()).unwrap();
+        let packed = repack(&tar(&files)[..], Some(&(rules, true)), &std::env::temp_dir()).unwrap();
         assert_eq!(packed.ignored, [PathBuf::from("docs/a")]);
         assert!(matches!(&packed.warnings[..], [one] if one.contains("logo.png is in Git LFS")));
         assert_eq!((packed.secrets, packed.files.len()), (vec![".env".into(), PathBuf::from("tls.key")], 6));

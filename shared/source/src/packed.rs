@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
 
 use crate::ignore_rules::{DOCKER_IGNORE_FILE, IGNORE_FILE};
+use crate::platforms::is_platform_file;
 
 /// How many bytes of a file are searched for a private key: PEM has its label at the beginning.
 pub const SEARCHED_BYTES: u64 = 4096;
@@ -35,6 +36,19 @@ impl Packed {
     pub fn new(file: NamedTempFile, size: u64, files: Vec<PathBuf>) -> Self {
         let [left_out, installed, ignored, secrets, docker_ignored] = Default::default();
         Self { file, size, files, left_out, installed, ignored, secrets, docker_ignored, warnings: Vec::new() }
+    }
+
+    /// Names the settings that their own platform would read, since it does not apply `.dockerignore` to them.
+    pub fn settings_note(&self) -> Option<String> {
+        let names: Vec<_> =
+            self.docker_ignored.iter().filter_map(|path| path.to_str()).filter(|name| is_platform_file(name)).collect();
+        (!names.is_empty() && !self.files.contains(&"pontoon.toml".into())).then(|| {
+            format!(
+                "warning: the settings in {} are not read, because {DOCKER_IGNORE_FILE} leaves them out; to use them, add the line !{} to it",
+                crate::listed(&names),
+                names[0]
+            )
+        })
     }
 
     /// A `.dockerignore` may have been written for another build than that with `runtime`.

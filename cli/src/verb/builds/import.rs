@@ -33,7 +33,9 @@ pub struct ImportArgs {
 }
 
 pub(super) fn run(format: Format, args: &ImportArgs) -> anyhow::Result<()> {
-    let mut files = pontoon_source::inspect_file(pack::pack(&args.path, Limits::default())?.file.path())?;
+    let packed = pack::pack(&args.path, Limits::default())?;
+    packed.warnings.iter().for_each(|warning| output::note(warning));
+    let mut files = pontoon_source::inspect_file(packed.file.path())?;
     let path = args.path.join(manifest::FILE);
     let existing = files.text(manifest::FILE).map(Manifest::parse);
     let is_replaceable =
