@@ -74,3 +74,6 @@ pub const PLATFORM_FILES: u32 = 5;
 
 /// From this level on repositories can be connected.
 pub const GIT: u32 = 5;
+
+/// A new release wakes an app that is scaled to zero, so that it goes live only if it starts.
+pub(crate) const WAKING_RELEASES: u32 = 5;

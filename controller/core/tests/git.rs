@@ -99,6 +99,23 @@ fn a_preview_stays_small_and_leaves_no_data() {
 }
 
 #[test]
+fn a_release_of_a_sleeping_app_goes_live_only_once_it_has_started() {
+    let (mut world, preview) = (with_previews(), name("shop-pr-1"));
+    let live = |world: &World| world.state.live_release(&preview).unwrap().number.0;
+    open(&mut world, 1, true).unwrap();
+    world.build(&preview).unwrap();
+    world.converge();
+    world.apply(ScaleByRules { app: preview.clone(), process: ProcessName::web(), to: 0, why: "idle".into() }).unwrap();
+    world.converge();
+    world.build(&preview).unwrap();
+    world.settle();
+    let new = world.state.servos_of(&preview).filter(|servo| servo.release == ReleaseNumber(2)).count();
+    assert_eq!((live(&world), new), (1, 1));
+    world.converge();
+    assert_eq!(live(&world), 2);
+}
+
+#[test]
 fn what_the_leader_found_with_earlier_settings_is_refused() {
     let mut world = with_previews();
     let generation = world.state.git_of(&name("shop")).unwrap().generation;

@@ -11,8 +11,8 @@ use pontoon_model::{
 use super::autoscale::check_rules;
 use super::side_release::has_own_variables;
 use super::undo::{difference, patch};
-use crate::command::{BuildSource, CancelBuild, CancelDeployment, EndBuild, Restart};
-use crate::level::{CAREFUL_DEPLOYS, UNDO};
+use crate::command::{BuildSource, CancelBuild, CancelDeployment, EndBuild, Restart, ScaleByRules};
+use crate::level::{CAREFUL_DEPLOYS, UNDO, WAKING_RELEASES};
 use crate::{Op, Outcome, Rejected, Reply, State};
 
 impl State {
@@ -279,8 +279,15 @@ impl State {
         app.releases_made += 1;
         release.number = ReleaseNumber(app.releases_made);
         let (name, number) = (app.name.clone(), release.number);
+        let has_web = release.processes.contains_key(&ProcessName::web());
+        let wakes = self.header.feature_level >= WAKING_RELEASES && has_web && self.is_asleep(&app);
         self.put_app(app);
         self.put_release(release);
+        if wakes {
+            let why = format!("{number} must show that it starts");
+            // An app that sleeps has rules, and a refusal is recorded as a decision.
+            let _ = self.scale_by_rules(&ScaleByRules { app: name.clone(), process: ProcessName::web(), to: 1, why });
+        }
         let phase = self.first_phase(&name, number);
         let deployment = self.begin_deployment(&name, number, phase);
         Reply::Release { number, deployment }
