@@ -185,6 +185,10 @@ fn the_newest_commit_of_a_connected_branch_is_deployed() -> Result<()> {
     cluster.run(&["promote", "--from", "shop", "--app", "live"])?.ok()?;
     cluster.until_serves("live.localhost", "push 20 key=own")?;
 
+    ensure!(!scene.pontoon("git status", "")?.contains("no longer live"));
+    scene.pontoon("rollback", "")?;
+    ensure!(scene.pontoon("git sync", "")?.contains("no longer live"));
+
     scene.pontoon("git disconnect", "")?;
     ensure!(scene.gitea.get(&format!("{REPOSITORY}/hooks"))? == json!([]));
     scene.pontoon("git set --branch production --dir web", "")?;

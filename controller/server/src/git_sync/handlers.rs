@@ -33,10 +33,23 @@ pub(crate) async fn show(Path(app): Path<AppName>, Snapshot(state): Snapshot) ->
         last_webhook_at: row.deliveries.last().map(|(at, _)| at.0),
         checked,
         error,
-        head: row.head.as_ref().map(deploy),
+        head: row.head.as_ref().map(|attempt| head(&state, &row.app, attempt)),
     });
     let previews = row.previews.as_ref().map(|rules| previews(&state, &row, rules));
     Ok(Json(GitStatus { source: row.source.clone(), connection, previews }))
+}
+
+/// The newest commit of the branch, with a warning if something else has replaced it.
+fn head(state: &State, app: &AppName, attempt: &Attempt) -> CommitDeploy {
+    let mut head = deploy(attempt);
+    let other = state.live_release(app).filter(|live| live.settings.commit.as_ref() != Some(&attempt.commit));
+    if let Some((own, live)) = head.release.zip(other) {
+        let live = live.number;
+        head.notes.insert(0, format!(
+            "warning: this commit is no longer live, because {live} has replaced it; push another, or run `pontoon rollback {own} --app {app}`"
+        ));
+    }
+    head
 }
 
 fn previews(state: &State, row: &GitRow, rules: &PreviewRules) -> Previews {
