@@ -25,9 +25,11 @@ impl Commit {
         if ![40, 64].contains(&id.len()) || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Err("a commit's id has 40 or 64 hexadecimal digits; `git rev-parse HEAD` prints it".into());
         }
+        // These would reverse what is shown after the text.
+        let turns_text = |c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
         let line = |text: &str| {
             let first = text.trim().lines().next().unwrap_or_default().chars();
-            first.map(|c| if c.is_control() { ' ' } else { c }).take(Self::LONGEST).collect()
+            first.map(|c| if c.is_control() || turns_text(c) { ' ' } else { c }).take(Self::LONGEST).collect()
         };
         Ok(Self { id: id.to_ascii_lowercase(), author: line(author), subject: line(subject) })
     }
@@ -41,6 +43,11 @@ impl Commit {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_subject_cannot_reverse_the_text_after_it() {
+        assert_eq!(Commit::new(&"a".repeat(40), "", "one\u{202e}two").unwrap().subject, "one two");
+    }
 
     #[test]
     fn texts_become_one_short_line_and_the_id_is_checked() {
