@@ -434,6 +434,8 @@ fn unread_files_are_named_with_protection_and_scripts_first() {
     assert_eq!(notes(&plan(&[DOCKERFILE, (".profile", "")])), "");
     let settings = ("shop/settings.py", "IS_HEROKU = \"DYNO\" in os.environ");
     assert!(notes(&plan(&[PYTHON, settings])).contains("shop/settings.py looks for Heroku's variable DYNO"));
+    let settings = ("shop/settings.py", "NAME = os.environ.get('FLY_APP_NAME')");
+    assert!(notes(&plan(&[PYTHON, settings])).contains("looks for Fly's variable FLY_APP_NAME"));
 }
 
 #[test]

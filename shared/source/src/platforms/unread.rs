@@ -7,6 +7,23 @@ use crate::{Inspection, Note};
 type Row = (&'static str, &'static str, &'static str);
 
 const ACCESS: &str = "see `pontoon access` and `pontoon http`";
+
+/// What other platforms set for every app.
+const VARIABLES: [(&str, &str, &str); 4] = [
+    (
+        "DYNO",
+        "Heroku",
+        "may use its settings for development unless you set that: `pontoon env set DYNO=web.1`. It may then insist on HTTPS",
+    ),
+    (
+        "FLY_APP_NAME",
+        "Fly",
+        "may answer only at fly.dev; if it answers 400, add its new domain to the allowed hosts in that file",
+    ),
+    ("RENDER_EXTERNAL_HOSTNAME", "Render", SET_DOMAIN),
+    ("RAILWAY_PUBLIC_DOMAIN", "Railway", SET_DOMAIN),
+];
+const SET_DOMAIN: &str = "may answer 400 unless you set that to the app's domain with `pontoon env set`";
 const MANIFEST: &str = "write its settings to pontoon.toml";
 const IGNORE: &str = "copy its rules to .pontoonignore";
 
@@ -77,13 +94,11 @@ pub(crate) fn notes(files: &Inspection, language: &str, is_site: bool) -> Vec<No
             )));
         }
     }
-    if let Some((path, _)) = files
-        .texts()
-        .find(|(path, text)| path.ends_with(".py") && ["\"DYNO\"", "'DYNO'"].iter().any(|name| text.contains(name)))
-    {
-        notes.push(Note::warning(format!(
-            "{path} looks for Heroku's variable DYNO, and may use its settings for development unless you set that: `pontoon env set DYNO=web.1`"
-        )));
+    for (variable, platform, advice) in VARIABLES {
+        let is_named = |text: &str| ['"', '\''].iter().any(|quote| text.contains(&format!("{quote}{variable}{quote}")));
+        if let Some((path, _)) = files.texts().find(|(path, text)| path.ends_with(".py") && is_named(text)) {
+            notes.push(Note::warning(format!("{path} looks for {platform}'s variable {variable}, and {advice}")));
+        }
     }
     for script in [".profile", ".profile.d"].into_iter().filter(|path| is_there(path)) {
         let source = if files.has_file(script) { ". ./.profile" } else { "for f in .profile.d/*.sh; do . $f; done" };
