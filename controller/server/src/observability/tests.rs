@@ -48,6 +48,8 @@ async fn an_app_without_servos_has_an_empty_log() {
 #[tokio::test]
 async fn events_have_every_change_in_order_and_resume_after_an_index() {
     let api = Fixture::start().await;
+    // Its rise is an event, too.
+    api.until_newest_level().await;
     api.run(create_app("site")).await;
     api.run(call::change_env(&parsed("site"), &from_json(json!({"set": {"SECRET": "hush"}})))).await;
     let first = api.label("a").await;
