@@ -44,13 +44,20 @@ pub fn build(name: &str, dockerfile: &str) -> Result<String> {
     Ok(image)
 }
 
-/// A volume with a data folder of Docker that has the run images for `sources`, which must have nothing to build.
-pub(super) fn seed(machine: &str, sources: &[PathBuf]) -> Result<String> {
+/// A volume with a data folder of Docker that has the run images for `sources`, which must have nothing to build. A released
+/// agent builds them all the same, and needs `with_build_images`.
+pub(super) fn seed(machine: &str, sources: &[PathBuf], with_build_images: bool) -> Result<String> {
     let mut images = Vec::new();
     for source in sources {
         let runtime = runtime_of(source)?;
         build_runtime(&runtime)?;
         images.push(runtime.run_image());
+        if with_build_images {
+            let _lock = lock()?;
+            output_of(Command::new(in_repository("images/build.sh")).args(["--runtime", &runtime.to_string()]))?
+                .ok()?;
+            images.push(runtime.build_image());
+        }
     }
     let _lock = lock()?;
     let ids = images.iter().map(|image| id_of(image)).collect::<Result<Vec<_>>>()?;
