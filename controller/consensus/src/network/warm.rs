@@ -6,53 +6,71 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use futures_util::stream;
+use futures_util::stream::{self, FuturesUnordered, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::time::timeout;
+use pontoon_proto::RaftMessage;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+use tonic::Streaming;
 
 use super::super::types::{Peer, Raft};
 use super::{Network, Purpose};
 
-/// Interval between checks of the connections: a controller that is back can be asked for its vote a second later.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A controller that is back can be asked for its vote a second later.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// A stream does not notice that its connection was replaced, so it is opened again after this time.
+const MAX_WATCH: Duration = Duration::from_secs(15);
 
 /// The connections that an election needs, and the new leader right after it.
 const WARM: [Purpose; 2] = [Purpose::Entries, Purpose::Heartbeats];
 
 /// Keeps the connections to all other members open; never returns.
 pub(in super::super) async fn keep_warm(network: Network, raft: Raft) {
+    let mut server = raft.server_metrics();
     loop {
         let others: Vec<(u64, Peer)> = {
-            let metrics = raft.metrics();
-            let metrics = metrics.borrow_watched();
+            let metrics = server.borrow_and_update();
             let members = metrics.membership_config.nodes();
             members.filter(|(id, _)| *id != raft.node_id()).map(|(id, peer)| (*id, peer.clone())).collect()
         };
         network.shared.addresses.set_members(others.iter().map(|(id, peer)| (*id, peer.grpc)));
         network.keep_only(&others.iter().map(|(id, _)| *id).collect::<Vec<_>>());
-        join_all(others.iter().map(|(id, peer)| network.warm(*id, peer))).await;
-        tokio::time::sleep(POLL_INTERVAL).await;
+        let opened = join_all(others.iter().map(|(id, peer)| network.warm(*id, peer))).await;
+        if let Some(streams) = opened.into_iter().flatten().collect::<Option<Vec<_>>>() {
+            let (_open, answers): (Vec<_>, Vec<_>) = streams.into_iter().unzip();
+            let mut ended: FuturesUnordered<_> = answers.into_iter().map(StreamExt::into_future).collect();
+            tokio::select! {
+                biased;
+                _ = server.changed() => {}
+                Some(_) = ended.next() => {}
+                () = sleep(MAX_WATCH) => {}
+            }
+        }
+        sleep(RETRY_PAUSE).await;
     }
 }
 
+/// A stream without messages, which every version accepts. It ends with its connection, or when the sender is dropped.
+type IdleStream = (oneshot::Sender<()>, Streaming<RaftMessage>);
+
 impl Network {
-    /// Connects to `target` if that is not done yet.
-    async fn warm(&self, target: u64, peer: &Peer) {
+    /// Connects to `target` if that is not done yet. `None` for each connection that fails.
+    async fn warm(&self, target: u64, peer: &Peer) -> Vec<Option<IdleStream>> {
         join_all(WARM.map(|purpose| async move {
             let connection = self.connection(target, peer, purpose);
-            let Ok(mut client) = connection.client() else { return };
-            // An empty stream: every version accepts it and does nothing.
-            let asked = timeout(pontoon_kit::rpc::CONNECT_TIMEOUT, client.append(stream::empty())).await;
-            match asked {
-                Ok(Ok(_)) => {}
-                Ok(Err(status)) => {
-                    tracing::debug!(target_id = target, ?purpose, %status, "no connection yet");
-                    connection.give_up_address();
-                }
-                Err(_) => connection.give_up_address(),
+            let mut client = connection.client().ok()?;
+            let (open, closed) = oneshot::channel();
+            match timeout(pontoon_kit::rpc::CONNECT_TIMEOUT, client.append(stream::pending().take_until(closed))).await
+            {
+                Ok(Ok(answers)) => return Some((open, answers.into_inner())),
+                Ok(Err(status)) => tracing::debug!(target_id = target, ?purpose, %status, "no connection yet"),
+                Err(_) => {}
             }
+            connection.give_up_address();
+            None
         }))
-        .await;
+        .await
     }
 }
 

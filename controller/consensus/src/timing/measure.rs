@@ -28,6 +28,9 @@ use super::{FlushTimes, Pace};
 /// few hundred bytes are no burden.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A follower only needs something to start from when it is elected. With enough measurements, it takes one in this many.
+const FOLLOWER_STRIDE: u64 = 5;
+
 /// Timeout of a measurement: a member that takes longer is away, as not even the longest timing would be enough for it.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -193,11 +196,14 @@ impl TimingTask {
     /// Measures regularly, and chooses while this controller leads; never returns.
     pub(crate) async fn run(self) {
         let mut chooser = Chooser::default();
-        loop {
+        for round in 0u64.. {
             tokio::time::sleep(MEASURE_INTERVAL).await;
             let others = self.peers.others();
-            self.measure(&others).await;
             let voters: Vec<ControllerId> = others.iter().filter(|peer| peer.is_voter()).map(Peer::id).collect();
+            if self.leadership.borrow().leading || round % FOLLOWER_STRIDE == 0 || !self.chosen.measured(&voters).whole
+            {
+                self.measure(&others).await;
+            }
             let measured = self.chosen.measured(&voters);
             self.chosen.warn(&measured);
             if !self.leadership.borrow().leading {
