@@ -57,6 +57,10 @@ pub(super) async fn follow(session: &Session, app: &AppName, head: &CommitDeploy
         (CommitState::Failed | CommitState::NeedsApproval, _) => {
             bail!("{} was not deployed: {}", head.commit.short(), head.reason.as_deref().unwrap_or("it needs approval"))
         }
+        (CommitState::Waiting, _) => bail!(
+            "{} is approved but not deployed yet, because the limit of previews is reached; close another pull request, or raise the limit",
+            head.commit.short()
+        ),
         _ => return Ok(output::print(session.format, head, state)?),
     };
     let deploying = async {
