@@ -100,7 +100,8 @@ impl Check {
             let left = timeout.saturating_sub(started.elapsed());
             let health = match self.run(left.clamp(ANSWER_TIMEOUT, PAGE_TIMEOUT)).await {
                 None if !left.is_zero() => {
-                    tokio::time::sleep(CONNECT_INTERVAL).await;
+                    tokio::time::sleep(if started.elapsed() < FAST_PHASE { CONNECT_INTERVAL } else { FAST_INTERVAL })
+                        .await;
                     continue;
                 }
                 health => health.unwrap_or_else(|| self.not_listening()),
