@@ -91,7 +91,10 @@ async fn secrets_are_never_on_disk_in_plain_text_and_are_decrypted_where_they_ar
         let all = cluster.send(0, call::list_releases(&parsed(APP))).await;
         all.as_array().unwrap().iter().map(|release| release["number"].clone()).collect::<Vec<_>>()
     };
-    let before = releases().await;
+    let before = until("the first release", async || {
+        Some(releases().await).filter(|all| !all.is_empty()).ok_or("there is none".to_owned())
+    })
+    .await;
     cluster.send(2, call::change_env(&parsed(APP), &from_json(json!({"set": {"NEEDLE": NEEDLE}})))).await;
     assert_eq!(releases().await, before);
 
