@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::sys::statvfs::statvfs;
+use pontoon_kit::next_tick;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -33,7 +34,7 @@ impl Disks {
 
     /// Sends each change to `low`, until `shutdown`.
     pub(crate) async fn watch(self, low: watch::Sender<bool>, shutdown: CancellationToken) {
-        while shutdown.run_until_cancelled(tokio::time::sleep(POLL)).await.is_some() {
+        while shutdown.run_until_cancelled(next_tick(POLL)).await.is_some() {
             let was = *low.borrow();
             let now = self.are_low(was).await;
             match (was, now) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::Empty;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use pontoon_kit::Backoff;
+use pontoon_kit::{Backoff, next_tick};
 use pontoon_model::MachineRole;
 use pontoon_proto::network::Way;
 use pontoon_relay::Relays;
@@ -94,7 +94,7 @@ async fn probe_over_one_connection(peer: &Peer, relays: &Relays, backoff: &mut B
             let probed = links::probe(&mut sender, Empty::<Bytes>::new()).await;
             peer.answered(probed.inspect_err(|error| peer.note_silence(error))?);
             backoff.reset();
-            sleep(PROBE_INTERVAL).await;
+            next_tick(PROBE_INTERVAL).await;
         }
     };
     let until_direct = async {

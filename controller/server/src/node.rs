@@ -9,7 +9,7 @@ use pontoon_consensus::joining::members::{self, Members};
 use pontoon_consensus::joining::rejoin::{self, RejoinError};
 use pontoon_enrol::{ControllersFile, Renewal};
 use pontoon_kit::rpc::Guarded;
-use pontoon_kit::{CancellationToken, Credentials, FolderLock, Identity};
+use pontoon_kit::{CancellationToken, Credentials, FolderLock, Identity, next_tick};
 use pontoon_model::{EdgeTable, RouteTable};
 use pontoon_proto::network::Callee;
 use pontoon_proto::services::agents_server::AgentsServer;
@@ -20,7 +20,7 @@ use pontoon_proto::services::raft_server::RaftServer;
 use pontoon_proto::{KnownControllers, MAX_MESSAGE_BYTES};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{timeout, timeout_at};
 use tonic::transport::server::Router;
 
 use crate::audit::AuditLog;
@@ -500,7 +500,7 @@ impl Parts {
                 relays.answer_as(Some(Callee::Controller(own)));
                 let current = consensus.peers().others().into_iter().map(|peer| peer.address());
                 contacts.send_replace(current.chain(consensus.addresses()).filter(|address| *address != own).collect());
-                let _ = timeout(CONTACTS_INTERVAL, advertised.changed()).await;
+                let _ = timeout_at(next_tick(CONTACTS_INTERVAL).deadline(), advertised.changed()).await;
             }
         };
         tasks.spawn("the list of relays", until(self.stopping.clone(), updating));

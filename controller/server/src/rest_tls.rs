@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
-use pontoon_kit::Role;
+use pontoon_kit::{Role, next_tick};
 use rustls::ServerConfig;
 use rustls::crypto::ring;
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -75,7 +75,7 @@ impl Tls {
     /// Reloads the files whenever they have changed. Never returns.
     pub async fn watch(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(CHECK_EVERY).await;
+            next_tick(CHECK_EVERY).await;
             let tls = self.clone();
             // On a blocking thread, because the disk may be slow.
             let reloaded = tokio::task::spawn_blocking(move || tls.reload()).await;

@@ -23,6 +23,7 @@ pub mod shell;
 pub mod source;
 pub mod telemetry;
 pub mod text;
+mod tick;
 pub mod tls;
 
 pub use address::{HostPort, IpOrName};
@@ -33,5 +34,6 @@ pub use network::Network;
 pub use own_address::OwnAddress;
 pub use pki::{Authority, Identity, KeyId, Peer, PkiError, Role};
 pub use seal::{SealKey, UnsealError};
+pub use tick::next_tick;
 pub use tls::{Credentials, Trust};
 pub use tokio_util::sync::CancellationToken;

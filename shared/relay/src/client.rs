@@ -11,12 +11,12 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use pontoon_kit::tls::{self, Detour};
-use pontoon_kit::{CancellationToken, Credentials, Role};
+use pontoon_kit::{CancellationToken, Credentials, Role, next_tick};
 use pontoon_model::MachineRole;
 use pontoon_proto::network::{Callee, Path, Presence, Way};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::control::{Control, Machine, State};
@@ -74,7 +74,7 @@ impl Relays {
                 let keep = || tokio::spawn(self.0.control(address).keep(self.0.machine.clone()));
                 tasks.entry(address).or_insert_with(|| AbortOnDropHandle::new(keep()));
             }
-            sleep(LIST_INTERVAL).await;
+            next_tick(LIST_INTERVAL).await;
         }
     }
 

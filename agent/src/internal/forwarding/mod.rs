@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use pontoon_kit::next_tick;
 use pontoon_model::ServoId;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -69,7 +70,7 @@ impl<'a> Rules<'a> {
                 Ok(()) = endpoints.changed() => self.is_current = false,
                 Ok(()) = tables.changed() => {}
                 Ok(()) = gates.changed() => {}
-                () = sleep(POLL) => {}
+                () = next_tick(POLL) => {}
             }
         }
     }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use pontoon_core::command::{EndOneOff, RunJob};
 use pontoon_core::{Command, State, level};
+use pontoon_kit::next_tick;
 use pontoon_model::{AppName, Timestamp};
 use pontoon_source::Schedule;
-use tokio::time::sleep;
 
 use pontoon_consensus::{Proposer, StateFeed};
 
@@ -27,7 +27,7 @@ impl LeaderTask for JobStarter {
     async fn lead(&mut self, _: &Term) {
         let mut jobs = Jobs::default();
         loop {
-            sleep(CHECK_EVERY).await;
+            next_tick(CHECK_EVERY).await;
             let now = self.feed.now();
             let due = self.feed.look(|state| jobs.due(state, now));
             for command in due {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use pontoon_core::command::{AdoptSealingKey, PutCertificate, Reseal, Resealed, RetireSealingKey};
 use pontoon_core::{State, Trust, level};
-use pontoon_kit::{CancellationToken, SealKey};
+use pontoon_kit::{CancellationToken, SealKey, next_tick};
 use pontoon_model::{Certificate, ControllerId, SealingKeyId, Secret, SecretPlace};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -77,15 +77,15 @@ impl SealingKeeper {
                     tracing::error!("{why}");
                     progress.logged = Some(why);
                 }
-                RETRY
+                sleep(RETRY)
             } else {
                 progress.logged = None;
-                CHECK_EVERY
+                next_tick(CHECK_EVERY)
             };
             tokio::select! {
                 () = stop.cancelled() => return,
                 Ok(()) = trusted.changed() => {}
-                () = sleep(wait) => {}
+                () = wait => {}
             }
         }
     }

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use pontoon_core::{Command, State, command};
+use pontoon_kit::next_tick;
 use pontoon_model::{BalancerName, Reach};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::SESSION_TIMEOUT;
 use pontoon_consensus::{Proposer, StateFeed};
@@ -21,7 +22,7 @@ pub(super) async fn keep_peer(feed: StateFeed, proposer: Proposer, name: &Balanc
         if !feed.look(|state| is_known(state, name, reach)) {
             propose(&feed, &proposer, command::RegisterPeer { name: name.clone(), reach }.into()).await;
         }
-        sleep(CHECK_EVERY).await;
+        next_tick(CHECK_EVERY).await;
     }
 }
 
@@ -40,7 +41,7 @@ pub(super) async fn keep_recorded<T>(
         }
         tokio::select! {
             Ok(()) = reported.changed() => {}
-            () = sleep(CHECK_EVERY) => {}
+            () = next_tick(CHECK_EVERY) => {}
         }
     }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use pontoon_core::command::RotateEdgeKeys;
 use pontoon_core::{Command, State};
+use pontoon_kit::next_tick;
 use pontoon_model::{Digest, SecretPlace, Timestamp};
-use tokio::time::sleep;
 
 use crate::leader::{LeaderTask, Term};
 use crate::sealing::SealingKeys;
@@ -38,7 +38,7 @@ impl LeaderTask for EdgeKeyRotator {
                     Err(error) => tracing::debug!(%error, "could not generate a new key for balancers; trying again"),
                 }
             }
-            sleep(CHECK_EVERY).await;
+            next_tick(CHECK_EVERY).await;
         }
     }
 }

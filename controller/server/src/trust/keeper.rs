@@ -5,10 +5,10 @@ use std::time::{Duration, SystemTime};
 
 use pontoon_core::Trust as Trusted;
 use pontoon_core::command::{NoteCertificate, RetireAuthority};
-use pontoon_kit::{CancellationToken, Credentials, Identity, KeyId, PkiError, Trust};
+use pontoon_kit::{CancellationToken, Credentials, Identity, KeyId, PkiError, Trust, next_tick};
 use pontoon_model::{Digest, MachineRole, Timestamp};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::authority::{SignError, roots, sign};
 use super::updates::needs_certificate;
@@ -52,7 +52,7 @@ impl TrustKeeper {
             tokio::select! {
                 () = stop.cancelled() => return,
                 Ok(()) = trusted.changed() => {}
-                () = sleep(CHECK_EVERY) => {}
+                () = next_tick(CHECK_EVERY) => {}
             }
         }
     }

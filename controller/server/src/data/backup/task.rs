@@ -5,9 +5,8 @@ use std::time::Duration;
 use pontoon_backup::seal::SecretString;
 use pontoon_consensus::{Proposer, StateFeed};
 use pontoon_core::command::NoteBackup;
-use pontoon_kit::CancellationToken;
+use pontoon_kit::{CancellationToken, next_tick};
 use pontoon_model::{BackupsRow, StoredBackup, Timestamp, Trouble};
-use tokio::time::sleep;
 
 use super::{Source, Target, stream, superfluous};
 use crate::blobs::{BlobStore, Fetcher};
@@ -34,7 +33,7 @@ impl LeaderTask for BackupMaker {
 
     async fn lead(&mut self, term: &Term) {
         loop {
-            sleep(CHECK_EVERY).await;
+            next_tick(CHECK_EVERY).await;
             let due = self.feed.look(|state| state.backups().filter(|row| row.is_due(self.feed.now())).cloned());
             if let Some(row) = due {
                 // Otherwise a backup could stay in the target without having been verified.

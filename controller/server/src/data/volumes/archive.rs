@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use pontoon_core::command::{AdvanceWalArchive, ArchiveStep};
 use pontoon_core::{State, archive};
+use pontoon_kit::next_tick;
 use pontoon_model::{AppName, ArchivePosition, ChunkHeader, ChunkSeries, Place, Servo, Timestamp, WalHistory};
 use pontoon_proto::Transfer;
 use tokio::time::{Instant, sleep, timeout};
@@ -46,7 +47,7 @@ impl OwnSeries {
 pub(super) async fn archive_all(copier: &Copier) {
     let mut running: BTreeMap<AppName, AbortOnDropHandle<()>> = BTreeMap::new();
     loop {
-        sleep(POLL).await;
+        next_tick(POLL).await;
         let (state, now) = (copier.feed.snapshot(), copier.feed.now());
         let has_work = |app: &AppName| archive::is_wanted(&state, app) || open_history(&state, app).is_some();
         running.retain(|app, _| has_work(app));
@@ -89,7 +90,7 @@ impl Copier {
     async fn keep_archiving(self, app: AppName) {
         let (mut due, mut failing_since, mut known) = (Instant::now(), None, None);
         loop {
-            sleep(POLL).await;
+            next_tick(POLL).await;
             let state = self.feed.snapshot();
             let Some(server) = state.running_server_of(&app) else {
                 failing_since = None;

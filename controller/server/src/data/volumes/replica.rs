@@ -7,6 +7,7 @@ use std::time::Duration;
 use pontoon_api::volumes;
 use pontoon_core::command::{AdvanceReplica, ReplicaStep};
 use pontoon_core::{State, replica};
+use pontoon_kit::next_tick;
 use pontoon_model::{AppName, HostName, HostState, Replica, VolumeAction};
 use pontoon_proto::volumes::Reading;
 use pontoon_proto::{Purpose, TunnelPart};
@@ -37,7 +38,7 @@ async fn keep_running<K: Ord + Clone, F>(
             running.insert(key.clone(), known.unwrap_or_else(start));
         }
         drop(before);
-        sleep(POLL).await;
+        next_tick(POLL).await;
     }
 }
 
@@ -69,7 +70,7 @@ pub(super) async fn grant_leases(copier: &Copier) {
     keep_running(copier, wanted, |copier, (app, host)| async move {
         if let Err(error) = copier.grant(&app, &host).await {
             tracing::debug!(%app, %host, %error, "cannot renew the lease of an app");
-            sleep(POLL).await;
+            next_tick(POLL).await;
         }
     })
     .await;

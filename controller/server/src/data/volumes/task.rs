@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use pontoon_core::command::ForgetLeftover;
 use pontoon_core::{State, volumes};
+use pontoon_kit::next_tick;
 use pontoon_model::{AppName, HostState, Location, Place};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Copier, archive, replica};
@@ -39,7 +40,11 @@ async fn work(copier: &Copier) {
     let mut feed = copier.feed.clone();
     loop {
         // Somebody may be waiting for a task that has just been started.
-        let _ = tokio::join!(timeout(POLL, feed.changed()), sleep(SHORTEST_POLL));
+        let earliest = sleep(SHORTEST_POLL);
+        tokio::select! {
+            _ = feed.changed() => earliest.await,
+            () = next_tick(POLL) => {}
+        }
         let state = copier.feed.snapshot();
         running
             .retain(|(app, id), work| !work.is_finished() && state.volume_task(app).is_some_and(|task| task.id == *id));
@@ -58,7 +63,7 @@ async fn work(copier: &Copier) {
 async fn delete_leftovers(copier: &Copier) {
     let mut failed: Vec<(Location, Instant)> = Vec::new();
     loop {
-        sleep(POLL).await;
+        next_tick(POLL).await;
         failed.retain(|(_, at)| at.elapsed() < DELETE_BACKOFF);
         let (state, now) = (copier.feed.snapshot(), copier.feed.now());
         let mut due = Vec::new();

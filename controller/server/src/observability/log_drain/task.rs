@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pontoon_consensus::Proposer;
+use pontoon_kit::next_tick;
 use pontoon_model::{AppName, LogDrain, Secret, SecretPlace};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::sleep;
 
 use super::{Follower, Sending};
 use crate::leader::{LeaderTask, Term};
@@ -60,7 +60,7 @@ impl LeaderTask for LogDrainKeeper {
                 running.insert(name, (known, tasks.spawn(sending.run())));
             }
             while tasks.try_join_next().is_some() {}
-            sleep(CHECK_EVERY).await;
+            next_tick(CHECK_EVERY).await;
         }
     }
 }

@@ -9,6 +9,7 @@ use pontoon_consensus::{Proposer, StateFeed};
 use pontoon_core::command::{Announce, NoteDelivery};
 use pontoon_core::{Command, State, certificates};
 use pontoon_kit::clock::rfc3339;
+use pontoon_kit::next_tick;
 use pontoon_model::{Notice, Secret, Timestamp, Trouble, Webhook};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
@@ -44,7 +45,7 @@ impl LeaderTask for WebhookSender {
         let mut in_flight: HashMap<String, (Secret, AbortOnDropHandle<()>)> = HashMap::new();
         let mut certificates_at = Instant::now();
         loop {
-            sleep(CHECK_EVERY).await;
+            next_tick(CHECK_EVERY).await;
             // Before the state is read, so that it has the results of these.
             in_flight.retain(|_, (_, task)| !task.is_finished());
             let Some(row) = self.feed.look(|state| state.webhooks().cloned()) else {

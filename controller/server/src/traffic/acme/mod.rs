@@ -26,11 +26,12 @@ use instant_acme::{Account, ExternalAccountKey, NewAccount};
 use pontoon_core::certificates::{self, Due};
 use pontoon_core::command::{NoteAcmeAccount, NoteOrder, RemoveCertificate};
 use pontoon_core::{Acme, Command, Edge, State};
+use pontoon_kit::next_tick;
 use pontoon_model::{
     AcmeAccount, AcmeRow, AcmeSettings, ControllerId, ExternalAccount, OrderRow, SecretPlace, Timestamp, Trouble,
 };
 use tokio::task::{Id, JoinError, JoinSet};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::leader::{LeaderTask, Term};
 use crate::sealing::{SealError, SealingKeys};
@@ -153,7 +154,7 @@ impl LeaderTerm {
             self.start_due_orders().await;
             tokio::select! {
                 Some(ended) = self.orders.join_next_with_id() => self.end(ended),
-                () = sleep(CHECK_EVERY) => {}
+                () = next_tick(CHECK_EVERY) => {}
             }
         }
     }
