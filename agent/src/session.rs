@@ -236,7 +236,6 @@ impl Open<'_> {
         let mut members = self.session.members.clone();
         members.mark_changed();
         let mut beat = tokio::time::interval(HEARTBEAT);
-        beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             let sent = tokio::select! {
                 changed = board.changed() => match changed {
@@ -259,6 +258,7 @@ impl Open<'_> {
                     reports.is_empty() || self.send(vec![AgentMessage::Members(reports)]).await
                 }
                 _ = beat.tick() => {
+                    beat.reset_at(pontoon_kit::next_tick(HEARTBEAT).deadline());
                     self.sequence += 1;
                     let beat = Heartbeat { sequence: self.sequence, free_memory: capacity::free_memory() };
                     self.send(vec![AgentMessage::Heartbeat(beat)]).await

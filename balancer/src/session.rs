@@ -213,7 +213,6 @@ impl Session {
         let mut tail_ticks = time::interval(TAIL_EVERY);
         tail_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut ticks = time::interval(ACK_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut last_ack, mut last_busy) = (BalancerAck::default(), None);
         let (mut gets_edge, mut last_edge) = (false, None);
         let (mut ports, mut last_ports) = (self.ports.follow(), Vec::new());
@@ -236,7 +235,10 @@ impl Session {
                 apps = self.table.wanted().next(), if reads.wake => {
                     outgoing.send(BalancerMessage::Wake { apps }).await.map_err(|_| Ended::Closed)?;
                 }
-                _ = ticks.tick() => due = true,
+                _ = ticks.tick() => {
+                    ticks.reset_at(pontoon_kit::next_tick(ACK_INTERVAL).deadline());
+                    due = true;
+                }
                 _ = reports.tick(), if reads.requests => self.report(&outgoing),
                 _ = tail_ticks.tick(), if self.tails.any() => self.send_tails(&outgoing),
             }

@@ -31,7 +31,8 @@ const MAX_RESETS: usize = 10_000;
 const MAX_HEAD_BYTES: u32 = 256 * 1024;
 /// While a connection has requests, it is pinged this often and closed if no answer comes: nothing else reveals that a
 /// site has vanished.
-const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// A little longer than between probes, so that their connection needs no pings.
+const PING_INTERVAL: Duration = Duration::from_millis(1_100);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for connecting to a peer: TCP, TLS and the greeting take three round trips, over any distance.
 pub(crate) const DIAL_TIMEOUT: Duration = Duration::from_secs(2);

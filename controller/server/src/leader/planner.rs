@@ -88,7 +88,8 @@ impl Planner {
         tokio::select! {
             () = changed => {}
             () = self.memory.changed() => {}
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(pause), if pause < MAX_PAUSE => {}
+            () = pontoon_kit::next_tick(MAX_PAUSE) => {}
         }
     }
 }

@@ -52,6 +52,8 @@ struct Progress {
     resealed_with: Option<SealingKeyId>,
     /// The last logged error, so that it is not logged again.
     logged: Option<String>,
+    /// The keys of the state that the file agrees with.
+    followed: Option<Vec<SealingKeyId>>,
 }
 
 impl SealingKeeper {
@@ -102,9 +104,11 @@ impl SealingKeeper {
     async fn check(&self, trust: &Trust, progress: &mut Progress) -> Result<(), String> {
         let missing = self.keys.missing(trust);
         let fetched = if missing.is_empty() { Ok(()) } else { self.fetch(&missing).await };
-        if progress.caught_up {
+        let referenced = Some(trust.sealing_keys().iter().map(|row| row.id).collect());
+        if progress.caught_up && progress.followed != referenced {
             let (keys, trust) = (self.keys.clone(), trust.clone());
             on_disk(move || keys.follow(&trust)).await?;
+            progress.followed = referenced.filter(|_| missing.is_empty());
         }
         let state = self.feed.snapshot();
         if self.leadership.borrow().leading && state.feature_level() >= level::SEALING {
