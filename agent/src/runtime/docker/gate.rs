@@ -87,10 +87,12 @@ impl DockerRuntime {
             return Ok(None);
         }
         let fits = self.waiting.lock().get(&servo) == Some(&made_from(launch));
-        let found = self.inspect(servo).await?.map(|container| self.found(launch, Some(container)));
         // Growing a file takes no free space.
         let open = || fs::File::options().write(true).open(self.gate(servo))?.set_len(1);
-        if fits && found.as_ref().is_some_and(|found| found.state == FoundState::Running) && open().is_ok() {
+        // Before asking Docker, which is busy with the old container.
+        let is_open = fits && open().is_ok();
+        let found = self.inspect(servo).await?.map(|container| self.found(launch, Some(container)));
+        if is_open && found.as_ref().is_some_and(|found| found.state == FoundState::Running) {
             self.waiting.lock().remove(&servo);
             return Ok(found);
         }
