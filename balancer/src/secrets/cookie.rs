@@ -1,24 +1,18 @@
 //! The cookie that pins a client's session to a servo. It is signed, so that clients cannot choose one.
 
-use data_encoding::BASE64URL_NOPAD;
 use http::{HeaderMap, HeaderValue, header};
+use pontoon_kit::signing::SigningKeys;
 use pontoon_model::{AppName, Secret, ServoId};
-use ring::hmac;
 
 const COOKIE: &str = "pontoon_servo";
 
 /// Signs with the first key and accepts all. Without keys there are no pinned sessions.
 #[derive(Debug)]
-pub(crate) struct CookieKeys(Vec<hmac::Key>);
+pub(crate) struct CookieKeys(SigningKeys);
 
 impl CookieKeys {
     pub(crate) fn new(keys: &[Secret]) -> Self {
-        // Derived, because session tickets use the same secrets.
-        let derive = |secret: &Secret| {
-            let of = hmac::Key::new(hmac::HMAC_SHA256, secret.0.as_bytes());
-            hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&of, b"pontoon servo cookie").as_ref())
-        };
-        Self(keys.iter().map(derive).collect())
+        Self(SigningKeys::derive(keys.iter().map(|key| key.0.as_str()), "pontoon servo cookie"))
     }
 
     /// The servo that the request's cookie names for this app, if the signature is valid.
@@ -35,8 +29,7 @@ impl CookieKeys {
 
     /// The `Set-Cookie` value. `secure`: the client shall send the cookie over TLS only.
     pub(crate) fn write(&self, servo: ServoId, app: &AppName, secure: bool) -> Option<HeaderValue> {
-        let tag = hmac::sign(self.0.first()?, &signed(servo, app));
-        let tag = BASE64URL_NOPAD.encode(tag.as_ref());
+        let tag = self.0.sign(&signed(servo, app))?;
         let secure = if secure { "; Secure" } else { "" };
         let line = format!("{COOKIE}={}.{tag}; Path=/; HttpOnly; SameSite=Lax{secure}", servo.0);
         // Contains only valid characters.
@@ -46,9 +39,7 @@ impl CookieKeys {
     fn check(&self, value: &str, app: &AppName) -> Option<ServoId> {
         let (id, tag) = value.split_once('.')?;
         let servo = ServoId(id.parse().ok()?);
-        let tag = BASE64URL_NOPAD.decode(tag.as_bytes()).ok()?;
-        let ours = |key: &hmac::Key| hmac::verify(key, &signed(servo, app), &tag).is_ok();
-        self.0.iter().any(ours).then_some(servo)
+        self.0.verify(&signed(servo, app), tag).then_some(servo)
     }
 }
 

@@ -20,6 +20,7 @@ pub mod program;
 pub mod rpc;
 pub mod seal;
 pub mod shell;
+pub mod signing;
 pub mod source;
 pub mod telemetry;
 pub mod text;
