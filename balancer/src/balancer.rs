@@ -113,6 +113,7 @@ impl Balancer {
             deaths: &deaths,
             hosts: &hosts,
             relays: &relays,
+            controllers: &controllers,
             readiness: &readiness,
         };
         let prepared = Proxy::prepare(&config, &dependencies, &mut inherited, &signals.handed_over, &tails)?;

@@ -43,6 +43,18 @@ pub struct WaitArg {
     pub no_wait: bool,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Switch {
+    On,
+    Off,
+}
+
+impl From<Switch> for bool {
+    fn from(switch: Switch) -> Self {
+        switch == Switch::On
+    }
+}
+
 /// Parses a duration: `90s`, `45m`, `12h`, `30d`, `2w`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let invalid = || format!("{text:?} is not a duration; write for example 12h or 30d");

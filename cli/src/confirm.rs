@@ -4,7 +4,6 @@ use std::io::{self, IsTerminal};
 
 use anyhow::{Context, bail};
 use clap::Args;
-use pontoon_model::AppName;
 
 use crate::error::Usage;
 use crate::output;
@@ -18,22 +17,22 @@ pub struct YesArg {
 
 impl YesArg {
     /// `effect` continues a sentence that begins with "This".
-    pub(crate) fn confirm(&self, app: &AppName, effect: &str) -> anyhow::Result<()> {
+    pub(crate) fn confirm(&self, name: &impl std::fmt::Display, effect: &str) -> anyhow::Result<()> {
         if self.yes {
             return Ok(());
         }
         if !io::stdin().is_terminal() {
             return Err(Usage(format!("this {effect}; add --yes to confirm without a terminal")).into());
         }
-        if !types_name(app, &format!("This {effect}.\nType {app} to confirm: "))? {
-            bail!("the name does not match {app}; nothing was changed");
+        if !types_name(name, &format!("This {effect}.\nType {name} to confirm: "))? {
+            bail!("the name does not match {name}; nothing was changed");
         }
         Ok(())
     }
 }
 
-pub(crate) fn types_name(app: &AppName, prompt: &str) -> anyhow::Result<bool> {
-    Ok(ask(prompt)? == app.as_str())
+pub(crate) fn types_name(name: &impl std::fmt::Display, prompt: &str) -> anyhow::Result<bool> {
+    Ok(ask(prompt)? == name.to_string())
 }
 
 /// Asks a question whose answer is no by default.

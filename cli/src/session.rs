@@ -34,6 +34,11 @@ impl Session {
         })
     }
 
+    /// Sends a change, and prints `done` or its JSON.
+    pub async fn change(&self, call: pontoon_api::Call<pontoon_api::Changed>, done: String) -> anyhow::Result<()> {
+        Ok(output::print(self.format, &self.client.send(call).await?, |_| done)?)
+    }
+
     /// Takes addresses and token from the environment, the context with the given name, or the current context.
     fn open(format: Format, context: Option<&str>) -> anyhow::Result<Self> {
         let Chosen { context, stored } = Context::choose(context).map_err(|error| match error {

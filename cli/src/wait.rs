@@ -257,6 +257,7 @@ mod tests {
             started_at: 0,
             ended_at: None,
             superseded: false,
+            user: None,
         };
         assert_eq!(step(&deployment), "placing and starting 2 servos");
         deployment.reason = Some("0 of 2 hosts fit".into());
@@ -281,6 +282,7 @@ mod tests {
             scale: BTreeMap::new(),
             ready: 0,
             waiting: Vec::new(),
+            project: None,
         };
         let mut summary = |scale: &[(&str, u32)]| {
             let one = |(process, count): &(&str, u32)| {

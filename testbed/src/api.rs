@@ -36,5 +36,5 @@ pub fn from_json<T: DeserializeOwned>(body: Value) -> T {
 }
 
 pub fn create_app(name: impl Display) -> Call<App> {
-    call::create_app(&CreateApp { name: parsed(name) })
+    call::create_app(&CreateApp { name: parsed(name), project: None })
 }

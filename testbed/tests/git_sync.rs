@@ -254,7 +254,7 @@ fn pull_requests_get_previews_and_outsiders_no_secrets() -> Result<()> {
     let (cluster, gitea) = (&scene.cluster, &scene.gitea);
     scene.pontoon("env set SECRET=production", "")?;
     scene.connect("--token-stdin --dir web")?;
-    scene.pontoon("git previews on --limit 1 --env KEY=test", "")?;
+    scene.pontoon("git previews on --public --limit 1 --env KEY=test", "")?;
     scene.until_status(&scene.pull("one", "web/page")?, "success", "Deployed")?;
     let again = scene.push("one", "web/page", "again")?;
     scene.until_comment(1, &format!("v2 (commit {again})"))?;
@@ -299,7 +299,8 @@ fn a_preview_gets_a_fork_of_a_service_behind_a_password() -> Result<()> {
     scene.connect("--token-stdin --dir web")?;
     cluster.run(&["service", "create", "postgres", "db", "--attach", "shop"])?.ok()?;
     sql("db", "CREATE TABLE orders AS SELECT generate_series(1, 1000)")?;
-    refused(scene.pontoon("git previews on --fork db", ""), "behind a password")?;
+    refused(scene.pontoon("git previews on --fork db", ""), "only for the project's members")?;
+    refused(scene.pontoon("git previews on --fork db --public", ""), "leave out --public")?;
     let commit = scene.pull("one", "web/page")?;
     scene.pontoon("git previews on --fork db --user team", "open sesame")?;
     scene.until_status(&commit, "success", "Deployed")?;

@@ -65,6 +65,7 @@ pub(crate) struct Dependencies<'a> {
     pub(crate) deaths: &'a Arc<Deaths>,
     pub(crate) hosts: &'a Arc<Hosts>,
     pub(crate) relays: &'a Relays,
+    pub(crate) controllers: &'a pontoon_enrol::ControllerList,
     pub(crate) readiness: &'a Arc<Readiness>,
 }
 
@@ -97,7 +98,7 @@ impl Proxy {
         let (peer_address, peer) = peer.transpose()?.map_or((None, Vec::new()), |(address, all)| (Some(address), all));
         let (senders, peer_connections): (Vec<_>, Vec<_>) = (0..count).map(|_| mpsc::unbounded_channel()).unzip();
         let worker_senders = WorkerSenders(senders.into());
-        let Dependencies { table, watcher, deaths, hosts, relays, readiness } = *dependencies;
+        let Dependencies { table, watcher, deaths, hosts, relays, controllers, readiness } = *dependencies;
         let acceptor = TlsAcceptor::from(table.secrets().server_config().map_err(BalancerError::Tls)?);
         let (log, log_writer) =
             AccessLog::open(config.access_log.as_ref(), tails.clone()).map_err(|source| BalancerError::AccessLog {
@@ -108,6 +109,7 @@ impl Proxy {
             table: table.clone(),
             watcher: watcher.clone(),
             hosts: hosts.clone(),
+            controllers: controllers.clone(),
             deaths: deaths.clone(),
             tls: acceptor,
             log: log.clone(),

@@ -79,6 +79,7 @@ pub(crate) struct Shared {
     pub(crate) table: Arc<Table>,
     pub(crate) watcher: Watcher,
     pub(crate) hosts: Arc<Hosts>,
+    pub(crate) controllers: pontoon_enrol::ControllerList,
     pub(crate) deaths: Arc<Deaths>,
     pub(crate) tls: TlsAcceptor,
     pub(crate) log: AccessLog,

@@ -78,6 +78,10 @@ impl Secrets {
         self.resolver.certificates.len()
     }
 
+    pub(crate) fn has_certificate(&self, host: &str) -> bool {
+        self.resolver.certificates.find(host).is_some()
+    }
+
     pub(crate) fn put_certificate(&self, certificate: &Certificate) {
         if let Err(error) = self.resolver.certificates.put(certificate) {
             // The controllers have checked it, but newer ones may accept key types that this balancer does not know.

@@ -19,6 +19,7 @@ mod pick;
 mod route;
 mod routes;
 mod servo;
+pub(crate) mod sign_in;
 mod sites;
 mod split;
 mod statistics;
@@ -86,6 +87,7 @@ pub struct Table {
     domains: Domains,
     splits: Splits,
     secrets: Arc<Secrets>,
+    pub(crate) sign_in: sign_in::SignIn,
     peers: Arc<Peers>,
     /// Locked for a whole change, or to see a consistent table; always before `updater`. Contains the table that is
     /// being received, if any.
@@ -114,6 +116,7 @@ impl Table {
             domains: Domains::default(),
             splits: Splits::default(),
             secrets: Arc::default(),
+            sign_in: Default::default(),
             peers: Arc::new(Peers::new(site)),
             incoming: Mutex::default(),
             listing: Mutex::default(),
@@ -142,7 +145,10 @@ impl Table {
         }
         let route = |host: &str| self.route(host);
         let exact = self.domains.exact(host, path, route).flatten();
-        exact.or_else(|| self.route(host)).or_else(|| self.domains.wild(host, path, route).flatten())
+        exact.or_else(|| self.route(host)).or_else(|| {
+            // No app has the dashboard's name itself, but its wildcard may cover it.
+            self.domains.wild(host, path, route).flatten().filter(|_| !self.sign_in.is_dashboard(host))
+        })
     }
 
     /// All splits, with the host names of their routes.
@@ -201,7 +207,8 @@ impl Table {
                 EdgeEntry::App { app, traffic } => self.updater.lock().set_traffic(app, Some(traffic.clone())),
                 EdgeEntry::Access { app, access } => self.updater.lock().set_access(app, Some(access.clone())),
                 EdgeEntry::Certificate(certificate) => self.secrets.put_certificate(certificate),
-                EdgeEntry::Keys(keys) => self.secrets.set_keys(keys),
+                EdgeEntry::Keys(keys) => self.set_keys(keys),
+                EdgeEntry::Dashboard(entry) => self.sign_in.set(Some(entry)),
                 EdgeEntry::Challenge(challenge) => self.secrets.put_challenge(challenge),
                 EdgeEntry::Peer(row) => self.peers.put(row),
                 // Listeners watch the edge version and read the ports themselves.
@@ -216,13 +223,19 @@ impl Table {
                 EdgeKey::App(app) => self.updater.lock().set_traffic(app, None),
                 EdgeKey::Access(app) => self.updater.lock().set_access(app, None),
                 EdgeKey::Certificate(fingerprint) => self.secrets.remove_certificate(fingerprint),
-                EdgeKey::Keys => self.secrets.set_keys(&[]),
+                EdgeKey::Keys => self.set_keys(&[]),
+                EdgeKey::Dashboard => self.sign_in.set(None),
                 EdgeKey::Challenge(host) => self.secrets.remove_challenge(host),
                 EdgeKey::Peer(name) => self.peers.take(name),
                 EdgeKey::Port(_) => {}
                 EdgeKey::Split(app) => self.splits.take(app),
             },
         }
+    }
+
+    fn set_keys(&self, keys: &[pontoon_model::Secret]) {
+        self.secrets.set_keys(keys);
+        self.sign_in.set_keys(keys);
     }
 
     fn lock_edge(&self) -> MutexGuard<'_, Edge> {

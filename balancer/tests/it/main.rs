@@ -20,6 +20,7 @@ mod holding;
 mod http2;
 mod ipv6;
 mod limits;
+mod members;
 mod outage;
 mod ports;
 mod retries;

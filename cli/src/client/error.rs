@@ -21,6 +21,11 @@ pub enum ClientError {
          somebody is logged in), or name its file with --ca FILE or PONTOON_CA"
     )]
     NoAuthority,
+    #[error(
+        "this computer does not trust {url}: {why}. For a controller, log in with `pontoon login URL --fingerprint SHA256`; for a \
+         private authority, name its file with --ca FILE or PONTOON_CA"
+    )]
+    Untrusted { url: String, why: String },
     #[error("cannot use the certificate of the cluster's authority: {why}")]
     Authority { why: String },
     #[error("cannot set up the HTTP client")]
@@ -180,6 +185,9 @@ impl ClientError {
             return match status {
                 // From a proxy in front of the controller.
                 502..=504 => Self::Unavailable { message: format!("{url} answered {status}; try again later") },
+                429 => Self::Unavailable {
+                    message: format!("{url} gets too many requests from this address; try again later"),
+                },
                 _ => Self::Foreign {
                     url: url.to_owned(),
                     status,

@@ -116,7 +116,7 @@ impl Outgoing {
             Duration::from_secs(self.upload.as_ref().map_or(0, |upload| upload.size / UPLOAD_BYTES_PER_SECOND));
         let waits_for_host = matches!(
             self.request.endpoint(),
-            Endpoint::ImportVolume | Endpoint::ListSnapshotFiles | Endpoint::ExportSnapshot
+            Endpoint::CloneProject | Endpoint::ImportVolume | Endpoint::ListSnapshotFiles | Endpoint::ExportSnapshot
         );
         let downloads = matches!(
             self.request.endpoint(),
@@ -155,8 +155,15 @@ impl Client {
         let (mut builder, trust_update) = (reqwest::Client::builder(), TrustUpdate::default());
         let lacks_address = LacksAddress::default();
         if secure {
-            let ca = context.ca.as_deref().ok_or(ClientError::NoAuthority)?;
-            builder = builder.use_preconfigured_tls(tls::config(ca, trust_update.clone(), lacks_address.clone())?);
+            builder = builder.use_preconfigured_tls(match &context.ca {
+                Some(ca) => tls::config(ca, trust_update.clone(), lacks_address.clone())?,
+                None => tls::of_system()?,
+            });
+        }
+        // As browsers and curl do, and not every resolver (RFC 6761).
+        let names = urls.iter().filter_map(|url| Some(reqwest::Url::parse(url).ok()?.domain()?.to_owned()));
+        for name in names.filter(|name| name.ends_with(".localhost")) {
+            builder = builder.resolve(&name, ([127, 0, 0, 1], 0).into());
         }
         let http = builder
             .user_agent(concat!("pontoon/", env!("CARGO_PKG_VERSION")))
@@ -186,7 +193,7 @@ impl Client {
         self.trust_update.get()
     }
 
-    /// The authorities (PEM) to trust; `None` without TLS.
+    /// The authorities (PEM) to trust; `None` without TLS, or with those of the system.
     pub(crate) fn authorities(&self) -> Option<String> {
         self.new_ca().or_else(|| self.ca.clone())
     }
@@ -301,7 +308,12 @@ impl Client {
                 .await
                 .map_err(|_| self.unreachable("it does not answer in time".into()))?
         };
-        let response = answer.map_err(|error| ClientError::of_failure(url, &self.urls.join(", "), &error))?;
+        let response = answer.map_err(|error| match ClientError::of_failure(url, &self.urls.join(", "), &error) {
+            ClientError::Tls { .. } if self.ca.is_none() => {
+                ClientError::Untrusted { url: url.to_owned(), why: error::innermost(&error) }
+            }
+            error => error,
+        })?;
         self.known_urls.update(url, response.headers());
         let status = response.status();
         if status.is_success() || status == StatusCode::SWITCHING_PROTOCOLS {

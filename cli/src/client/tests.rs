@@ -97,7 +97,10 @@ async fn a_refusal_is_the_controllers_own_words_and_is_not_repeated() {
         ("internal", 500, ErrorCode::Internal),
     ] {
         let fake = serve(move |_| (status, error_body(code, "in its own words"))).await;
-        let error = client(&[fake.address]).send(call::create_app(&CreateApp { name: app() })).await.unwrap_err();
+        let error = client(&[fake.address])
+            .send(call::create_app(&CreateApp { name: app(), project: None }))
+            .await
+            .unwrap_err();
         assert_eq!((error.code(), error.to_string().as_str()), (Some(expected), "in its own words"));
         assert_eq!(fake.received().len(), 1, "{code}");
     }
@@ -384,7 +387,6 @@ async fn over_https_only_a_controller_of_the_cluster_gets_the_token() {
     };
     // The certificate does not contain the address, but the name that all controllers have.
     Client::new(&context(Some(&ca))).unwrap().send(call::list_apps()).await.unwrap();
-    assert!(matches!(Client::new(&context(None)), Err(ClientError::NoAuthority)));
     let refused = Client::new(&context(Some(&other_ca))).unwrap().send(call::list_apps()).await.unwrap_err();
     assert!(matches!(refused, ClientError::Tls { failure: TlsFailure::UnknownAuthority, .. }), "{refused}");
 }

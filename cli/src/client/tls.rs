@@ -64,6 +64,15 @@ pub(crate) fn config(
     with_verifier(provider, Arc::new(verifier)).map_err(|error| invalid(error.to_string()))
 }
 
+/// For the dashboard's address: trusts what a browser would.
+pub(crate) fn of_system() -> Result<ClientConfig, ClientError> {
+    let (mut store, provider) = (RootCertStore::empty(), Arc::new(ring::default_provider()));
+    store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    let verifier = WebPkiServerVerifier::builder_with_provider(store.into(), provider.clone()).build();
+    with_verifier(provider, verifier.map_err(|_| ClientError::NoAuthority)?)
+        .map_err(|error| ClientError::Authority { why: error.to_string() })
+}
+
 fn with_verifier(provider: Arc<CryptoProvider>, verifier: Arc<dyn ServerCertVerifier>) -> Result<ClientConfig, Error> {
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())

@@ -33,10 +33,11 @@ impl Client {
             let host = host.trim_matches(['[', ']']);
             let connecting = async {
                 let stream = TcpStream::connect((host, port)).await.map_err(|error| failed(error.to_string()))?;
-                let Some(ca) = self.ca.as_deref().filter(|_| parsed.scheme() == "https") else {
-                    return Ok(Box::new(stream) as Box<dyn Duplex>);
+                let config = match &self.ca {
+                    _ if parsed.scheme() != "https" => return Ok(Box::new(stream) as Box<dyn Duplex>),
+                    Some(ca) => tls::config(ca, TrustUpdate::default(), LacksAddress::default())?,
+                    None => tls::of_system()?,
                 };
-                let config = tls::config(ca, TrustUpdate::default(), LacksAddress::default())?;
                 let name = ServerName::try_from(host.to_owned()).map_err(|error| failed(error.to_string()))?;
                 let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
                 Ok(Box::new(stream.map_err(|error| failed(error.to_string()))?) as Box<dyn Duplex>)

@@ -91,6 +91,7 @@ mod tests {
             scale: BTreeMap::from([(ProcessName::web(), scale)]),
             ready: 1,
             waiting: Vec::new(),
+            project: None,
         }
     }
 

@@ -76,8 +76,10 @@ impl Https {
     async fn update(&self, client: &Client, names: &BTreeSet<String>) -> anyhow::Result<BTreeSet<String>> {
         let below = format!(".{BASE_DOMAIN}");
         let all = client.send(call::list_apps()).await?.into_iter().flat_map(|app| app.domains);
-        let wanted: BTreeSet<String> = all.filter(|name| name.ends_with(&below)).collect();
-        if wanted == *names || wanted.is_empty() {
+        // With the name that `pontoon dashboard on` takes.
+        let wanted: BTreeSet<String> =
+            all.filter(|name| name.ends_with(&below)).chain([format!("pontoon{below}")]).collect();
+        if wanted == *names {
             return Ok(wanted);
         }
         let made = client.send(call::put_certificate(&self.issue(&wanted)?)).await?;

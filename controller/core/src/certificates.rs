@@ -123,17 +123,17 @@ fn earliest(next: &mut Option<Timestamp>, at: Timestamp) {
     *next = Some(next.map_or(at, |known| known.min(at)));
 }
 
-/// Every host name of every app once, sorted; `by_dns` as in [`due`].
+/// Every host name of the apps and the dashboard once, sorted; `by_dns` as in [`due`].
 pub fn hosts(state: &State, now: Timestamp, by_dns: bool) -> Vec<HostCertificate> {
     let shown = CertificatesByName::of(state);
-    let mut hosts: Vec<HostCertificate> = Vec::new();
-    for row in state.edge().domains() {
-        let host = row.domain.host();
-        if hosts.last().is_none_or(|last| last.host != host) {
-            hosts.push(of_host(state, &shown, host, (now, by_dns)));
-        }
-    }
-    hosts
+    let dashboard = state.edge().dashboard().map(|address| address.host.as_str());
+    let hosts: BTreeSet<&str> = state.edge().domains().map(|row| row.domain.host()).chain(dashboard).collect();
+    hosts.into_iter().map(|host| of_host(state, &shown, host, (now, by_dns))).collect()
+}
+
+/// As in [`hosts`], also for a name that nothing has yet.
+pub fn host(state: &State, host: &str, now: Timestamp, by_dns: bool) -> HostCertificate {
+    of_host(state, &CertificatesByName::of(state), host, (now, by_dns))
 }
 
 /// Whether `host` has a certificate, or gets one once it is added. Default host names are never added.

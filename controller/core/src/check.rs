@@ -24,7 +24,7 @@ pub fn violations(state: &State) -> Vec<String> {
     found.extend(state.sealing_violations());
     let site_of = |balancer: &BalancerName| state.balancer(balancer).map(|row| &row.site);
     found.extend(state.edge.violations(state.index(), |app| state.app(app).is_some(), site_of));
-    found.extend(state.acme.violations(state.index(), |host| state.edge.domains_at(host).next().is_some()));
+    found.extend(state.acme.violations(state.index(), |host| state.edge.serves(host)));
     found.extend(state.firewall_violations());
     domains(state, &mut found);
     apps(state, &mut found);
@@ -168,6 +168,9 @@ fn tokens(state: &State, found: &mut Vec<String>) {
         if let Some(scope) = token.scopes.iter().find(gone) {
             found.push(format!("{}: there is no app for {scope}", token.id));
         }
+        if token.owner.as_ref().is_some_and(|owner| state.user(owner).is_none()) {
+            found.push(format!("{}: its owner was removed", token.id));
+        }
         if token.scopes.is_empty() || token.id.0 > state.header.last_id {
             found.push(format!("{}: it allows nothing, or is newer than the last id", token.id));
         }
@@ -192,7 +195,8 @@ fn projects(state: &State, found: &mut Vec<String>) {
     for app in state.apps() {
         let listed: Vec<_> =
             state.projects().filter(|row| row.service_of(&app.name).is_some()).map(|row| &row.name).collect();
-        if !listed.into_iter().eq(&app.project) {
+        let is_missing = app.project.as_ref().is_some_and(|name| state.project(name).is_none());
+        if is_missing || listed.into_iter().any(|name| app.project.as_ref() != Some(name)) {
             found.push(format!("{}: it and the projects disagree on where it belongs", app.name));
         }
     }

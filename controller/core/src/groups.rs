@@ -188,3 +188,8 @@ pub(crate) fn spec(state: &State, servo: &Servo) -> Option<GroupSpec> {
     };
     Some(GroupSpec { name: group.name.clone(), aliases, local_names })
 }
+
+/// A project's group gets the first of these that is free.
+pub fn names_for(project: &ProjectName) -> impl Iterator<Item = AppName> {
+    [project.to_string(), format!("{project}-data")].into_iter().filter_map(|name| name.parse().ok())
+}

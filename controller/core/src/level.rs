@@ -77,3 +77,6 @@ pub const GIT: u32 = 5;
 
 /// A new release wakes an app that is scaled to zero, so that it goes live only if it starts.
 pub(crate) const WAKING_RELEASES: u32 = 5;
+
+/// From this level on there are accounts, and the dashboard can have an address.
+pub const ACCOUNTS: u32 = 5;

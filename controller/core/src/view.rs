@@ -459,6 +459,7 @@ pub fn edge_table_after(table: &EdgeTable, old: &State, new: &State) -> EdgeTabl
         let entry = || EdgeEntry::Access { app: app.clone(), access: row.access.clone() };
         put(EdgeKey::Access(app.clone()), is_same, &entry);
     }
+    entries.extend(new.dashboard_entry().map(|entry| Arc::new(EdgeEntry::Dashboard(entry))));
     EdgeTable { version: now.version(), entries }
 }
 

@@ -34,6 +34,7 @@ pub fn rules() -> PreviewRules {
         processes: [].into(),
         login: None,
         fork: None,
+        members: false,
     }
 }
 

@@ -387,6 +387,7 @@ fn commands() -> Vec<Command> {
             variables: [("A".into(), Some("b".into())), ("B".into(), None)].into(),
             grant: project().grants,
             revoke: ["db".into()].into(),
+            copies: [].into(),
         }
         .into(),
         DestroyProject { project: name("shop"), volumes: true }.into(),
@@ -406,9 +407,56 @@ fn commands() -> Vec<Command> {
             note: GitNote::OpenPreview { number: 7, trusted: true, env: crate::git::rules().env }.into(),
         }
         .into(),
+        ActAs { token: TokenId(7), commands: 1 }.into(),
+        ChangeUser {
+            email: user().email,
+            change: UserChange::EnableTotp { totp: user().totp.unwrap(), keep: TokenId(7) },
+        }
+        .into(),
+        SignIn {
+            email: user().email,
+            proof: Proof::Code { session: TokenId(7), code: Code::Step(9) },
+            token: Digest([1; 32]),
+            client: "c".into(),
+            from: [192, 0, 2, 1].into(),
+        }
+        .into(),
+        ChangeSignIn { change: SignInChange::Provider(Some(crate::accounts::provider("https://id"))) }.into(),
+        CreateProject {
+            project: name("new"),
+            copy: Some(ProjectCopy {
+                of: name("old"),
+                variables: [].into(),
+                apps: [(name("a"), (name("b"), [].into()))].into(),
+            }),
+        }
+        .into(),
+        SetQuota {
+            project: name("team"),
+            quota: Quota { apps: Some(1), servos: Some(2), memory: Some(MemoryBytes(3)) },
+        }
+        .into(),
+        AddToProject { project: name("team"), app: name("web"), create: true, env: [("A".into(), "b".into())].into() }
+            .into(),
         #[cfg(feature = "next-level")]
         NextLevelProbe { app, note: "n".into() }.into(),
     ]
+}
+
+fn user() -> accounts::User {
+    let secret = Some(accounts::OneTimeSecret { hash: Digest([1; 32]), expires_at: Timestamp(9) });
+    accounts::User {
+        email: crate::accounts::email("dev"),
+        roles: accounts::Roles { admin: true, projects: [(name("team"), accounts::Role::Developer)].into() },
+        invitation: secret,
+        password: Some("hash".into()),
+        totp: Some(accounts::Totp { secret: "key".into(), last_step: 8, recovery_codes: [Digest([2; 32])].into() }),
+        subject: Some("1".into()),
+        groups: ["ops".into()].into(),
+        device: secret,
+        signed_in_at: Some(Timestamp(5)),
+        addresses: vec![[192, 0, 2, 1].into()],
+    }
 }
 
 fn service_change() -> ServiceChange {
@@ -1079,6 +1127,7 @@ fn golden_bytes_of_every_row() {
         started_at: at,
         version: 2,
         phase,
+        user: None,
     };
     row(&mut text, "Deployment", &deployment);
     let phase = Phase::Releasing { servo: Some(ServoId(3)) };
@@ -1094,6 +1143,8 @@ fn golden_bytes_of_every_row() {
         expires_at: Some(Timestamp(10)),
         last_used_at: Some(at),
         version: 2,
+        owner: None,
+        session: None,
     };
     row(&mut text, "ApiToken", &token);
     row(&mut text, "ChosenTiming", &ChosenTiming { heartbeat_ms: 250 });
@@ -1193,6 +1244,39 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "GitRow", &git_row());
     let preview_of = Some(git::PreviewOf { app: name("shop"), number: 7, trusted: true });
     row(&mut text, "App.preview_of", &App { preview_of, ..App::new(name("shop-pr-7"), at) });
+    row(&mut text, "User", &user());
+    let (provider, groups, removed) = (
+        Some(crate::accounts::provider("https://id")),
+        [("ops".into(), user().roles)].into(),
+        [(user().email, user().subject)].into(),
+    );
+    row(
+        &mut text,
+        "SignInSettings",
+        &accounts::SignInSettings { provider, groups, require_sso: true, require_totp: true, removed },
+    );
+    row(
+        &mut text,
+        "DashboardAddress",
+        &crate::accounts::name::<accounts::DashboardAddress>("pontoon.example.org:8443"),
+    );
+    let session =
+        Some(accounts::Session { method: accounts::Method::Sso, needs_code: true, from: [192, 0, 2, 1].into() });
+    let first = ApiToken::clone(crate::accounts::world().state.api_tokens().next().unwrap());
+    row(
+        &mut text,
+        "ApiToken.session",
+        &ApiToken { owner: Some(user().email), session, created_at: at, version: 3, ..first },
+    );
+    row(
+        &mut text,
+        "AccessRow.members",
+        &AccessRow { app: name("web"), access: Access { members: true, ..Access::default() }, version: 3 },
+    );
+    row(&mut text, "App.shared_env", &App { shared_env: ["A".into()].into(), ..App::new(name("web"), at) });
+    let (shared, quota, former_apps) =
+        (["A".into()].into(), Quota { apps: Some(1), ..Quota::default() }, [name("db")].into());
+    row(&mut text, "Project.quota", &Project { shared, quota, former_apps, ..Project::new(name("team"), at) });
     expect_file!["golden/rows.txt"].assert_eq(&text.lowest);
     expect_file!["golden/rows-json.txt"].assert_eq(&text.json);
 }

@@ -1,5 +1,6 @@
 //! Tests of the pure core: commands, planner and stored bytes.
 
+mod accounts;
 mod archive;
 mod base_images;
 mod certificates;
@@ -20,6 +21,7 @@ mod replication;
 mod scenarios;
 mod sealing;
 mod sleeping;
+mod teams;
 mod trust;
 mod undo;
 mod workers;

@@ -137,7 +137,13 @@ fn value(world: &World, service: &str) -> String {
 
 fn grant(world: &mut World, service: &str, host: &str) -> Outcome {
     let grant = [(service.into(), Grant { host: name(host), privileges: [Privilege::Gpu].into() })].into();
-    world.apply(ChangeProject { project: name("shop"), variables: [].into(), grant, revoke: [].into() })
+    world.apply(ChangeProject {
+        project: name("shop"),
+        variables: [].into(),
+        grant,
+        revoke: [].into(),
+        copies: [].into(),
+    })
 }
 
 #[test]
@@ -292,7 +298,7 @@ fn a_shared_volume_is_one_folder_that_moves_with_all_services_and_outlives_them(
 fn passwords_outlive_the_volumes_that_were_set_aside_until_the_project_is_destroyed_again() {
     let mut world = world();
     let (variables, grant, revoke) = ([("KEY".into(), Some("1".into()))].into(), [].into(), [].into());
-    world.apply(ChangeProject { project: name("shop"), variables, grant, revoke }).unwrap();
+    world.apply(ChangeProject { project: name("shop"), variables, grant, revoke, copies: [].into() }).unwrap();
     deploy(&mut world, &[service("a").with_volume()], "1");
     world.apply(DestroyProject { project: name("shop"), volumes: true }).unwrap();
     assert_eq!((project(&world).variables.len(), world.state.volumes().count()), (1, 0));
@@ -332,6 +338,7 @@ fn a_grant_is_for_one_service_on_one_host_until_it_is_revoked() {
             variables: [].into(),
             grant: [].into(),
             revoke: ["a".into()].into(),
+            copies: [].into(),
         })
         .unwrap();
     world.converge();

@@ -58,6 +58,11 @@ impl Api {
         Self { origin, token }
     }
 
+    /// For the endpoints that begin a session.
+    pub(crate) fn anonymous(origin: &Origin) -> Self {
+        Self::new(origin.clone(), String::new())
+    }
+
     pub(crate) async fn send<T: DeserializeOwned>(&self, call: Call<T>) -> Answer<T> {
         self.send_once(call, None).await
     }
@@ -178,7 +183,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Api {
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Response> {
         let origin = parts.extensions.get::<Origin>().cloned();
         let origin = origin.ok_or_else(|| Failure::internal("the request has no origin").into_response())?;
-        match session::token_of(&parts.headers) {
+        match session::Cookie::Session.read(&origin, &parts.headers) {
             Some(token) => Ok(Self { origin, token }),
             None => Err(session::without_cookie(parts)),
         }

@@ -29,7 +29,10 @@ pub(crate) async fn check(request: Request<Body>, next: Next) -> Response {
     // A WebSocket of another site would have the cookie in browsers that do not know `SameSite`.
     let changes = changes || request.headers().contains_key(UPGRADE);
     let is_update = session::is_update(request.headers());
-    let mut answer = if changes && !is_same_origin(request.headers()) {
+    let is_public = request.extensions().get::<crate::AtOwnAddress>().is_some();
+    let mut answer = if changes
+        && (!is_same_origin(request.headers()) || is_public && !has_https_origin(request.headers()))
+    {
         let why =
             "The form was sent by another site, or by a browser that does not send its origin. Open the page again.";
         (StatusCode::FORBIDDEN, layout::error("Not accepted", why)).into_response()
@@ -46,6 +49,15 @@ pub(crate) async fn check(request: Request<Body>, next: Next) -> Response {
         answer.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
     answer
+}
+
+pub(crate) async fn limit_body(request: Request<Body>, next: Next) -> crate::api::Answer<Response> {
+    Ok(next.run(crate::with_small_body(request).await.map_err(crate::api::Failure::invalid)?).await)
+}
+
+fn has_https_origin(headers: &HeaderMap) -> bool {
+    let origin = headers.get(ORIGIN).and_then(|origin| origin.as_bytes().strip_prefix(b"https://"));
+    origin.is_some() && origin == headers.get(HOST).map(HeaderValue::as_bytes)
 }
 
 /// Browsers send `Sec-Fetch-Site` over HTTPS and to this machine, and `Origin` with every form.

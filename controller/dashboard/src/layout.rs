@@ -13,15 +13,22 @@ use crate::text::message;
 const HTMX: &str =
     r#"{"allowEval": false, "includeIndicatorStyles": false, "historyEnabled": false, "timeout": 15000}"#;
 
-const SECTIONS: [(&str, &str); 7] = [
+const SECTIONS: [(&str, &str); 9] = [
     ("/", "Overview"),
     ("/projects", "Projects"),
     ("/data", "Data"),
     ("/hosts", "Hosts"),
     ("/activity", "Activity"),
+    ("/people", "People"),
     ("/tokens", "Tokens"),
     ("/reference", "API"),
+    ("/account", "Account"),
 ];
+
+fn sections() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let is_member = crate::session::IS_MEMBER.try_get().unwrap_or_default();
+    SECTIONS.into_iter().filter(move |(path, _)| !is_member || !matches!(*path, "/hosts" | "/activity" | "/people"))
+}
 
 fn document(title: &str, content: Markup) -> Markup {
     html! {
@@ -57,7 +64,7 @@ pub(crate) fn page(title: &str, section: &str, content: Markup) -> Markup {
             header {
                 a.brand href="/" { "Pontoon" }
                 nav aria-label="Sections" {
-                    @for (path, name) in SECTIONS {
+                    @for (path, name) in sections() {
                         a href=(path) aria-current=[(path == section).then_some("page")] { (name) }
                     }
                 }
@@ -117,6 +124,20 @@ pub(crate) fn table(label: &str, columns: &[&str], rows: Markup) -> Markup {
                 tbody { (rows) }
             }
         }
+    }
+}
+
+/// Why the form on this page was refused, if it was.
+pub(crate) fn refusal(why: Option<&str>) -> Markup {
+    html! { @if let Some(why) = why { p.problem role="alert" { (message(why)) } } }
+}
+
+pub(crate) fn new_password(name: &str) -> Markup {
+    let least = *pontoon_api::accounts::PASSWORD_LENGTH.start();
+    html! {
+        label for=(name) { "New password" }
+        input id=(name) type="password" name=(name) autocomplete="new-password" minlength=(least) required;
+        p.hint { "At least " (least) " characters. A few unrelated words work well." }
     }
 }
 

@@ -1,31 +1,138 @@
-//! Signing in: a session is an API token in a cookie that scripts cannot read and other sites cannot send.
+//! A session is an API token in a cookie that scripts cannot read and other sites cannot send.
 
-use axum::Extension;
-use axum::extract::{Form, Query};
-use axum::response::{Html, IntoResponse, Redirect, Response};
-use http::header::{COOKIE, ORIGIN, SET_COOKIE};
+use axum::extract::Request;
+use axum::middleware::Next;
+use axum::response::{AppendHeaders, Html, IntoResponse, Redirect, Response};
+use http::header::{COOKIE, ORIGIN, SET_COOKIE, USER_AGENT};
 use http::request::Parts;
-use http::{HeaderMap, Method, StatusCode};
-use maud::html;
-use pontoon_api::{CreateToken, Token, call};
+use http::{HeaderMap, HeaderName, Method, Uri};
+use pontoon_api::call;
+use pontoon_model::accounts::Pending;
 use serde::Deserialize;
 
-use crate::api::{Answer, Api, Failure};
-use crate::{Origin, layout};
+use crate::Origin;
+use crate::api::{Answer, Api};
 
-const NAME: &str = "pontoon_session";
-/// The name of the tokens that links are exchanged for.
-const TOKEN_NAME: &str = "dashboard";
 /// Where visitors are sent whose session is over.
 const ENDED: &str = "/sign-in?ended=true";
-/// How long a session lasts, in seconds: a working day.
-const LIFE: u64 = 12 * 60 * 60;
 
-pub(crate) fn token_of(headers: &HeaderMap) -> Option<String> {
-    let cookies =
-        headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok()).flat_map(|text| text.split(';'));
-    let mut pairs = cookies.filter_map(|pair| pair.trim().split_once('='));
-    pairs.find(|(name, value)| *name == NAME && !value.is_empty()).map(|(_, value)| value.to_owned())
+/// How long a session lasts, in seconds: a working day.
+pub(crate) const LIFE: u64 = 12 * 60 * 60;
+
+tokio::task_local! {
+    /// Whether the visitor of the page that is being made is a person, but no cluster admin.
+    pub(crate) static IS_MEMBER: bool;
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Cookie {
+    Session,
+    /// While the browser is at the identity provider.
+    Sso,
+}
+
+impl Cookie {
+    /// An app at a sibling domain can set every name but one with this prefix.
+    fn name(self, is_public: bool) -> &'static str {
+        match self {
+            Self::Session if is_public => "__Host-pontoon_session",
+            Self::Session => "pontoon_session",
+            Self::Sso => "__Host-pontoon_sso",
+        }
+    }
+
+    pub(crate) fn read(self, origin: &Origin, headers: &HeaderMap) -> Option<String> {
+        let cookies = headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+        let mut pairs = cookies.filter_map(|pair| std::str::from_utf8(pair.trim_ascii()).ok()?.split_once('='));
+        pairs
+            .find(|(name, value)| *name == self.name(origin.is_public) && !value.is_empty())
+            .map(|(_, value)| value.to_owned())
+    }
+
+    /// An empty value removes it.
+    pub(crate) fn set(
+        self,
+        origin: &Origin,
+        headers: &HeaderMap,
+        value: &str,
+    ) -> AppendHeaders<[(HeaderName, String); 1]> {
+        let is_secure = headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
+        AppendHeaders([self.header(origin.is_public, is_secure, value)])
+    }
+
+    fn header(self, is_public: bool, is_secure: bool, value: &str) -> (HeaderName, String) {
+        let (same_site, seconds) = match self {
+            Self::Session => ("Strict", LIFE),
+            Self::Sso => ("Lax", 600),
+        };
+        let (seconds, secure) =
+            (if value.is_empty() { 0 } else { seconds }, if is_public || is_secure { "; Secure" } else { "" });
+        (
+            SET_COOKIE,
+            format!(
+                "{}={value}; Path=/; HttpOnly; SameSite={same_site}; Max-Age={seconds}{secure}",
+                self.name(is_public)
+            ),
+        )
+    }
+}
+
+/// The page to open after signing in. It is never on another site.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(from = "String")]
+pub(crate) struct Target(Option<String>);
+
+impl From<String> for Target {
+    fn from(path: String) -> Self {
+        let is_plain = path.bytes().all(|byte| byte.is_ascii_graphic() && !b"\\;\"".contains(&byte));
+        let is_local =
+            path.strip_prefix('/').is_some_and(|rest| rest.starts_with(|sign: char| sign.is_ascii_lowercase()));
+        Self((is_plain && is_local).then_some(path))
+    }
+}
+
+impl Target {
+    fn of(method: &Method, uri: &Uri) -> Self {
+        uri.path_and_query().filter(|_| method == Method::GET).map(ToString::to_string).unwrap_or_default().into()
+    }
+
+    pub(crate) fn path(&self) -> &str {
+        self.0.as_deref().unwrap_or("/")
+    }
+
+    /// The address of `page`, which leads here afterwards.
+    pub(crate) fn after(&self, page: &str) -> String {
+        self.0.as_ref().map_or(page.to_owned(), |path| format!("{page}?next={}", crate::text::in_query(path)))
+    }
+
+    /// Leads here, by way of what is still missing.
+    pub(crate) fn redirect(&self, pending: Option<Pending>) -> Redirect {
+        Redirect::to(&match pending {
+            None => self.path().to_owned(),
+            Some(Pending::Code) => self.after("/sign-in/code"),
+            Some(Pending::TotpSetup) => self.after("/account/totp"),
+            Some(Pending::Sso) => self.after("/sign-in"),
+        })
+    }
+}
+
+/// Lets only those on to a page who have finished signing in. The API checks that too; this tells them where to go.
+pub(crate) async fn require(api: Api, request: Request, next: Next) -> Answer<Response> {
+    let target = Target::of(request.method(), request.uri());
+    let account = match api.send(call::show_account()).await {
+        Err(failure)
+            if failure.status == http::StatusCode::UNAUTHORIZED
+                && target.0.is_some()
+                && !is_update(request.headers()) =>
+        {
+            return Ok(remove_cookie(&format!("{}&ended=true", target.after("/sign-in"))));
+        }
+        account => account?,
+    };
+    if account.pending.is_some() {
+        return Ok(target.redirect(account.pending).into_response());
+    }
+    Ok(IS_MEMBER.scope(account.user.is_some_and(|user| !user.roles.admin), next.run(request)).await)
 }
 
 /// A browser sends no cookie when somebody follows a link from another site, but it does when the page is loaded again.
@@ -37,7 +144,8 @@ pub(crate) fn without_cookie(parts: &Parts) -> Response {
     }
     // Only a page that was opened in a session sends forms and asks for updates.
     let has_ended = parts.method != Method::GET || is_update(&parts.headers);
-    Redirect::to(if has_ended { ENDED } else { "/sign-in" }).into_response()
+    let sign_in = Target::of(&parts.method, &parts.uri).after("/sign-in");
+    Redirect::to(if has_ended { ENDED } else { &sign_in }).into_response()
 }
 
 /// The response to a cookie whose token is no longer valid.
@@ -45,9 +153,12 @@ pub(crate) fn ended() -> Response {
     remove_cookie(ENDED)
 }
 
-fn remove_cookie(redirect_to: &str) -> Response {
-    let cookie = format!("{NAME}=; Path=/; HttpOnly; SameSite=Strict; Max-Age=0");
-    ([(SET_COOKIE, cookie)], Redirect::to(redirect_to)).into_response()
+pub(crate) fn remove_cookie(redirect_to: &str) -> Response {
+    (
+        AppendHeaders([false, true].map(|is_public| Cookie::Session.header(is_public, false, ""))),
+        Redirect::to(redirect_to),
+    )
+        .into_response()
 }
 
 /// Whether htmx asks for a part of a page.
@@ -55,107 +166,15 @@ pub(crate) fn is_update(headers: &HeaderMap) -> bool {
     headers.contains_key("hx-request")
 }
 
-#[derive(Deserialize)]
-pub(crate) struct Asked {
-    /// From a link that `pontoon dashboard` prints.
-    #[serde(default)]
-    token: String,
-    #[serde(default)]
-    ended: bool,
-}
-
-pub(crate) async fn ask(Query(Asked { token, ended }): Query<Asked>) -> Response {
-    let why = ended.then_some("Your session has expired. If you have just sent a form, nothing was changed.");
-    form(&token, why).into_response()
-}
-
-fn form(link: &str, why: Option<&str>) -> maud::Markup {
-    layout::plain(
-        "Sign in",
-        html! {
-            h1 { "Sign in to Pontoon" }
-            @if let Some(why) = why {
-                p.problem role="alert" { (why) }
-            }
-            form method="post" action="/sign-in" {
-                @if link.is_empty() {
-                    label for="token" { "API token" }
-                    input #token type="password" name="token" autocomplete="current-password" required autofocus;
-                    p.hint { "From " code { "pontoon token create --scope admin" } ". " code { "pontoon dashboard" } " prints a link that signs you in." }
-                } @else {
-                    input type="hidden" name="link" value=(link);
-                }
-                button { "Sign in" }
-            }
-        },
-    )
-}
-
-#[derive(Deserialize)]
-pub(crate) struct Credentials {
-    #[serde(default)]
-    token: String,
-    #[serde(default)]
-    link: String,
-}
-
-pub(crate) async fn begin(
-    Extension(origin): Extension<Origin>,
-    headers: HeaderMap,
-    Form(Credentials { token, link }): Form<Credentials>,
-) -> Response {
-    let found = if link.is_empty() { check(origin, token.trim()).await } else { exchange(origin, &link).await };
-    let token = match found {
-        Ok(token) => token,
-        Err(failure) => {
-            let why = match failure.status {
-                StatusCode::UNAUTHORIZED if !link.is_empty() => {
-                    "This link was already used or has expired. Create another with `pontoon dashboard`."
-                }
-                StatusCode::UNAUTHORIZED => "This token is unknown, has expired, or was revoked.",
-                _ => &failure.message,
-            };
-            return (failure.status, form("", Some(why))).into_response();
-        }
-    };
-    let is_secure = headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
-    let secure = if is_secure { "; Secure" } else { "" };
-    let cookie = format!("{NAME}={token}; Path=/; HttpOnly; SameSite=Strict; Max-Age={LIFE}{secure}");
-    ([(SET_COOKIE, cookie)], Redirect::to("/")).into_response()
-}
-
-async fn check(origin: Origin, token: &str) -> Answer<String> {
-    if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-') {
-        return Err(Failure { status: StatusCode::UNAUTHORIZED, message: String::new() });
-    }
-    Api::new(origin, token.to_owned()).send(call::show_own_token()).await.map(|_| token.to_owned())
-}
-
-/// A link's token is good for one session: it makes the token for that, and is revoked.
-async fn exchange(origin: Origin, link: &str) -> Answer<String> {
-    let link = Api::new(origin.clone(), check(origin.clone(), link).await?);
-    let own = link.send(call::show_own_token()).await?;
-    let session = CreateToken { name: Some(TOKEN_NAME.into()), scopes: own.scopes.clone(), ttl_seconds: Some(LIFE) };
-    let session = link.send(call::create_token(&session)).await?;
-    revoke(&link, &own).await?;
-    Ok(session.token)
-}
-
-async fn revoke(api: &Api, token: &Token) -> Answer<()> {
-    api.send(call::revoke_token(token.id)).await.map(drop)
-}
-
-/// Also revokes a token that was made for this session, so that a copy of the cookie is worthless.
-pub(crate) async fn end(Extension(origin): Extension<Origin>, headers: HeaderMap) -> Response {
-    if let Some(api) = token_of(&headers).map(|token| Api::new(origin, token))
-        && let Ok(own) = api.send(call::show_own_token()).await
-        && own.name == TOKEN_NAME
-        && own.expires_at.is_some_and(|at| at <= own.created_at + LIFE * 1000)
-    {
-        // Without a leader it stays until it expires.
-        drop(revoke(&api, &own).await);
-    }
-    remove_cookie("/sign-in")
+/// For the list of sessions.
+pub(crate) fn browser(headers: &HeaderMap) -> String {
+    let agent =
+        headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default().replace("Edg/", "Edge/");
+    // Each also claims to be those after it.
+    let first =
+        |names: &[&'static str], other| names.iter().copied().find(|name| agent.contains(name)).unwrap_or(other);
+    let system = first(&["iPhone", "iPad", "Android", "Windows", "Mac", "Linux"], "an unknown system");
+    format!("{} on {system}", first(&["Edge", "Firefox", "Chrome", "Safari"], "A browser"))
 }
 
 #[cfg(test)]
@@ -163,9 +182,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_token_is_found_among_other_cookies() {
-        let of = |text: &'static str| token_of(&[(COOKIE, text.parse().unwrap())].into_iter().collect());
-        assert_eq!(of("theme=dark; pontoon_session=pontoon_abc; x=y").as_deref(), Some("pontoon_abc"));
-        assert_eq!((of("my_pontoon_session=a"), of("pontoon_session=")), (None, None));
+    fn signing_in_never_leads_to_another_site() {
+        for elsewhere in [
+            "https://example.org",
+            "//example.org",
+            "/\\example.org",
+            "/\t/example.org",
+            "javascript:x",
+            "/a\r\nx: y",
+            "/.//a.org",
+        ] {
+            assert_eq!(Target::from(elsewhere.to_owned()).path(), "/", "{elsewhere:?}");
+        }
+        assert_eq!(
+            Target::from("/device?code=A&b".to_owned()).after("/sign-in"),
+            "/sign-in?next=%2Fdevice%3Fcode%3DA%26b"
+        );
     }
 }

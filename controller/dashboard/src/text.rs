@@ -22,6 +22,10 @@ pub(crate) fn since(now: u64, at: u64) -> String {
     if at > now { format!("in {span}") } else { format!("{span} ago") }
 }
 
+pub(crate) fn in_query(text: &str) -> String {
+    form_urlencoded::byte_serialize(text.as_bytes()).collect()
+}
+
 /// A message of the API, with the commands between its backticks set as code.
 pub(crate) fn message(text: &str) -> Markup {
     let is_paired = text.matches('`').count().is_multiple_of(2);

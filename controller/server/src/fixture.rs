@@ -141,6 +141,7 @@ impl Fixture {
             shutdown: shutdown.clone(),
         });
         let app = router::rest(Shared {
+            guesses: Default::default(),
             api: api.clone(),
             scaling: Default::default(),
             repositories: Repositories::new(folder.path(), Some(folder.path().join("pontoon"))),
@@ -214,7 +215,7 @@ pub(crate) fn from_json<T: DeserializeOwned>(body: Value) -> T {
 }
 
 pub(crate) fn create_app(name: impl Display) -> Call<App> {
-    call::create_app(&CreateApp { name: parsed(name) })
+    call::create_app(&CreateApp { name: parsed(name), project: None })
 }
 
 pub(crate) fn code(answer: &(u16, Value)) -> (u16, &str) {

@@ -12,6 +12,7 @@
 //!    [`blobs`], [`audit`] and [`config`].
 
 pub mod access;
+mod accounts;
 mod apps;
 mod audit;
 mod blobs;
@@ -27,6 +28,7 @@ mod git_sync;
 mod history;
 mod leader;
 mod machines;
+mod mail;
 mod network;
 mod node;
 mod observability;

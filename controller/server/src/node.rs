@@ -111,9 +111,6 @@ pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), Cont
     parts.spawn_network(&mut tasks, contacts);
     let hosts = parts.spawn_hosts(&mut tasks);
     let served = parts.grpc(raft_service, tables, (controllers, balancer_sources, hosts, runtimes));
-    let incoming = parts.network.server.incoming(grpc, callbacks, credentials);
-    let (stopped, rest_stop) = (grpc_stop.clone().cancelled_owned(), parts.stopping.clone());
-    grpc_tasks.spawn("the gRPC server", async move { served.serve_with_incoming_shutdown(incoming, stopped).await });
     let problem_times = ProblemTimes::default();
     let alerts = Alerts { api: api.clone(), problem_times: problem_times.clone() };
     tasks.spawn("alerts", until(parts.stopping.clone(), alerts.run()));
@@ -123,8 +120,14 @@ pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), Cont
         repositories: parts.repositories.clone(),
         downloads: Downloads::new(&parts.config.source_networks),
         problem_times,
+        guesses: Default::default(),
     };
-    tasks.spawn("the REST server", rest::serve(rest, router::rest(shared), rest_tls.clone(), rest_stop));
+    let (routes, connections) = (router::rest(shared), (tokio_util::task::TaskTracker::new(), parts.stopping.clone()));
+    let incoming = parts.network.server.incoming(grpc, callbacks, credentials);
+    let incoming = rest::divert_balancers(incoming, routes.clone(), connections.clone());
+    let stopped = grpc_stop.clone().cancelled_owned();
+    grpc_tasks.spawn("the gRPC server", async move { served.serve_with_incoming_shutdown(incoming, stopped).await });
+    tasks.spawn("the REST server", rest::serve(rest, routes, rest_tls.clone(), connections));
 
     if let Some(tls) = rest_tls {
         tasks.spawn("the certificate of the REST port", until(parts.stopping.clone(), tls.watch()));

@@ -101,6 +101,9 @@ pub struct Access {
     pub www: Option<Www>,
     /// The user name of the login; null: no login is needed.
     pub user: Option<String>,
+    /// Only members of its project get in.
+    #[serde(default)]
+    pub members: bool,
 }
 
 /// Changes access settings. Absent fields stay as they are, null removes a setting.
@@ -116,6 +119,9 @@ pub struct ChangeAccess {
     /// `USER:PASSWORD`.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     pub login: Option<Option<String>>,
+    /// Whether visitors must sign in, and be members of the app's project.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub members: Option<bool>,
 }
 
 impl std::fmt::Debug for ChangeAccess {

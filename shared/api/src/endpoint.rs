@@ -9,6 +9,7 @@ mod needs;
 
 use std::collections::BTreeMap;
 
+use pontoon_model::accounts::Email;
 use pontoon_model::git::GitSource;
 use pontoon_model::labels::Labels;
 use pontoon_model::{
@@ -30,13 +31,13 @@ generate::endpoints! {
         ListApps: GET "/v1/apps", Any,
             list_apps() => List<App>;
         /// Creates an app without a release.
-        CreateApp: POST "/v1/apps", Admin,
+        CreateApp: POST "/v1/apps", ProjectAdmin,
             create_app(), body CreateApp => App;
         /// An app's host names, URLs, live release, scale and labels.
         ShowApp: GET "/v1/apps/{app}", ReadApp,
             show_app(app: &AppName) => App;
         /// Removes an app with all that belongs to it. Its volumes and snapshots are kept.
-        DestroyApp: DELETE "/v1/apps/{app}", Admin,
+        DestroyApp: DELETE "/v1/apps/{app}", AdminApp,
             destroy_app(app: &AppName) => Changed;
         /// Replaces all servos.
         Restart: POST "/v1/apps/{app}/restart", OwnApp,
@@ -167,7 +168,7 @@ generate::endpoints! {
         SyncGit: POST "/v1/apps/{app}/git/sync", OwnApp,
             sync_git(app: &AppName) => Changed;
         /// Gives each pull request a preview. Existing ones are made anew.
-        SetPreviews: PUT "/v1/apps/{app}/git/previews", Admin,
+        SetPreviews: PUT "/v1/apps/{app}/git/previews", AdminApp,
             set_previews(app: &AppName), body git::SetPreviews => Changed;
         /// Destroys the previews of pull requests with their data, and makes no more.
         EndPreviews: DELETE "/v1/apps/{app}/git/previews", OwnApp,
@@ -190,7 +191,28 @@ generate::endpoints! {
             show_project(project: &ProjectName) => projects::Project;
         /// Creates a project, or changes its variables or grants. The token must cover all its apps.
         ChangeProject: PATCH "/v1/projects/{project}", OwnApps,
-            change_project(project: &ProjectName), body projects::ChangeProject => Changed;
+            change_project(project: &ProjectName), body projects::ChangeProject => projects::ProjectChanged;
+        /// Creates an empty project.
+        CreateProject: POST "/v1/projects", Admin,
+            create_project(), body projects::NamedProject => Changed;
+        /// Copies a project's members, quota, variables, apps and databases. It answers once the new databases are ready.
+        CloneProject: POST "/v1/projects/{project}/clone", Admin,
+            clone_project(project: &ProjectName), body projects::CloneProject => projects::ClonedProject;
+        /// Replaces a project's quota. What already runs keeps running.
+        SetQuota: PUT "/v1/projects/{project}/quota", Admin,
+            set_quota(project: &ProjectName), body pontoon_model::Quota => Changed;
+        /// Moves an app or a database into another project.
+        MoveApp: PUT "/v1/apps/{app}/project", Admin,
+            move_app(app: &AppName), body projects::NamedProject => Changed;
+        /// The members of a project.
+        ListMembers: GET "/v1/projects/{project}/members", Member,
+            list_members(project: &ProjectName) => List<projects::ProjectMember>;
+        /// Gives a role to somebody who has an account.
+        SetMember: PUT "/v1/projects/{project}/members/{user}", ProjectAdmin,
+            set_member(project: &ProjectName, user: &Email), body projects::SetMember => Changed;
+        /// Removes a member.
+        RemoveMember: DELETE "/v1/projects/{project}/members/{user}", ProjectAdmin,
+            remove_member(project: &ProjectName, user: &Email) => Changed;
         /// Destroys the apps of a project. Its variables are kept if it has volumes, and so are these unless the query says otherwise.
         DestroyProject: DELETE "/v1/projects/{project}", Admin,
             destroy_project(project: &ProjectName), query DestroyProjectQuery => Changed;
@@ -205,10 +227,10 @@ generate::endpoints! {
         CancelProjectDeploy: DELETE "/v1/projects/{project}/deploy", OwnApps,
             cancel_project_deploy(project: &ProjectName) => Changed;
         /// Deploys a template as a project, or updates one. Poll the project until its deploy has ended.
-        DeployTemplate: POST "/v1/projects/{project}/template", Admin,
+        DeployTemplate: POST "/v1/projects/{project}/template", ProjectAdmin,
             deploy_template(project: &ProjectName), body projects::DeployTemplate => projects::ProjectPlan;
         /// The catalogues of templates.
-        ListTemplateSources: GET "/v1/template-sources", Read,
+        ListTemplateSources: GET "/v1/template-sources", Member,
             list_template_sources() => Vec<projects::TemplateSource>;
         /// Adds a catalogue after reading it, or replaces the one of this name.
         PutTemplateSource: PUT "/v1/template-sources/{source}", Admin,
@@ -217,10 +239,10 @@ generate::endpoints! {
         RemoveTemplateSource: DELETE "/v1/template-sources/{source}", Admin,
             remove_template_source(source: &str) => Changed;
         /// The templates of all catalogues that match a search.
-        SearchTemplates: GET "/v1/templates", Read,
+        SearchTemplates: GET "/v1/templates", Member,
             search_templates(), query TemplateQuery => projects::FoundTemplates;
         /// A template's compose file and variables.
-        ShowTemplate: GET "/v1/templates/{source}/{template}", Read,
+        ShowTemplate: GET "/v1/templates/{source}/{template}", Member,
             show_template(source: &str, template: &str) => projects::TemplateDetails;
     }
 
@@ -292,13 +314,13 @@ generate::endpoints! {
     /// Volumes, snapshots, services such as databases, links between apps, and backups of the cluster.
     Data {
         /// All volumes, including those of destroyed apps.
-        ListVolumes: GET "/v1/volumes", Read,
+        ListVolumes: GET "/v1/volumes", Member,
             list_volumes() => List<volumes::Volume>;
         /// Sets aside a volume that no servo uses. Its files stay on the host.
         RemoveVolume: DELETE "/v1/apps/{app}/volumes/{volume}", OwnApp,
             remove_volume(app: &AppName, volume: &str) => Changed;
         /// The volumes and snapshots of all apps that have any.
-        ListData: GET "/v1/data", Read,
+        ListData: GET "/v1/data", Member,
             list_data() => List<volumes::AppData>;
         /// An app's volumes, snapshots, unused files, and its current and last tasks; also after the app was destroyed.
         ShowData: GET "/v1/apps/{app}/data", ReadApp,
@@ -311,7 +333,7 @@ generate::endpoints! {
         CancelVolumeTask: DELETE "/v1/apps/{app}/data/task", OwnApp,
             cancel_volume_task(app: &AppName) => Changed;
         /// Deletes the files that were set aside.
-        PruneVolumes: POST "/v1/apps/{app}/data/prune", Admin,
+        PruneVolumes: POST "/v1/apps/{app}/data/prune", AdminApp,
             prune_volumes(app: &AppName), body volumes::Prune => Changed;
         /// Replaces a volume with a tar, tar.gz or tar.zst. The `index` of the response is the id of the task that switches to it.
         ImportVolume: POST "/v1/apps/{app}/volumes/{volume}/import", OwnApp,
@@ -336,7 +358,7 @@ generate::endpoints! {
         ListServices: GET "/v1/services", Any,
             list_services() => List<services::Service>;
         /// Creates a service. A service is an app, so all endpoints of apps apply to it. A repeated request gets 409.
-        CreateService: POST "/v1/services", Admin,
+        CreateService: POST "/v1/services", ProjectAdmin,
             create_service(), body services::CreateService => services::CreatedService;
         /// The URL of a service, with its password.
         ShowServiceUrl: GET "/v1/apps/{app}/service-url", OwnApp,
@@ -353,7 +375,7 @@ generate::endpoints! {
         SetReplicas: PUT "/v1/apps/{app}/replicas", OwnApp,
             set_replicas(app: &AppName), body replication::SetReplicas => replication::ReplicasSet;
         /// Gives up the members of a replicated service that cannot be reached, and goes on with the one that is left. Commits may be lost.
-        ForceFailover: POST "/v1/apps/{app}/replicas/force", Admin,
+        ForceFailover: POST "/v1/apps/{app}/replicas/force", AdminApp,
             force_failover(app: &AppName), body replication::ForceFailover => Changed;
         /// The whole state at one index, as an unencrypted tar archive. `pontoon backup` encrypts it.
         Backup: GET "/v1/backup", Admin,
@@ -513,13 +535,13 @@ generate::endpoints! {
         ShowOwnToken: GET "/v1/token", Any,
             show_own_token() => Token;
         /// The API tokens, without their secrets.
-        ListTokens: GET "/v1/tokens", Admin,
+        ListTokens: GET "/v1/tokens", Account,
             list_tokens() => List<Token>;
         /// Creates an API token. Only this response contains the token itself.
-        CreateToken: POST "/v1/tokens", Admin,
+        CreateToken: POST "/v1/tokens", Account,
             create_token(), body CreateToken => CreatedToken;
         /// Revokes an API token.
-        RevokeToken: DELETE "/v1/tokens/{token}", Admin,
+        RevokeToken: DELETE "/v1/tokens/{token}", Account,
             revoke_token(token: TokenId) => Changed;
         /// The tokens with which machines can join, without their secrets.
         ListJoinTokens: GET "/v1/join-tokens", Admin,
@@ -552,6 +574,88 @@ generate::endpoints! {
         ShowOpenApi: GET "/v1/openapi.json", Any,
             show_open_api() => Value;
     }
+
+    /// People, signing in, and the dashboard's address.
+    Accounts {
+        /// How people can sign in.
+        ShowSignInMethods: GET "/v1/sign-in", Nothing,
+            show_sign_in_methods() => sign_in::SignInMethods;
+        /// Begins a session.
+        SignIn: POST "/v1/sign-in", Nothing,
+            sign_in(), body sign_in::SignIn => sign_in::NewSession;
+        /// Says whom an invitation is for, if it is still valid.
+        CheckInvitation: POST "/v1/sign-in/invitation", Nothing,
+            check_invitation(), body accounts::OneTimeCode => Email;
+        /// Begins single sign-on.
+        BeginSso: POST "/v1/sign-in/sso", Nothing,
+            begin_sso() => sign_in::SsoFlow;
+        /// Who has sent this request.
+        ShowAccount: GET "/v1/account", SigningIn,
+            show_account() => accounts::Account;
+        /// Replaces a session that waits for its second factor. Takes a TOTP code or a recovery code.
+        EnterCode: POST "/v1/account/code", SigningIn,
+            enter_code(), body accounts::OneTimeCode => sign_in::NewSession;
+        /// Ends the session that sends this.
+        SignOut: DELETE "/v1/account/session", SigningIn,
+            sign_out() => Changed;
+        /// Changes your password, and ends your other sessions.
+        ChangePassword: PUT "/v1/account/password", Account,
+            change_password(), body accounts::ChangePassword => Changed;
+        /// A new key for `EnableTotp`. Nothing is stored.
+        ShowTotpKey: GET "/v1/account/totp-key", SigningIn,
+            show_totp_key() => accounts::TotpKey;
+        /// Turns your second factor on, ends your other sessions, and answers with recovery codes. The session must be new.
+        EnableTotp: PUT "/v1/account/totp", SigningIn,
+            enable_totp(), body accounts::EnableTotp => Vec<String>;
+        /// Turns your second factor off.
+        DisableTotp: POST "/v1/account/totp/off", Account,
+            disable_totp(), body accounts::OneTimeCode => Changed;
+        /// Signs in the `pontoon login` that shows this code, as you.
+        ApproveDevice: POST "/v1/account/devices", Account,
+            approve_device(), body accounts::OneTimeCode => Changed;
+        /// The URL that signs your browser in to an app for members.
+        EnterApp: POST "/v1/account/tickets", Account,
+            enter_app(), body sign_in::EnterApp => String;
+        /// Your sessions, or for a cluster admin those of everybody. `RevokeToken` ends one.
+        ListSessions: GET "/v1/sessions", Account,
+            list_sessions() => List<accounts::Session>;
+        /// The accounts.
+        ListUsers: GET "/v1/users", Admin,
+            list_users() => List<accounts::User>;
+        /// Creates an account with an invitation, or replaces an invitation that is not accepted.
+        InviteUser: POST "/v1/users", Admin,
+            invite_user(), body accounts::InviteUser => accounts::Invitation;
+        /// Ends a person's sessions, and replaces their password or link to the identity provider with an invitation.
+        ResetUser: POST "/v1/users/{user}/reset", Admin,
+            reset_user(user: &Email), body accounts::ResetUser => accounts::Invitation;
+        /// Makes somebody a cluster admin, or takes that away.
+        ChangeUser: PATCH "/v1/users/{user}", Admin,
+            change_user(user: &Email), body accounts::ChangeUser => Changed;
+        /// Removes an account with its sessions and tokens. Its terminals and streams end within seconds.
+        RemoveUser: DELETE "/v1/users/{user}", Admin,
+            remove_user(user: &Email), query RemoveUserQuery => Changed;
+        /// The identity provider, the roles of its groups, and what signing in requires.
+        ShowSignInSettings: GET "/v1/sign-in-settings", Admin,
+            show_sign_in_settings() => sign_in::SignInSettings;
+        /// Gives roles to groups, or requires single sign-on or a second factor.
+        ChangeSignIn: PATCH "/v1/sign-in-settings", Admin,
+            change_sign_in(), body sign_in::ChangeSignIn => Changed;
+        /// Sets the identity provider. With another URL than before, its groups and links to accounts start empty.
+        ConnectProvider: PUT "/v1/sign-in-settings/provider", Admin,
+            connect_provider(), body sign_in::ConnectProvider => Changed;
+        /// Removes the identity provider, and ends the sessions that came from it.
+        DisconnectProvider: DELETE "/v1/sign-in-settings/provider", Admin,
+            disconnect_provider() => Changed;
+        /// The address at which balancers serve the dashboard, the API and git; null if there is none.
+        ShowDashboard: GET "/v1/dashboard", Any,
+            show_dashboard() => Option<sign_in::Dashboard>;
+        /// Sets the dashboard's address. It must have a certificate, or be able to get one.
+        SetDashboard: PUT "/v1/dashboard", Admin,
+            set_dashboard(), body sign_in::SetDashboard => Changed;
+        /// Stops serving the dashboard at the balancers.
+        EndDashboard: DELETE "/v1/dashboard", Admin,
+            end_dashboard() => Changed;
+    }
 }
 
 impl Endpoint {
@@ -565,6 +669,12 @@ impl Endpoint {
         let ignores_it = matches!(
             self,
             UploadSource
+                | Self::CloneProject
+                | Self::InviteUser
+                | Self::ResetUser
+                | Self::EnterCode
+                | Self::EnableTotp
+                | Self::ApproveDevice
                 | Self::DeployProject
                 | Self::DeployTemplate
                 | ImportVolume
@@ -576,7 +686,7 @@ impl Endpoint {
                 | PromoteController
                 | TransferLeader
         );
-        self.method() != "GET" && !ignores_it
+        self.method() != "GET" && !ignores_it && self.needs() != Needs::Nothing
     }
 }
 
@@ -592,11 +702,11 @@ mod tests {
         assert_eq!(rows.len(), Endpoint::ALL.len());
         for row in Endpoint::ALL {
             let of_app = ["/v1/apps/{app}", "/git/{app}/"].iter().any(|start| row.path().starts_with(start));
-            assert!(of_app || !matches!(row.needs(), Needs::ReadApp | Needs::OwnApp), "{row:?}");
+            assert!(of_app || !matches!(row.needs(), Needs::ReadApp | Needs::OwnApp | Needs::AdminApp), "{row:?}");
             // A change is never open to tokens with read access.
             assert!(
                 row.method() == "GET"
-                    || matches!(row.needs(), Needs::OwnApp | Needs::OwnApps | Needs::Admin | Needs::Signature)
+                    || !matches!(row.needs(), Needs::Any | Needs::Read | Needs::ReadApp | Needs::Member)
             );
         }
     }

@@ -52,11 +52,15 @@ pub struct SetPreviews {
     pub login: Option<String>,
     /// An attached service of which each preview gets a copy. Needs `login`. Not for pull requests of outsiders.
     pub fork: Option<AppName>,
+    /// Anybody may visit them. Without this and `login`, only the project's members can.
+    #[serde(default)]
+    pub public: bool,
 }
 
 impl Default for SetPreviews {
     fn default() -> Self {
         Self {
+            public: false,
             limit: 3,
             sleep_after_seconds: 1_800,
             env: BTreeMap::new(),
@@ -115,6 +119,8 @@ pub struct Previews {
     /// What went wrong in the last check.
     pub error: Option<String>,
     pub pull_requests: Vec<PullRequest>,
+    /// Only members of the project get in.
+    pub members: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

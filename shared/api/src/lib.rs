@@ -5,6 +5,7 @@
 //! programs ([`openapi`]) are made from it. `docs/api.md` describes what all endpoints share: tokens, errors, retries,
 //! consistency and paging.
 
+pub mod accounts;
 pub mod acme;
 pub mod autoscale;
 pub mod backups;
@@ -36,6 +37,7 @@ pub mod response;
 pub mod runtimes;
 pub mod services;
 pub mod side_release;
+pub mod sign_in;
 pub mod source;
 pub mod states;
 pub mod trust;

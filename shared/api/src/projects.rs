@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pontoon_model::accounts::{Email, Role};
 use pontoon_model::{
-    AppName, BuildId, DeploymentId, Digest, Grant, HostName, ProjectName, ReleaseNumber, TemplateOrigin,
+    AppName, BuildId, DeploymentId, Digest, Grant, HostName, ProjectName, Quota, ReleaseNumber, TemplateOrigin,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,8 @@ pub struct Project {
     pub template: Option<TemplateOrigin>,
     /// The current or the last one.
     pub deploy: Option<ProjectDeploy>,
+    pub quota: Quota,
+    pub used: QuotaUse,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -177,4 +180,61 @@ pub struct DeployTemplate {
     /// Deploys all services, with the newest images that their tags name.
     #[serde(default)]
     pub pull: bool,
+}
+
+/// What counts towards a quota.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct QuotaUse {
+    pub apps: u32,
+    pub servos: u32,
+    /// In bytes.
+    pub memory: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NamedProject {
+    pub project: ProjectName,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ProjectChanged {
+    #[serde(flatten)]
+    pub changed: crate::Changed,
+    /// The apps that restart with the new values.
+    pub restarted: BTreeMap<AppName, DeploymentId>,
+    /// The apps that keep values of their own, with the names of these variables.
+    pub overridden: BTreeMap<AppName, Vec<String>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ProjectMember {
+    pub user: Email,
+    pub role: Role,
+    /// The role comes from a group at the identity provider.
+    pub by_group: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetMember {
+    pub role: Role,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CloneProject {
+    pub to: ProjectName,
+    /// Its databases are forks, instead of empty.
+    #[serde(default)]
+    pub with_data: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ClonedProject {
+    /// The new names, by the old ones. They have no release yet.
+    pub apps: BTreeMap<AppName, AppName>,
+    pub databases: BTreeMap<AppName, AppName>,
+    /// What was not copied, in sentences.
+    pub notes: Vec<String>,
 }

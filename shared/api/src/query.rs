@@ -18,9 +18,17 @@ macro_rules! parameters {
 }
 
 parameters! {
-    DeployProjectQuery DestroyProjectQuery ImportQuery SnapshotQuery TemplateQuery
+    DeployProjectQuery DestroyProjectQuery ImportQuery RemoveUserQuery SnapshotQuery TemplateQuery
     AppQuery AuditQuery BackupQuery BalanceQuery ConsistencyQuery DomainQuery EventQuery GitServiceQuery HistoryQuery ListQuery
     LogFilter LogQuery OutputQuery ProgramQuery PullQuery RemoveControllerQuery RoutesQuery TailQuery UploadQuery
+}
+
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RemoveUserQuery {
+    /// Also the last cluster admin. Only a token of the cluster may do that.
+    #[serde(default)]
+    pub force: bool,
 }
 
 /// Which output of an app to read.

@@ -16,6 +16,9 @@ use crate::side_release::SetSideRelease;
 #[serde(deny_unknown_fields)]
 pub struct CreateApp {
     pub name: AppName,
+    /// Without it: `default`, or for the admin of only one project that one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<pontoon_model::ProjectName>,
 }
 
 /// Has a controller download a source, instead of uploading it.

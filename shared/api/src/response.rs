@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pontoon_model::accounts::Email;
 use pontoon_model::labels::Labels;
 use pontoon_model::{
     AppName, Architecture, BalancerName, BuildId, CpuMillis, DeploymentId, Digest, HostName, Language, MemoryBytes,
@@ -92,6 +93,9 @@ pub struct App {
     pub ready: u32,
     /// What the app is waiting for, such as memory for a servo; one sentence each.
     pub waiting: Vec<String>,
+    /// Absent in the project `default`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<pontoon_model::ProjectName>,
 }
 
 /// Wanted number and size of one process type.
@@ -209,6 +213,9 @@ pub struct Deployment {
     /// When it went live or failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<u64>,
+    /// The person who started it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<Email>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -246,6 +253,9 @@ pub struct Release {
     /// Whether files such as `fly.toml` and `bin/post_compile` count. They do not for apps that an earlier version has deployed.
     #[serde(default)]
     pub reads_platform_files: bool,
+    /// The person who made it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<Email>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -501,6 +511,9 @@ pub struct Token {
     /// Unix milliseconds, accurate to an hour.
     pub last_used_at: Option<u64>,
     pub expired: bool,
+    /// The person whose token it is. It allows no more than that person may do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<Email>,
 }
 
 /// A new API token.
@@ -571,4 +584,7 @@ pub struct AuditRecord {
     /// How long a terminal session was connected; set when it ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seconds: Option<u64>,
+    /// The person who has asked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<Email>,
 }

@@ -88,11 +88,15 @@ pub struct CreateService {
     pub replicas: Option<u32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover: Option<pontoon_model::Failover>,
+    /// Without it: `default`, or for the admin of only one project that one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<pontoon_model::ProjectName>,
 }
 
 impl CreateService {
     pub fn named(name: AppName) -> Self {
         Self {
+            project: None,
             name,
             kind: None,
             standby_of: None,

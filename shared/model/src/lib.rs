@@ -7,6 +7,7 @@
 extern crate self as pontoon_model;
 
 mod access;
+pub mod accounts;
 mod apps;
 mod base;
 mod builds;
@@ -73,7 +74,9 @@ pub use pontoon_macros::wire;
 pub use projects::deploy::{Condition, CopySettings, ProjectDeploy, ServiceChange, Step, StepState};
 pub use projects::grant::{Confinement, Grant, HostAccess, HostMount, Privilege, UdpPorts};
 pub use projects::overrides::Overrides;
-pub use projects::project::{Deployed, Group, GroupSpec, Project, ProjectService, TemplateOrigin, TemplateSources};
+pub use projects::project::{
+    Deployed, Group, GroupSpec, Project, ProjectService, Quota, TemplateOrigin, TemplateSources,
+};
 pub use scaling::autoscale::{AutoscaleRow, AutoscaleRules, ForecastMode, Reported, ScaleDecision};
 pub use scaling::pool::{
     MachineStage, MachineTemplate, PoolChange, PoolEvent, PoolMachine, PoolRow, PoolSettings, Provider,

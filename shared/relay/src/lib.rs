@@ -22,6 +22,10 @@ pub use socket::{keep_alive, reset, splice};
 
 /// The ALPN name of control connections, on the gRPC port of controllers.
 const CONTROL_PROTOCOL: &[u8] = b"pontoon-relay/1";
+/// The ALPN name of the HTTP/1.1 requests that balancers pass on for the dashboard's address, on the gRPC port of controllers.
+pub const REST_PROTOCOL: &[u8] = b"pontoon-rest/1";
+/// A controller sends this byte first. Until then, the balancer may still choose another one.
+pub const REST_READY: u8 = 1;
 /// The ALPN name of tunnels from balancers to servos, on the port of agents.
 pub const SERVO_PROTOCOL: &[u8] = b"pontoon-servo/1";
 

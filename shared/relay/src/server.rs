@@ -57,7 +57,7 @@ impl RelayServer {
     }
 
     /// Serves the relay's connections among those of `listener`. Returns the others and the controller's own `callbacks`, which
-    /// are for gRPC.
+    /// are for gRPC or [`crate::REST_PROTOCOL`].
     pub fn incoming(
         &self,
         listener: TcpListener,
@@ -66,7 +66,7 @@ impl RelayServer {
     ) -> impl Stream<Item = io::Result<tls::Stream>> + use<> {
         let (for_tickets, server) = (self.clone(), self.clone());
         let extras = tls::Extras {
-            protocols: &[CONTROL_PROTOCOL],
+            protocols: &[CONTROL_PROTOCOL, crate::REST_PROTOCOL],
             callbacks: Some(callbacks),
             not_tls: Some(Arc::new(move |stream| for_tickets.clone().admit(stream).boxed())),
         };

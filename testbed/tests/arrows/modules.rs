@@ -9,11 +9,12 @@ use super::{root, sources};
 /// The modules of `controller/server`, lowest first.
 const SERVER: &[&[&str]] = &[
     // What knows nothing of a cluster.
-    &["causes", "web", "certificate_chain", "rest_tls", "config", "audit", "blobs"],
+    &["causes", "web", "mail", "certificate_chain", "rest_tls", "config", "audit", "blobs"],
     // What features build on.
     &["peers", "network", "sealing", "error", "tasks", "trust", "leader", "sessions", "history", "rest"],
     // The features.
-    &["access", "machines", "apps", "scaling", "builds", "traffic", "data", "projects", "git_sync", "observability"],
+    &["access", "accounts"],
+    &["machines", "apps", "scaling", "builds", "traffic", "data", "projects", "git_sync", "observability"],
     // What wires them.
     &["peer_service", "router", "node", FIXTURE],
 ];

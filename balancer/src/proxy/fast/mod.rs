@@ -40,6 +40,7 @@ use crate::proxy::client::write_timeout::ClientSocket;
 use crate::proxy::request::attempts::Attempts;
 use crate::proxy::request::authority;
 use crate::proxy::request::forward::{RequestContext, protocol};
+use crate::proxy::request::members::{self, Gate};
 use crate::proxy::request::pages::Page;
 use crate::proxy::request::pipeline::{self, Completion};
 use crate::proxy::request::rules::{self, RequestMeta};
@@ -298,8 +299,17 @@ impl<S: Stream> Connection<'_, S> {
         let settings = route.app.settings().clone();
         let traffic = &settings.traffic;
         let retries = traffic.retry_unsafe || !traffic.retry_statuses.is_empty();
-        if traffic.http2 || traffic.compress || retries || route.app.guard().is_some() {
+        if traffic.http2 || traffic.compress || retries || members::is_ticket(&worker.table, target) {
             return Flow::HandOver;
+        }
+        if let Some(access) = route.app.guard().as_ref().map(|guard| &guard.access) {
+            let gate = Gate { table: &worker.table, host: &host, secure: client.secure };
+            if access.www.is_some()
+                || access.login.is_some()
+                || (access.members && gate.rewrite(request, &route.app.name).is_none())
+            {
+                return Flow::HandOver;
+            }
         }
         let meta = RequestMeta {
             path_and_query: target,

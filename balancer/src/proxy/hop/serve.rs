@@ -242,7 +242,7 @@ fn pass_back(
         if let (Some(upgrade), Some(protocol)) = (exchange.into_upgrade(), protocol) {
             let Completion { counted, log, serving } = completion;
             let upgraded = hyper::upgrade::on(&mut response);
-            tunnel::open(context.worker, upgrade, upgraded, responder, counted);
+            tunnel::open(context.worker, upgrade, upgraded, responder, counted, None);
             *response.status_mut() = StatusCode::OK;
             response.headers_mut().insert(HOP, Outcome::Upgraded { servo, protocol }.to_value());
             let completion = Completion { counted: None, log, serving };

@@ -1,4 +1,4 @@
-//! Access rules of an app besides its traffic settings: redirects to or from `www.`, and a password.
+//! Access rules of an app besides its traffic settings: redirects to or from `www.`, sign-in for members, and a password.
 
 use http::header::AUTHORIZATION;
 use http::request::Parts;
@@ -33,6 +33,9 @@ pub(crate) fn check(
         let port = authority::port_of(&parts.headers).map(|port| format!(":{port}")).unwrap_or_default();
         let path = parts.uri.path_and_query().map_or("/", PathAndQuery::as_str);
         return Err(Page::Moved { location: format!("{}://{other}{port}{path}", client.scheme()) });
+    }
+    if guard.access.members {
+        super::members::Gate { table: &worker.table, host, secure: client.secure }.check(parts, &route.app.name)?;
     }
     if guard.access.login.is_some() {
         let given = parts.headers.get(AUTHORIZATION).map(|value| value.as_bytes());

@@ -21,6 +21,7 @@ use crate::proxy::request::challenge;
 use crate::proxy::request::compress::{self, Coding};
 use crate::proxy::request::headers;
 use crate::proxy::request::health;
+use crate::proxy::request::members::{self, Gate};
 use crate::proxy::request::pages::Page;
 use crate::proxy::request::pipeline::{self, Completion, Delivered, Responder};
 use crate::proxy::request::response_body::{Lease, ResponseBody};
@@ -29,6 +30,7 @@ use crate::proxy::request::tunnel;
 use crate::proxy::upstream::exchange::{Answer, Exchange, Origin};
 use crate::proxy::worker::Worker;
 use crate::table::Settings;
+use crate::table::sign_in::Member;
 
 const UNREADABLE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -46,10 +48,16 @@ pub(crate) async fn answer(
     let behind = client.behind_proxy.then(|| trusted::client(&parts.headers, client, &worker.trusted));
     let client = behind.as_ref().unwrap_or(client);
     let protocol = protocol(parts.version, client);
-    let path = parts.uri.path_and_query().map_or("", PathAndQuery::as_str);
+    let (host, is_ticket) = (authority::host_of(&parts), members::is_ticket(&worker.table, parts.uri.path()));
+    let is_dashboard = host.as_ref().is_ok_and(|host| worker.table.sign_in.is_dashboard(host));
+    // Tickets and invitations stay out of the log.
+    let path = match parts.uri.path_and_query() {
+        _ if is_ticket => pontoon_model::accounts::Ticket::REDEEMED_AT,
+        path => path.map_or("", if is_dashboard { PathAndQuery::path } else { PathAndQuery::as_str }),
+    };
     let info = RequestInfo { client: client.address, method: parts.method.as_str(), path, protocol };
     let mut log = worker.log.begin(&info);
-    let host = match authority::host_of(&parts) {
+    let host = match host {
         Ok(host) => host,
         Err(error) => {
             // Some health checkers send no host name.
@@ -64,9 +72,17 @@ pub(crate) async fn answer(
         }
         return file.map(|text| ResponseBody::page(text, Completion { counted: None, log, serving }));
     }
-    let Some(mut route) = worker.table.find(&host, parts.uri.path()) else {
+    let Some(mut route) = worker.table.find(&host, parts.uri.path()).filter(|_| !is_ticket) else {
         if let Some(log) = &mut log {
             log.routed(&host, None);
+        }
+        if is_ticket {
+            let page = Box::pin(Gate { table: &worker.table, host: &host, secure: client.secure }.redeem(&parts)).await;
+            return send(page.unwrap_or(Page::BadTicket).into_response(None), serving, log);
+        }
+        if is_dashboard {
+            let (request, completion) = (Request::from_parts(parts, body), Completion { counted: None, log, serving });
+            return Box::pin(super::dashboard::answer(worker, client, request, unread, completion)).await;
         }
         let health = health::answer(&worker.readiness, &parts);
         return send(health.unwrap_or_else(|| Page::UnknownHost(host).into_response(None)), serving, log);
@@ -83,6 +99,7 @@ pub(crate) async fn answer(
         ListenPorts { tls: worker.listen_ports.tls.filter(|_| !client.behind_proxy), ..worker.listen_ports };
     let admitted = rules::check(&RequestMeta::of(&parts, &body, listen_ports), &settings, client, &host)
         .and_then(|()| access::check(worker, &mut parts, &route, client, &host));
+    let member = parts.extensions.get().map(|member: &Member| (member.session, route.app.name.clone()));
     let accepted = settings.traffic.compress.then(|| Coding::accepted_by(&parts));
     let answered = match admitted {
         Ok(()) => {
@@ -106,7 +123,7 @@ pub(crate) async fn answer(
             completion.answered(&context, &route, started, delivered.response.response.status().as_u16(), Some(servo));
             completion.log.iter_mut().zip(exchange.id()).for_each(|(log, id)| log.set_request_id(id));
             let cookie = pipeline::session_cookie(&context, &attempts, &route, servo);
-            let mut response = pass_on(&context, exchange, delivered, cookie, completion);
+            let mut response = pass_on(&context, exchange, delivered, cookie, member, completion);
             if let Some(encoder) = accepted.and_then(|coding| compress::begin(&mut response, coding)) {
                 response.body_mut().encode_with(encoder);
             }
@@ -177,6 +194,7 @@ fn pass_on(
     exchange: Exchange,
     delivered: Delivered<Answer>,
     cookie: Option<HeaderValue>,
+    member: Option<(pontoon_model::TokenId, pontoon_model::AppName)>,
     completion: Completion,
 ) -> Response<ResponseBody> {
     let Delivered { response: Answer { mut response, sender }, responder } = delivered;
@@ -192,7 +210,7 @@ fn pass_on(
         // The app's idle timeout does not apply to tunnels.
         serving.activity().set_write_timeout(None);
         let servo = hyper::upgrade::on(&mut response);
-        tunnel::open(context.worker, upgrade, servo, responder, counted);
+        tunnel::open(context.worker, upgrade, servo, responder, counted, member);
         return response.map(|_| ResponseBody::page(Bytes::new(), Completion { counted: None, log, serving }));
     }
     with_body(context, Delivered { response: Answer { response, sender }, responder }, completion)

@@ -72,10 +72,15 @@ pub(crate) fn add_upgrade(headers: &mut HeaderMap, protocol: HeaderValue) {
 /// Whether a header describes the client behind a proxy. Such headers are dropped unless they come from a trusted
 /// proxy.
 pub(crate) fn describes_client(name: &str) -> bool {
-    const PREFIX: &str = "x-forwarded-";
-    match name.len() {
-        9 => name.eq_ignore_ascii_case("forwarded") || name.eq_ignore_ascii_case("x-real-ip"),
-        _ => name.get(..PREFIX.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(PREFIX)),
+    match name.as_bytes() {
+        _ if name.len() == 9 => name.eq_ignore_ascii_case("forwarded") || name.eq_ignore_ascii_case("x-real-ip"),
+        // CGI, PHP and WSGI read `X_Forwarded_User` as `X-Forwarded-User`.
+        [b'x' | b'X', first, rest @ ..] => rest.split_at_checked(9).is_some_and(|(word, rest)| {
+            word.eq_ignore_ascii_case(b"forwarded")
+                && first.is_ascii_punctuation()
+                && rest.first().is_some_and(u8::is_ascii_punctuation)
+        }),
+        _ => false,
     }
 }
 

@@ -57,6 +57,17 @@ pub(crate) enum Page {
     Login {
         host: String,
     },
+    /// A step of signing in to an app for members.
+    SignIn {
+        location: String,
+        cookie: Option<String>,
+    },
+    NotSignedIn,
+    NoMember,
+    BadTicket,
+    /// For the dashboard's address.
+    NoController,
+    ControllerGone,
     /// The client exceeds the app's rate limit per address.
     TooMany {
         wait: Duration,
@@ -92,10 +103,14 @@ impl Page {
             | Self::Unreachable { .. }
             | Self::Crowded { .. }
             | Self::NoRoom
+            | Self::NoController
             | Self::Maintenance { .. } => StatusCode::SERVICE_UNAVAILABLE,
             // Keeps the method and the body, unlike 301 and 302.
             Self::UseHttps { .. } | Self::Moved { .. } => StatusCode::PERMANENT_REDIRECT,
-            Self::Login { .. } => StatusCode::UNAUTHORIZED,
+            Self::Login { .. } | Self::NotSignedIn => StatusCode::UNAUTHORIZED,
+            Self::SignIn { .. } => StatusCode::SEE_OTHER,
+            Self::NoMember | Self::BadTicket => StatusCode::FORBIDDEN,
+            Self::ControllerGone => StatusCode::BAD_GATEWAY,
             Self::TooMany { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::HeadTooLarge { .. } => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
             Self::BodyTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
@@ -118,6 +133,9 @@ impl Page {
             Self::UseHttps { .. } => "use-https",
             Self::Moved { .. } => "moved",
             Self::Login { .. } => "login",
+            Self::SignIn { .. } | Self::NotSignedIn | Self::BadTicket => "sign-in",
+            Self::NoMember => "no-member",
+            Self::NoController | Self::ControllerGone => "no-controller",
             Self::TooMany { .. } => "too-many-requests",
             Self::HeadTooLarge { .. } => "head-too-large",
             Self::BodyTooLarge { .. } => "body-too-large",
@@ -130,6 +148,23 @@ impl Page {
     fn text(&self) -> String {
         match self {
             Self::BadTarget(why) => format!("The request cannot be routed: {why}.\n"),
+            Self::SignIn { .. } | Self::NotSignedIn => {
+                "This app is only for the members of its project. Open it in a browser to sign in.\n".into()
+            }
+            Self::NoMember => {
+                "This app is only for the members of its project. Ask an admin of the project to add you.\n".into()
+            }
+            Self::BadTicket => {
+                "This sign-in has expired, or was begun in another browser. Allow cookies, and open the app again.\n"
+                    .into()
+            }
+            Self::NoController => {
+                "No controller answers, so nothing was changed and nobody can sign in. Apps keep running. Try again.\n"
+                    .into()
+            }
+            Self::ControllerGone => {
+                "The controller stopped before it answered. Check whether your change was made, and try again.\n".into()
+            }
             Self::BodyCut => "The request's body ended before it was complete.\n".into(),
             Self::BodyStalled => "The rest of the request's body did not arrive in time.\n".into(),
             Self::UnknownHost(host) => format!(
@@ -211,6 +246,12 @@ impl Page {
             // The host was validated, and the path comes from a parsed target.
             Self::Login { .. } => {
                 headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"app\", charset=\"UTF-8\""));
+            }
+            Self::SignIn { location, cookie } => {
+                let lines = [(LOCATION, Some(location)), (http::header::SET_COOKIE, cookie.as_ref())];
+                headers.extend(
+                    lines.into_iter().filter_map(|(name, value)| Some((name, HeaderValue::try_from(value?).ok()?))),
+                );
             }
             Self::UseHttps { location } | Self::Moved { location } => {
                 if let Ok(location) = HeaderValue::try_from(location) {

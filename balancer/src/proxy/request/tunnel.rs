@@ -32,9 +32,11 @@ pub(crate) fn open(
     servo: OnUpgrade,
     responder: Responder,
     counted: Option<Counted>,
+    member: Option<(pontoon_model::TokenId, pontoon_model::AppName)>,
 ) {
     let UpgradeRequest { protocol, client } = upgrade;
     let is_websocket = protocol.as_bytes().eq_ignore_ascii_case(b"websocket");
+    let refused = super::members::until_refused(worker.table.clone(), member);
     let end = worker.close_tunnels.clone();
     worker.tunnels.spawn_local(async move {
         let _held = counted;
@@ -60,6 +62,7 @@ pub(crate) fn open(
                 tracing::debug!(servo = %id, %error, "tunnel closed");
             },
             () = replaced => tracing::debug!(servo = %id, "tunnel closed: its servo was replaced and it was idle"),
+            () = refused => tracing::debug!(servo = %id, "tunnel closed: its member is no longer signed in"),
             () = end.cancelled() => {}
         }
         drop(upstream);

@@ -136,6 +136,9 @@ impl Exchange {
         if of_user {
             headers::describe_client(&mut parts.headers, context.client);
         }
+        if let Some(member) = parts.extensions.get() {
+            crate::proxy::request::members::describe(&mut parts.headers, member);
+        }
         if let Some(tunnel) = &tunnel {
             headers::add_upgrade(&mut parts.headers, tunnel.protocol.clone());
         }

@@ -111,8 +111,9 @@ impl Pages {
 
 fn list(records: &[AuditRecord]) -> String {
     let row = |record: &AuditRecord| {
-        let who = match (record.token, &record.token_name) {
+        let who = match (record.token, record.user.as_ref().map(ToString::to_string).or(record.token_name.clone())) {
             (Some(id), Some(name)) => format!("{id} {name}"),
+            (None, Some(name)) => name,
             _ => record.join_token.clone().unwrap_or_default(),
         };
         let details = [

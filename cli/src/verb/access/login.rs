@@ -16,12 +16,15 @@ use crate::silent::read_secret;
 
 #[derive(Debug, Args)]
 pub struct LoginArgs {
-    /// REST URL of a controller, e.g. https://10.0.0.5:7700; separate several with commas
+    /// The dashboard's address, or the REST URL of a controller, e.g. https://10.0.0.5:7700; separate several with commas
     #[arg(value_name = "URL")]
     pub url: String,
     /// Read the token from standard input instead of asking for it
     #[arg(long)]
     pub token_stdin: bool,
+    /// Sign in with your account, in a browser on this or another machine [default at the dashboard's address]
+    #[arg(long, conflicts_with = "token_stdin")]
+    pub browser: bool,
     /// Name for the context, like --context [default: the controller's address]
     #[arg(long, value_name = "CONTEXT")]
     pub name: Option<String>,
@@ -76,12 +79,8 @@ pub async fn run(args: LoginArgs, global: Option<&str>, format: Format) -> anyho
             format!("context {name} already exists, for {known}; choose another name with --name, or remove it first");
         return Err(Usage(message).into());
     }
-    // Before asking for the token.
-    if ca.is_none() && urls.iter().any(|url| url.starts_with("https://")) {
-        return Err(ClientError::NoAuthority.into());
-    }
-    let token = non_empty(&read_secret("Token", args.token_stdin)?)?;
-    let mut context = Context { url: urls, token, ca, known: Vec::new() };
+    let mut context = Context { url: urls, token: String::new(), ca, known: Vec::new() };
+    context.token = get_token(&args, &context).await?;
     let client = Client::new(&context)?;
     if first.is_some_and(|url| url.scheme() == "http" && !is_loopback(&url)) {
         output::note(
@@ -103,7 +102,31 @@ pub async fn run(args: LoginArgs, global: Option<&str>, format: Format) -> anyho
     Ok(output::print(format, &token, |token| done(&name, token))?)
 }
 
+async fn get_token(args: &LoginArgs, context: &Context) -> anyhow::Result<String> {
+    // Only a host name can be the dashboard's address.
+    let has_name =
+        |url: &String| reqwest::Url::parse(url).is_ok_and(|url| url.scheme() == "https" && url.domain().is_some());
+    if context.ca.is_none() && context.url.iter().any(|url| url.starts_with("https://") && !has_name(url)) {
+        return Err(ClientError::NoAuthority.into());
+    }
+    if args.browser || (!args.token_stdin && context.url.iter().any(has_name)) {
+        let client = Client::new(context)?;
+        match client.send(call::show_sign_in_methods()).await {
+            Ok(methods) if args.browser || methods.url.as_deref() == Some(client.current_url()) => {
+                return super::browser::sign_in(&client, methods).await;
+            }
+            Ok(_) => {}
+            Err(error) if error.code().is_none() => return Err(error.into()),
+            Err(_) => anyhow::ensure!(!args.browser, "this cluster is too old for accounts; log in with a token"),
+        }
+    }
+    non_empty(&read_secret("Token", args.token_stdin)?)
+}
+
 fn done(name: &str, token: &Token) -> String {
+    if let Some(user) = &token.user {
+        return format!("logged in: context {name} as {user}");
+    }
     let scopes = token.scopes.iter().map(Scope::to_string).collect::<Vec<_>>().join(" ");
     format!("logged in: context {name} with token {} ({}), scope {scopes}", token.id, token.name)
 }
@@ -130,17 +153,27 @@ pub struct LogoutArgs {
     pub name: Option<String>,
 }
 
-/// Removes a context. Its token stays valid until `pontoon token revoke`.
-pub fn logout(args: LogoutArgs, global: Option<&str>, format: Format) -> anyhow::Result<()> {
+/// Removes a context, and ends its session if it has one. A token stays valid until `pontoon token revoke`.
+pub async fn logout(args: LogoutArgs, global: Option<&str>, format: Format) -> anyhow::Result<()> {
     let path = Contexts::default_path()?;
     let mut contexts = Contexts::load(&path)?;
     let name = args.name.as_deref().or(global).or(contexts.current()).map(str::to_owned);
     let name = name.ok_or_else(|| Usage("no context is selected; name the one to remove".into()))?;
-    contexts.remove(&name)?;
+    let context = contexts.remove(&name)?;
     contexts.save(&path)?;
+    let ending = async {
+        let client = Client::new(&context).ok()?;
+        client.send(call::show_own_token()).await.ok()?.user?;
+        client.send(call::sign_out()).await.ok()
+    };
+    // The cluster may no longer exist.
+    let has_ended =
+        tokio::time::timeout(std::time::Duration::from_secs(2), ending).await.is_ok_and(|ended| ended.is_some());
     let value = serde_json::json!({ "context": name });
     Ok(output::print(format, &value, |_| {
-        format!("removed context {name}; its token stays valid until `pontoon token revoke`")
+        let token =
+            if has_ended { "its session has ended" } else { "its token stays valid until `pontoon token revoke`" };
+        format!("removed context {name}; {token}")
     })?)
 }
 

@@ -215,10 +215,11 @@ fn describe(made: &CreatedToken) -> String {
     let row = &made.row;
     let end = row.expires_at.map(|at| format!("expires in {}", life(row.created_at, at)));
     let end = end.unwrap_or_else(|| ends(row));
-    format!("token {} ({}): {}, {}; it is shown only once", row.id, row.name, scopes(row), end)
+    let owner = row.user.as_ref().map(|user| format!(" within the roles of {user}")).unwrap_or_default();
+    format!("token {} ({}): {}{owner}, {}; it is shown only once", row.id, row.name, scopes(row), end)
 }
 
-fn scopes(token: &Token) -> String {
+pub(super) fn scopes(token: &Token) -> String {
     token.scopes.iter().map(Scope::to_string).collect::<Vec<_>>().join(" ")
 }
 
@@ -233,7 +234,8 @@ fn ends(token: &Token) -> String {
 fn list(tokens: &[Token]) -> String {
     let row = |token: &Token| {
         let used = token.last_used_at.map_or_else(|| "never".to_owned(), |at| format!("{} ago", age(at)));
-        [token.id.to_string(), token.name.clone(), scopes(token), age(token.created_at), used, ends(token)]
+        let name = token.user.as_ref().map_or(token.name.clone(), |user| format!("{}, of {user}", token.name));
+        [token.id.to_string(), name, scopes(token), age(token.created_at), used, ends(token)]
     };
     table(["ID", "NAME", "SCOPES", "AGE", "USED", "END"], tokens.iter().map(row))
 }
@@ -319,6 +321,7 @@ mod tests {
             expires_at: None,
             last_used_at: Some(now - 600_000),
             expired: false,
+            user: None,
         };
         let shop = Scope::Deploy("shop".parse().unwrap());
         let ci = Token {

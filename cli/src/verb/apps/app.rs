@@ -20,6 +20,17 @@ pub enum Verb {
     Create {
         /// Name of the app; its default host name is NAME.BASE_DOMAIN
         name: AppName,
+        /// Project of the app [default: `default`, or a project admin's only one]
+        #[arg(long)]
+        project: Option<pontoon_model::ProjectName>,
+    },
+    /// Move an app or a database into another project
+    Move {
+        #[command(flatten)]
+        which: Which,
+        /// Project that gets it
+        #[arg(long, value_name = "PROJECT")]
+        to: pontoon_model::ProjectName,
     },
     /// List the apps
     List,
@@ -76,8 +87,14 @@ impl Which {
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     let client = &session.client;
     match verb {
-        Verb::Create { name } => {
-            let app = client.send(call::create_app(&CreateApp { name: name.clone() })).await?;
+        Verb::Move { which, to } => {
+            let name = which.name()?;
+            let done =
+                format!("{name} is in the project {to}; that project's variables take effect with its next release");
+            session.change(call::move_app(&name, &pontoon_api::projects::NamedProject { project: to }), done).await?;
+        }
+        Verb::Create { name, project } => {
+            let app = client.send(call::create_app(&CreateApp { name: name.clone(), project })).await?;
             output::print(session.format, &app, |app| format!("created {}", app.name))?;
             if let Some(note) = inherited_data(client, &name).await {
                 output::note(&note);
@@ -165,6 +182,7 @@ fn show(app: &App) -> String {
         ("domains", app.domains.join(", ")),
         ("urls", app.urls.join(", ")),
     ];
+    lines.extend(app.project.iter().map(|project| ("project", project.to_string())));
     if !app.labels.is_empty() {
         lines.push(("labels", labels::words(&app.labels)));
     }
@@ -201,6 +219,7 @@ mod tests {
             scale: BTreeMap::from([("web".parse().unwrap(), scale)]),
             ready: 2,
             waiting: vec!["0 of 2 hosts in home.attic fit: 2 lack 256M".into()],
+            project: None,
         }
     }
 

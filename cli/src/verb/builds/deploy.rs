@@ -376,10 +376,10 @@ async fn undo(
 
 /// Creates the app. Returns the one that somebody else has created meanwhile, if there is one.
 async fn create_app(client: &Client, app: &AppName, progress: &Progress) -> anyhow::Result<Option<App>> {
-    match client.send(call::create_app(&CreateApp { name: app.clone() })).await {
+    match client.send(call::create_app(&CreateApp { name: app.clone(), project: None })).await {
         Ok(_) => progress.line(&format!("created the app {app}")),
         Err(error) if error.code() == Some(ErrorCode::Conflict) => {
-            return Ok(Some(client.send(call::show_app(app)).await?));
+            return Ok(Some(client.send(call::show_app(app)).await.map_err(|_| error)?));
         }
         Err(error) => return Err(error.into()),
     }

@@ -53,7 +53,7 @@ fn list(deployments: &[Deployment]) -> String {
             row.state.to_string(),
             age(row.started_at),
             took.unwrap_or_default(),
-            row.reason.clone().unwrap_or_default(),
+            Vec::from_iter(row.user.iter().map(|user| format!("by {user}")).chain(row.reason.clone())).join("; "),
         ]
     };
     table(["DEPLOYMENT", "RELEASE", "STATE", "AGE", "TOOK", "REASON"], deployments.iter().map(row))
@@ -85,6 +85,7 @@ mod tests {
             started_at,
             ended_at: Some(started_at + 12_345),
             superseded: false,
+            user: None,
         };
         let runs = Deployment {
             id: DeploymentId(12),

@@ -1,14 +1,15 @@
-//! `pontoon project`: the services of a compose file or a template as one thing.
+//! `pontoon project`: apps and databases with their members, and the services of a compose file or a template.
 
 mod env;
 pub(super) mod follow;
+mod team;
 
 use anyhow::ensure;
 use clap::{Args, Subcommand};
-use pontoon_api::projects::{ChangeProject, Project, ProjectService};
+use pontoon_api::call;
+use pontoon_api::projects::{ChangeProject, Project, ProjectChanged, ProjectService};
 use pontoon_api::query::DestroyProjectQuery;
 use pontoon_api::states::StepState;
-use pontoon_api::{Changed, call};
 use pontoon_model::{Grant, HostName, Privilege, ProjectName};
 
 use crate::client::Client;
@@ -25,7 +26,9 @@ pub enum Verb {
     Show(Name),
     /// Print the output of all its services
     Logs(LogsArgs),
-    /// List and set the values of ${NAME} in its compose file or template
+    #[command(flatten)]
+    Team(team::Verb),
+    /// List and set the variables for its apps, and for ${NAME} in its compose file
     #[command(subcommand)]
     Env(env::Verb),
     /// Let a service use paths, devices or privileges of a host
@@ -101,6 +104,7 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             Ok(output::print(format, &client.send(call::show_project(&project)).await?, show)?)
         }
         Verb::Logs(args) => print_logs(session, args).await,
+        Verb::Team(verb) => team::run(session, verb).await,
         Verb::Env(verb) => env::run(session, verb).await,
         Verb::Grant(args) => grant(session, args).await,
         Verb::Revoke(RevokeArgs { name: Name { project }, mut services }) => {
@@ -125,7 +129,7 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 }
 
 /// Says so if that creates the project, whose name may be misspelled.
-async fn change(client: &Client, project: &ProjectName, change: &ChangeProject) -> anyhow::Result<Changed> {
+async fn change(client: &Client, project: &ProjectName, change: &ChangeProject) -> anyhow::Result<ProjectChanged> {
     let is_new = client.send(call::show_project(project)).await.is_err_and(|error| error.is_not_found());
     let changed = client.send(call::change_project(project, change)).await?;
     if is_new {
@@ -158,6 +162,7 @@ fn show(project: &Project) -> String {
     let owner = project.data_owner.iter().filter(|_| project.has_volumes);
     facts.extend(owner.map(|owner| ("volumes", format!("see `pontoon volume show --app {owner}`"))));
     facts.extend((!project.variables.is_empty()).then(|| ("variables", project.variables.join(", "))));
+    facts.extend((project.quota != pontoon_model::Quota::default()).then(|| ("quota", team::quota(project))));
     for (service, Grant { host, privileges }) in &project.grants {
         facts.push((
             "grant",
@@ -225,7 +230,7 @@ async fn destroy(
         (true, false) => "; its volumes and variables are kept for its next deploy, unless you add --volumes",
         (true, true) => "; its volumes are set aside until `pontoon volume prune`, and its variables are kept",
     };
-    yes.confirm(&(&project).into(), &format!("destroys the project {project} with {apps}{data}"))?;
+    yes.confirm(&project, &format!("destroys the project {project} with {apps}{data}"))?;
     let changed = session.client.send(call::destroy_project(&project, &DestroyProjectQuery { volumes })).await?;
     Ok(output::print(session.format, &changed, |_| format!("destroyed {project} with {apps}{data}"))?)
 }

@@ -28,11 +28,16 @@ fn list(releases: &[Release]) -> String {
             runtime(&release.runtime, release.language),
             release.bundle.short(),
             size(release.bundle_size),
-            [Some(release.reason.clone()), commit, release.failure.clone()]
-                .into_iter()
-                .flatten()
-                .collect::<Vec<_>>()
-                .join("; "),
+            [
+                Some(release.reason.clone()),
+                release.user.as_ref().map(|user| format!("by {user}")),
+                commit,
+                release.failure.clone(),
+            ]
+            .into_iter()
+            .flatten()
+            .collect::<Vec<_>>()
+            .join("; "),
         ]
     };
     let columns = ["RELEASE", "VERSION", "STATE", "AGE", "RUNTIME", "BUNDLE", "SIZE", "REASON"];
@@ -69,6 +74,7 @@ mod tests {
             bundle_size: 3_400_000,
             commit: pontoon_model::Commit::new(&"ab".repeat(20), "Tea", "Add green tea").ok().filter(|_| live),
             reads_platform_files: true,
+            user: None,
         };
         expect![[r#"
             RELEASE   VERSION   STATE    AGE   RUNTIME       BUNDLE         SIZE     REASON

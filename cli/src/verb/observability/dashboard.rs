@@ -1,12 +1,14 @@
-//! `pontoon dashboard`: a link that signs a browser in. With HTTPS, browsers would warn of the cluster's own authority, so this
+//! `pontoon dashboard`: a link that signs a browser in. Without an address for the dashboard, browsers would warn of the cluster's own authority, so this
 //! command then carries their connections to a controller.
 
 use std::io;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use clap::Args;
 use futures_util::StreamExt;
 use futures_util::stream::unfold;
+use pontoon_api::sign_in::SetDashboard;
 use pontoon_api::{CreateToken, call};
 use serde_json::json;
 use tokio::io::copy_bidirectional;
@@ -18,18 +20,96 @@ use crate::session::Session;
 
 /// How long the link can be used, in seconds.
 const LINK_LIFE: u64 = 10 * 60;
+const CERTIFICATE_TIMEOUT: Duration = Duration::from_mins(2);
+
 /// Connections at a time. A browser opens six.
 const MOST: usize = 100;
 
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub struct DashboardArgs {
+    #[command(subcommand)]
+    verb: Option<Verb>,
+    /// Go straight to a controller, also if the dashboard has an address
+    #[arg(long)]
+    direct: bool,
     /// Local port that is forwarded to the dashboard while this command runs
     #[arg(long, default_value_t = 7780)]
     port: u16,
 }
 
+#[derive(Debug, clap::Subcommand)]
+enum Verb {
+    /// Serve the dashboard, the API and git at the balancers, over HTTPS
+    On {
+        /// Its host name, with the HTTPS port unless that is 443 [default: pontoon.BASE_DOMAIN]
+        #[arg(value_name = "HOST[:PORT]")]
+        address: Option<String>,
+        /// A trusted proxy in front of the balancers has the certificate
+        #[arg(long)]
+        behind_proxy: bool,
+    },
+    /// Serve them only at the controllers
+    Off,
+}
+
+async fn turn_on(session: &Session, wanted: SetDashboard) -> anyhow::Result<()> {
+    let client = &session.client;
+    client.send(call::set_dashboard(&wanted)).await?;
+    let (deadline, progress) = (Instant::now() + CERTIFICATE_TIMEOUT, crate::progress::Progress::start());
+    let dashboard = loop {
+        let found = client.send(call::show_dashboard()).await?.context("the address was turned off meanwhile")?;
+        if found.has_certificate || wanted.behind_proxy {
+            break found;
+        }
+        if let Some(why) =
+            found.certificate_error.or((Instant::now() > deadline).then(|| "the order takes over two minutes".into()))
+        {
+            anyhow::bail!(
+                "{} is on, but has no certificate yet: {why}. Check that its name resolves to the balancers, and run `pontoon acme retry`",
+                found.url
+            );
+        }
+        progress.now("waiting for the certificate");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    };
+    drop(progress);
+    let there =
+        crate::context::Context { url: vec![dashboard.url.clone()], token: String::new(), ca: None, known: Vec::new() };
+    let asking = async { Client::new(&there)?.send(call::show_sign_in_methods()).await };
+    match asking.await {
+        Ok(_) => {}
+        Err(ClientError::NoAuthority | ClientError::Untrusted { .. }) => {
+            output::note("warning: this computer does not trust its certificate, so browsers will warn of it")
+        }
+        Err(error) => output::note(&format!(
+            "warning: it does not answer from this computer; check its DNS record and port ({error})"
+        )),
+    }
+    Ok(output::print(session.format, &dashboard, |dashboard| {
+        format!("the dashboard's address is {}; `pontoon user invite EMAIL --admin` creates an account", dashboard.url)
+    })?)
+}
+
 pub async fn run(session: &Session, args: DashboardArgs) -> anyhow::Result<()> {
     let client = &session.client;
+    match args.verb {
+        Some(Verb::On { address, behind_proxy }) => {
+            return turn_on(session, SetDashboard { address, behind_proxy }).await;
+        }
+        Some(Verb::Off) => {
+            return session.change(call::end_dashboard(), "the balancers no longer serve the dashboard".into()).await;
+        }
+        None => {}
+    }
+    // Released controllers have no such endpoint.
+    let address = client.send(call::show_dashboard()).await.ok().flatten().map(|dashboard| dashboard.url);
+    if let Some(url) = address.filter(|url| !args.direct || url == client.current_url()) {
+        return match client.send(call::show_own_token()).await?.user {
+            Some(_) => Ok(output::print(session.format, &json!({ "url": url }), |_| url.clone())?),
+            None => show(session, &url, &link_token(client).await?),
+        };
+    }
     let token = link_token(client).await?;
     let url = client.current_url();
     if url.starts_with("http://") {

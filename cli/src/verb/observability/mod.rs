@@ -19,7 +19,7 @@ use crate::session::Session;
 pub enum Command {
     /// Show the status of the cluster
     Status(status::StatusArgs),
-    /// Print a sign-in link for the dashboard
+    /// Print a sign-in link for the dashboard, or give it an address
     Dashboard(dashboard::DashboardArgs),
     /// Print the logs of an app's servos
     Logs(logs::LogsArgs),

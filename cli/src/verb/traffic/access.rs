@@ -1,4 +1,4 @@
-//! `pontoon access`: redirects to or from `www.`, and basic auth.
+//! `pontoon access`: redirects to or from `www.`, sign-in for members, and basic auth.
 
 use clap::{Args, Subcommand, ValueEnum};
 use pontoon_api::call;
@@ -12,10 +12,17 @@ use crate::silent::read_login;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Show the www redirect and the basic auth user
+    /// Show the www redirect, and who may visit
     Show(AppArg),
     /// Redirect example.org to www.example.org or vice versa; the app needs both domains
     Www(WwwArgs),
+    /// Let only the members of the app's project visit it
+    Members {
+        /// Whether visitors must sign in
+        switch: crate::args::Switch,
+        #[command(flatten)]
+        app: AppArg,
+    },
     /// Protect the app with HTTP basic auth
     Password(PasswordArgs),
 }
@@ -58,6 +65,15 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             let access = session.client.send(call::show_access(&app_of(&app)?)).await?;
             return Ok(output::print(session.format, &access, show)?);
         }
+        Verb::Members { switch, app } => {
+            let message = match switch.into() {
+                true => {
+                    "visitors must now sign in as members of the project; TCP ports stay open, and without a certificate the cookie is not encrypted"
+                }
+                false => "visitors no longer sign in",
+            };
+            (app, ChangeAccess { members: Some(switch.into()), ..ChangeAccess::default() }, message)
+        }
         Verb::Www(WwwArgs { what, app }) => {
             let (www, message) = match what {
                 WwwChange::Add => (
@@ -92,5 +108,5 @@ fn show(access: &Access) -> String {
         None => NONE,
     };
     let user = access.user.clone().unwrap_or_else(|| NONE.to_owned());
-    table(["REDIRECT", "USER"], [[www.to_owned(), user]])
+    table(["REDIRECT", "USER", "MEMBERS"], [[www.to_owned(), user, if access.members { "on" } else { "off" }.into()]])
 }

@@ -104,9 +104,9 @@ impl State {
     }
 
     fn check_served(&self, host: &str) -> Result<(), Rejected> {
-        match self.edge.domains_at(host).next() {
-            Some(_) => Ok(()),
-            None => Err(Rejected::conflict(format!("no app has the domain {host} (any more)"))),
+        match self.edge.serves(host) {
+            true => Ok(()),
+            false => Err(Rejected::conflict(format!("no app has the domain {host} (any more)"))),
         }
     }
 
@@ -133,7 +133,7 @@ impl State {
 
     /// Removes orders and ordered certificates of those `hosts` that no app has any more.
     pub(super) fn remove_unserved(&mut self, hosts: &[String]) {
-        let is_served = |host: &String| self.edge.domains_at(host).next().is_some();
+        let is_served = |host: &String| self.edge.serves(host);
         let gone: Vec<String> = hosts.iter().filter(|host| !is_served(host)).cloned().collect();
         if gone.is_empty() {
             return;

@@ -55,6 +55,7 @@ impl State {
         self.check_default_host(name)?;
         self.put_app(App::new(name.clone(), self.header.time));
         self.record_first_id(name);
+        self.forget_former_app(name);
         // An app that was destroyed at an older feature level has left them.
         self.remove_webhooks_of(name);
         Ok(())
@@ -77,6 +78,7 @@ impl State {
             self.delete_data(&app.name);
         }
         self.leave_project(&app.name);
+        self.note_former_app(app);
         self.links.remove(&app.name);
         self.redirect_links(&app.name, None);
         // Its servos are no longer assigned, so the agents stop them. Balancers answer 404 from this route version on.
@@ -209,6 +211,7 @@ impl State {
         let ChangeEnv { app, set, unset } = command;
         self.check_overrides(app, set.keys().chain(unset))?;
         let is_changed = self.set_env(app, set, unset)?;
+        self.stop_sharing(app, set.keys().chain(unset));
         self.deploy_env(app, set.keys().chain(unset).cloned().collect(), is_changed)
     }
 
@@ -234,6 +237,7 @@ impl State {
     pub(super) fn stage_env(&mut self, StageEnv { app, set, unset }: &StageEnv) -> Outcome {
         self.check_overrides(app, set.keys().chain(unset))?;
         self.set_env(app, set, unset)?;
+        self.stop_sharing(app, set.keys().chain(unset));
         let env = set.keys().chain(unset).map(|key| (key.clone(), None)).collect();
         self.make_final(app, &Undo { env, ..Undo::default() });
         Ok(Reply::Done)

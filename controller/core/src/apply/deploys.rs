@@ -31,7 +31,7 @@ impl State {
         if let Some(version) = &command.settings.version {
             self.check_version_name(&app, version, None)?;
         }
-        let mut settings = ReleaseSettings::clone(&command.settings);
+        let mut settings = ReleaseSettings { user: self.actor.clone(), ..ReleaseSettings::clone(&command.settings) };
         if app.preview_of.is_some() {
             super::previews::keep_small(&mut settings);
         }
@@ -139,6 +139,7 @@ impl State {
             return Ok(Reply::Done);
         }
         let mut app = self.app_or_reject(&build.app)?;
+        self.actor.clone_from(&build.settings.user);
         self.add_initial_scale(&mut app, &build.settings);
         let architecture = self.hosts.get(&command.host).and_then(|host| host.facts.architecture.clone());
         let (mut env, mut preview) = (app.env.clone(), build.settings.preview.clone());
@@ -278,6 +279,7 @@ impl State {
     pub(super) fn make_release(&mut self, mut app: App, mut release: Release) -> Reply {
         app.releases_made += 1;
         release.number = ReleaseNumber(app.releases_made);
+        release.settings.user.clone_from(&self.actor);
         let (name, number) = (app.name.clone(), release.number);
         let has_web = release.processes.contains_key(&ProcessName::web());
         let wakes = self.header.feature_level >= WAKING_RELEASES && has_web && self.is_asleep(&app);
@@ -306,6 +308,7 @@ impl State {
             started_at: self.header.time,
             version: 0,
             phase,
+            user: self.actor.clone(),
         });
         if let Some(app) = self.apps.get(name).cloned() {
             self.put_app(App { deployment: Some(id), ..App::clone(&app) });

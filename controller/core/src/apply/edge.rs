@@ -32,6 +32,7 @@ impl State {
     pub(super) fn add_domain(&mut self, command: &AddDomain) -> Outcome {
         let AddDomain { app, domain } = command;
         self.app_or_reject(app)?;
+        self.check_not_dashboard(|host| host == domain.host())?;
         match self.edge.domain(domain) {
             Some(row) if row.app == *app => return Ok(Reply::Done),
             Some(row) => {
@@ -102,6 +103,9 @@ impl State {
         let (now, version) = self.edge.access_of(app);
         if after.is_some_and(|after| after != version) {
             return Err(changed_meanwhile(app));
+        }
+        if access.members {
+            self.check_has_dashboard("sign-in for members")?;
         }
         if now != *access {
             self.put_access_row(AccessRow { app: app.clone(), access: access.clone(), version: self.header.index });
@@ -185,7 +189,7 @@ impl State {
     }
 
     /// The app that owns `host` by default: as its own default host name or that of one of its side releases.
-    pub(crate) fn owner_of_default_host(&self, host: &str) -> Option<AppName> {
+    pub fn owner_of_default_host(&self, host: &str) -> Option<AppName> {
         self.owner_of_host_below(host, &self.header.settings.base_domain)
     }
 
@@ -205,6 +209,7 @@ impl State {
     /// Refuses a new app whose default host names are domains of another app.
     pub(super) fn check_default_host(&self, name: &AppName) -> Result<(), Rejected> {
         let host = view::default_host_of(self, name);
+        self.check_not_dashboard(|own| own == host || self.preview_at(own, name).is_some())?;
         let Ok(first) = host.parse::<Domain>() else { return Ok(()) };
         // `/` sorts before all other paths.
         let own = self.edge.domains.range(first..).next().filter(|(domain, _)| domain.host() == host);
@@ -226,6 +231,7 @@ impl State {
 
     /// Refuses a base domain that would turn a domain of one app into the default host name of another.
     pub(super) fn check_base_domain(&self, base: &str) -> Result<(), Rejected> {
+        self.check_not_dashboard(|host| self.owner_of_host_below(host, base).is_some())?;
         let clash = self.edge.domains().find_map(|row| {
             let other = self.owner_of_host_below(row.domain.host(), base).filter(|other| *other != row.app)?;
             Some((row, other))

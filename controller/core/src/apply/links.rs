@@ -41,6 +41,7 @@ impl State {
         let dropped: Vec<String> = variables(&before).difference(&variables(&links)).cloned().collect();
         self.check_overrides(name, env.keys())?;
         let has_new_values = self.set_env(name, env, &dropped)?;
+        self.stop_sharing(name, env.keys());
         let has_new_names = links.keys().any(|name| !before.contains_key(name));
         self.edit_links(name, |all| *all = links);
         let Some(live) = app.live.filter(|_| !stage) else { return Ok(Reply::Done) };

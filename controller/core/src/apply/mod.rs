@@ -23,6 +23,7 @@ pub(crate) mod ops;
 mod pools;
 pub mod ports;
 mod previews;
+mod project_apps;
 mod project_deploys;
 mod projects;
 mod promote;
@@ -30,16 +31,19 @@ mod replica;
 mod replication;
 mod sealing;
 mod side_release;
+mod sign_in;
+mod sign_in_settings;
 mod snapshots;
 pub(crate) mod tokens;
 pub(crate) mod trust;
 mod undo;
+mod users;
 mod version_names;
 mod volume_tasks;
 mod volumes;
 mod webhooks;
 
-use pontoon_model::{App, AppName, BuildFacts};
+use pontoon_model::{App, AppName, BuildFacts, TokenId};
 
 use crate::command::{
     AskBackup, BuildSource, EndBuild, ReportBuild, Rollback, RollbackFiles, RunInRelease, RunSideRelease, StartBuild,
@@ -55,7 +59,24 @@ impl State {
         self.header.time = self.header.time.max(entry.time);
         self.touched.clear();
         self.answers.expire(self.header.time);
-        entry.commands.iter().map(|stamped| self.apply_stamped(stamped)).collect()
+        let mut senders = std::iter::repeat_n(TokenId::default(), 0);
+        let apply = |stamped: &KeyedCommand| {
+            let outcome = self.act_as(senders.next(), stamped).and_then(|()| self.apply_stamped(stamped));
+            self.actor = None;
+            if let Command::ActAs(next) = &stamped.command {
+                senders = std::iter::repeat_n(next.token, next.commands);
+            }
+            outcome
+        };
+        entry.commands.iter().map(apply).collect()
+    }
+
+    /// A request that began before its sender was removed, such as a long upload, changes nothing afterwards.
+    fn act_as(&mut self, token: Option<TokenId>, stamped: &KeyedCommand) -> Result<(), Rejected> {
+        let Some(id) = token.filter(|_| !self.has_answered(stamped.key)) else { return Ok(()) };
+        let token = self.api_tokens.get(&id);
+        self.actor = token.ok_or_else(|| Rejected::invalid("your session has ended; sign in again"))?.owner.clone();
+        Ok(())
     }
 
     /// Records the index of an entry without commands (Raft's own entries).
@@ -88,10 +109,15 @@ impl State {
     }
 
     fn apply_command(&mut self, command: &Command) -> Outcome {
-        match changes_settings_of(command) {
+        let before = may_change_visitors(command).then(|| self.dashboard_entry());
+        let outcome = match changes_settings_of(command) {
             Some(app) => self.with_undo(app, |state| state.dispatch(command)),
             None => self.dispatch(command),
+        };
+        if before.is_some_and(|before| before != self.dashboard_entry()) {
+            self.change_edge(|_| ());
         }
+        outcome
     }
 
     fn dispatch(&mut self, command: &Command) -> Outcome {
@@ -128,7 +154,9 @@ impl State {
             Command::PruneVolumes(command) => self.prune_volumes(command),
             Command::ForgetLeftover(command) => self.forget_leftover(command),
             Command::ChangeLinks(command) => self.change_links(command),
-            Command::SetReplicated(command) => self.set_replicated(command),
+            Command::SetReplicated(command) => {
+                self.within_quota_of(&command.app, |state| state.set_replicated(command))
+            }
             Command::ForcePrimary(command) => self.force_primary(command),
             Command::ReportMembers(command) => self.report_members(command),
             Command::DeployProject(command) => self.as_a_whole(|state| state.deploy_project(command)),
@@ -139,6 +167,13 @@ impl State {
             Command::PromoteRelease(command) => self.promote_release(command),
             Command::ChangeGit(command) => self.as_a_whole(|state| state.change_git(command)),
             Command::NoteGit(command) => self.as_a_whole(|state| state.note_git(command)),
+            Command::ActAs(_) => Ok(Reply::Done),
+            Command::ChangeUser(command) => self.as_a_whole(|state| state.change_user(command)),
+            Command::SignIn(command) => self.as_a_whole(|state| state.begin_session(command)),
+            Command::ChangeSignIn(command) => self.as_a_whole(|state| state.change_sign_in(&command.change)),
+            Command::CreateProject(command) => self.as_a_whole(|state| state.create_project(command)),
+            Command::SetQuota(command) => self.set_quota(command),
+            Command::AddToProject(command) => self.as_a_whole(|state| state.add_to_project(command)),
             Command::StageEnv(command) => self.stage_env(command),
             Command::BuildSource(command) => self.build_source(command),
             Command::StartBuild(command) => {
@@ -176,7 +211,7 @@ impl State {
             Command::AdoptSealingKey(command) => self.adopt_sealing_key(command),
             Command::RetireSealingKey(command) => self.retire_sealing_key(command),
             Command::Reseal(command) => self.reseal(command),
-            Command::CreateApiToken(command) => self.create_api_token(command),
+            Command::CreateApiToken(command) => self.create_api_token(command, None),
             Command::AdoptApiToken(command) => self.adopt_api_token(command),
             Command::RevokeApiToken(command) => self.revoke_api_token(command),
             Command::NoteTokenUse(command) => self.note_token_use(command),
@@ -271,11 +306,28 @@ fn changes_settings_of(command: &Command) -> Option<&AppName> {
     })
 }
 
+/// Whether a command may change sessions, roles, or the project of an app.
+fn may_change_visitors(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::ChangeUser(_)
+            | Command::SignIn(_)
+            | Command::ChangeSignIn(_)
+            | Command::CreateApiToken(_)
+            | Command::RevokeApiToken(_)
+            | Command::CreateProject(_)
+            | Command::DeployProject(_)
+            | Command::DestroyProject(_)
+            | Command::AddToProject(_)
+    )
+}
+
 /// Whether a retry must be recognised. Reports and plans may be applied twice without harm, changes by clients may not.
 fn needs_deduplication(command: &Command) -> bool {
     !matches!(
         command,
         Command::ApplyPlan(_)
+            | Command::ActAs(_)
             | Command::ReportServos(_)
             | Command::ReportMembers(_)
             | Command::ReportBuild(_)

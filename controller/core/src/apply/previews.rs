@@ -70,11 +70,14 @@ impl State {
             self.check_process(&app, process)?;
             check_scale(&Scale { count: Count::anywhere(*count), ..app.scale_of(process) })?;
         }
-        match (&rules.fork, &rules.login) {
-            (Some(service), None) => invalid(format!(
-                "a fork of {service} would show its data to anybody; put the previews behind a password with --user"
-            )),
-            (Some(service), Some(_)) => self.attachments(&app.name, service).map(drop),
+        if rules.members {
+            self.check_has_dashboard("without --public or --user, previews are only for the project's members, which")?;
+        }
+        match (&rules.fork, rules.members || rules.login.is_some()) {
+            (Some(service), false) => {
+                invalid(format!("a fork of {service} would show its data to anybody; leave out --public"))
+            }
+            (Some(service), true) => self.attachments(&app.name, service).map(drop),
             (None, _) => Ok(()),
         }
     }
@@ -113,7 +116,8 @@ impl State {
         }
         // The previews of an app with a password are not public either.
         let inherited = self.edge.access_of(&row.app).0;
-        let access = Access { www: None, login: rules.login.clone().or(inherited.login), limits: inherited.limits };
+        let members = rules.members || (inherited.members && rules.login.is_none());
+        let access = Access { www: None, login: rules.login.clone().or(inherited.login), members, ..inherited };
         self.set_access(&SetAccess { app: name.clone(), access, after: None })?;
         let sleeps =
             AutoscaleRules { min: 1, max: 1, sleep_after_s: Some(rules.sleep_after_secs), ..AutoscaleRules::default() };
@@ -136,10 +140,13 @@ impl State {
                 "another app or its data has the name {name}; remove that, or open a new pull request"
             )));
         }
+        let parent = self.app_or_reject(&of.app)?;
+        let project = parent.project_name();
+        let before = self.usage_of(&project);
         self.add_app(name)?;
         let app = self.app_or_reject(name)?;
-        self.put_app(App { preview_of: Some(of.clone()), scale, ..app });
-        Ok(())
+        self.put_app(App { preview_of: Some(of.clone()), scale, project: parent.project, ..app });
+        self.check_quota(&project, before, self.usage_of(&project))
     }
 
     pub(super) fn close_preview(&mut self, app: &AppName, number: u32) {

@@ -25,6 +25,7 @@ impl State {
                  {name}`"
             )));
         }
+        let before = self.usage_of(name);
         self.form_group(command)?;
         for (service, plan) in &command.services {
             self.join_project(name, service, plan)?;
@@ -42,7 +43,7 @@ impl State {
             project.deploy = Some(ProjectDeploy { id, started_at, steps, links, copies: command.copies });
             (project.template, project.local_variables) = (command.template.clone(), command.local_variables.clone());
         });
-        Ok(())
+        self.check_quota(name, before, self.usage_of(name))
     }
 
     fn form_group(
@@ -61,12 +62,12 @@ impl State {
                 && self.volumes_of(name).is_none()
                 && self.group_named(name).is_none()
         };
-        let names = [project.to_string(), format!("{project}-data")];
-        let name = names.iter().filter_map(|name| name.parse().ok()).find(is_free).ok_or_else(|| {
+        let name = groups::names_for(project).find(is_free).ok_or_else(|| {
             Rejected::conflict(format!(
                 "other apps or volumes use the name {project}; choose another name for the project"
             ))
         })?;
+        self.forget_former_app(&name);
         self.change_project(project, |project| {
             project.group = Some(Group { name, host: None, left_behind: [].into() })
         });
@@ -91,7 +92,7 @@ impl State {
             self.add_app(app)?;
         }
         let mut row = self.app_or_reject(app)?;
-        if row.project.is_none() {
+        if self.project_of(app).is_none() {
             row.labels.insert(pontoon_model::Project::LABEL.into(), name.as_str().into());
             self.put_app(App { project: Some(name.clone()), ..row });
         }
@@ -250,7 +251,10 @@ impl State {
         let mut links = links.clone();
         links.retain(|_, link| self.app(&link.app).is_some());
         self.edit_links(name, |all| all.extend(links));
-        Some(self.begin_deployment(name, number, self.first_phase(name, number)))
+        self.actor.clone_from(&release.settings.user);
+        let deployment = self.begin_deployment(name, number, self.first_phase(name, number));
+        self.actor = None;
+        Some(deployment)
     }
 
     /// After a failure no further service starts. Deployments that run come to their own end.

@@ -43,6 +43,7 @@ impl State {
         let name = &command.project;
         self.ensure_project(name)?;
         self.set_project_variables(name, command.variables.iter().map(|(name, value)| (name, value.as_ref())))?;
+        self.share_variables(command)?;
         for service in &command.revoke {
             self.revoke(name, service)?;
         }
@@ -162,6 +163,15 @@ impl State {
 
     pub(super) fn destroy_project(&mut self, command: &DestroyProject) -> Result<(), Rejected> {
         let (name, project) = (&command.project, self.project_or_reject(&command.project)?);
+        let others =
+            self.apps_in(name).filter(|app| app.preview_of.is_none() && project.service_of(&app.name).is_none());
+        let others = Vec::from_iter(others.map(|app| app.name.as_str())).join(", ");
+        if !others.is_empty() {
+            return Err(Rejected::conflict(format!(
+                "{name} still has {others}; destroy these first, or move them with `pontoon app move`"
+            )));
+        }
+        self.change_all_roles(|roles| roles.projects.retain(|project, _| project != name));
         let owners: BTreeSet<AppName> = match &project.group {
             Some(group) => [group.name.clone()].into(),
             None => project.members().cloned().collect(),

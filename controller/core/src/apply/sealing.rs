@@ -132,6 +132,14 @@ impl State {
                 let secrets = hook.into_iter().flat_map(|hook| [&mut hook.url, &mut hook.key]);
                 secrets.filter(|secret| *secret == from).for_each(|secret| *secret = to.clone());
             }
+            SecretPlace::Totp { user } => {
+                let totp = self.users.get_mut(user).and_then(|user| Arc::make_mut(user).totp.as_mut());
+                totp.filter(|totp| totp.secret == *from).into_iter().for_each(|totp| totp.secret = to.clone());
+            }
+            SecretPlace::IdentityProvider => {
+                let secret = self.sign_in_mut().provider.iter_mut().map(|provider| &mut provider.client_secret);
+                secret.filter(|secret| *secret == from).for_each(|secret| *secret = to.clone());
+            }
             SecretPlace::Backups => {
                 let secrets = self.backups.iter_mut().flat_map(|row| Arc::make_mut(row).target.secrets_mut());
                 secrets.filter(|secret| *secret == from).for_each(|secret| *secret = to.clone());

@@ -165,7 +165,7 @@ impl State {
     fn deploy_side_release(&mut self, app: &AppName, release: ReleaseNumber, phase: Phase) -> DeploymentId {
         let id = DeploymentId(self.next_id());
         let (app, started_at) = (app.clone(), self.header.time);
-        self.put_deployment(Deployment { id, app, release, started_at, version: 0, phase });
+        self.put_deployment(Deployment { user: self.actor.clone(), id, app, release, started_at, version: 0, phase });
         id
     }
 

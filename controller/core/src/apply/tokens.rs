@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use pontoon_model::accounts::Email;
 use pontoon_model::token::check_token_name;
 use pontoon_model::{ApiToken, AppName, Digest, Scope, TokenId};
 
@@ -12,6 +13,8 @@ use crate::{Outcome, Rejected, Reply, State};
 
 /// Every controller keeps them in memory.
 pub const MAX_TOKENS: usize = 1_000;
+/// Of each person, besides these.
+const MAX_PERSONAL_TOKENS: usize = 50;
 /// A token for more apps should have a scope for all of them.
 pub const MAX_SCOPES: usize = 20;
 /// How long an expired token stays in the list, so that its owner can find out why it is refused.
@@ -19,11 +22,11 @@ const EXPIRED_KEPT_FOR: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// Whether a token has full access and never expires. One such token must always exist, or everybody could be locked out.
 pub(crate) fn is_lasting_admin(token: &ApiToken) -> bool {
-    token.is_admin() && token.expires_at.is_none()
+    token.scopes.contains(&Scope::Admin) && token.expires_at.is_none() && token.owner.is_none()
 }
 
 impl State {
-    pub(super) fn create_api_token(&mut self, command: &CreateApiToken) -> Outcome {
+    pub(super) fn create_api_token(&mut self, command: &CreateApiToken, owner: Option<&Email>) -> Outcome {
         let now = self.header.time;
         // One without any scope can load the program for a new machine, and nothing else.
         if (command.scopes.is_empty() && command.ttl.is_none()) || command.scopes.len() > MAX_SCOPES {
@@ -51,20 +54,25 @@ impl State {
             return Err(Rejected::conflict("this token exists already"));
         }
         self.forget_expired_tokens();
-        if self.api_tokens.len() >= MAX_TOKENS {
+        let most = if owner.is_some() { MAX_PERSONAL_TOKENS } else { MAX_TOKENS };
+        if self.api_tokens.values().filter(|token| token.owner.as_ref() == owner && token.session.is_none()).count()
+            >= most
+        {
             return Err(Rejected::conflict(format!(
-                "there are {MAX_TOKENS} tokens already; revoke some with `pontoon token revoke ID`"
+                "there are {most} tokens already; revoke some with `pontoon token revoke ID`"
             )));
         }
         let expires_at = command.ttl.map(|ttl| now.plus(ttl));
-        self.add_api_token(command.hash, &command.name, command.scopes.clone(), expires_at);
+        let token = self.new_token(command.hash, &command.name);
+        self.put_api_token(ApiToken { scopes: command.scopes.clone(), expires_at, owner: owner.cloned(), ..token });
         Ok(Reply::Done)
     }
 
     /// The first leader proposes the token in its `token_file`; later proposals change nothing.
     pub(super) fn adopt_api_token(&mut self, command: &AdoptApiToken) -> Outcome {
         if self.api_tokens.is_empty() {
-            self.add_api_token(command.hash, "first", [Scope::Admin].into(), None);
+            let token = self.new_token(command.hash, "first");
+            self.put_api_token(token);
         }
         Ok(Reply::Done)
     }
@@ -112,29 +120,22 @@ impl State {
 
     fn forget_expired_tokens(&mut self) {
         let now = self.header.time;
-        let long_ago = |token: &ApiToken| token.expires_at.is_some_and(|at| at.plus(EXPIRED_KEPT_FOR) <= now);
-        let gone: Vec<TokenId> =
-            self.api_tokens.values().filter(|token| long_ago(token)).map(|token| token.id).collect();
-        gone.into_iter().for_each(|id| self.remove_api_token(id));
+        self.remove_tokens_where(|token| token.expires_at.is_some_and(|at| at.plus(EXPIRED_KEPT_FOR) <= now));
     }
 
-    fn add_api_token(
-        &mut self,
-        hash: Digest,
-        name: &str,
-        scopes: std::collections::BTreeSet<Scope>,
-        expires_at: Option<pontoon_model::Timestamp>,
-    ) {
-        let id = TokenId(self.next_id());
-        self.put_api_token(ApiToken {
-            id,
+    /// With the scope `admin`, for ever.
+    pub(super) fn new_token(&mut self, hash: Digest, name: &str) -> ApiToken {
+        ApiToken {
+            id: TokenId(self.next_id()),
             name: name.to_owned(),
             hash,
-            scopes,
+            scopes: [Scope::Admin].into(),
             created_at: self.header.time,
-            expires_at,
+            expires_at: None,
             last_used_at: None,
             version: 0,
-        });
+            owner: None,
+            session: None,
+        }
     }
 }

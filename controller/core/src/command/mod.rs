@@ -1,6 +1,7 @@
 //! Commands: the changes that may enter the Raft log. Each declares its kind and feature level (`pontoon_model::wire`).
 
 mod access;
+mod accounts;
 mod apps;
 mod builds;
 mod cluster;
@@ -16,6 +17,7 @@ mod traffic;
 use pontoon_model::wire::{self, Envelope, Wire, WireError};
 
 pub use access::*;
+pub use accounts::*;
 pub use apps::*;
 pub use builds::*;
 pub use cluster::*;
@@ -198,6 +200,13 @@ commands! {
     PromoteRelease,
     ChangeGit,
     NoteGit,
+    ActAs,
+    ChangeUser,
+    SignIn,
+    ChangeSignIn,
+    CreateProject,
+    SetQuota,
+    AddToProject,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

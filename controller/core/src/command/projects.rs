@@ -56,6 +56,9 @@ pub struct ChangeProject {
     pub grant: BTreeMap<String, Grant>,
     /// The services that lose their grants.
     pub revoke: BTreeSet<String>,
+    /// The new values, sealed for each app that shares them.
+    #[since(5)]
+    pub copies: BTreeMap<AppName, BTreeMap<String, Secret>>,
 }
 
 /// Destroys the apps of a project, and revokes its grants.
@@ -73,4 +76,38 @@ pub struct SetTemplateSource {
     pub name: String,
     /// `None` removes it.
     pub url: Option<String>,
+}
+
+#[wire(kind = 245, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateProject {
+    pub project: ProjectName,
+    pub copy: Option<ProjectCopy>,
+}
+
+/// The set-up of another project: its quota and members, and its apps without releases, links or domains.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProjectCopy {
+    pub of: ProjectName,
+    pub variables: BTreeMap<String, Secret>,
+    /// By the original: the new name, and the variables sealed for that.
+    pub apps: BTreeMap<AppName, (AppName, BTreeMap<String, Secret>)>,
+}
+
+#[wire(kind = 246, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetQuota {
+    pub project: ProjectName,
+    pub quota: pontoon_model::Quota,
+}
+
+/// Creates an app in a project, or moves one there.
+#[wire(kind = 247, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddToProject {
+    pub project: ProjectName,
+    pub app: AppName,
+    pub create: bool,
+    /// The project's shared variables, sealed for the app. They take effect with its next release.
+    pub env: BTreeMap<String, Secret>,
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
+use pontoon_model::accounts::DashboardAddress;
 use pontoon_model::{
     Access, AccessRow, AppName, BalancerName, Certificate, CertificateOrigin, Challenge, Digest, Domain, DomainRow,
     EdgeKeys, PeerRow, PortRow, ProcessName, ReleaseNumber, RouteVersion, SideRelease, SideReleasesRow, SiteName,
@@ -35,6 +36,7 @@ pub struct Edge {
     pub(crate) ports: OrdMap<(AppName, ProcessName), Arc<PortRow>>,
     /// Side releases, of apps that have any.
     pub(crate) beside: OrdMap<AppName, Arc<SideReleasesRow>>,
+    pub(crate) dashboard: Option<DashboardAddress>,
 }
 
 impl Edge {
@@ -106,6 +108,15 @@ impl Edge {
         let first: Option<Domain> = host.parse().ok();
         let from = first.into_iter().flat_map(|first| self.domains.range(first..));
         from.map(|(_, row)| row).take_while(move |row| row.domain.host() == host)
+    }
+
+    pub fn dashboard(&self) -> Option<&DashboardAddress> {
+        self.dashboard.as_ref()
+    }
+
+    /// Whether an app or the dashboard has this host name, so that it may have a certificate.
+    pub(crate) fn serves(&self, host: &str) -> bool {
+        self.domains_at(host).next().is_some() || self.dashboard().is_some_and(|address| address.host == host)
     }
 
     /// The ACME challenge that balancers answer for a host name.
@@ -189,7 +200,7 @@ impl Edge {
         if scanned != self.domains_by_app {
             found.push(format!("domains by app are {:?}, and the rows say {scanned:?}", self.domains_by_app));
         }
-        let served = |host: &String| self.domains_at(host).next().is_some();
+        let served = |host: &String| self.serves(host);
         let of_nobody = self.challenges.keys().filter(|host| !served(host));
         found.extend(of_nobody.map(|host| format!("there is a challenge for {host}, which no app has")));
         let ordered = self.certificates.values().filter(|row| row.origin == CertificateOrigin::Ordered);

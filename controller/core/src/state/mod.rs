@@ -1,5 +1,6 @@
 //! The replicated state: tables of immutable rows, which versions of the state share, and indexes derived from them.
 
+mod accounts;
 mod acme;
 mod answers;
 mod changes;
@@ -20,6 +21,7 @@ mod trust;
 mod unsettled;
 
 use imbl::{OrdMap, OrdSet};
+use pontoon_model::accounts::{Email, SignInSettings, User};
 use pontoon_model::git::GitRow;
 use pontoon_model::{
     ApiToken, App, AppName, AutoscaleRow, BackupsRow, Balancer, BalancerName, Build, BuildId, ChosenTiming, Controller,
@@ -55,6 +57,8 @@ pub struct State {
     pub(crate) balancers: OrdMap<BalancerName, Arc<Balancer>>,
     pub(crate) controllers: OrdMap<ControllerId, Arc<Controller>>,
     pub(crate) api_tokens: OrdMap<TokenId, Arc<ApiToken>>,
+    pub(crate) users: OrdMap<Email, Arc<User>>,
+    pub(crate) sign_in: Arc<SignInSettings>,
     pub(crate) answers: Answers,
     pub(crate) trust: Arc<Trust>,
     pub(crate) edge: Arc<Edge>,
@@ -87,6 +91,8 @@ pub struct State {
     pub(crate) tokens_by_hash: OrdMap<Digest, Arc<ApiToken>>,
     pub(crate) unsettled: unsettled::Unsettled,
     pub(crate) touched: Touched,
+    /// The person whose command is being applied; `None` between commands.
+    pub(crate) actor: Option<Email>,
 }
 
 /// The scalar part of the state.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pontoon_model::{AppName, Group, Project, ProjectName, Release, Step};
+use pontoon_model::{App, AppName, Group, Project, ProjectName, Release, Step};
 
 use super::State;
 
@@ -17,12 +17,29 @@ impl State {
         self.projects.get(name)
     }
 
+    /// The project whose compose file or template has the app as a service.
     pub fn project_of(&self, app: &AppName) -> Option<&Arc<Project>> {
         // Placement asks this for every host and servo.
         if self.projects.is_empty() {
             return None;
         }
-        self.project(self.app(app)?.project.as_ref()?)
+        self.project(self.app(app)?.project.as_ref()?).filter(|project| project.service_of(app).is_some())
+    }
+
+    /// Also of `default`.
+    pub fn apps_in<'a>(&'a self, project: &'a ProjectName) -> impl Iterator<Item = &'a Arc<App>> {
+        let stored = Some(project).filter(|name| **name != ProjectName::of_other_apps());
+        self.apps().filter(move |app| app.project.as_ref() == stored)
+    }
+
+    /// Databases and previews get none, and a compose file says itself what its services get.
+    pub fn takes_shared_variables(&self, app: &App) -> bool {
+        app.preview_of.is_none() && self.service(&app.name).is_none() && self.project_of(&app.name).is_none()
+    }
+
+    /// Whether volumes, snapshots or leftovers are kept under this name.
+    pub fn has_data(&self, name: &AppName) -> bool {
+        self.volumes_of(name).is_some() || self.copies_of(name).is_some()
     }
 
     /// The group that the app is a member of.

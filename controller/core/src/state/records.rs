@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use pontoon_model::accounts::{DashboardAddress, SignInSettings, User};
 use pontoon_model::git::GitRow;
 use pontoon_model::wire::{self, Envelope, Wire, WireError, decode_envelope};
 use pontoon_model::{
@@ -76,6 +77,9 @@ impl State {
             .chain(rows(self.template_sources.iter().cloned(), level))
             .chain(rows(self.git.values().cloned(), level))
             .chain(rows(self.dns_failover.iter().cloned(), level))
+            .chain(rows(self.users.values().cloned(), level))
+            .chain(rows(std::iter::once(self.sign_in.clone()).filter(|row| **row != SignInSettings::default()), level))
+            .chain(self.edge.dashboard.iter().map(move |row| wire::encode_at(row, level)))
             .chain(self.edge_stamp().iter().map(wire::encode).collect::<Vec<_>>())
             .chain(self.answers.rows().map(|row| wire::encode(&row)))
     }
@@ -250,6 +254,12 @@ impl State {
                 let row = decode_envelope::<Project>(&envelope)?;
                 self.projects.insert(row.name.clone(), row.into());
             }
+            User::KIND => {
+                let row = decode_envelope::<User>(&envelope)?;
+                self.users.insert(row.email.clone(), row.into());
+            }
+            SignInSettings::KIND => self.sign_in = decode_envelope::<SignInSettings>(&envelope)?.into(),
+            DashboardAddress::KIND => Arc::make_mut(&mut self.edge).dashboard = Some(decode_envelope(&envelope)?),
             GitRow::KIND => {
                 let row = decode_envelope::<GitRow>(&envelope)?;
                 self.git.insert(row.app.clone(), row.into());

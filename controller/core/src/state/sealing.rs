@@ -54,7 +54,13 @@ impl State {
             .git
             .values()
             .flat_map(|row| row.secrets().map(|secret| (SecretPlace::Git { app: row.app.clone() }, secret)));
+        let of_users = self
+            .users()
+            .filter_map(|user| Some((SecretPlace::Totp { user: user.email.clone() }, &user.totp.as_ref()?.secret)));
+        let of_provider = self.sign_in.provider.iter().map(|row| (SecretPlace::IdentityProvider, &row.client_secret));
         environments
+            .chain(of_users)
+            .chain(of_provider)
             .chain(of_git)
             .chain(of_projects)
             .chain(repositories)

@@ -125,6 +125,15 @@ impl World {
         outcome
     }
 
+    /// As the owner of `token`.
+    pub fn apply_as(&mut self, token: pontoon_model::TokenId, command: impl Into<Command>) -> Outcome {
+        let mut entry = self.entry(pontoon_core::command::ActAs { token, commands: 1 });
+        entry.commands.extend(self.entry(command).commands);
+        let outcome = self.state.apply(self.state.index() + 1, &entry).remove(1);
+        self.follow(&entry);
+        outcome
+    }
+
     fn entry(&mut self, command: impl Into<Command>) -> Entry {
         self.next_key += 1;
         let key = IdempotencyKey(self.next_key);

@@ -99,9 +99,14 @@ fn take(world: &mut World, step: &Step) {
         Step::FinishBuilds(failing) => return finish_builds(world, failing),
         Step::Cancel => CancelProjectDeploy { project }.into(),
         Step::Grant(host) => return drop(grant(world, "a", host)),
-        Step::Revoke => {
-            ChangeProject { project, variables: [].into(), grant: [].into(), revoke: ["a".into()].into() }.into()
+        Step::Revoke => ChangeProject {
+            project,
+            variables: [].into(),
+            grant: [].into(),
+            revoke: ["a".into()].into(),
+            copies: [].into(),
         }
+        .into(),
         Step::Destroy(volumes) => DestroyProject { project, volumes }.into(),
         Step::DestroyApp(service) => DestroyApp { name: app(service) }.into(),
         Step::Scale(service, count) => {

@@ -40,7 +40,7 @@ pub(crate) fn table(records: &[AuditRecord]) -> Markup {
                                     (None, None) => "–",
                                 }
                             }
-                            td { (record.token_name.as_deref().or(record.machine.as_deref()).unwrap_or("unknown")) }
+                            td { (record.user.as_ref().map(|user| user.as_str()).or(record.token_name.as_deref()).or(record.machine.as_deref()).unwrap_or("unknown")) }
                             td { @if record.status < 400 { (state(State::Good, "done")) } @else { (state(State::Bad, format!("refused ({})", record.status))) } }
                         }
                     }

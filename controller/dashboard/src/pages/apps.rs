@@ -7,14 +7,20 @@ use maud::{Markup, html};
 use pontoon_api::query::UploadQuery;
 use pontoon_api::side_release::SetSideRelease;
 use pontoon_api::{App, CreateApp, StartBuild, call};
-use pontoon_model::AppName;
+use pontoon_model::accounts::Role;
+use pontoon_model::{AppName, ProjectName};
 use serde::Deserialize;
 
 use crate::api::{Answer, Api, Failure};
 use crate::{layout, upload};
 
-pub(crate) async fn new(_: Api) -> Markup {
-    layout::page(
+pub(crate) async fn new(api: Api) -> Answer<Markup> {
+    let (mut projects, account) = tokio::try_join!(api.send(call::list_projects()), api.send(call::show_account()))?;
+    let is_own = |name| account.user.as_ref().is_some_and(|user| user.roles.of(&name) == Some(Role::Admin));
+    projects.retain(|project| {
+        project.name != ProjectName::of_other_apps() && (account.admin || is_own(project.name.clone()))
+    });
+    Ok(layout::page(
         "New app",
         "/apps",
         html! {
@@ -24,21 +30,29 @@ pub(crate) async fn new(_: Api) -> Markup {
                 label for="name" { "Name" }
                 input #name name="name" required pattern="[a-z0-9\\-]+" autocomplete="off" spellcheck="false" autofocus;
                 p.hint { "Lower-case letters, digits and hyphens. It becomes part of the app's address." }
+                @if !projects.is_empty() {
+                    label for="project" { "Project" }
+                    select #project name="project" {
+                        @if account.admin { option { (ProjectName::of_other_apps()) } }
+                        @for project in &projects { option { (project.name) } }
+                    }
+                }
                 button { "Create" }
             }
         },
-    )
+    ))
 }
 
 #[derive(Deserialize)]
 pub(crate) struct New {
     key: Option<String>,
     name: String,
+    project: Option<ProjectName>,
 }
 
 pub(crate) async fn create(api: Api, Form(form): Form<New>) -> Answer<Redirect> {
     let name: AppName = form.name.trim().parse().map_err(Failure::of)?;
-    let body = CreateApp { name: name.clone() };
+    let body = CreateApp { name: name.clone(), project: form.project };
     api.send_once(call::create_app(&body), form.key.as_deref()).await?;
     Ok(Redirect::to(&format!("/apps/{name}")))
 }

@@ -62,6 +62,7 @@ pub(super) fn progress(deployment: &Deployment) -> Markup {
 /// What it waits for or why it failed, and its warnings.
 pub(super) fn details(deployment: &Deployment) -> Markup {
     html! {
+        @if let Some(user) = &deployment.user { p { "Started by " (user) "." } }
         @for why in deployment.reason.iter().chain(&deployment.warnings) { p.problem { (message(why)) } }
         (last_lines(&deployment.last_lines))
         @if deployment.watched {

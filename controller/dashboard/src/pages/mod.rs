@@ -1,5 +1,6 @@
 //! One file for each page, with the forms on it.
 
+pub(crate) mod account;
 pub(crate) mod activity;
 pub(crate) mod app;
 pub(crate) mod app_data;
@@ -12,12 +13,14 @@ pub(crate) mod domains;
 pub(crate) mod hosts;
 pub(crate) mod logs;
 pub(crate) mod overview;
+pub(crate) mod people;
 pub(crate) mod projects;
 pub(crate) mod reference;
 pub(crate) mod releases;
 pub(crate) mod services;
 pub(crate) mod terminal;
 pub(crate) mod tokens;
+pub(crate) mod totp;
 pub(crate) mod variables;
 
 use axum::response::{IntoResponse, Redirect, Response};

@@ -80,10 +80,12 @@ fn deploy_forms(name: &ProjectName) -> Markup {
 
 pub(crate) async fn show(api: Api, Path(name): Path<ProjectName>) -> Answer<Markup> {
     let project = api.send(call::show_project(&name).linearizable()).await?;
+    let members = super::people::members(&api, &name).await?;
     let is_running = project.deploy.as_ref().is_some_and(|deploy| deploy.state == ProjectDeployState::Running);
     let content = html! {
         h1 { (name) }
         (layout::live("project", if is_running { 1 } else { 5 }, services(&project)))
+        (members)
         @if let Some(template) = &project.template {
             p { "To update it, run " code { "pontoon template deploy " (template.source) "/" (template.name) " --project " (name) } "." }
         } @else if name != ProjectName::of_other_apps() {

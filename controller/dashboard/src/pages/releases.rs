@@ -69,7 +69,7 @@ fn table(name: &AppName, releases: &[Release]) -> Markup {
                             th scope="row" { (release.number) @if let Some(version) = &release.version { " (" (version) ")" } }
                             td { (time(release.created_at)) }
                             td {
-                                (release.reason)
+                                (release.reason) @if let Some(user) = &release.user { " by " (user) }
                                 @if let Some(commit) = &release.commit { br; small { code { (commit.short()) } " " (commit.subject) " (" (commit.author) ")" } }
                             }
                             td { (release.runtime) }

@@ -26,7 +26,7 @@ pub(crate) async fn show(api: Api) -> Answer<Markup> {
                     tbody {
                         @for token in &tokens {
                             tr {
-                                th scope="row" { (token.name) @if token.id == own.id { " (this session)" } }
+                                th scope="row" { (token.name) @if let Some(user) = &token.user { ", of " (user) } @if token.id == own.id { " (this session)" } }
                                 td { (token.scopes.iter().map(Scope::to_string).collect::<Vec<_>>().join(", ")) }
                                 td { @if let Some(at) = token.expires_at { (time(at)) } @else { "never" } }
                                 td { @if let Some(at) = token.last_used_at { (time(at)) } @else { "–" } }
@@ -46,6 +46,7 @@ pub(crate) async fn show(api: Api) -> Answer<Markup> {
                     input #scope name="scope" required list="scopes" placeholder="deploy:shop" autocomplete="off" spellcheck="false";
                     datalist #scopes { option value="admin" {} option value="read" {} }
                     p.hint { code { "admin" } " everything, " code { "read" } " read-only, " code { "deploy:APP" } " everything of one app" }
+                    @if own.user.is_some() { p.hint { "It never allows more than you may do, and ends with your account." } }
                     label for="days" { "Days until it expires; empty: never" }
                     input #days name="days" type="number" min="1" max="3650";
                     button { "Create" }

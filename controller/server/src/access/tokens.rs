@@ -26,17 +26,34 @@ pub(crate) async fn own(Context(api): Context<Api>, caller: Caller, _: CaughtUp)
     Json(convert(&api.feed, caller.token()))
 }
 
-pub(crate) async fn list(Context(api): Context<Api>, paging: Paging<Token>, Snapshot(state): Snapshot) -> Paged<Token> {
-    paging.page(state.api_tokens().map(|token| convert(&api.feed, token)))
+pub(crate) async fn list(
+    Context(api): Context<Api>,
+    caller: Caller,
+    paging: Paging<Token>,
+    Snapshot(state): Snapshot,
+) -> Paged<Token> {
+    let shown = state.api_tokens().filter(|token| token.session.is_none() && manages(&caller, token));
+    paging.page(shown.map(|token| convert(&api.feed, token)))
+}
+
+/// Whether the caller may see and revoke a token or session.
+pub(crate) fn manages(caller: &Caller, token: &ApiToken) -> bool {
+    caller.is_admin() || caller.user().is_some_and(|user| token.owner.as_ref() == Some(user))
 }
 
 pub(crate) async fn create(
     Context(api): Context<Api>,
+    caller: Caller,
     key: Key,
     Json(body): Json<CreateToken>,
 ) -> ApiResult<impl IntoResponse> {
     if body.scopes.is_empty() {
         return Err(ApiError::invalid("give a token 1 to 20 scopes"));
+    }
+    for scope in &body.scopes {
+        if let Scope::Deploy(app) = scope {
+            caller.check_app(app, pontoon_model::accounts::Role::Developer)?;
+        }
     }
     until_first_is_committed(&api).await;
     let token = new_api_token();
@@ -44,7 +61,12 @@ pub(crate) async fn create(
     let name = body.name.unwrap_or_else(|| default_name(&body.scopes));
     let ttl = body.ttl_seconds.map(Duration::from_secs);
     let command = command::CreateApiToken { hash, name, scopes: body.scopes, ttl };
-    let (_, index) = api.propose(key, command).await?;
+    let (_, index) = match caller.user().cloned() {
+        Some(email) => {
+            api.propose(key, command::ChangeUser { email, change: command::UserChange::CreateToken(command) }).await?
+        }
+        None => api.propose(key, command).await?,
+    };
     let state = state_at(&api.feed, index).await?;
     // An earlier request with this idempotency key created a token with another secret.
     let row = state.api_token_of(&hash).ok_or_else(|| {
@@ -72,10 +94,19 @@ async fn until_first_is_committed(api: &Api) {
 
 pub(crate) async fn revoke(
     Context(api): Context<Api>,
+    caller: Caller,
     key: Key,
     Path(token): Path<String>,
 ) -> ApiResult<impl IntoResponse> {
-    api.change(key, command::RevokeApiToken { id: parse_id(&token)? }).await
+    let id = parse_id(&token)?;
+    let is_own =
+        |state: &pontoon_core::State| state.api_tokens().any(|token| token.id == id && manages(&caller, token));
+    if !caller.is_admin() && !api.feed.look(is_own) {
+        return Err(ApiError::not_found(format!(
+            "you have no token or session {id}; see `pontoon token list` and `pontoon session list`"
+        )));
+    }
+    api.change(key, command::RevokeApiToken { id }).await
 }
 
 fn default_name(scopes: &std::collections::BTreeSet<Scope>) -> String {
@@ -90,6 +121,7 @@ fn convert(feed: &StateFeed, token: &Arc<ApiToken>) -> Token {
     let last_used_at = token.last_used_at.filter(|at| at.0 < u64::MAX).map(|at| at.0);
     Token {
         id: token.id,
+        user: token.owner.clone(),
         name: token.name.clone(),
         scopes: token.scopes.clone(),
         created_at: feed.to_local_time(token.created_at),

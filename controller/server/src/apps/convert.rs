@@ -29,6 +29,7 @@ pub(crate) fn app(state: &State, app: &App, waiting: &WaitReasons) -> api::App {
     });
     let ready = state.servos_of(&app.name).filter(|servo| state.is_ready(servo) && state.is_live(servo)).count();
     api::App {
+        project: app.project.clone(),
         name: app.name.clone(),
         created_at: app.created_at.0,
         urls: urls(state, &host),
@@ -73,6 +74,7 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
             |servo| format!("servo {} exited with code 0; it is restarted with a backoff of up to a minute", servo.id),
         );
     api::Deployment {
+        user: row.user.clone(),
         id: row.id,
         app: row.app.clone(),
         release: row.release,
@@ -125,6 +127,7 @@ fn outcome<'a>(state: &'a State, app: &App, release: &Release) -> (ReleaseState,
 pub(crate) fn release(state: &State, app: &App, release: &Release) -> api::Release {
     let (release_state, deployment) = outcome(state, app, release);
     api::Release {
+        user: release.settings.user.clone(),
         number: release.number,
         version: release.settings.version.clone(),
         created_at: release.created_at.0,

@@ -32,11 +32,12 @@ pub(crate) async fn list(
 
 pub(crate) async fn create(
     Context(api): Context<Api>,
+    caller: Caller,
     key: Key,
     Json(body): Json<CreateApp>,
 ) -> ApiResult<impl IntoResponse> {
     let name = body.name;
-    let (_, index) = api.propose(key, command::CreateApp { name: name.clone() }).await?;
+    let index = super::membership::create(&api, &caller, key, (&name, body.project), true).await?;
     let state = state_at(&api.feed, index).await?;
     let body = convert::app(&state, find_app(&state, &name)?, &api.wait_reasons.by_app(&state));
     Ok(Applied { index, body })

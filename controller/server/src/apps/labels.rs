@@ -5,6 +5,7 @@ use axum::response::IntoResponse;
 use pontoon_api::{ChangeLabels, ItemChanged, LabelItem};
 use pontoon_core::{Command, command};
 use pontoon_model::AppName;
+use pontoon_model::accounts::Role;
 use pontoon_model::labels::{InvalidLabel, Labels, check_change};
 
 use crate::rest::Api;
@@ -40,8 +41,8 @@ pub(crate) async fn change_many(
     if items.is_empty() || items.len() > MAX_ITEMS {
         return Err(ApiError::invalid(format!("give 1 to {MAX_ITEMS} items, not {}", items.len())));
     }
-    if let Some((at, item)) = items.iter().enumerate().find(|(_, item)| !caller.can_change(&item.app)) {
-        return Err(caller.forbidden(&format!("deploy:{}", item.app)).within(&format!("item {at}")));
+    for (at, item) in items.iter().enumerate() {
+        caller.check_app(&item.app, Role::Developer).map_err(|error| error.within(&format!("item {at}")))?;
     }
     let one = |(at, item): (usize, LabelItem)| {
         checked(item).map(Command::from).map_err(|error| error.within(&format!("item {at}")))

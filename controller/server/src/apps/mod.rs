@@ -8,6 +8,7 @@ pub(crate) mod handlers;
 mod job_starter;
 pub(crate) mod jobs;
 pub(crate) mod labels;
+pub(crate) mod membership;
 pub(crate) mod problems;
 pub(crate) mod releases;
 pub(crate) mod servos;

@@ -103,11 +103,20 @@ pub struct TerminalUse {
 }
 
 #[derive(Debug)]
+pub struct SignInAttempt {
+    pub from: IpAddr,
+    /// If it names an account.
+    pub user: Option<pontoon_model::accounts::Email>,
+    pub error: Option<ErrorCode>,
+}
+
+#[derive(Debug)]
 enum Event {
     ChangeRequest(ChangeRequest),
     DeniedRequest(DeniedRequest),
     JoinAttempt(JoinAttempt),
     TerminalUse(TerminalUse),
+    SignIn(SignInAttempt),
     AdminToken(Option<(Arc<ApiToken>, u64)>),
 }
 
@@ -148,6 +157,10 @@ impl AuditLog {
     /// Records a request that failed authentication.
     pub fn record_denied(&self, denied: DeniedRequest) {
         self.put(Event::DeniedRequest(denied));
+    }
+
+    pub fn record_sign_in(&self, attempt: SignInAttempt) {
+        self.put(Event::SignIn(attempt));
     }
 
     /// Records a machine's attempt to join.

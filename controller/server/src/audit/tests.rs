@@ -15,6 +15,8 @@ fn token() -> Arc<ApiToken> {
         expires_at: None,
         last_used_at: None,
         version: 1,
+        owner: None,
+        session: None,
     })
 }
 

@@ -94,6 +94,7 @@ impl Writer {
             Event::ChangeRequest(change) => {
                 let (path, app) = path_and_app(&change.uri);
                 AuditRecord {
+                    user: change.token.owner.clone(),
                     token: Some(change.token.id),
                     token_name: Some(change.token.name.clone()),
                     from: Some(change.from.to_string()),
@@ -108,6 +109,7 @@ impl Writer {
                 }
             }
             Event::DeniedRequest(denied) => AuditRecord {
+                user: denied.token.as_ref().and_then(|token| token.owner.clone()),
                 token: denied.token.as_ref().map(|token| token.id),
                 token_name: denied.token.map(|token| token.name.clone()),
                 from: Some(denied.from.to_string()),
@@ -120,6 +122,14 @@ impl Writer {
                 action: "JoinCluster".to_owned(),
                 machine: Some(format!("{} {}", attempt.role, printable(&attempt.name, MAX_NAME))),
                 join_token: Some(attempt.token),
+                status: attempt.error.map_or(200, ErrorCode::status),
+                error: attempt.error,
+                ..empty
+            },
+            Event::SignIn(attempt) => AuditRecord {
+                user: attempt.user,
+                from: Some(attempt.from.to_string()),
+                action: pontoon_api::Endpoint::SignIn.name().to_owned(),
                 status: attempt.error.map_or(200, ErrorCode::status),
                 error: attempt.error,
                 ..empty
@@ -139,6 +149,7 @@ impl Writer {
             Event::TerminalUse(terminal) => {
                 let (path, app) = path_and_app(&terminal.uri);
                 AuditRecord {
+                    user: terminal.token.owner.clone(),
                     token: Some(terminal.token.id),
                     token_name: Some(terminal.token.name.clone()),
                     from: Some(terminal.from.to_string()),

@@ -5,6 +5,7 @@ use pontoon_api::Changed;
 use pontoon_api::side_release::PromoteFrom;
 use pontoon_core::command::PromoteRelease;
 use pontoon_model::AppName;
+use pontoon_model::accounts::Role;
 
 use crate::apps::releases::removes_web;
 use crate::rest::Api;
@@ -22,9 +23,7 @@ pub(crate) async fn from(
     Json(PromoteFrom { from, release, version }): Json<PromoteFrom>,
 ) -> ApiResult<Applied<Changed>> {
     // A build may contain its app's secrets.
-    if !caller.can_change(&from) {
-        return Err(caller.forbidden(&format!("deploy:{from}")));
-    }
+    caller.check_app(&from, Role::Developer)?;
     // A controller that lags would promote the release before the one that was just tested.
     let state = api.newest_state().await?;
     let live = find_app(&state, &from)?.live.map(|live| live.release);

@@ -6,6 +6,7 @@ use axum::extract::State as Context;
 use pontoon_api::Changed;
 use pontoon_api::services::ChangeLinks;
 use pontoon_core::{State, command};
+use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, Link, ReplicationRow};
 
 use super::services;
@@ -33,9 +34,7 @@ pub(crate) async fn change(
     Json(body): Json<ChangeLinks>,
 ) -> ApiResult<Applied<Changed>> {
     // A link bypasses the other app's password at the balancers, and an attachment reveals that of the service.
-    if let Some(link) = body.set.values().find(|link| !caller.can_change(&link.app)) {
-        return Err(caller.forbidden(&format!("deploy:{}", link.app)));
-    }
+    body.set.values().try_for_each(|link| caller.check_app(&link.app, Role::Developer))?;
     if body.set.values().any(|link| link.standby) {
         return Err(ApiError::invalid("a link cannot make a standby; use `pontoon service standby`"));
     }

@@ -1,6 +1,7 @@
 //! Data that outlives servos: volumes, services such as databases, links to them, and backups of the cluster.
 
 pub mod backup;
+pub(crate) mod fork;
 pub(crate) mod links;
 pub(crate) mod proxy;
 pub(crate) mod recipes;

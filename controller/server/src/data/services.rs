@@ -10,6 +10,7 @@ use pontoon_api::{Build, SetScale, StartBuild};
 use pontoon_core::replication::{Members, check_room};
 use pontoon_core::{State, command, level, replica, volumes};
 use pontoon_kit::clock;
+use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, Digest, Failover, HostName, Link, MemoryBytes, ReplicationRow, Runtime, ServiceSettings};
 use pontoon_proto::ReportedUsage;
 
@@ -18,6 +19,7 @@ use super::replication::{self, Replicas};
 use super::volumes::handlers::last_snapshot;
 use crate::apps::env;
 use crate::apps::handlers::set_scale;
+use crate::apps::membership;
 use crate::builds;
 use crate::rest::Api;
 use crate::rest::caller::Caller;
@@ -141,17 +143,23 @@ struct Plan {
 
 pub(crate) async fn create(
     Context(api): Context<Api>,
+    caller: Caller,
     Json(body): Json<CreateService>,
 ) -> ApiResult<Applied<CreatedService>> {
     let (name, state) = (&body.name, api.state_to_seal_by().await?);
+    let original = body.standby_of.as_ref().or(body.like.as_ref());
+    original.iter().try_for_each(|original| caller.check_app(original, Role::Admin))?;
+    let project =
+        body.project.clone().or(original.and_then(|original| state.app(original)).map(|app| app.project_name()));
+    let (project, key) = (membership::project_for(&caller, project)?, Key::none().sent_by(&caller));
     check_new(&state, &body)?;
     let plan = match &body.standby_of {
         Some(primary) => plan_standby(&api, &state, &body, primary)?,
         None => plan(&api, &state, &body).await?,
     };
     check_source(&api, &body, &plan).await?;
-    api.propose(Key::none(), command::CreateApp { name: name.clone() }).await?;
-    let created = set_up(&api, &body, plan).await;
+    membership::create(&api, &caller, key, (name, project), false).await?;
+    let created = set_up(&api, key, &body, plan).await;
     if created.is_err() {
         api.propose(Key::none(), command::DestroyApp { name: name.clone() }).await?;
     }
@@ -163,7 +171,7 @@ pub(crate) async fn set_up_like(api: &Api, name: &AppName, original: &AppName) -
     let body = CreateService { like: Some(original.clone()), ..CreateService::named(name.clone()) };
     let plan = plan(api, &api.feed.snapshot(), &body).await?;
     check_source(api, &body, &plan).await?;
-    Ok(set_up(api, &body, plan).await?.index)
+    Ok(set_up(api, Key::none(), &body, plan).await?.index)
 }
 
 async fn check_source(api: &Api, body: &CreateService, plan: &Plan) -> ApiResult<()> {
@@ -331,7 +339,7 @@ fn plan_like(
     })
 }
 
-async fn set_up(api: &Api, body: &CreateService, plan: Plan) -> ApiResult<Applied<CreatedService>> {
+async fn set_up(api: &Api, key: Key, body: &CreateService, plan: Plan) -> ApiResult<Applied<CreatedService>> {
     let app = &body.name;
     if let Some(host) = plan.host {
         api.propose(Key::none(), command::PlaceVolumes { app: app.clone(), host }).await?;
@@ -355,7 +363,7 @@ async fn set_up(api: &Api, body: &CreateService, plan: Plan) -> ApiResult<Applie
     state_at(&api.feed, index).await?;
     let build = StartBuild::of(source);
     let Applied { index, body } =
-        builds::handlers::start(Context(api.clone()), Key::none(), Path(app.clone()), Json(build)).await?;
+        builds::handlers::start(Context(api.clone()), key, Path(app.clone()), Json(build)).await?;
     Ok(Applied { index, body: CreatedService { build: Some(body.id) } })
 }
 

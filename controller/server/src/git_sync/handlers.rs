@@ -7,6 +7,7 @@ use pontoon_api::states::CommitState;
 use pontoon_core::command::{ChangeGit, GitChange};
 use pontoon_core::{State, check_env_value};
 use pontoon_model::AppName;
+use pontoon_model::accounts::Role;
 use pontoon_model::git::{Attempt, Check, GitRow, GitSource, Outcome, Part, PreviewRules};
 
 use super::attempt::url_of;
@@ -60,6 +61,7 @@ fn previews(state: &State, row: &GitRow, rules: &PreviewRules) -> Previews {
         PullRequest { number: *number, app, url, head: pull.attempt.as_ref().map(deploy) }
     });
     Previews {
+        members: rules.members,
         limit: rules.limit,
         sleep_after_seconds: rules.sleep_after_secs,
         variables: rules.env.keys().cloned().collect(),
@@ -120,10 +122,12 @@ pub(crate) async fn end_previews(Context(api): Context<Api>, key: Key, Path(app)
 
 pub(crate) async fn set_previews(
     Context(sync): Context<GitSync>,
+    caller: crate::rest::caller::Caller,
     key: Key,
     Path(app): Path<AppName>,
     Json(body): Json<SetPreviews>,
 ) -> Answer {
+    body.fork.iter().try_for_each(|service| caller.check_app(service, Role::Admin))?;
     let (api, login) = (&sync.api, body.login.as_deref().map(hashed).transpose()?);
     body.env.iter().try_for_each(|(name, value)| check_env_value(name, value))?;
     if let Some(row) = api.newest_state().await?.git_of(&app)
@@ -138,6 +142,7 @@ pub(crate) async fn set_previews(
             sleep_after_secs: body.sleep_after_seconds,
             env: env.collect::<ApiResult<_>>()?,
             processes: body.processes.clone(),
+            members: !body.public && login.is_none(),
             login: login.clone(),
             fork: body.fork.clone(),
         };

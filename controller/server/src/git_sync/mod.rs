@@ -8,7 +8,6 @@ mod checkout;
 pub(crate) mod connect;
 pub(crate) mod events;
 mod forge;
-mod fork;
 pub(crate) mod handlers;
 mod previews;
 pub(crate) mod problems;

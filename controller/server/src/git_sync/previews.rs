@@ -11,9 +11,10 @@ use pontoon_model::git::{Attempt, GitRow, Outcome, PullRequest, preview_names};
 
 use super::attempt::{FETCHED, advanced, conclude, is_unchanged, summary, url_of};
 use super::forge::{ForgeError, Pull};
+use super::open;
 use super::task::Watcher;
-use super::{fork, open};
 use crate::apps::env;
+use crate::data::fork;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Key, state_at};
 

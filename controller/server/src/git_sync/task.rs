@@ -9,7 +9,7 @@ use pontoon_core::command::{GitNote, NoteGit};
 use pontoon_kit::Backoff;
 use pontoon_model::AppName;
 use pontoon_model::git::{Check, GitRow, Part};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::address::Address;
@@ -128,7 +128,7 @@ async fn follow(sync: GitSync, connection: Connection, part: Part) {
         let has_news = |state: &State| {
             state.git_of(&row.app).is_none_or(|now| now.asked != row.asked || has_advanced(state, now, part))
         };
-        tokio::join!(until(&sync.api, pause, |state| has_news(state).then_some(())), sleep(CHECK_PAUSE));
+        tokio::join!(sync.api.until(pause, |state| has_news(state).then_some(())), sleep(CHECK_PAUSE));
     }
 }
 
@@ -139,18 +139,4 @@ fn has_advanced(state: &State, row: &GitRow, part: Part) -> bool {
             row.pulls.values().flat_map(|pull| &pull.attempt).any(|attempt| advanced(state, attempt).is_some())
         }
     }
-}
-
-/// Waits until `find` finds something in the state; `None` after `limit`.
-pub(super) async fn until<T>(api: &Api, limit: Duration, find: impl Fn(&State) -> Option<T>) -> Option<T> {
-    let mut feed = api.feed.clone();
-    let finding = async {
-        loop {
-            if let Some(found) = find(&feed.snapshot()) {
-                return found;
-            }
-            tokio::join!(feed.changed(), sleep(STATE_PAUSE));
-        }
-    };
-    timeout(limit, finding).await.ok()
 }

@@ -14,6 +14,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use pontoon_api::ErrorCode;
 use pontoon_api::query::EventQuery;
 use pontoon_core::{Change, Row, State};
+use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, Timestamp};
 use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -153,6 +154,14 @@ impl Filter {
     fn show(&mut self, change: &Change, time: Timestamp) -> Option<Value> {
         if let Some(apps) = &mut self.apps {
             let name = change.app()?;
+            // A member also sees apps that are added later, but not what an app does while it is in another project.
+            if let Some(Row::App(app)) = change.row.as_ref().filter(|_| self.caller.user().is_some()) {
+                if self.caller.check_role(&app.project_name(), Role::Viewer).is_ok() {
+                    apps.insert(name.clone(), app.created_at);
+                } else if !self.caller.token().scopes.contains(&pontoon_model::Scope::Deploy(name.clone())) {
+                    apps.remove(name);
+                }
+            }
             let created_at = *apps.get(name).filter(|created_at| **created_at <= time)?;
             if matches!(&change.row, Some(Row::App(app)) if app.created_at > created_at) {
                 apps.remove(name);

@@ -7,17 +7,30 @@ use pontoon_core::{State, certificates, view};
 use pontoon_model::{AppName, Domain, ProcessName, Project, ProjectDeploy, ProjectName, Servo, Step, StepState};
 
 use crate::apps::convert::{WaitReasons, app, urls};
+use crate::rest::caller::Caller;
 
-pub(super) fn project(state: &State, row: &Project, waiting: &WaitReasons) -> api::Project {
+pub(super) fn project(state: &State, row: &Project, waiting: &WaitReasons, caller: &Caller) -> api::Project {
     let services = row.services.iter().filter_map(|(name, one)| {
         let image = one.deployed.as_ref().map(|deployed| deployed.image.clone());
         Some(api::ProjectService { name: name.clone(), image, ..service(state, &one.app)? })
     });
+    let others = state
+        .apps_in(&row.name)
+        .map(|app| &app.name)
+        .filter(|app| row.service_of(app).is_none() && caller.can_read(app));
+    let services: Vec<_> = services.chain(others.filter_map(|app| service(state, app))).collect();
+    // A token for some apps of `default` learns nothing of the others.
+    let used = if caller.can_read_project(row) { state.usage_of(&row.name) } else { Default::default() };
     let data_owner = row.group.as_ref().map(|group| group.name.clone());
-    let has_volumes = data_owner.iter().chain(row.apps()).any(|owner| state.volumes_of(owner).is_some());
+    let has_volumes = data_owner
+        .iter()
+        .chain(services.iter().map(|service| &service.app))
+        .any(|owner| state.volumes_of(owner).is_some());
     api::Project {
         name: row.name.clone(),
-        services: services.collect(),
+        services,
+        quota: row.quota,
+        used: api::QuotaUse { apps: used.apps, servos: used.servos, memory: used.memory_bytes },
         host: row.group.as_ref().and_then(|group| group.host.clone()),
         has_volumes,
         data_owner,
@@ -29,13 +42,9 @@ pub(super) fn project(state: &State, row: &Project, waiting: &WaitReasons) -> ap
     }
 }
 
-/// `default`, with those of its apps that `is_shown`.
-pub(super) fn other_apps(state: &State, is_shown: impl Fn(&AppName) -> bool) -> api::Project {
-    let apps = state.apps().filter(|app| app.project.is_none() && is_shown(&app.name));
-    let services: Vec<_> = apps.filter_map(|app| service(state, &app.name)).collect();
-    let has_volumes = services.iter().any(|service| state.volumes_of(&service.app).is_some());
-    let empty = Project::new(ProjectName::of_other_apps(), Default::default());
-    api::Project { services, has_volumes, ..project(state, &empty, &WaitReasons::new()) }
+/// `default`, with those of its apps that the caller may read.
+pub(super) fn other_apps(state: &State, caller: &Caller) -> api::Project {
+    project(state, &Project::new(ProjectName::of_other_apps(), Default::default()), &WaitReasons::new(), caller)
 }
 
 fn service(state: &State, name: &AppName) -> Option<api::ProjectService> {

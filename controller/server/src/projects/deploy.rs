@@ -4,17 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufWriter;
 
 use axum::extract::State as Context;
-use pontoon_api::Needs;
 use pontoon_api::projects::{PlannedService, ProjectPlan};
 use pontoon_api::services::CreateService;
 use pontoon_api::source::MAX_PACKED;
 use pontoon_core::{State, command};
+use pontoon_model::accounts::Role;
 use pontoon_model::{BlobRef, Domain, ServiceSettings, TemplateOrigin};
 use pontoon_source::compose::{Postgres, Project, Service, Upload, Values};
 use pontoon_source::{Detected, History};
 
 use super::plan::{self, Plan};
 use super::{convert, handlers, refused};
+use crate::apps::membership::check_name;
 use crate::blobs::Incoming;
 use crate::builds::source::examine;
 use crate::data::services;
@@ -80,12 +81,24 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
         }
     }
     if let Some(postgres) = new_database {
-        let created = services::create(Context(api.clone()), Json(database(postgres))).await;
+        let project = state.project(&wanted.project.name).map(|known| known.name.clone());
+        let created = services::create(
+            Context(api.clone()),
+            caller.clone(),
+            Json(CreateService { project, ..database(postgres) }),
+        )
+        .await;
         created.map_err(|error| not_replaced(postgres, error))?;
     }
-    let proposed = api.propose_sealed(Key::none(), |now| {
+    let proposed = api.propose_sealed(Key::none().sent_by(caller), |now| {
         check_scopes(caller, now, &wanted.project)?;
         let again = Plan::new(api, now, &wanted, &sources)?;
+        for service in again.services.values().filter(|_| caller.user().is_some()) {
+            service
+                .domains
+                .iter()
+                .try_for_each(|domain| crate::traffic::edge::check_host(now, caller, &service.app, domain))?;
+        }
         if again.changes != plan.changes {
             return Err(ApiError::conflict(format!("{} has just been changed; try again", wanted.project.name)));
         }
@@ -116,10 +129,21 @@ fn check_scopes(caller: &Caller, state: &State, project: &Project) -> ApiResult<
     caller.check_project_if_any(state, &project.name)?;
     for Service { name, app, .. } in &project.services {
         if state.app(app).is_none() {
-            caller.check(Needs::Admin, "").map_err(|error| error.within(&format!("{name} is a new service")))?;
-        } else if !caller.can_change(app) {
-            return Err(caller.forbidden(&format!("deploy:{app}")));
+            caller
+                .check_role(&project.name, Role::Admin)
+                .map_err(|error| error.within(&format!("{name} is a new service")))?;
+            check_name(state, caller, app)?;
+        } else {
+            caller.check_app(app, Role::Developer)?;
         }
+        if caller.user().is_some() && state.app(app).is_some_and(|app| app.project.is_none()) {
+            caller.check_admin(&format!(", as it moves {app} into {}", project.name))?;
+        }
+    }
+    // Its group would get the snapshots that are kept under one of these names.
+    let is_new = caller.user().is_some() && state.project(&project.name).is_none_or(|known| known.group.is_none());
+    for name in pontoon_core::groups::names_for(&project.name).filter(|name| is_new && state.app(name).is_none()) {
+        check_name(state, caller, &name)?;
     }
     Ok(())
 }

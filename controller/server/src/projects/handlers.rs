@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use axum::extract::State as Context;
-use pontoon_api::projects::{ChangeProject, Project};
+use pontoon_api::Changed;
+use pontoon_api::projects::{ChangeProject, NamedProject, Project, ProjectChanged};
 use pontoon_api::query::DestroyProjectQuery;
-use pontoon_api::{Changed, Needs};
 use pontoon_core::{State, check_env_value, command, level};
+use pontoon_model::accounts::Role;
 use pontoon_model::{self as model, ProjectName, Secret, SecretPlace};
 
 use super::convert;
@@ -14,10 +15,10 @@ use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
-use crate::rest::extract::{Json, Key, Path, Query, Snapshot};
+use crate::rest::extract::{Json, Key, Path, Query, Snapshot, state_at};
 use crate::rest::paging::{Paged, Paging};
 
-fn find<'a>(state: &'a State, name: &ProjectName) -> ApiResult<&'a model::Project> {
+pub(super) fn find<'a>(state: &'a State, name: &ProjectName) -> ApiResult<&'a model::Project> {
     let found = state.project(name).map(|project| &**project);
     found.ok_or_else(|| ApiError::not_found(format!("there is no project {name}; see `pontoon project list`")))
 }
@@ -29,10 +30,11 @@ pub(crate) async fn list(
     Snapshot(state): Snapshot,
 ) -> Paged<Project> {
     let waiting = api.wait_reasons.by_app(&state);
-    let rows =
-        state.projects().filter(|row| caller.can_read_project(row)).map(|row| convert::project(&state, row, &waiting));
-    let others =
-        Some(convert::other_apps(&state, |app| caller.can_read(app))).filter(|others| !others.services.is_empty());
+    let rows = state
+        .projects()
+        .filter(|row| caller.can_read_project(row))
+        .map(|row| convert::project(&state, row, &waiting, &caller));
+    let others = Some(convert::other_apps(&state, &caller)).filter(|others| !others.services.is_empty());
     let mut all: Vec<Project> = rows.chain(others).collect();
     all.sort_by(|one, other| one.name.cmp(&other.name));
     paging.page(all)
@@ -45,12 +47,12 @@ pub(crate) async fn show(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<Project>> {
     if name == ProjectName::of_other_apps() {
-        return Ok(Json(convert::other_apps(&state, |app| caller.can_read(app))));
+        return Ok(Json(convert::other_apps(&state, &caller)));
     }
     if !state.project(&name).is_some_and(|row| caller.can_read_project(row)) {
-        caller.check(Needs::Read, "")?;
+        caller.check_role(&name, Role::Viewer)?;
     }
-    Ok(Json(convert::project(&state, find(&state, &name)?, &api.wait_reasons.by_app(&state))))
+    Ok(Json(convert::project(&state, find(&state, &name)?, &api.wait_reasons.by_app(&state), &caller)))
 }
 
 pub(crate) async fn change(
@@ -59,9 +61,9 @@ pub(crate) async fn change(
     key: Key,
     Path(name): Path<ProjectName>,
     Json(body): Json<ChangeProject>,
-) -> ApiResult<Applied<Changed>> {
+) -> ApiResult<Applied<ProjectChanged>> {
     if !body.grant.is_empty() || !body.revoke.is_empty() {
-        caller.check(Needs::Admin, "")?;
+        caller.check_admin("")?;
     }
     body.set.iter().try_for_each(|(name, value)| check_env_value(name, value))?;
     api.require_level(level::PROJECTS, "a project").await?;
@@ -72,14 +74,56 @@ pub(crate) async fn change(
         }
         let set = sealed(&api, state, &name, &body.set)?.into_iter().map(|(name, value)| (name, Some(value)));
         let variables = set.chain(body.unset.iter().map(|name| (name.clone(), None))).collect();
+        let copies = sharing(state, &name).map(|app| {
+            caller.check_app(&app.name, Role::Developer)?;
+            Ok((app.name.clone(), crate::apps::env::sealed(&api, state, &app.name, &body.set)?))
+        });
         Ok(command::ChangeProject {
+            copies: copies.collect::<ApiResult<_>>()?,
             project: name.clone(),
             variables,
             grant: body.grant.clone(),
             revoke: body.revoke.clone(),
         })
     };
-    Ok(api.propose_sealed(key, change).await?.into())
+    let before = api.newest_state().await?;
+    let Applied { index, body: changed } = api.propose_sealed(key, change).await?.into();
+    let after = state_at(&api.feed, index).await?;
+    let mut answer = ProjectChanged { changed, restarted: BTreeMap::new(), overridden: BTreeMap::new() };
+    for app in sharing(&after, &name) {
+        let started = after.deployments().filter(|row| row.app == app.name && before.deployment(row.id).is_none());
+        answer.restarted.extend(started.map(|row| (app.name.clone(), row.id)));
+        let own = body
+            .set
+            .keys()
+            .chain(&body.unset)
+            .filter(|key| app.env.contains_key(*key) && !app.shared_env.contains(*key));
+        own.for_each(|key| answer.overridden.entry(app.name.clone()).or_default().push(key.clone()));
+    }
+    Ok(Applied { index, body: answer })
+}
+
+/// The apps that get the project's variables.
+fn sharing<'a>(state: &'a State, project: &'a ProjectName) -> impl Iterator<Item = &'a model::App> {
+    state.apps_in(project).map(|app| &**app).filter(|app| state.takes_shared_variables(app))
+}
+
+pub(crate) async fn create(
+    Context(api): Context<Api>,
+    key: Key,
+    Json(NamedProject { project }): Json<NamedProject>,
+) -> ApiResult<Applied<Changed>> {
+    api.require_level(level::PROJECTS, "a project").await?;
+    api.change(key, command::CreateProject { project, copy: None }).await
+}
+
+pub(crate) async fn set_quota(
+    Context(api): Context<Api>,
+    key: Key,
+    Path(project): Path<ProjectName>,
+    Json(quota): Json<model::Quota>,
+) -> ApiResult<Applied<Changed>> {
+    api.change(key, command::SetQuota { project, quota }).await
 }
 
 pub(crate) async fn env(

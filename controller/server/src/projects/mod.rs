@@ -2,9 +2,11 @@
 //! does the rest, so a deploy needs neither this controller nor its client any longer.
 
 mod catalogues;
+pub(crate) mod clone;
 mod convert;
 mod deploy;
 pub(crate) mod handlers;
+pub(crate) mod members;
 mod plan;
 pub(crate) mod templates;
 #[cfg(test)]

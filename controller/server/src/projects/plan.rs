@@ -63,9 +63,9 @@ impl Plan {
     }
 }
 
-pub(super) fn belongs_to(app: &App, project: &ProjectName) -> bool {
+pub(super) fn belongs_to(state: &State, app: &App, project: &ProjectName) -> bool {
     match &app.project {
-        Some(own) => own == project,
+        Some(own) => own == project && state.project_of(&app.name).is_some(),
         // Earlier versions marked the apps of a compose file with a label only.
         None => app.labels.get(pontoon_model::Project::LABEL).is_some_and(|own| own == project.as_str()),
     }
@@ -74,7 +74,8 @@ pub(super) fn belongs_to(app: &App, project: &ProjectName) -> bool {
 fn check_app(state: &State, project: &Project, service: &Service, detected: &Detected) -> ApiResult<()> {
     let Some(app) = state.app(&service.app) else { return Ok(()) };
     let is_managed = state.service(&app.name).is_some();
-    if is_managed || app.project.is_none() && app.live.is_some() && !belongs_to(app, &project.name) {
+    let is_its_own = state.project_of(&app.name).is_some() || belongs_to(state, app, &project.name);
+    if is_managed || (app.live.is_some() && !is_its_own) {
         return Err(ApiError::conflict(format!(
             "the app {} exists and is not part of this project; choose another name for the project",
             app.name
@@ -216,8 +217,11 @@ pub(super) fn notes(state: &State, wanted: &Wanted) -> Vec<String> {
     let Project { name: project, services, .. } = &wanted.project;
     let apps: BTreeSet<_> =
         services.iter().map(|service| &service.app).chain(wanted.postgres.iter().map(|one| &one.app)).collect();
-    let gone =
-        state.apps().filter(|app| belongs_to(app, project)).map(|app| &app.name).filter(|app| !apps.contains(app));
+    let gone = state
+        .apps()
+        .filter(|app| belongs_to(state, app, project))
+        .map(|app| &app.name)
+        .filter(|app| !apps.contains(app));
     let mut notes: Vec<_> = gone
         .map(|app| format!("{app} is no longer in the file and keeps running; `pontoon app destroy {app}` removes it"))
         .collect();

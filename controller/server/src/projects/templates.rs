@@ -11,6 +11,7 @@ use pontoon_api::projects::{
 };
 use pontoon_api::query::TemplateQuery;
 use pontoon_core::{State, check_env_value, command, level};
+use pontoon_model::accounts::Role;
 use pontoon_model::{Domain, ProjectName, TemplateOrigin};
 use pontoon_source::compose::Values;
 use pontoon_source::templates::{Definition, Rendered, Setting};
@@ -30,8 +31,10 @@ use crate::rest::worker::on_worker;
 /// Catalogues that one search downloads at the same time.
 const AT_ONCE: usize = 4;
 
-pub(crate) async fn sources(Snapshot(state): Snapshot) -> Json<Vec<TemplateSource>> {
-    Json(state.template_sources().into_iter().map(|(name, url)| TemplateSource { name, url }).collect())
+pub(crate) async fn sources(caller: Caller, Snapshot(state): Snapshot) -> Json<Vec<TemplateSource>> {
+    // That of a private catalogue may have a token.
+    let shown = |url| if caller.can_read_all() { url } else { "(hidden)".to_owned() };
+    Json(state.template_sources().into_iter().map(|(name, url)| TemplateSource { name, url: shown(url) }).collect())
 }
 
 pub(crate) async fn put_source(
@@ -100,6 +103,7 @@ pub(crate) async fn deploy(
     Path(name): Path<ProjectName>,
     Json(body): Json<DeployTemplate>,
 ) -> ApiResult<Applied<ProjectPlan>> {
+    caller.check_role(&name, Role::Admin)?;
     body.set.iter().try_for_each(|(name, value)| check_env_value(name, value))?;
     api.require_level(level::PROJECTS, "a template").await?;
     let (_permit, state) = (permit(&api)?, api.state_to_seal_by().await?);

@@ -101,7 +101,7 @@ pub(super) async fn load(
     upload: Upload,
     mut options: Options,
 ) -> ApiResult<Wanted> {
-    let known = state.apps().filter(|app| plan::belongs_to(app, &options.name)).map(|app| &app.name);
+    let known = state.apps().filter(|app| plan::belongs_to(state, app, &options.name)).map(|app| &app.name);
     let was_group = groups::would_be_group(state, &options.name, known);
     options.is_group = was_group;
     let (mut upload, first) = translate(upload, &options).await?;

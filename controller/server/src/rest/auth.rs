@@ -81,7 +81,9 @@ pub(crate) async fn authenticate(api: &Api, headers: &HeaderMap, from: IpAddr) -
     // Looked up by its hash, so that the time it takes reveals nothing about any token.
     let hash = Digest::of(given.as_bytes());
     let mut found = find(api, &hash);
-    if matches!(found, TokenLookup::Nothing) {
+    // A person's roles and apps may have just changed through another controller.
+    let is_personal = matches!(&found, TokenLookup::Token(token) if token.owner.is_some());
+    if matches!(found, TokenLookup::Nothing) || (is_personal && api.leadership.borrow().leader.is_some()) {
         // Boxed because it is rare, and would otherwise make the future of every request larger.
         found = Box::pin(find_again(api, &hash)).await;
     }
@@ -99,14 +101,17 @@ pub(crate) async fn authenticate(api: &Api, headers: &HeaderMap, from: IpAddr) -
     };
     // Compared with the cluster's time, by which it was set.
     if token.expires_at.is_some() && token.is_expired(api.feed.now()) {
-        let message = "the token has expired; ask an admin for another (`pontoon token create`)";
+        let message = match token.session {
+            Some(_) => "the session has expired; run `pontoon login` again",
+            None => "the token has expired; ask an admin for another (`pontoon token create`)",
+        };
         return Err(refuse(api, from, AuthFailure::Expired, Some(token), message));
     }
     let now = Timestamp(clock::unix_millis());
     if token.is_use_news(now) {
         api.uses.note(token.id, now);
     }
-    Ok(Caller::new(token, from))
+    Ok(api.feed.look(|state| Caller::new(token, from, state)))
 }
 
 fn find(api: &Api, hash: &Digest) -> TokenLookup {
@@ -140,10 +145,10 @@ async fn find_again(api: &Api, hash: &Digest) -> TokenLookup {
 }
 
 /// How often streams check that their token is still valid.
-const RECHECK_EVERY: Duration = Duration::from_millis(if cfg!(test) { 100 } else { 15_000 });
+const RECHECK_EVERY: Duration = Duration::from_millis(if cfg!(test) { 100 } else { 1_000 });
 
 impl Api {
-    /// Returns when the caller's token was revoked or has expired, at most [`RECHECK_EVERY`] later.
+    /// Returns when the caller's token was revoked, has expired or has lost access, at most [`RECHECK_EVERY`] later.
     pub(crate) fn until_revoked(&self, caller: &Caller) -> impl Future<Output = ()> + Send + use<> {
         let (api, caller) = (self.clone(), caller.clone());
         async move {
@@ -151,7 +156,7 @@ impl Api {
                 tokio::time::sleep(RECHECK_EVERY).await;
                 let hash = caller.token().hash;
                 let TokenLookup::Token(token) = find(&api, &hash) else { return };
-                if token.is_expired(api.feed.now()) || token.scopes != caller.token().scopes {
+                if token.is_expired(api.feed.now()) || !api.feed.look(|state| caller.keeps_access(&token, state)) {
                     return;
                 }
             }
@@ -171,6 +176,8 @@ pub(crate) fn first_token(hash: TokenHash) -> Arc<ApiToken> {
         // Its uses are not recorded before it is committed.
         last_used_at: Some(Timestamp(u64::MAX)),
         version: 0,
+        owner: None,
+        session: None,
     })
 }
 

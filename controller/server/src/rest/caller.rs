@@ -8,17 +8,22 @@ use http::request::Parts;
 use pontoon_api::query::AppQuery;
 use pontoon_api::{ErrorCode, Needs};
 use pontoon_core::State;
+use pontoon_model::accounts::{Email, Pending, Role};
 use pontoon_model::{ApiToken, AppName, Project, ProjectName, Scope};
 
 use super::auth::{self, TokenHash};
 use super::error::{ApiError, ApiResult};
 use super::params::{find_app, pushed_project};
 
+use super::person::Person;
+
 /// The sender of a request with a valid token; an extension of the request.
 #[derive(Debug, Clone)]
 pub(crate) struct Caller {
     token: Arc<ApiToken>,
     from: IpAddr,
+    /// Both the token's scopes and this person's roles must allow a request.
+    person: Option<Arc<Person>>,
 }
 
 impl Caller {
@@ -29,21 +34,19 @@ impl Caller {
         state: &State,
     ) -> ApiResult<impl Fn(&AppName) -> bool + use<'a>> {
         if let Some(app) = &query.app {
-            if !self.can_read(app) {
-                return Err(self.forbidden(&format!("read or deploy:{app}")));
-            }
+            self.check_app(app, Role::Viewer)?;
             find_app(state, app)?;
         }
         Ok(|app: &AppName| query.app.as_ref().is_none_or(|only| only == app) && self.can_read(app))
     }
 
-    pub(crate) fn new(token: Arc<ApiToken>, from: IpAddr) -> Self {
-        Self { token, from }
+    pub(crate) fn new(token: Arc<ApiToken>, from: IpAddr, state: &State) -> Self {
+        Self { person: Person::behind(&token, state).map(Arc::new), token, from }
     }
 
     /// For what a controller asks itself.
     pub(crate) fn of_the_cluster() -> Self {
-        Self::new(auth::first_token(TokenHash::of("")), IpAddr::from([0, 0, 0, 0]))
+        Self { token: auth::first_token(TokenHash::of("")), from: IpAddr::from([0, 0, 0, 0]), person: None }
     }
 
     pub(crate) fn token(&self) -> &Arc<ApiToken> {
@@ -54,116 +57,198 @@ impl Caller {
         self.from
     }
 
+    /// `None` for a token of the cluster.
+    pub(crate) fn user(&self) -> Option<&Email> {
+        self.token.owner.as_ref()
+    }
+
+    pub(crate) fn pending(&self) -> Option<Pending> {
+        self.person.as_ref()?.pending
+    }
+
+    /// Whether the same token, as it is in `state`, allows all that it did.
+    pub(super) fn keeps_access(&self, token: &ApiToken, state: &State) -> bool {
+        let has_kept =
+            |before: &Arc<Person>| Person::behind(token, state).is_some_and(|now| now.has_kept(before, state));
+        token.scopes == self.token.scopes && self.person.as_ref().is_none_or(has_kept)
+    }
+
+    /// The person, unless that is a cluster admin.
+    fn member(&self) -> Option<&Person> {
+        self.person.as_deref().filter(|person| !person.roles.admin)
+    }
+
+    /// The projects that somebody who is no cluster admin can create apps in.
+    pub(crate) fn administered(&self) -> Vec<&ProjectName> {
+        let roles = self.member().into_iter().flat_map(|person| &person.roles.projects);
+        roles.filter(|(_, role)| **role == Role::Admin).map(|(project, _)| project).collect()
+    }
+
+    /// Whether the scopes allow what `role` does, in every app.
+    fn has_scope_for(&self, role: Role) -> bool {
+        self.token.scopes.contains(&Scope::Admin) || (role == Role::Viewer && self.token.scopes.contains(&Scope::Read))
+    }
+
+    fn deploys(&self, app: &AppName) -> bool {
+        self.token.scopes.iter().any(|scope| matches!(scope, Scope::Deploy(own) if own == app))
+    }
+
+    pub(crate) fn is_admin(&self) -> bool {
+        self.member().is_none() && self.has_scope_for(Role::Admin)
+    }
+
     /// Whether it may read everything: the cluster and all apps.
     pub(crate) fn can_read_all(&self) -> bool {
-        self.token.scopes.iter().any(|scope| matches!(scope, Scope::Admin | Scope::Read))
+        self.member().is_none() && self.has_scope_for(Role::Viewer)
     }
 
-    /// Whether it may read an app.
+    fn can(&self, app: &AppName, role: Role) -> bool {
+        self.member().is_none_or(|person| person.role_for(app) >= Some(role))
+            && (self.has_scope_for(role) || (role < Role::Admin && self.deploys(app)))
+    }
+
     pub(crate) fn can_read(&self, app: &AppName) -> bool {
-        self.can_read_all() || self.deploys(app.as_str())
+        self.can(app, Role::Viewer)
     }
 
-    /// Whether it may change an app.
     pub(crate) fn can_change(&self, app: &AppName) -> bool {
-        self.token.is_admin() || self.deploys(app.as_str())
+        self.can(app, Role::Developer)
     }
 
-    fn covers(&self, project: &Project) -> bool {
-        !project.services.is_empty() && project.apps().all(|app| self.deploys(app.as_str()))
+    /// Checks that it may do what `role` allows with an app.
+    pub(crate) fn check_app(&self, app: &AppName, role: Role) -> ApiResult<()> {
+        if self.can(app, role) {
+            return Ok(());
+        }
+        Err(match (self.member().filter(|person| person.role_for(app) < Some(role)), role) {
+            (Some(person), _) if person.role_for(app).is_none() => ApiError::not_found(format!(
+                "there is no app {app} in the projects of {}; see `pontoon app list`",
+                person.email
+            )),
+            (Some(person), _) => person.lacks(&format!("the role {role} for the app {app}")),
+            (None, Role::Viewer) => self.lacks_scope(&format!("read or deploy:{app}")),
+            (None, Role::Developer) => self.lacks_scope(&format!("deploy:{app}")),
+            (None, Role::Admin) => self.lacks_scope("admin"),
+        })
+    }
+
+    /// Checks that it may do what `role` allows with all apps of a project, also later ones.
+    pub(crate) fn check_role(&self, project: &ProjectName, role: Role) -> ApiResult<()> {
+        match self.member().filter(|person| person.roles.of(project) < Some(role)) {
+            Some(person) => Err(person.lacks(&format!("the role {role} in the project {project}"))),
+            None => self.check_scope(role),
+        }
+    }
+
+    fn check_scope(&self, role: Role) -> ApiResult<()> {
+        if self.has_scope_for(role) {
+            Ok(())
+        } else {
+            Err(self.lacks_scope(if role == Role::Viewer { "read" } else { "admin" }))
+        }
+    }
+
+    /// `reason` continues the sentence after "admin".
+    pub(crate) fn check_admin(&self, reason: &str) -> ApiResult<()> {
+        match self.member() {
+            _ if self.is_admin() => Ok(()),
+            Some(person) => Err(person.lacks(&format!("the role cluster admin{reason}"))),
+            None => Err(self.lacks_scope(&format!("admin{reason}"))),
+        }
+    }
+
+    /// Whether it has `role` for each service of the project's compose file.
+    fn covers(&self, project: &Project, role: Role) -> bool {
+        !project.services.is_empty() && project.apps().all(|app| self.can(app, role))
     }
 
     pub(crate) fn can_read_project(&self, project: &Project) -> bool {
-        self.can_read_all() || self.covers(project)
+        self.check_role(&project.name, Role::Viewer).is_ok() || self.covers(project, Role::Viewer)
     }
 
     /// Checks that it may change a project, or create it.
     pub(crate) fn check_project(&self, state: &State, name: &ProjectName) -> ApiResult<()> {
-        match state.project(name).filter(|project| !project.services.is_empty()) {
-            _ if self.token.is_admin() => Ok(()),
-            None => Err(self.forbidden("admin")),
-            Some(project) if project.needs_admin() => {
-                Err(self.forbidden(&format!("admin, as {name} has a grant that amounts to root")))
-            }
-            Some(project) if self.covers(project) => Ok(()),
-            Some(project) => {
-                Err(self.forbidden(&Vec::from_iter(project.apps().map(|app| format!("deploy:{app}"))).join(" and ")))
+        let by_role = self.check_role(name, Role::Developer);
+        let Some(project) = state.project(name) else { return by_role.and(self.check_admin("")) };
+        if by_role.is_err()
+            && (project.services.is_empty() || self.person.is_some() && !self.covers(project, Role::Developer))
+        {
+            return by_role;
+        }
+        if project.needs_admin() {
+            return self.check_admin(&format!(", as {name} has a grant that amounts to root"));
+        }
+        match by_role.is_ok() || self.covers(project, Role::Developer) {
+            true => Ok(()),
+            false => {
+                Err(self.lacks_scope(&Vec::from_iter(project.apps().map(|app| format!("deploy:{app}"))).join(" and ")))
             }
         }
     }
 
-    /// Like [`Self::check_project`], but any token may make a new project of apps that it can change, which the caller checks. Earlier
-    /// versions have deployed compose files with such tokens, and made no project.
+    /// Like [`Self::check_project`], but any token of the cluster may make a new project of apps that it can change, which the caller
+    /// checks. Earlier versions have deployed compose files with such tokens, and made no project.
     pub(crate) fn check_project_if_any(&self, state: &State, name: &ProjectName) -> ApiResult<()> {
-        state.project(name).map_or(Ok(()), |_| self.check_project(state, name))
+        if state.project(name).is_none() && self.person.is_none() { Ok(()) } else { self.check_project(state, name) }
     }
 
-    /// Like [`Self::check`], with what projects add to it: the name of a project or of its group stands for all its apps, and a grant that
-    /// amounts to root leaves them to admins. The token of an app also covers its previews.
-    pub(crate) fn check_in(&self, state: &State, needs: Needs, path: &str) -> ApiResult<()> {
-        let is_of_app = matches!(needs, Needs::OwnApp | Needs::ReadApp) && !self.token.is_admin();
-        let Some(name) = is_of_app.then(|| app_in(path).parse::<AppName>().ok()).flatten() else {
-            return self.check(needs, path);
+    /// Checks that it may call an endpoint at `path`.
+    pub(crate) fn check(&self, state: &State, needs: Needs, path: &str) -> ApiResult<()> {
+        self.person.iter().filter(|_| needs != Needs::SigningIn).try_for_each(|person| person.check_signed_in())?;
+        match needs {
+            _ if self.is_admin() => Ok(()),
+            Needs::Any | Needs::SigningIn => Ok(()),
+            Needs::ReadApp => self.check_path(state, path, Role::Viewer),
+            Needs::OwnApp => self.check_path(state, path, Role::Developer),
+            Needs::AdminApp => self.check_path(state, path, Role::Admin),
+            // The handler checks the apps, which are in the body.
+            Needs::OwnApps if self.token.scopes.iter().any(|scope| *scope != Scope::Read) => Ok(()),
+            Needs::OwnApps => Err(self.lacks_scope("deploy:APP of each app")),
+            Needs::ProjectAdmin => match self.member().filter(|_| self.administered().is_empty()) {
+                Some(person) => Err(person.lacks("the role admin in a project")),
+                None => self.check_scope(Role::Admin),
+            },
+            Needs::Account => self.check_scope(Role::Admin),
+            Needs::Member => self.check_scope(Role::Viewer),
+            Needs::Read if self.member().is_none() => self.check_scope(Role::Viewer),
+            Needs::Read | Needs::Admin | Needs::Signature | Needs::Nothing => self.check_admin(""),
+        }
+    }
+
+    /// Checks the app in a path. The name of a project or of its group stands for all its apps, and a grant that amounts to root leaves
+    /// them to admins. The token of an app also covers its previews.
+    fn check_path(&self, state: &State, path: &str, role: Role) -> ApiResult<()> {
+        // An app's name counts only as written in scopes, not percent-encoded (`%61pp`).
+        let Ok(name) = app_in(path).parse::<AppName>() else {
+            return if role == Role::Viewer && self.can_read_all() { Ok(()) } else { self.check_admin("") };
         };
-        if state.app(&name).and_then(|app| app.preview_of.as_ref()).is_some_and(|of| self.deploys(of.app.as_str())) {
+        if state.app(&name).and_then(|app| app.preview_of.as_ref()).is_some_and(|of| self.can(&of.app, role)) {
             return Ok(());
         }
         let whole = match path.starts_with("/git/") {
             true => pushed_project(state, &name),
             false => state.group_named(&name).filter(|_| state.app(&name).is_none()),
         };
-        let project = whole.or(state.project_of(&name).filter(|project| project.needs_admin()));
-        match (needs, project) {
-            (Needs::OwnApp, Some(project)) => self.check_project(state, &project.name),
-            _ if whole.is_some_and(|project| self.covers(project)) => Ok(()),
-            _ => self.check(needs, path),
+        let with_root = state.project_of(&name).filter(|project| project.needs_admin());
+        let is_visible =
+            |project: &&Arc<Project>| self.member().is_none_or(|person| person.roles.of(&project.name).is_some());
+        match (role, whole.or(with_root).filter(is_visible)) {
+            (Role::Viewer, _) if whole.is_some_and(|project| self.covers(project, role)) => Ok(()),
+            (Role::Viewer, _) | (_, None) => self.check_app(&name, role),
+            (Role::Developer, Some(project)) => self.check_project(state, &project.name),
+            (Role::Admin, Some(project)) => self.check_app(&name, role).and(self.check_project(state, &project.name)),
         }
     }
 
-    fn deploys(&self, app: &str) -> bool {
-        self.token.scopes.iter().any(|scope| matches!(scope, Scope::Deploy(own) if own.as_str() == app))
-    }
-
-    /// Checks that its scopes allow an endpoint at `path`. An app's name counts only as written in scopes, not
-    /// percent-encoded (`%61pp`).
-    pub(crate) fn check(&self, needs: Needs, path: &str) -> ApiResult<()> {
-        let app = || app_in(path);
-        let admin = self.token.is_admin();
-        let allowed = admin
-            || match needs {
-                Needs::Any => true,
-                Needs::Read => self.can_read_all(),
-                Needs::ReadApp => self.can_read_all() || self.deploys(app()),
-                Needs::OwnApp => self.deploys(app()),
-                // The handler checks the apps, which are in the body.
-                Needs::OwnApps => self.token.scopes.iter().any(|scope| matches!(scope, Scope::Deploy(_))),
-                Needs::Admin | Needs::Signature => false,
-            };
-        if allowed {
-            return Ok(());
-        }
-        Err(self.forbidden(&match needs {
-            Needs::Any | Needs::Read => "read".to_owned(),
-            Needs::ReadApp => format!("read or deploy:{}", app()),
-            Needs::OwnApp => format!("deploy:{}", app()),
-            Needs::OwnApps => "deploy:APP of each app".to_owned(),
-            Needs::Admin | Needs::Signature => "admin".to_owned(),
-        }))
-    }
-
-    /// The refusal for a missing scope.
-    pub(crate) fn forbidden(&self, needed: &str) -> ApiError {
+    fn lacks_scope(&self, needed: &str) -> ApiError {
         let has: Vec<String> = self.token.scopes.iter().map(Scope::to_string).collect();
-        ApiError::new(
-            ErrorCode::Forbidden,
-            format!(
-                "token {} ({}) has the scope {}, and this needs {needed}; use another token, or create one with \
-                 `pontoon token create --scope …`",
-                self.token.id,
-                self.token.name,
-                has.join(" and ")
-            ),
-        )
+        ApiError::forbidden(format!(
+            "token {} ({}) has the scope {}, and this needs {needed}; use another token, or create one with \
+             `pontoon token create --scope …`",
+            self.token.id,
+            self.token.name,
+            has.join(" and ")
+        ))
     }
 }
 

@@ -1,5 +1,7 @@
 //! Proposes the changes that requests ask for, and answers them.
 
+use std::time::Duration;
+
 use axum::response::{IntoResponse, Response};
 use pontoon_api::Changed;
 use pontoon_core::{Command, KeyedCommand, Outcome, Reply, State};
@@ -44,8 +46,28 @@ impl Api {
             let key = key.of_item(n).unwrap_or_else(|| self.proposer.fresh_key());
             KeyedCommand { key, command }
         };
-        let stamped = (0..).zip(commands).map(stamp).collect();
-        Ok(self.proposer.propose_stamped(stamped).await?)
+        let sender = key.sender.map(|token| pontoon_core::command::ActAs { token, commands: commands.len() });
+        let sender = sender.map(|command| KeyedCommand { key: self.proposer.fresh_key(), command: command.into() });
+        let stamped = sender.into_iter().chain((0..).zip(commands).map(stamp)).collect();
+        let (mut outcomes, index) = self.proposer.propose_stamped(stamped).await?;
+        outcomes.drain(..usize::from(key.sender.is_some()));
+        Ok((outcomes, index))
+    }
+
+    /// Waits until `find` finds something in the state, for at most `limit`.
+    pub(crate) async fn until<T>(&self, limit: Duration, find: impl Fn(&State) -> Option<T>) -> Option<T> {
+        /// The state may change thousands of times a second.
+        const PAUSE: Duration = Duration::from_millis(100);
+        let mut feed = self.feed.clone();
+        let finding = async {
+            loop {
+                if let Some(found) = find(&feed.snapshot()) {
+                    return found;
+                }
+                tokio::join!(feed.changed(), tokio::time::sleep(PAUSE));
+            }
+        };
+        tokio::time::timeout(limit, finding).await.ok()
     }
 
     /// Proposes a command; the response is [`Changed`].

@@ -54,6 +54,10 @@ impl ApiError {
         Self::new(ErrorCode::Invalid, message)
     }
 
+    pub(crate) fn forbidden(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::Forbidden, message)
+    }
+
     pub(crate) fn not_found(message: impl Into<String>) -> Self {
         Self::new(ErrorCode::NotFound, message)
     }
@@ -92,6 +96,9 @@ impl IntoResponse for ApiError {
         answer.extensions_mut().insert(code);
         if matches!(code, ErrorCode::Unavailable | ErrorCode::Busy) {
             answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static(RETRY_AFTER_SECONDS));
+        }
+        if code == ErrorCode::TooManyFailures {
+            answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from(60));
         }
         answer
     }

@@ -81,7 +81,7 @@ where
     // may be in-flight.
     fn call(self, request: Request, state: S) -> Self::Future {
         Box::pin(async move {
-            if self.needs == Needs::Signature {
+            if matches!(self.needs, Needs::Signature | Needs::Nothing) {
                 return self.handler.call(request, state).await;
             }
             let api = Api::from_ref(&state);
@@ -92,7 +92,7 @@ where
             // Cheap clones; only the audit log's writer copies the data.
             let change = self.changes.then(|| (request.method().clone(), request.uri().clone()));
             let permit = || if self.changes { api.limits.change().map(Some) } else { Ok(None) };
-            let allowed = api.feed.look(|state| caller.check_in(state, self.needs, request.uri().path()));
+            let allowed = api.feed.look(|state| caller.check(state, self.needs, request.uri().path()));
             let mut answer = match allowed.and_then(|()| permit()) {
                 Ok(_permit) if !self.changes || self.is_upload => self.handler.call(request, state).await,
                 Ok(_permit) => match fingerprint(request, &caller).await {

@@ -17,6 +17,7 @@ pub(crate) mod large_response;
 mod limits;
 pub(crate) mod paging;
 pub(crate) mod params;
+mod person;
 mod sealing;
 mod serve;
 mod service;
@@ -51,7 +52,8 @@ pub use auth::TokenHash;
 pub(crate) use error::code_of;
 pub use failures::Failures;
 pub use limits::Limits;
-pub use serve::serve;
+pub use serve::{divert_balancers, serve};
+pub(crate) use service::ClientAddress;
 pub use service::Rest;
 
 /// What the layers below the features offer to handlers. Clones share it.

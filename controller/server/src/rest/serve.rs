@@ -10,12 +10,15 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
+use futures_util::{Stream, StreamExt};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use pontoon_kit::CancellationToken;
-use tokio::io::{AsyncRead, AsyncWrite};
+use pontoon_kit::{Role, tls};
+use pontoon_relay::{REST_PROTOCOL, REST_READY};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -47,9 +50,8 @@ pub async fn serve(
     listener: TcpListener,
     rest: Rest,
     tls: Option<Arc<Tls>>,
-    stop: CancellationToken,
+    (connections, stop): (TaskTracker, CancellationToken),
 ) -> io::Result<()> {
-    let connections = TaskTracker::new();
     loop {
         let accepted = tokio::select! {
             biased;
@@ -82,27 +84,75 @@ async fn serve_client(
 ) {
     // Responses are written as a whole, so Nagle's algorithm would only delay them.
     let _ = stream.set_nodelay(true);
-    let Some(acceptor) = acceptor else { return connection(stream, from, rest, stop).await };
+    let Some(acceptor) = acceptor else { return connection(stream, Sender::Client(from), rest, stop).await };
     let handshake = tokio::select! {
         biased;
         () = stop.cancelled() => return,
         result = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)) => result,
     };
     match handshake {
-        Ok(Ok(stream)) => connection(stream, from, rest, stop).await,
+        Ok(Ok(stream)) => connection(stream, Sender::Client(from), rest, stop).await,
         Ok(Err(error)) => tracing::debug!(%from, %error, "the TLS handshake with a client of the REST port failed"),
         Err(_) => tracing::debug!(%from, "a client of the REST port did not finish its TLS handshake"),
     }
 }
 
-async fn connection<S>(stream: S, from: IpAddr, rest: Rest, stop: CancellationToken)
+/// Serves those connections of the gRPC port on which balancers pass on requests, and returns the others.
+pub fn divert_balancers(
+    incoming: impl Stream<Item = io::Result<tls::Stream>>,
+    rest: Rest,
+    (connections, stop): (TaskTracker, CancellationToken),
+) -> impl Stream<Item = io::Result<tls::Stream>> {
+    incoming.filter_map(move |accepted| {
+        std::future::ready(match accepted {
+            Ok(mut stream) if stream.speaks(REST_PROTOCOL) => {
+                let (rest, stop) = (rest.clone(), stop.clone());
+                let is_balancer = stream.caller().peer().is_some_and(|peer| peer.role == Role::Balancer);
+                connections.spawn(async move {
+                    let _ = pontoon_relay::keep_alive(stream.get_ref().get_ref().0);
+                    if is_balancer
+                        && !stop.is_cancelled()
+                        && stream.write_u8(REST_READY).await.is_ok()
+                        && stream.flush().await.is_ok()
+                    {
+                        connection(stream, Sender::Balancer, rest, stop).await;
+                    }
+                });
+                None
+            }
+            other => Some(other),
+        })
+    })
+}
+
+#[derive(Clone, Copy)]
+enum Sender {
+    Client(IpAddr),
+    /// It has proved that with its certificate, so its word on the client's address counts.
+    Balancer,
+}
+
+impl Sender {
+    fn client_of(self, request: &mut Request<Incoming>) -> IpAddr {
+        let Self::Client(address) = self else {
+            request.extensions_mut().insert(pontoon_dashboard::AtOwnAddress);
+            // Such a client could not use the controllers' own addresses.
+            request.headers_mut().remove(pontoon_api::CONTROLLERS_HEADER);
+            let address = request.headers().get("x-forwarded-for").and_then(|text| text.to_str().ok()?.parse().ok());
+            return address.unwrap_or(IpAddr::from([0, 0, 0, 0]));
+        };
+        address
+    }
+}
+
+async fn connection<S>(stream: S, sender: Sender, rest: Rest, stop: CancellationToken)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let requests = TaskTracker::new();
     let counted = requests.clone();
-    let service = service_fn(move |request: Request<Incoming>| {
-        let (rest, one) = (rest.clone(), counted.token());
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        let (rest, one, from) = (rest.clone(), counted.token(), sender.client_of(&mut request));
         // Boxed because it is large, and hyper and tokio move it four times.
         Box::pin(async move {
             let answer = rest.answer(request.map(Body::new), from).await;

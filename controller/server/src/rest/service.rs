@@ -27,6 +27,15 @@ pub struct Rest {
     routes: Router,
 }
 
+/// An extension of requests that have no caller.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ClientAddress(pub(crate) IpAddr);
+
+/// Whatever else is there refuses a request without a caller.
+fn needs_no_token(path: &str) -> bool {
+    path.strip_prefix(pontoon_api::Endpoint::SignIn.path()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
 impl Rest {
     /// Serves `routes` below `/v1` and `/git`, and the dashboard.
     pub fn new(api: Api, routes: Router) -> Self {
@@ -53,6 +62,9 @@ impl Rest {
     }
 
     async fn answer_authenticated(&self, mut request: Request<Body>, from: IpAddr) -> Response {
+        if needs_no_token(request.uri().path()) {
+            return Box::pin(self.answer_anybody(request, from)).await;
+        }
         let caller = match auth::authenticate(&self.api, request.headers(), from).await {
             Ok(caller) => caller,
             Err(refusal) => {
@@ -70,6 +82,17 @@ impl Rest {
         let Ok(mut answer) = self.route(request).await;
         read_index.add_header(&mut answer);
         answer
+    }
+
+    async fn answer_anybody(&self, request: Request<Body>, from: IpAddr) -> Response {
+        match pontoon_dashboard::with_small_body(request).await {
+            Ok(mut request) => {
+                request.extensions_mut().insert(ClientAddress(from));
+                let Ok(answer) = self.route(request).await;
+                answer
+            }
+            Err(why) => axum::response::IntoResponse::into_response(super::error::ApiError::invalid(why)),
+        }
     }
 
     /// The dashboard uses the API as any program does.

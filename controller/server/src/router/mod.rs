@@ -23,7 +23,7 @@ use crate::rest::{Api, Rest, error};
 use crate::scaling::autoscale::ScalingStatuses;
 use crate::scaling::{autoscale, pools};
 use crate::traffic::acme;
-use crate::{access, apps, builds, data, git_sync, machines, observability, projects, traffic};
+use crate::{access, accounts, apps, builds, data, git_sync, machines, observability, projects, traffic};
 
 /// [`Api`], and what features keep for themselves. A handler extracts the parts that it needs, never the whole.
 pub(crate) struct Shared {
@@ -32,6 +32,7 @@ pub(crate) struct Shared {
     pub(crate) repositories: Repositories,
     pub(crate) downloads: Downloads,
     pub(crate) problem_times: ProblemTimes,
+    pub(crate) guesses: accounts::Guesses,
 }
 
 macro_rules! extractable {
@@ -45,6 +46,7 @@ macro_rules! extractable {
 }
 
 extractable!(api: Api, scaling: ScalingStatuses, repositories: Repositories, downloads: Downloads, problem_times: ProblemTimes);
+extractable!(guesses: accounts::Guesses);
 
 impl FromRef<Arc<Shared>> for projects::upload::GitSources {
     fn from_ref(shared: &Arc<Shared>) -> Self {
@@ -213,6 +215,39 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::ListBalancers => route(endpoint, machines::balancers::list),
         Endpoint::ShowNetwork => route(endpoint, machines::network::show),
         Endpoint::ListRoutes => route(endpoint, machines::balancers::routes),
+        Endpoint::CreateProject => route(endpoint, projects::handlers::create),
+        Endpoint::CloneProject => route(endpoint, projects::clone::clone),
+        Endpoint::SetQuota => route(endpoint, projects::handlers::set_quota),
+        Endpoint::MoveApp => route(endpoint, apps::membership::move_app),
+        Endpoint::ListMembers => route(endpoint, projects::members::list),
+        Endpoint::SetMember => route(endpoint, projects::members::set),
+        Endpoint::RemoveMember => route(endpoint, projects::members::remove),
+        Endpoint::ShowSignInMethods => route(endpoint, accounts::sign_in::methods),
+        Endpoint::SignIn => route(endpoint, accounts::sign_in::begin),
+        Endpoint::CheckInvitation => route(endpoint, accounts::sign_in::check_invitation),
+        Endpoint::BeginSso => route(endpoint, accounts::sso::begin),
+        Endpoint::ShowAccount => route(endpoint, accounts::own::show),
+        Endpoint::EnterCode => route(endpoint, accounts::totp::enter),
+        Endpoint::SignOut => route(endpoint, accounts::own::sign_out),
+        Endpoint::ChangePassword => route(endpoint, accounts::own::change_password),
+        Endpoint::ShowTotpKey => route(endpoint, accounts::totp::new_key),
+        Endpoint::EnableTotp => route(endpoint, accounts::totp::enable),
+        Endpoint::DisableTotp => route(endpoint, accounts::totp::disable),
+        Endpoint::ApproveDevice => route(endpoint, accounts::own::approve_device),
+        Endpoint::EnterApp => route(endpoint, accounts::tickets::issue),
+        Endpoint::ListSessions => route(endpoint, accounts::own::sessions),
+        Endpoint::ListUsers => route(endpoint, accounts::users::list),
+        Endpoint::InviteUser => route(endpoint, accounts::users::invite),
+        Endpoint::ResetUser => route(endpoint, accounts::users::reset),
+        Endpoint::ChangeUser => route(endpoint, accounts::users::change),
+        Endpoint::RemoveUser => route(endpoint, accounts::users::remove),
+        Endpoint::ShowSignInSettings => route(endpoint, accounts::settings::show),
+        Endpoint::ChangeSignIn => route(endpoint, accounts::settings::change),
+        Endpoint::ConnectProvider => route(endpoint, accounts::settings::connect),
+        Endpoint::DisconnectProvider => route(endpoint, accounts::settings::disconnect),
+        Endpoint::ShowDashboard => route(endpoint, accounts::settings::dashboard),
+        Endpoint::SetDashboard => route(endpoint, accounts::settings::set_dashboard),
+        Endpoint::EndDashboard => route(endpoint, accounts::settings::end_dashboard),
         Endpoint::ShowOwnToken => route(endpoint, access::tokens::own),
         Endpoint::ListTokens => route(endpoint, access::tokens::list),
         Endpoint::CreateToken => route(endpoint, access::tokens::create),

@@ -112,7 +112,7 @@ impl BalancersService {
             ended = self.receive(&hello.name, &mut inbound, tail_source.as_ref(), &sources) => ended,
             () = peering::keep_recorded(&self.feed, &self.proposer, reported, update) => Ok(()),
             ended = self.push_routes(&hello, (index, capabilities.pieces), outbox) => ended,
-            ended = self.push_edge((index, capabilities.access), outbox), if capabilities.edge => ended,
+            ended = self.push_edge((index, level, capabilities.access), outbox), if capabilities.edge => ended,
             ended = push_trust(self.feed.trust(), trust_updates, outbox, BalancerDirective::Trust), if capabilities.trust => ended,
             ended = self.push_controllers(outbox), if capabilities.controllers => ended,
             ended = push_hosts(hosts, outbox), if reads_hosts => ended,
@@ -218,13 +218,18 @@ impl BalancersService {
     }
 
     /// Sends the edge table and then every change.
-    async fn push_edge(&self, (index, reads_access): (u64, bool), outbox: &Outbox) -> Result<(), Status> {
+    async fn push_edge(&self, (index, level, reads_access): (u64, u32, bool), outbox: &Outbox) -> Result<(), Status> {
         let mut tables = self.edge.subscribe();
         let stopping = || Status::unavailable("this controller is stopping");
         // As for the routes, catch up first.
         let known = self.feed.at(index).await.edge().version();
-        let readable =
-            |table: Arc<EdgeTable>| if reads_access { table } else { Arc::new(edge::without_access(&table)) };
+        let readable = |table: Arc<EdgeTable>| {
+            if level >= pontoon_core::level::ACCOUNTS {
+                table
+            } else {
+                Arc::new(edge::for_released(&table, reads_access))
+            }
+        };
         let mut current = readable(tables.at_least(known).await.ok_or_else(stopping)?);
         for directive in edge::full_table(&current) {
             send(outbox, self.unseal(directive)?).await?;

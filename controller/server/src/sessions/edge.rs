@@ -16,10 +16,21 @@ const PART_BYTES: usize = 8 * 1024 * 1024;
 /// Upper estimate for an entry or key without its long texts, in bytes.
 const ENTRY_OVERHEAD: usize = 1024;
 
-/// The table for a balancer whose version does not know access settings.
-pub(super) fn without_access(table: &EdgeTable) -> EdgeTable {
-    let is_old = |entry: &&Arc<EdgeEntry>| !matches!(***entry, EdgeEntry::Access { .. });
-    EdgeTable { version: table.version, entries: table.entries.iter().filter(is_old).cloned().collect() }
+/// The table for a balancer of a released version. It cannot sign members in, so it shows their apps' maintenance pages.
+pub(super) fn for_released(table: &EdgeTable, reads_access: bool) -> EdgeTable {
+    let mut entries: std::collections::BTreeMap<_, _> =
+        table.entries.iter().map(|entry| (entry.key(), entry.clone())).collect();
+    entries.retain(|key, _| reads_access || !matches!(key, EdgeKey::Access(_)));
+    if let Some(EdgeEntry::Dashboard(dashboard)) = entries.remove(&EdgeKey::Dashboard).as_deref() {
+        for app in dashboard.apps.keys() {
+            let closed = EdgeEntry::App {
+                app: app.clone(),
+                traffic: pontoon_model::Traffic { maintenance: true, ..Default::default() },
+            };
+            entries.insert(closed.key(), closed.into());
+        }
+    }
+    EdgeTable { version: table.version, entries: entries.into_values().collect() }
 }
 
 /// The whole table: as much as fits into one message, then the rest as deltas.
@@ -92,6 +103,7 @@ fn unseal_entry(entry: Arc<EdgeEntry>, keys: &SealingKeys) -> Result<Arc<EdgeEnt
         | EdgeEntry::Peer(_)
         | EdgeEntry::Port { .. }
         | EdgeEntry::Split { .. }
+        | EdgeEntry::Dashboard(_)
         | EdgeEntry::Access { .. } => entry,
     })
 }
@@ -106,6 +118,7 @@ fn size(entry: &EdgeEntry) -> usize {
                 names + certificate.chain.len() + certificate.key.0.len()
             }
             EdgeEntry::Challenge(_) => 0,
+            EdgeEntry::Dashboard(dashboard) => (dashboard.apps.len() + dashboard.visitors.len()) * ENTRY_OVERHEAD,
             EdgeEntry::Port { .. } | EdgeEntry::Split { .. } | EdgeEntry::Access { .. } => 0,
             EdgeEntry::Keys(keys) => keys.iter().map(|key| key.0.len() + 8).sum(),
         }

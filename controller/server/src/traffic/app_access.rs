@@ -18,7 +18,7 @@ const MAX_LOGIN: usize = 256;
 pub(crate) async fn show(Path(app): Path<AppName>, Snapshot(state): Snapshot) -> ApiResult<Json<Access>> {
     find_app(&state, &app)?;
     let (access, version) = state.edge().access_of(&app);
-    Ok(Json(Access { version, www: access.www, user: access.login.map(|login| login.user) }))
+    Ok(Json(Access { version, www: access.www, members: access.members, user: access.login.map(|login| login.user) }))
 }
 
 pub(crate) async fn change(
@@ -27,9 +27,9 @@ pub(crate) async fn change(
     Path(app): Path<AppName>,
     Json(change): Json<ChangeAccess>,
 ) -> ApiResult<impl IntoResponse> {
-    let ChangeAccess { version, www, login } = change;
-    if www.is_none() && login.is_none() {
-        return Err(ApiError::invalid("nothing to change: give www or login"));
+    let ChangeAccess { version, www, login, members } = change;
+    if www.is_none() && login.is_none() && members.is_none() {
+        return Err(ApiError::invalid("nothing to change: give www, login or members"));
     }
     let login = match login {
         Some(Some(login)) => Some(Some(hashed(&login)?)),
@@ -40,6 +40,7 @@ pub(crate) async fn change(
     let state = api.newest_state().await?;
     find_app(&state, &app)?;
     let (mut access, seen): (model::Access, u64) = state.edge().access_of(&app);
+    access.members = members.unwrap_or(access.members);
     access.www = www.unwrap_or(access.www);
     access.login = login.unwrap_or(access.login);
     api.change(key, SetAccess { app, access, after: Some(version.unwrap_or(seen)) }).await

@@ -56,10 +56,7 @@ pub(crate) async fn add_domain(
 ) -> ApiResult<impl IntoResponse> {
     let domain = parse(&domain)?;
     domain.check_reachable().map_err(|error| ApiError::invalid(error.to_string()))?;
-    let owns = |other: &AppName| caller.can_change(other);
-    if let Some(other) = api.feed.look(|state| host_of_another(state, &app, &domain).filter(|other| !owns(other))) {
-        return Err(caller.forbidden(&format!("admin, or deploy:{other} too, whose host {} is", domain.host())));
-    }
+    api.feed.look(|state| check_host(state, &caller, &app, &domain))?;
     if api.feed.look(|state| state.app(&app).is_some() && view::default_host_of(state, &app) == domain.host()) {
         return Err(ApiError::new(
             ErrorCode::Conflict,
@@ -69,6 +66,17 @@ pub(crate) async fn add_domain(
     let already = api.feed.look(|state| state.edge().domain(&domain).is_some_and(|row| row.app == app));
     let Applied { index, body: changed } = api.change(key, command::AddDomain { app, domain }).await?;
     Ok(Applied { index, body: DomainAdded { changed, already } })
+}
+
+/// Checks that the caller may change the app that would lose requests to `domain`, if there is one.
+pub(crate) fn check_host(state: &State, caller: &Caller, app: &AppName, domain: &model::Domain) -> ApiResult<()> {
+    match host_of_another(state, app, domain).filter(|other| !caller.can_change(other)) {
+        None => Ok(()),
+        Some(_) if caller.user().is_some() => {
+            caller.check_admin(&format!(", as another app answers at {}", domain.host()))
+        }
+        Some(other) => caller.check_admin(&format!(", or deploy:{other} too, whose host {} is", domain.host())),
+    }
 }
 
 /// Another app that already answers on the domain's host, by another path or a wildcard. Adding the domain would take

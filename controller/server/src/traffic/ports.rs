@@ -38,10 +38,11 @@ pub(crate) async fn add(
     let (range, process) = (api.tcp_ports, body.process.unwrap_or_else(ProcessName::tcp));
     let outside = body.port.filter(|port| !(range.0..=range.1).contains(port));
     // Other ports of the balancers' machines need an admin.
-    if let Some(port) = outside.filter(|_| !caller.token().is_admin()) {
-        let needed =
-            format!("admin, since port {port} is outside {}-{}, which are open to every app", range.0, range.1);
-        return Err(caller.forbidden(&needed));
+    if let Some(port) = outside {
+        caller.check_admin(&format!(
+            ", since port {port} is outside {}-{}, which are open to every app",
+            range.0, range.1
+        ))?;
     }
     let defaults = PortSettings::default();
     let settings = PortSettings {

@@ -44,6 +44,9 @@ keys! {
     Balancer: BalancerName = |balancer| balancer.name.clone();
     log_drains::LogDrain: String = |drain| drain.name.clone();
     webhooks::Webhook: String = |webhook| webhook.name.clone();
+    accounts::User: String = |user| Escaped(&user.email).to_string();
+    accounts::Session: TokenId = |session| session.id;
+    projects::ProjectMember: String = |member| Escaped(&member.user).to_string();
     Token: TokenId = |token| token.id;
     trust::JoinToken: String = |token| token.id.clone();
     trust::Machine: String = |machine| format!("{}/{}", machine.role, machine.name);

@@ -50,7 +50,7 @@ pub(super) fn describe(endpoint: Endpoint, schemas: &mut SchemaGenerator) -> Val
         "parameters": operation.parameters,
         "responses": operation.responses,
     });
-    if endpoint.needs() == crate::Needs::Signature {
+    if matches!(endpoint.needs(), crate::Needs::Signature | crate::Needs::Nothing) {
         described["security"] = json!([]);
     }
     if let Some(body) = operation.body {
@@ -169,6 +169,7 @@ macro_rules! path_parameters {
 }
 
 path_parameters! {
+    &pontoon_model::accounts::Email => json!({ "type": "string", "format": "email" });
     &str => json!({ "type": "string" });
     &AppName => inline_schema::<AppName>();
     &pontoon_model::ProjectName => inline_schema::<pontoon_model::ProjectName>();

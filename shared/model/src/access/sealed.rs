@@ -143,6 +143,10 @@ pub enum SecretPlace {
     Project { project: crate::ProjectName, name: String },
     /// The credentials for an app's repository, and the variables of its previews.
     Git { app: AppName },
+    /// The key of a person's second factor.
+    Totp { user: crate::accounts::Email },
+    /// The client secret for single sign-on.
+    IdentityProvider,
 }
 
 impl SecretPlace {
@@ -160,6 +164,8 @@ impl SecretPlace {
             Self::LogDrain { name } => format!("log drain\0{name}"),
             Self::Pool { name } => format!("pool\0{name}"),
             Self::Repository { app } => format!("repository\0{app}"),
+            Self::Totp { user } => format!("totp\0{user}"),
+            Self::IdentityProvider => "identity provider".to_owned(),
             Self::Git { app } => format!("git\0{app}"),
             Self::Project { project, name } => format!("project\0{project}\0{name}"),
         }
@@ -181,6 +187,8 @@ impl fmt::Display for SecretPlace {
             Self::LogDrain { name } => write!(f, "the URL of the log drain {name}"),
             Self::Pool { name } => write!(f, "the secret of the pool {name}"),
             Self::Repository { app } => write!(f, "the password of the snapshots of {app}"),
+            Self::Totp { user } => write!(f, "the second factor of {user}"),
+            Self::IdentityProvider => f.write_str("the client secret for single sign-on"),
             Self::Git { app } => write!(f, "a secret in the git settings of {app}"),
             Self::Project { project, name } => write!(f, "the variable {name} of the project {project}"),
         }

@@ -76,6 +76,11 @@ pub struct ApiToken {
     pub last_used_at: Option<Timestamp>,
     /// Raft index of the last change of this row.
     pub version: u64,
+    /// The scopes of a person's token only limit what that person may do.
+    #[since(5)]
+    pub owner: Option<crate::accounts::Email>,
+    #[since(5)]
+    pub session: Option<crate::accounts::Session>,
 }
 
 /// A use is recorded only if the last recorded one is older than this. So the state shows whether a token is still in use,
@@ -91,10 +96,6 @@ impl ApiToken {
 
     pub fn is_expired(&self, now: Timestamp) -> bool {
         self.expires_at.is_some_and(|at| at <= now)
-    }
-
-    pub fn is_admin(&self) -> bool {
-        self.scopes.contains(&Scope::Admin)
     }
 
     /// Whether a use at `now` should be recorded.

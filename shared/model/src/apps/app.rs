@@ -39,6 +39,9 @@ pub struct App {
     /// Set if the cluster made it for a pull request, and will destroy it.
     #[since(5)]
     pub preview_of: Option<crate::git::PreviewOf>,
+    /// The variables of `env` that follow those of its project.
+    #[since(5)]
+    pub shared_env: BTreeSet<String>,
     /// Stands in for a field of a later Pontoon version; exists only in test builds.
     #[cfg(feature = "next-level")]
     #[since(6)]
@@ -61,9 +64,14 @@ impl App {
             labels: Labels::default(),
             project: None,
             preview_of: None,
+            shared_env: BTreeSet::new(),
             #[cfg(feature = "next-level")]
             note: String::new(),
         }
+    }
+
+    pub fn project_name(&self) -> crate::ProjectName {
+        self.project.clone().unwrap_or_else(crate::ProjectName::of_other_apps)
     }
 
     /// The default target of a rollback: the newest release before the live one that was live itself.

@@ -18,6 +18,9 @@ pub struct Deployment {
     /// Raft index of the last change of this row.
     pub version: u64,
     pub phase: Phase,
+    /// The person who started it.
+    #[since(5)]
+    pub user: Option<crate::accounts::Email>,
 }
 
 /// The state of a deployment.

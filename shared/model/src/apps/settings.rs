@@ -140,6 +140,9 @@ pub struct ReleaseSettings {
     /// The release of another app whose build this is.
     #[since(5)]
     pub promoted_from: Option<(crate::AppName, crate::ReleaseNumber)>,
+    /// The person who made the build or the release.
+    #[since(5)]
+    pub user: Option<crate::accounts::Email>,
 }
 
 /// A canary that gets a larger share of the requests in steps, and goes live after the last one, as long as it does no worse than the

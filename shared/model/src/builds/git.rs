@@ -84,6 +84,9 @@ pub struct PreviewRules {
     pub login: Option<Login>,
     /// The attached service of which each preview gets a copy. Not for outsiders.
     pub fork: Option<AppName>,
+    /// As [`crate::Access::members`].
+    #[serde(default)]
+    pub members: bool,
 }
 
 /// The leader follows these separately, so that previews never delay the app.

@@ -15,7 +15,7 @@ pub struct Project {
     pub created_at: Timestamp,
     /// By their names in the compose file.
     pub services: BTreeMap<String, ProjectService>,
-    /// The values of `${NAME}` in its compose file.
+    /// The values of `${NAME}` in its compose file, and those that it shares.
     pub variables: BTreeMap<String, Secret>,
     /// The names of those that its last deploy got from a user's shell or `.env`, which a push or the dashboard may lack.
     pub local_variables: BTreeSet<String>,
@@ -26,6 +26,23 @@ pub struct Project {
     pub template: Option<TemplateOrigin>,
     /// The current or the last one.
     pub deploy: Option<ProjectDeploy>,
+    /// The names of the variables that its apps get.
+    #[since(5)]
+    pub shared: BTreeSet<String>,
+    #[since(5)]
+    pub quota: Quota,
+    /// Destroyed apps whose volumes or snapshots are still the project's.
+    #[since(5)]
+    pub former_apps: BTreeSet<AppName>,
+}
+
+/// Limits of all apps and databases of a project together.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Quota {
+    pub apps: Option<u32>,
+    pub servos: Option<u32>,
+    pub memory: Option<crate::MemoryBytes>,
 }
 
 impl Project {
@@ -33,7 +50,7 @@ impl Project {
     pub const LABEL: &str = "compose.project";
 
     pub fn new(name: ProjectName, created_at: Timestamp) -> Self {
-        let (services, variables, local_variables, grants) = Default::default();
+        let (services, variables, local_variables, grants, shared, quota, former_apps) = Default::default();
         Self {
             name,
             created_at,
@@ -44,9 +61,13 @@ impl Project {
             group: None,
             template: None,
             deploy: None,
+            shared,
+            quota,
+            former_apps,
         }
     }
 
+    /// Those of its compose file or template. Other apps can belong to it as well.
     pub fn apps(&self) -> impl Iterator<Item = &AppName> {
         self.services.values().map(|service| &service.app)
     }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{AppName, MemoryBytes, wire};
 
+#[wire]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Access {
@@ -17,6 +18,9 @@ pub struct Access {
     /// What the app may take of the cluster. Only admins change it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<AppLimits>,
+    /// Visitors must sign in, and be members of the app's project.
+    #[since(5)]
+    pub members: bool,
 }
 
 /// Limits of all servos of an app together, without those that a deployment replaces.

@@ -61,6 +61,8 @@ pub enum EdgeEntry {
         #[legacy_json]
         access: Access,
     },
+    /// Only for balancers of level 5.
+    Dashboard(crate::accounts::DashboardEntry),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -78,6 +80,7 @@ pub enum EdgeKey {
     Split(AppName),
     /// Access settings of an app.
     Access(AppName),
+    Dashboard,
 }
 
 impl EdgeEntry {
@@ -92,6 +95,7 @@ impl EdgeEntry {
             Self::Port { port, .. } => EdgeKey::Port(*port),
             Self::Split { app, .. } => EdgeKey::Split(app.clone()),
             Self::Access { app, .. } => EdgeKey::Access(app.clone()),
+            Self::Dashboard(_) => EdgeKey::Dashboard,
         }
     }
 }

@@ -52,7 +52,7 @@ pub struct ConnectArgs {
     /// Start page of the forge, if it is not the top of the repository's host
     #[arg(long, value_name = "URL", requires = "token_stdin")]
     forge_url: Option<String>,
-    /// URL at which the forge reaches a controller, for the webhook [default: the one that you use]
+    /// URL at which the forge reaches a controller, for the webhook [default: the dashboard's address, or the one that you use]
     #[arg(long, value_name = "URL")]
     controller_url: Option<String>,
     /// Check the repository this often, besides after webhooks [default: 1m]
@@ -79,6 +79,7 @@ pub(super) async fn connect(session: &Session, args: ConnectArgs) -> anyhow::Res
         forge_url: args.forge_url,
         controller_url: args
             .controller_url
+            .or(client.send(call::show_dashboard()).await?.map(|dashboard| dashboard.url))
             .or(known.and_then(|known| known.controller_url))
             .or(client.known_urls().into_iter().next()),
         poll_seconds: args.poll.map(seconds),

@@ -43,10 +43,13 @@ pub struct OnArgs {
     /// Also run this process type, e.g. worker or worker=2; can be repeated
     #[arg(long, value_name = "TYPE", value_parser = parse_process)]
     with: Vec<(ProcessName, u32)>,
-    /// Protect previews with basic auth; the password is read from the terminal or from standard input
+    /// Let anybody visit previews [default: only the members of the app's project]
+    #[arg(long, conflicts_with = "user")]
+    public: bool,
+    /// Protect previews with basic auth instead; the password is read from the terminal or from standard input
     #[arg(long)]
     user: Option<String>,
-    /// Give each preview a copy of this attached database; needs --user
+    /// Give each preview a copy of this attached database; not with --public
     #[arg(long, value_name = "SERVICE")]
     fork: Option<AppName>,
     #[command(flatten)]
@@ -81,6 +84,7 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         processes: args.with.into_iter().collect(),
         login: args.user.as_deref().map(read_login).transpose()?,
         fork: args.fork,
+        public: args.public,
     };
     let changed = session.client.send(call::set_previews(&app, &wanted)).await?;
     if let Some(error) = checked(session, &app, changed.index).await?.error {

@@ -120,6 +120,7 @@ fn rules(previews: &Previews) -> String {
     let idle = exactly(Duration::from_secs(previews.sleep_after_seconds.into()));
     let mut parts = vec![format!("at most {}", previews.limit), format!("scale to zero after {idle}")];
     parts.extend(previews.processes.iter().map(|(process, count)| format!("{process}={count}")));
+    parts.extend(previews.members.then(|| "only for members".to_owned()));
     parts.extend(previews.user.iter().map(|user| format!("basic auth as {user}")));
     parts.extend(previews.fork.iter().map(|service| format!("a fork of {service}")));
     parts.extend((!previews.variables.is_empty()).then(|| format!("variables {}", previews.variables.join(", "))));

@@ -1,4 +1,4 @@
-//! `pontoon project env`: the values of `${NAME}` in a compose file or a template.
+//! `pontoon project env`: variables that its apps share, and the values of `${NAME}` in a compose file or a template.
 
 use std::path::PathBuf;
 
@@ -16,7 +16,7 @@ use crate::verb::apps::env::{list, parse_file, parse_pair};
 pub enum Verb {
     /// List the variables; values are hidden by default
     List(ListArgs),
-    /// Set variables for the next deploy; creates the project if it is missing
+    /// Set variables, and restart the apps that share them; creates the project if it is missing
     Set(SetArgs),
     /// Set variables from a .env file or standard input
     Import(ImportArgs),
@@ -76,7 +76,26 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         }
     };
     let changed = super::change(client, &project, &change).await?;
-    Ok(output::print(session.format, &changed, |_| {
-        format!("changed; it takes effect with the next deploy of {project}")
+    for (app, names) in &changed.overridden {
+        output::note(&format!("{app} keeps its own {}", names.join(", ")));
+    }
+    let (apps, mut failed) = (Vec::from_iter(changed.restarted.keys().map(|app| app.as_str())).join(", "), Vec::new());
+    if !apps.is_empty() {
+        output::note(&format!("restarting {apps}"));
+    }
+    for (app, id) in &changed.restarted {
+        let progress = crate::progress::Progress::start();
+        failed.extend(
+            crate::wait::deployment(client, app, *id, &progress).await.err().map(|error| format!("{app}: {error:#}")),
+        );
+    }
+    ensure!(
+        failed.is_empty(),
+        "{project} has the new values, but these apps keep the old ones:\n{}",
+        failed.join("\n")
+    );
+    Ok(output::print(session.format, &changed, |_| match apps.is_empty() {
+        true => format!("changed; no app restarts, and it takes effect with the next deploy of {project}"),
+        false => format!("changed; restarted {apps}"),
     })?)
 }

@@ -49,6 +49,9 @@ pub struct CreateArgs {
     /// Also install this PostgreSQL extension: postgis, or NAME for Debian's postgresql-17-NAME; can be repeated
     #[arg(long = "extension", value_name = "NAME")]
     pub extensions: Vec<String>,
+    /// Project of the service [default: that of --attach, or as for a new app]
+    #[arg(long)]
+    pub project: Option<pontoon_model::ProjectName>,
 }
 
 #[derive(Debug, Args)]
@@ -64,6 +67,7 @@ pub struct StandbyArgs {
 
 pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<()> {
     let CreateArgs {
+        project,
         kind,
         service: NameArg { name },
         attach: app,
@@ -94,10 +98,15 @@ pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<(
             "{app} already has the variable {variable}; choose another name (--as NAME), or overwrite it (--replace). Nothing was created"
         );
     }
+    let project = match (project, &app) {
+        (None, Some(app)) => session.client.send(call::show_app(app)).await?.project,
+        (project, _) => project,
+    };
     let password = password_file.as_deref().map(read_password).transpose()?;
     create(
         session,
         &CreateService {
+            project,
             kind,
             password,
             memory,

@@ -238,7 +238,13 @@ async fn store_address(client: &Client, machine: &Machine, address: &Destination
 }
 
 async fn report(client: &Client, machine: &Machine, base_domain: &str, format: Format) -> anyhow::Result<()> {
-    let summary = Layout::fetch(client).await?.summary();
+    let mut summary = Layout::fetch(client).await?.summary();
+    if matches!(client.send(call::show_dashboard()).await, Ok(None)) {
+        summary.push_str(&format!(
+            "\nFor a dashboard at https://pontoon.{base_domain}, with accounts for your team, run `pontoon acme set --email YOU --agree-tos` \
+             and `pontoon dashboard on`."
+        ));
+    }
     Ok(output::print(format, machine, |_| {
         format!("{}\n\n{summary}\n{}", machine.up_message(), about_base_domain(base_domain))
     })?)

@@ -134,7 +134,7 @@ pub(super) async fn run(session: &Session, args: &TokenArgs) -> anyhow::Result<(
     let (name, ttl_seconds) = (Some("pontoon setup".to_owned()), Some(args.ttl.as_secs()));
     let read =
         client.send(call::create_token(&CreateToken { name, scopes: [Scope::Read].into(), ttl_seconds })).await?;
-    let scheme = if client.authorities().is_some() { "https" } else { "http" };
+    let scheme = if client.current_url().starts_with("https:") { "https" } else { "http" };
     let urls = controllers.iter().map(|one| format!("{scheme}://{}", one.rest)).collect();
     let token = SetupToken { api: Some(ReadAccess { urls, token: read.token }), ..token }.to_string();
     if session.format == Format::Table {

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use axum::extract::State as Context;
+use pontoon_api::Changed;
 use pontoon_api::volumes::{AppData, Prune, RunningTask, Volume};
-use pontoon_api::{Changed, Needs};
 use pontoon_core::command::TaskStep;
 use pontoon_core::{State, command, replica};
+use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, Copies, Takeover, Timestamp, VolumeAction, VolumeTask, VolumesRow};
 use pontoon_proto::ReportedUsage;
 
@@ -22,10 +23,11 @@ use crate::sessions::usage::volume_size;
 
 pub(crate) async fn list(
     Context(api): Context<Api>,
+    caller: Caller,
     paging: Paging<Volume>,
     Snapshot(state): Snapshot,
 ) -> Paged<Volume> {
-    paging.page(all(&api, &state).await)
+    paging.page(all(&api, &state).await.into_iter().filter(|volume| caller.can_read(&volume.app)))
 }
 
 /// The volumes of all apps.
@@ -81,13 +83,14 @@ fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData {
 
 pub(crate) async fn list_data(
     Context(api): Context<Api>,
+    caller: Caller,
     paging: Paging<AppData>,
     Snapshot(state): Snapshot,
 ) -> Paged<AppData> {
     let volumes = all(&api, &state).await;
     let apps: BTreeSet<&AppName> =
         volumes.iter().map(|volume| &volume.app).chain(state.copies().map(|row| &row.app)).collect();
-    paging.page(apps.into_iter().map(|app| data(&state, app, &volumes)))
+    paging.page(apps.into_iter().filter(|app| caller.can_read(app)).map(|app| data(&state, app, &volumes)))
 }
 
 pub(crate) async fn show(
@@ -111,7 +114,7 @@ pub(crate) async fn start(
     Json(mut action): Json<VolumeAction>,
 ) -> ApiResult<Applied<Changed>> {
     if matches!(action, VolumeAction::Destroy | VolumeAction::Failover { .. }) {
-        caller.check(Needs::Admin, "")?;
+        caller.check_app(&app, Role::Admin)?;
     }
     if matches!(action, VolumeAction::Import { .. } | VolumeAction::UseReplica { how: Takeover::Automatic, .. }) {
         return Err(ApiError::invalid("only the cluster starts this task"));

@@ -4,6 +4,7 @@ use axum::extract::{FromRef, FromRequestParts, RawPathParams};
 use http::request::Parts;
 use pontoon_core::State;
 use pontoon_model::AppName;
+use pontoon_model::accounts::Role;
 
 use crate::rest::Api;
 use crate::rest::caller::Caller;
@@ -15,11 +16,14 @@ pub(crate) struct Owner(pub(crate) AppName);
 impl Owner {
     /// Checks that the caller may read the files of `app`, or change them.
     pub(super) fn of(state: &State, caller: &Caller, app: &AppName) -> ApiResult<Self> {
+        if caller.user().is_some() && state.app(app).is_some() {
+            // Before a refusal could name its project.
+            caller.check_app(app, Role::Developer)?;
+        }
         let owner = state.data_owner(app);
         match state.group_named(owner) {
             Some(project) => caller.check_project(state, &project.name)?,
-            None if caller.can_change(owner) => {}
-            None => return Err(caller.forbidden(&format!("deploy:{owner}"))),
+            None => caller.check_app(owner, Role::Developer)?,
         }
         Ok(Self(owner.clone()))
     }

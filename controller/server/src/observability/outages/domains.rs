@@ -28,7 +28,12 @@ pub(super) struct Resolved(pub(super) BTreeMap<String, BTreeSet<IpAddr>>);
 
 pub(super) async fn resolve(state: &State) -> Resolved {
     let default = state.apps().any(|app| app.live.is_some()).then(|| format!("*.{}", state.settings().base_domain));
-    let names = state.edge().domains().map(|row| row.domain.host().to_owned()).chain(default);
+    let names = state
+        .edge()
+        .domains()
+        .map(|row| row.domain.host().to_owned())
+        .chain(default)
+        .chain(state.edge().dashboard().map(|address| address.host.clone()));
     let names: BTreeSet<String> = names.filter(|name| !format!(".{name}").ends_with(".localhost")).collect();
     let deadline = Instant::now() + TIMEOUT;
     let look_up = |name: String| async move {

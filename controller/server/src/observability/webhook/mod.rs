@@ -2,7 +2,6 @@
 
 mod body;
 pub(crate) mod handlers;
-mod mail;
 pub(crate) mod problems;
 pub(crate) mod task;
 
@@ -15,6 +14,7 @@ use reqwest::Url;
 use ring::hmac;
 
 use crate::causes::with_causes;
+use crate::mail::{self, Mail};
 use crate::sealing::SealingKeys;
 use crate::web;
 use body::Receiver;
@@ -59,7 +59,8 @@ pub(crate) async fn deliver(sealing: &SealingKeys, name: &str, hook: &Webhook, n
     let open = |secret: &Secret| sealing.open_one(&place, secret).map_err(|error| error.to_string());
     let (mut url, key) = (check_url(&open(&hook.url)?)?, open(&hook.key)?);
     if mail::is_mail(&url) {
-        return mail::send(&url, notice, MAIL_TIMEOUT).await;
+        const SUBJECT_CHARACTERS: usize = 80;
+        return mail::send(&url, Mail::of(notice, shortened(&notice.text, SUBJECT_CHARACTERS)), MAIL_TIMEOUT).await;
     }
     let client = web::client(CONNECT_TIMEOUT, TIMEOUT)?;
     let receiver = Receiver::of(&url);

@@ -43,21 +43,30 @@ pub(crate) async fn fingerprint(request: Request, caller: &Caller) -> ApiResult<
 
 /// What identifies a request and its retries, if the client has sent a key: a UUID or 32 hexadecimal digits.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Key(Option<u128>);
+pub(crate) struct Key {
+    given: Option<u128>,
+    /// The token of the person who has sent it.
+    pub(in crate::rest) sender: Option<pontoon_model::TokenId>,
+}
 
 impl Key {
     /// For changes that a retry may repeat.
     pub(crate) fn none() -> Self {
-        Self(None)
+        Self { given: None, sender: None }
+    }
+
+    /// Releases and deployments then name the person.
+    pub(crate) fn sent_by(self, caller: &Caller) -> Self {
+        Self { sender: caller.user().map(|_| caller.token().id), ..self }
     }
 
     /// A key as controllers below [`SCOPED_KEYS`] use it: the same for every request.
     pub(crate) fn unscoped(given: u128) -> Self {
-        Self(Some(given))
+        Self { given: Some(given), sender: None }
     }
 
     pub(crate) fn is_given(self) -> bool {
-        self.0.is_some()
+        self.given.is_some()
     }
 
     /// Whether an earlier attempt of this request was applied or rejected.
@@ -68,7 +77,7 @@ impl Key {
     /// The key of the request's `n`th command; `None` if the client sent no key.
     pub(crate) fn of_item(self, n: u32) -> Option<IdempotencyKey> {
         // Hashed, so that consecutive keys of a client do not collide.
-        Some(IdempotencyKey::of_client(hash(self.0?, &n.to_be_bytes())))
+        Some(IdempotencyKey::of_client(hash(self.given?, &n.to_be_bytes())))
     }
 }
 
@@ -84,7 +93,8 @@ where
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, shared: &S) -> ApiResult<Self> {
-        let Some(header) = parts.headers.get(HEADER) else { return Ok(Self::none()) };
+        let caller = Caller::from_request_parts(parts, shared).await?;
+        let Some(header) = parts.headers.get(HEADER) else { return Ok(Self::none().sent_by(&caller)) };
         let digits: String = header.to_str().unwrap_or_default().chars().filter(|c| *c != '-').collect();
         let given = (digits.len() == 32).then(|| u128::from_str_radix(&digits, 16).ok()).flatten();
         let given =
@@ -104,8 +114,8 @@ where
         }
         let unscoped = Self::unscoped(given);
         match api.feed.look(|state| is_upgraded(state) && !unscoped.is_answered(state)) {
-            true => Ok(Self(Some(hash(given, &request.0)))),
-            false => Ok(unscoped),
+            true => Ok(Self { given: Some(hash(given, &request.0)), sender: None }.sent_by(&caller)),
+            false => Ok(unscoped.sent_by(&caller)),
         }
     }
 }

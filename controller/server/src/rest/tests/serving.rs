@@ -33,7 +33,8 @@ impl Served {
         let fixture = Fixture::start().await;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let serving = tokio::spawn(serve(listener, fixture.app.clone(), tls, fixture.shutdown.clone()));
+        let serving =
+            tokio::spawn(serve(listener, fixture.app.clone(), tls, (Default::default(), fixture.shutdown.clone())));
         Self { fixture, address, serving }
     }
 

@@ -1,4 +1,4 @@
-//! Gives a preview a copy of the app's database. It is attached last, so a new leader repeats what was not finished.
+//! Copies of databases, for previews and for clones of projects.
 
 use std::time::Duration;
 
@@ -9,7 +9,6 @@ use pontoon_core::State;
 use pontoon_core::command::StartVolumeTask;
 use pontoon_model::{AppName, Link, RecoveryTarget, VolumeAction};
 
-use super::task::until;
 use crate::data::{links, services};
 use crate::rest::Api;
 use crate::rest::caller::Caller;
@@ -19,8 +18,9 @@ use crate::rest::extract::{Json, Key, Path, state_at};
 /// For each step. The app's other previews wait meanwhile.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-/// Makes `copy` a fork of `service`, and attaches it to `preview` as that is to `app`.
-pub(super) async fn attach(
+/// Makes `copy` a fork of `service`, and attaches it to `preview` as that is to `app`. It is attached last, so a new leader repeats
+/// what was not finished.
+pub(crate) async fn attach(
     api: &Api,
     (app, service): (&AppName, &AppName),
     (preview, copy): (&AppName, &AppName),
@@ -33,6 +33,17 @@ pub(super) async fn attach(
     if services::state_of(&state, copy) == ServiceState::Failed {
         state_at(&api.feed, services::set_up_like(api, copy, service).await?).await?;
     }
+    copy_data(api, service, copy).await?;
+    let set =
+        attached.into_iter().map(|(name, link)| (name, Link { app: copy.clone(), read: false, ..link })).collect();
+    let change = ChangeLinks { set, unset: Vec::new(), replace: true, stage: true };
+    let changed =
+        links::change(Context(api.clone()), Caller::of_the_cluster(), Key::none(), Path(preview.clone()), Json(change));
+    state_at(&api.feed, changed.await?.index).await.map(drop)
+}
+
+/// Replaces the data of `copy` with that of `service`.
+pub(crate) async fn copy_data(api: &Api, service: &AppName, copy: &AppName) -> ApiResult<()> {
     until_ready(api, copy).await?;
     let copies = || api.feed.look(|state| state.copies_of(service).cloned().unwrap_or_default());
     let archived = copies().restorable().filter(|range| range.is_open).map(|range| range.snapshot).max();
@@ -43,21 +54,15 @@ pub(super) async fn attach(
     let snapshot = snapshot.ok_or_else(|| ApiError::conflict("it has no backup"))?;
     let until = archived.map(|_| RecoveryTarget::Now);
     run_task(api, copy, VolumeAction::Restore { snapshot, to: None, until, from: Some(service.clone()) }).await?;
-    until_ready(api, copy).await?;
-    let set =
-        attached.into_iter().map(|(name, link)| (name, Link { app: copy.clone(), read: false, ..link })).collect();
-    let change = ChangeLinks { set, unset: Vec::new(), replace: true, stage: true };
-    let changed =
-        links::change(Context(api.clone()), Caller::of_the_cluster(), Key::none(), Path(preview.clone()), Json(change));
-    state_at(&api.feed, changed.await?.index).await.map(drop)
+    until_ready(api, copy).await
 }
 
-async fn until_ready(api: &Api, service: &AppName) -> ApiResult<()> {
+pub(crate) async fn until_ready(api: &Api, service: &AppName) -> ApiResult<()> {
     let ended = |state: &State| {
         Some(services::state_of(state, service))
             .filter(|found| matches!(found, ServiceState::Ready | ServiceState::Failed) || state.app(service).is_none())
     };
-    match until(api, STEP_TIMEOUT, ended).await {
+    match api.until(STEP_TIMEOUT, ended).await {
         Some(ServiceState::Ready) => Ok(()),
         _ => Err(ApiError::conflict(format!("{service} has not started; see `pontoon deployments --app {service}`"))),
     }
@@ -67,7 +72,8 @@ async fn run_task(api: &Api, app: &AppName, action: VolumeAction) -> ApiResult<(
     let late =
         || ApiError::conflict(format!("a task of {app} takes over an hour; see `pontoon volume show --app {app}`"));
     let last = |state: &State| state.copies_of(app).and_then(|copies| copies.ended.iter().map(|task| task.id).max());
-    let before = until(api, STEP_TIMEOUT, |state| state.volume_task(app).is_none().then(|| last(state)))
+    let before = api
+        .until(STEP_TIMEOUT, |state| state.volume_task(app).is_none().then(|| last(state)))
         .await
         .ok_or_else(late)?;
     let kind = std::mem::discriminant(&action);
@@ -81,5 +87,5 @@ async fn run_task(api: &Api, app: &AppName, action: VolumeAction) -> ApiResult<(
             .find(|task| Some(task.id) > before && std::mem::discriminant(&task.action) == kind)
             .map(|task| task.error.clone())
     };
-    until(api, STEP_TIMEOUT, ended).await.ok_or_else(late)?.map_or(Ok(()), |why| Err(ApiError::conflict(why)))
+    api.until(STEP_TIMEOUT, ended).await.ok_or_else(late)?.map_or(Ok(()), |why| Err(ApiError::conflict(why)))
 }

@@ -1,4 +1,4 @@
-//! Webhooks whose URL names an SMTP server: they get e-mails. The URL is sealed like others, so no controller needs a configuration for it.
+//! Sends e-mails. The SMTP server is in the URL of a webhook, which is sealed like others, so no controller needs a configuration for it.
 
 use std::time::Duration;
 
@@ -8,12 +8,24 @@ use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
 use pontoon_model::Notice;
 use reqwest::Url;
 
-use super::shortened;
 use crate::causes::with_causes;
 
-const SUBJECT_CHARACTERS: usize = 80;
+pub(crate) struct Mail {
+    /// A retry has the same, so that mail programs show it once.
+    pub(crate) id: String,
+    /// Instead of the URL's.
+    pub(crate) to: Option<String>,
+    pub(crate) subject: String,
+    pub(crate) body: String,
+}
 
-pub(super) fn is_mail(url: &Url) -> bool {
+impl Mail {
+    pub(crate) fn of(notice: &Notice, subject: String) -> Self {
+        Self { id: format!("{}.{}", notice.id, notice.at.0), to: None, subject, body: body(notice) }
+    }
+}
+
+pub(crate) fn is_mail(url: &Url) -> bool {
     matches!(url.scheme(), "smtp" | "smtps")
 }
 
@@ -28,7 +40,7 @@ struct Route {
 }
 
 /// Checks a URL such as `smtps://USER:PASSWORD@smtp.example.org?to=ops@example.org`; the error is a sentence.
-pub(super) fn check(url: &Url) -> Result<(), String> {
+pub(crate) fn check(url: &Url) -> Result<(), String> {
     route(url).map(drop)
 }
 
@@ -57,17 +69,17 @@ fn route(url: &Url) -> Result<Route, String> {
     Ok(Route { server, from, to, domain })
 }
 
-/// Sends a notice. The error never contains the URL.
-pub(super) async fn send(url: &Url, notice: &Notice, timeout: Duration) -> Result<(), String> {
+/// The error never contains the URL.
+pub(crate) async fn send(url: &Url, mail: Mail, timeout: Duration) -> Result<(), String> {
     let Route { server, from, to, domain } = route(url)?;
     let message = Message::builder()
-        // Gmail refuses mail without one. A retry has the same, so that mail programs show it once.
-        .message_id(Some(format!("<pontoon.{}.{}@{domain}>", notice.id, notice.at.0)))
+        // Gmail refuses mail without one.
+        .message_id(Some(format!("<pontoon.{}@{domain}>", mail.id)))
         .from(from)
-        .to(to)
-        .subject(format!("[Pontoon] {}", shortened(&notice.text, SUBJECT_CHARACTERS)))
+        .to(mail.to.map_or(Ok(to), |to| to.parse()).map_err(|error| with_causes(&error))?)
+        .subject(format!("[Pontoon] {}", mail.subject))
         .header(ContentType::TEXT_PLAIN)
-        .body(body(notice))
+        .body(mail.body)
         .map_err(|error| with_causes(&error))?;
     let transport = AsyncSmtpTransport::<Tokio1Executor>::from_url(server.as_str());
     let transport = transport.map_err(|error| with_causes(&error))?.build();
@@ -133,7 +145,7 @@ mod tests {
     async fn a_server_that_never_greets_times_out() {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("smtp://{}?to=ops@example.org", silent.local_addr().unwrap()).parse().unwrap();
-        let error = send(&url, &notice(), Duration::from_millis(200)).await.unwrap_err();
+        let error = send(&url, Mail::of(&notice(), notice().text), Duration::from_millis(200)).await.unwrap_err();
         assert!(error.contains("did not accept the message within"), "{error}");
     }
 
@@ -176,7 +188,7 @@ mod tests {
         };
         let send = async |rest: &str| {
             let url = format!("smtp://127.0.0.1:{}{rest}", postfix.port).parse().unwrap();
-            send(&url, &notice(), Duration::from_secs(20)).await
+            send(&url, Mail::of(&notice(), notice().text), Duration::from_secs(20)).await
         };
         send("?to=ops@example.org&from=pontoon@example.net").await.unwrap();
         let mut queue = std::fs::read_dir(postfix.folder.path().join("queue/incoming")).unwrap();

@@ -1,0 +1,111 @@
+//! The dashboard's address, the identity provider, and what signing in requires.
+
+use axum::extract::State as Context;
+use pontoon_api::Changed;
+use pontoon_api::sign_in::{self as api, ConnectProvider, Dashboard, SetDashboard, SignInSettings};
+use pontoon_core::certificates::{self, Ordering};
+use pontoon_core::command::{ChangeSignIn, SignInChange};
+use pontoon_core::{State, level};
+use pontoon_model::SecretPlace;
+use pontoon_model::accounts::{DashboardAddress, IdentityProvider};
+
+use super::sso;
+use crate::rest::Api;
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Snapshot};
+
+/// Of a URL, a client's id or its secret, in bytes.
+const MAX_TEXT: usize = 1_024;
+
+async fn apply(api: &Api, key: Key, change: SignInChange) -> ApiResult<Applied<Changed>> {
+    api.require_level(level::ACCOUNTS, "signing in").await?;
+    api.change(key, ChangeSignIn { change }).await
+}
+
+pub(crate) async fn show(Snapshot(state): Snapshot) -> Json<SignInSettings> {
+    let settings = state.sign_in_settings().clone();
+    let provider =
+        settings.provider.map(|IdentityProvider { kind, url, client_id, groups_claim, trust_emails, .. }| {
+            api::IdentityProvider { kind, url, client_id, groups_claim: Some(groups_claim), trust_emails }
+        });
+    let (groups, require_sso, require_totp) = (settings.groups, settings.require_sso, settings.require_totp);
+    Json(SignInSettings { provider, redirect_url: sso::redirect_url(&state), groups, require_sso, require_totp })
+}
+
+pub(crate) async fn change(
+    Context(api): Context<Api>,
+    key: Key,
+    Json(body): Json<api::ChangeSignIn>,
+) -> ApiResult<Applied<Changed>> {
+    let api::ChangeSignIn { groups, require_sso, require_totp } = body;
+    apply(&api, key, SignInChange::Rules { groups, require_sso, require_totp }).await
+}
+
+pub(crate) async fn connect(
+    Context(api): Context<Api>,
+    key: Key,
+    Json(body): Json<ConnectProvider>,
+) -> ApiResult<Applied<Changed>> {
+    let api::IdentityProvider { kind, url, client_id, groups_claim, trust_emails } = body.provider;
+    let (secret, groups_claim) = (body.client_secret.trim(), groups_claim.unwrap_or("groups".into()));
+    if [&url, &client_id, secret, &groups_claim]
+        .iter()
+        .any(|text| !(1..=MAX_TEXT).contains(&text.len()) || text.contains(char::is_control))
+    {
+        return Err(ApiError::invalid(format!(
+            "the URL, the client's id and secret, and the claim must each be one line of 1 to {MAX_TEXT} bytes"
+        )));
+    }
+    let provider = IdentityProvider { kind, url, client_id, client_secret: secret.into(), groups_claim, trust_emails };
+    sso::check(&*api.newest_state().await?, &provider).await?;
+    let command = |state: &State| {
+        let client_secret = api.sealing.seal(state.trust(), &SecretPlace::IdentityProvider, secret)?;
+        Ok(ChangeSignIn {
+            change: SignInChange::Provider(Some(IdentityProvider { client_secret, ..provider.clone() })),
+        })
+    };
+    Ok(api.propose_sealed(key, command).await?.into())
+}
+
+pub(crate) async fn disconnect(Context(api): Context<Api>, key: Key) -> ApiResult<Applied<Changed>> {
+    apply(&api, key, SignInChange::Provider(None)).await
+}
+
+pub(crate) async fn dashboard(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<Option<Dashboard>> {
+    let now = api.feed.now();
+    Json(state.edge().dashboard().map(|address| {
+        let host = certificates::host(&state, &address.host, now, api.acme_by_dns);
+        Dashboard {
+            url: address.to_string(),
+            has_certificate: host.shown.is_some_and(|shown| shown.ends > now),
+            certificate_error: host.order.and_then(|order| Some(order.trouble.as_ref()?.error.clone())),
+        }
+    }))
+}
+
+pub(crate) async fn set_dashboard(
+    Context(api): Context<Api>,
+    key: Key,
+    Json(body): Json<SetDashboard>,
+) -> ApiResult<Applied<Changed>> {
+    let (state, now) = (api.newest_state().await?, api.feed.now());
+    let address = body.address.unwrap_or_else(|| format!("pontoon.{}", state.settings().base_domain));
+    let address: DashboardAddress = address.parse().map_err(ApiError::invalid)?;
+    let host = certificates::host(&state, &address.host, now, api.acme_by_dns);
+    if !body.behind_proxy
+        && host.shown.is_none_or(|shown| shown.ends <= now)
+        && !matches!(host.ordering, Ordering::At(_))
+    {
+        return Err(ApiError::conflict(format!(
+            "{} has no certificate, and would get none; first turn on automatic certificates with `pontoon acme set`, or add one with \
+             `pontoon cert add`",
+            address.host
+        )));
+    }
+    apply(&api, key, SignInChange::Address(Some(address))).await
+}
+
+pub(crate) async fn end_dashboard(Context(api): Context<Api>, key: Key) -> ApiResult<Applied<Changed>> {
+    apply(&api, key, SignInChange::Address(None)).await
+}

@@ -1,0 +1,107 @@
+//! Puts apps into projects.
+
+use std::collections::BTreeMap;
+
+use axum::extract::State as Context;
+use pontoon_api::Changed;
+use pontoon_api::projects::NamedProject;
+use pontoon_core::command::{AddToProject, CreateApp};
+use pontoon_core::{State, level, view};
+use pontoon_model::accounts::Role;
+use pontoon_model::{AppName, ProjectName, Secret, SecretPlace};
+
+use super::env;
+use crate::rest::Api;
+use crate::rest::caller::Caller;
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Path};
+
+/// The project for a new app, if the caller may create one there. `None` is `default`.
+pub(crate) fn project_for(caller: &Caller, wanted: Option<ProjectName>) -> ApiResult<Option<ProjectName>> {
+    let project = match (wanted, &caller.administered()[..]) {
+        (Some(project), _) => project,
+        (None, []) => ProjectName::of_other_apps(),
+        (None, [only]) => ProjectName::clone(only),
+        (None, several) => {
+            let names = Vec::from_iter(several.iter().map(|name| name.as_str())).join(", ");
+            return Err(ApiError::invalid(format!(
+                "say which of your projects it belongs to ({names}), as in `pontoon app create NAME --project PROJECT`"
+            )));
+        }
+    };
+    caller.check_role(&project, Role::Admin)?;
+    if project == ProjectName::of_other_apps() {
+        return caller.check_admin(&format!(", as {project} has no quota")).map(|()| None);
+    }
+    Ok(Some(project))
+}
+
+/// A new app gets the data that is kept under its name, and the requests for its host name. Neither may be another project's.
+pub(crate) fn check_name(state: &State, caller: &Caller, name: &AppName) -> ApiResult<()> {
+    let is_used = state.app(name).is_some() || state.has_data(name) || state.group_named(name).is_some();
+    let host = view::default_host_of(state, name);
+    let is_project = state.project(&name.into()).is_some_and(|project| !caller.can_read_project(project));
+    if (is_used && !caller.can_change(name))
+        || is_project
+        || state.edge().domains_at(&host).any(|row| !caller.can_read(&row.app))
+    {
+        return Err(ApiError::conflict(format!("the name {name} is taken; choose another")));
+    }
+    Ok(())
+}
+
+/// Returns the index of the change. `shares`: it gets the project's shared variables.
+pub(crate) async fn create(
+    api: &Api,
+    caller: &Caller,
+    key: Key,
+    (app, project): (&AppName, Option<ProjectName>),
+    shares: bool,
+) -> ApiResult<u64> {
+    let Some(project) = project_for(caller, project)? else {
+        return Ok(api.propose(key, CreateApp { name: app.clone() }).await?.1);
+    };
+    api.require_level(level::PROJECTS, "a project").await?;
+    let command = |state: &State| {
+        check_name(state, caller, app)?;
+        let env = if shares { shared_variables(api, state, &project, app)? } else { BTreeMap::new() };
+        Ok(AddToProject { project: project.clone(), app: app.clone(), create: true, env })
+    };
+    Ok(api.propose_sealed(key, command).await?.1)
+}
+
+pub(crate) async fn move_app(
+    Context(api): Context<Api>,
+    key: Key,
+    Path(app): Path<AppName>,
+    Json(NamedProject { project }): Json<NamedProject>,
+) -> ApiResult<Applied<Changed>> {
+    let command = |state: &State| {
+        Ok(AddToProject {
+            project: project.clone(),
+            app: app.clone(),
+            create: false,
+            env: shared_variables(&api, state, &project, &app)?,
+        })
+    };
+    Ok(api.propose_sealed(key, command).await?.into())
+}
+
+fn shared_variables(
+    api: &Api,
+    state: &State,
+    project: &ProjectName,
+    app: &AppName,
+) -> ApiResult<BTreeMap<String, Secret>> {
+    let shared = state
+        .project(project)
+        .into_iter()
+        .flat_map(|row| row.variables.iter().filter(|(name, _)| row.shared.contains(*name)));
+    let copy = |(name, value): (&String, &Secret)| {
+        let value =
+            api.sealing.open_one(&SecretPlace::Project { project: project.clone(), name: name.clone() }, value)?;
+        Ok((name.clone(), api.sealing.seal(state.trust(), &env::place(app, name), &value)?))
+    };
+    shared.map(copy).collect()
+}
