@@ -42,7 +42,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 type Bench = (&'static str, fn() -> Result<()>);
 
 /// Name and body of each bench.
-const BENCHES: [Bench; 23] = [
+const BENCHES: [Bench; 24] = [
     ("scale", scale::run),
     ("deploy", deploy::run),
     ("redeploy", redeploy::one_line),
@@ -60,6 +60,7 @@ const BENCHES: [Bench; 23] = [
     ("traffic-table", traffic::table::run),
     ("traffic-handover", traffic::handover::run),
     ("traffic-killed", traffic::killed::run),
+    ("traffic-members", traffic::members::run),
     ("traffic-p99", traffic::p99::run),
     ("planner", planner::run),
     ("placing", placing::run),
