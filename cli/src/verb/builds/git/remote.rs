@@ -46,7 +46,9 @@ pub async fn add(session: &Session, args: &RemoteArgs) -> anyhow::Result<()> {
     let (client, app, name) = (&session.client, app_of(&args.app)?, &args.name);
     // Also shows which certificates the controllers have.
     super::deployed_apps(client, &app).await?;
-    let route = route(&client.known_urls(), client.lacks_address())?;
+    // At the dashboard's address, the controllers do not report their own.
+    let urls = [vec![client.current_url().to_owned()], client.known_urls()].concat();
+    let route = route(&urls, client.lacks_address())?;
     if let Ok(other) = git(&["config", "--local", "--get", &format!("remote.{name}.url")], "")
         && !other.contains(&format!("://{USER}@"))
     {
@@ -98,7 +100,7 @@ pub async fn add(session: &Session, args: &RemoteArgs) -> anyhow::Result<()> {
 /// The way to the controllers at `urls`, the first of which has answered.
 fn route(urls: &[String], lacks_address: bool) -> anyhow::Result<Route> {
     let urls: Vec<Url> = urls.iter().filter_map(|url| Url::parse(url).ok()).collect();
-    let first = urls.first().context("the controllers did not report their addresses")?;
+    let first = urls.first().context("the controller's URL is not valid")?;
     let (scheme, port) = (first.scheme().to_owned(), first.port_or_known_default().unwrap_or(443));
     if !lacks_address {
         return Ok(Route { scheme, host: format!("{}:{port}", first.host_str().unwrap_or_default()), resolve: None });

@@ -25,9 +25,7 @@ pub struct WebhookArgs {
 pub async fn create(session: &Session, args: &WebhookArgs) -> anyhow::Result<()> {
     let (client, app) = (&session.client, app_of(&args.app)?);
     let apps = super::deployed_apps(client, &app).await?;
-    let controller =
-        client.known_urls().into_iter().next().context("the controllers did not report their addresses")?;
-    let controller = Url::parse(&controller)?;
+    let controller = Url::parse(client.current_url())?;
     let request = CreateToken {
         name: Some(format!("webhook of {app}")),
         scopes: apps.into_iter().map(Scope::Deploy).collect(),
