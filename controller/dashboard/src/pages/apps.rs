@@ -14,12 +14,25 @@ use serde::Deserialize;
 use crate::api::{Answer, Api, Failure};
 use crate::{layout, upload};
 
-pub(crate) async fn new(api: Api) -> Answer<Markup> {
+/// Offers the projects in which the visitor may create apps.
+pub(super) async fn project_field(api: &Api) -> Answer<Markup> {
     let (mut projects, account) = tokio::try_join!(api.send(call::list_projects()), api.send(call::show_account()))?;
     let is_own = |name| account.user.as_ref().is_some_and(|user| user.roles.of(&name) == Some(Role::Admin));
     projects.retain(|project| {
         project.name != ProjectName::of_other_apps() && (account.admin || is_own(project.name.clone()))
     });
+    Ok(html! {
+        @if !projects.is_empty() {
+            label for="project" { "Project" }
+            select #project name="project" {
+                @if account.admin { option { (ProjectName::of_other_apps()) } }
+                @for project in &projects { option { (project.name) } }
+            }
+        }
+    })
+}
+
+pub(crate) async fn new(api: Api) -> Answer<Markup> {
     Ok(layout::page(
         "New app",
         "/apps",
@@ -30,13 +43,7 @@ pub(crate) async fn new(api: Api) -> Answer<Markup> {
                 label for="name" { "Name" }
                 input #name name="name" required pattern="[a-z0-9\\-]+" autocomplete="off" spellcheck="false" autofocus;
                 p.hint { "Lower-case letters, digits and hyphens. It becomes part of the app's address." }
-                @if !projects.is_empty() {
-                    label for="project" { "Project" }
-                    select #project name="project" {
-                        @if account.admin { option { (ProjectName::of_other_apps()) } }
-                        @for project in &projects { option { (project.name) } }
-                    }
-                }
+                (project_field(&api).await?)
                 button { "Create" }
             }
         },

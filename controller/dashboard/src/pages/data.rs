@@ -36,6 +36,7 @@ pub(crate) async fn show(api: Api) -> Answer<Markup> {
                 select #kind name="kind" { @for kind in Kind::ALL { option { (kind.name) } } }
                 label for="name" { "Name" }
                 input #name name="name" required placeholder="shop-db" autocomplete="off" spellcheck="false";
+                (super::apps::project_field(&api).await?)
                 button { "Create" }
             }
         }

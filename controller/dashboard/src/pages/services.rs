@@ -5,7 +5,7 @@ use axum::response::Redirect;
 use maud::{Markup, html};
 use pontoon_api::call;
 use pontoon_api::services::{ChangeLinks, CreateService, Service};
-use pontoon_model::AppName;
+use pontoon_model::{AppName, ProjectName};
 use serde::Deserialize;
 
 use super::data::{link, page_of, time_or_never};
@@ -70,11 +70,15 @@ fn facts(service: &Service) -> Markup {
 pub(crate) struct New {
     kind: String,
     name: String,
+    project: Option<ProjectName>,
 }
 
-pub(crate) async fn create(api: Api, Form(New { kind, name }): Form<New>) -> Answer<Redirect> {
-    send(&api, CreateService { kind: Some(kind), ..CreateService::named(name.trim().parse().map_err(Failure::of)?) })
-        .await
+pub(crate) async fn create(api: Api, Form(New { kind, name, project }): Form<New>) -> Answer<Redirect> {
+    send(
+        &api,
+        CreateService { kind: Some(kind), project, ..CreateService::named(name.trim().parse().map_err(Failure::of)?) },
+    )
+    .await
 }
 
 pub(crate) async fn add_standby(api: Api, Path(primary): Path<AppName>) -> Answer<Redirect> {
