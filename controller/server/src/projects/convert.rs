@@ -83,7 +83,9 @@ pub(super) fn url_at(state: &State, domain: &Domain) -> String {
 /// Without a slash at its end. Apps put it into their links, so it has HTTPS if there is or will be a certificate.
 pub(super) fn url_of(state: &State, host: &str) -> String {
     if certificates::is_expected(state, host) {
-        return format!("https://{host}");
+        // The dashboard is behind the same balancers, so its address tells their HTTPS port.
+        let port = state.edge().dashboard().map(|dashboard| dashboard.port).filter(|port| *port != 443);
+        return port.map_or_else(|| format!("https://{host}"), |port| format!("https://{host}:{port}"));
     }
     urls(state, host).first().map_or(format!("http://{host}"), |url| url.trim_end_matches('/').to_owned())
 }
