@@ -3,7 +3,7 @@
 # The checks of accessibility (axe-core, MPL-2.0) are there, too.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-venv=$(hack/venv.sh browser playwright==1.66.1)
+venv=$(hack/venv.sh browser playwright==1.66.1 django-oauth-toolkit==3.4.2 pyotp==2.9.0)
 axe_version=4.14.0
 axe=$venv/axe-$axe_version
 if [ ! -e "$axe/complete" ]; then

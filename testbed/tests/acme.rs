@@ -45,6 +45,18 @@ fn ordered(cluster: &Cluster) -> Result<Vec<Value>> {
     Ok(all.as_array().into_iter().flatten().filter(|row| row["origin"] == "ordered").cloned().collect())
 }
 
+/// Gives the dashboard an address with an ordered certificate, whose root is then in `folder/root.pem`. Also returns its URL.
+pub(super) fn dashboard_on(cluster: &Cluster, folder: &std::path::Path) -> Result<(Pebble, String)> {
+    let (pebble, url) = (
+        Pebble::start(folder, options(cluster))?,
+        format!("https://pontoon.localhost:{}", cluster.listen_tls[0].port()),
+    );
+    set(cluster, &pebble, &[])?;
+    std::fs::write(folder.join("root.pem"), pebble.root()?)?;
+    cluster.run(&["dashboard", "on", &url])?.ok()?;
+    Ok((pebble, url))
+}
+
 fn set(cluster: &Cluster, pebble: &Pebble, more: &[&str]) -> Result<String> {
     let (directory, ca) = (pebble.directory(), pebble.ca_file.to_str().context("UTF-8")?);
     let args = ["acme", "set", "--email", "you@example.org", "--directory", &directory, "--ca-file", ca, "--agree-tos"];

@@ -60,6 +60,37 @@ fn a_project_is_deployed_in_a_browser() -> Result<()> {
     if skip::root_or_skip("a project in a browser") { visit_with_docker("project") } else { Ok(()) }
 }
 
+#[test]
+fn a_team_signs_in_with_a_browser_at_the_dashboards_address() -> Result<()> {
+    let python = match driver() {
+        Ok(python) => python,
+        Err(why) => {
+            skip::browser_or_skip("accounts in a browser", Err(why));
+            return Ok(());
+        }
+    };
+    if !skip::acme_or_skip("accounts in a browser") {
+        return Ok(());
+    }
+    let (cluster, folder) = (Cluster::start(Options::process())?, tempfile::tempdir()?);
+    let _pebble = super::acme::dashboard_on(&cluster, folder.path())?;
+    let (http, tls) = (cluster.listen[0].port(), cluster.listen_tls[0].port());
+    let (admin, ports) = (cluster.command(&[])?, pontoon_testbed::ports::free_ports(1)?);
+    let mut visit = Command::new(&python);
+    visit.arg("-B").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/accounts.py")).current_dir(folder.path());
+    visit
+        .envs(admin.get_envs().filter_map(|(name, value)| Some((name, value?))))
+        .env("SSL_CERT_FILE", folder.path().join("root.pem"));
+    visit
+        .arg(admin.get_program())
+        .arg(python.with_file_name("../axe.min.js"))
+        .args([http, tls, ports[0].port()].map(|port| port.to_string()));
+    let output =
+        visit.args(cluster.controllers.iter().filter_map(|one| one.pid()).map(|pid| pid.to_string())).output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
+}
+
 fn visit_with_docker(what: &str) -> Result<()> {
     let python = match driver() {
         Ok(python) => python,

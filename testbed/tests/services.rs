@@ -1,6 +1,7 @@
 //! Databases in real containers, under constant writes.
 
 mod everyday;
+mod team;
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -174,3 +174,32 @@ fn a_promoted_build_runs_with_the_variables_of_its_new_app_and_outlives_the_old_
     assert_eq!((live.bundle, &live.env["SECRET"]), (bundle, &"blog".into()));
     assert!(world.state.build_of(&blog, bundle.digest).is_some(), "other architectures need its source");
 }
+
+#[test]
+fn a_preview_is_for_the_members_of_its_project_and_can_wake_within_the_quota() {
+    let (mut world, preview, project) = (with_previews(), name("shop-pr-1"), "team".parse::<ProjectName>().unwrap());
+    let private = || GitChange::Previews(Some(PreviewRules { members: true, ..rules() }.into()));
+    refused(change(&mut world, private()), RejectedKind::Invalid, "needs an address for the dashboard");
+    world.apply(ChangeSignIn { change: SignInChange::Address("pontoon.localhost".parse().ok()) }).unwrap();
+    change(&mut world, private()).unwrap();
+    refused(
+        world.apply(ChangeSignIn { change: SignInChange::Address(None) }),
+        RejectedKind::Conflict,
+        "members sign in",
+    );
+    open(&mut world, 1, true).unwrap();
+    world.apply(CreateProject { project: project.clone(), copy: None }).unwrap();
+    world.apply(AddToProject { project: project.clone(), app: name("shop"), create: false, env: [].into() }).unwrap();
+    assert!(world.state.apps_for_members().eq([&preview]) && world.state.apps_in(&project).count() == 2);
+
+    world.apply(SetQuota { project, quota: Quota { servos: Some(2), ..Quota::default() } }).unwrap();
+    world.build(&preview).unwrap();
+    world.converge();
+    for to in [0, 1] {
+        world
+            .apply(ScaleByRules { app: preview.clone(), process: ProcessName::web(), to, why: "test".into() })
+            .unwrap();
+        assert_eq!(world.state.app(&preview).unwrap().scale_of(&ProcessName::web()).count.total(), to);
+        refused(open(&mut world, 2, true), RejectedKind::Conflict, "3 servos, and may have 2");
+    }
+}

@@ -131,6 +131,18 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn a_released_balancer_closes_apps_that_are_only_for_members() {
+        let (mut table, app) = (table(1, 2), AppName::new("app-0001").unwrap());
+        let (address, apps) = ("pontoon.localhost".parse().unwrap(), [(app, "team".parse().unwrap())].into());
+        table.entries.push(
+            EdgeEntry::Dashboard(pontoon_model::accounts::DashboardEntry { address, apps, visitors: [].into() }).into(),
+        );
+        let is_closed =
+            |entry: &Arc<EdgeEntry>| matches!(&**entry, EdgeEntry::App { traffic, .. } if traffic.maintenance);
+        assert_eq!(Vec::from_iter(for_released(&table, true).entries.iter().map(is_closed)), [false, true]);
+    }
+
     fn table(version: u64, apps: usize) -> EdgeTable {
         let page = "x".repeat(Traffic::MOST_PAGE_BYTES);
         let traffic = Traffic { maintenance_page: page.clone(), error_page: page, ..Traffic::default() };
