@@ -147,7 +147,7 @@ pub(crate) fn error(title: &str, why: &str) -> Markup {
         html! {
             h1 { (title) }
             p.problem role="alert" { (message(why)) }
-            p { "Go back in your browser to try again, or " a href="/" { "go to the overview" } "." }
+            p { "Go back in your browser, or " a href="/" { "go to the overview" } "." }
         },
     )
 }

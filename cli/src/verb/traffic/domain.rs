@@ -143,7 +143,9 @@ fn records(host: &str, balancers: &[Balancer]) -> String {
     let addresses: BTreeSet<_> =
         dialable.iter().filter_map(|one| one.listen.parse::<SocketAddr>().ok()).map(|address| address.ip()).collect();
     if addresses.is_empty() {
-        return format!("create DNS records that point {host} to the balancers; `pontoon balancers` shows them");
+        return format!(
+            "create DNS records that point {host} to the balancers; `pontoon balancers` shows them to a cluster admin"
+        );
     }
     let record = |ip: &std::net::IpAddr| format!("    {host}. {} {ip}", if ip.is_ipv4() { "A" } else { "AAAA" });
     let lines: Vec<String> = addresses.iter().map(record).collect();

@@ -19,6 +19,9 @@ impl State {
     pub(super) fn change_user(&mut self, ChangeUser { email, change }: &ChangeUser) -> Result<(), Rejected> {
         let mut user = match change {
             UserChange::Invite { .. } if self.user(email).is_none() => self.new_user(email)?,
+            UserChange::Remove { .. } if self.user(email).is_none() => {
+                return Err(Rejected::not_found(format!("{email} has no account; see `pontoon user list`")));
+            }
             _ => self.user_or_reject(email)?,
         };
         match change {

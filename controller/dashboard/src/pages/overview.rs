@@ -87,6 +87,7 @@ fn apps_table(apps: &[App]) -> Markup {
     html! {
         @if apps.is_empty() {
             p { "There are no apps yet. " a href="/apps/new" { "Create one" } " from a folder or an archive, or run " code { "pontoon deploy" } "." }
+            p.hint { "To see the apps of a project, ask one of its admins for a role." }
         } @else {
             div.scroll tabindex="0" role="region" aria-label="List of apps" {
                 table {

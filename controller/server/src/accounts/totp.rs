@@ -26,8 +26,7 @@ use crate::rest::extract::{CaughtUp, Json, Key};
 const RECOVERY_CODES: usize = 10;
 /// Only a session this new may add a second factor, so that an open browser is not enough to lock its owner out.
 const RECENT: Duration = Duration::from_mins(15);
-const WRONG: &str =
-    "the code is wrong; enter the one that your authenticator app shows now, and check the clock of its device";
+const WRONG: &str = "the code is wrong or was already used; enter the one that your authenticator app shows now, and check the clock of its device";
 
 fn generator(secret: &str, email: &Email, issuer: &str) -> ApiResult<totp_rs::Totp> {
     let key =

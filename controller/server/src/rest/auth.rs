@@ -94,8 +94,8 @@ pub(crate) async fn authenticate(api: &Api, headers: &HeaderMap, from: IpAddr) -
             return Err(ApiError::unavailable(message).into_response());
         }
         TokenLookup::Nothing => {
-            let message = "the token is not valid for this cluster, or was revoked; check PONTOON_TOKEN or the \
-                           context, or run `pontoon login` with another token";
+            let message = "the token is not valid for this cluster, or was revoked or signed out; check PONTOON_TOKEN \
+                           or the context, or run `pontoon login` again";
             return Err(refuse(api, from, AuthFailure::Wrong(kind, hash), None, message));
         }
     };

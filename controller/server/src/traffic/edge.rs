@@ -72,9 +72,10 @@ pub(crate) async fn add_domain(
 pub(crate) fn check_host(state: &State, caller: &Caller, app: &AppName, domain: &model::Domain) -> ApiResult<()> {
     match host_of_another(state, app, domain).filter(|other| !caller.can_change(other)) {
         None => Ok(()),
-        Some(_) if caller.user().is_some() => {
-            caller.check_admin(&format!(", as another app answers at {}", domain.host()))
-        }
+        Some(_) if caller.user().is_some() => Err(ApiError::conflict(format!(
+            "{} is taken by an app of another project; choose another name, or ask a cluster admin",
+            domain.host()
+        ))),
         Some(other) => caller.check_admin(&format!(", or deploy:{other} too, whose host {} is", domain.host())),
     }
 }

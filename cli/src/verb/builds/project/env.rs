@@ -81,7 +81,7 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     }
     let (apps, mut failed) = (Vec::from_iter(changed.restarted.keys().map(|app| app.as_str())).join(", "), Vec::new());
     if !apps.is_empty() {
-        output::note(&format!("restarting {apps}"));
+        output::note(&format!("restarting {apps}; services of a compose file get the new values with its next deploy"));
     }
     for (app, id) in &changed.restarted {
         let progress = crate::progress::Progress::start();

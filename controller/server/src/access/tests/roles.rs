@@ -197,7 +197,7 @@ async fn a_project_admin_reaches_no_other_project_through_a_body() {
         ("POST", "/v1/services", json!({"name": "copy", "project": "team", "standby_of": "foreign-app"}), hidden),
         ("POST", "/v1/tokens", json!({"scopes": ["deploy:foreign-app"]}), hidden),
         ("PATCH", "/v1/labels", json!([{"app": "foreign-app", "set": {"a": "b"}}]), hidden),
-        ("POST", "/v1/apps/shop/domains", json!({"domain": "taken.example.org/login"}), "as another app answers at"),
+        ("POST", "/v1/apps/shop/domains", json!({"domain": "taken.example.org/login"}), "is taken by an app"),
         ("POST", "/v1/apps", json!({"name": "foreign-app"}), "is taken"),
         ("POST", "/v1/apps", json!({"name": "mine", "project": "default"}), "the role admin in the project default"),
         ("PATCH", "/v1/projects/new", json!({"set": {"A": "b"}}), "the role developer in the project new"),
