@@ -672,6 +672,7 @@ impl Endpoint {
                 | Self::CloneProject
                 | Self::InviteUser
                 | Self::ResetUser
+                | Self::EnterApp
                 | Self::EnterCode
                 | Self::EnableTotp
                 | Self::ApproveDevice

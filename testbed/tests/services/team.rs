@@ -17,8 +17,9 @@ fn admin_of(cluster: &Cluster, project: &str) -> Result<String> {
         .run(&["user", "invite", &format!("{project}@example.org"), "--role", &format!("{project}=admin")])?
         .ok()?;
     let code = link.trim().split_once("code=").context("no link")?.1;
-    let body =
-        api::from_json(json!({"credentials": {"invitation": {"code": code, "password": "boats float in rows"}}}));
+    let body = api::from_json(
+        json!({"credentials": {"method": "invitation", "code": code, "password": "boats float in rows"}}),
+    );
     Ok(serde_json::from_str::<NewSession>(&api::send(cluster.rest(0), "", call::sign_in(&body))?.1)?.token)
 }
 

@@ -26,11 +26,11 @@ fn sign_in(credentials: Value) -> Call<NewSession> {
 }
 
 fn with_password(name: &str, password: &str) -> Call<NewSession> {
-    sign_in(json!({"password": {"email": email(name), "password": password}}))
+    sign_in(json!({"method": "password", "email": email(name), "password": password}))
 }
 
 fn accept(link: &str, password: &str) -> Call<NewSession> {
-    sign_in(json!({"invitation": {"code": link.split_once("code=").unwrap().1, "password": password}}))
+    sign_in(json!({"method": "invitation", "code": link.split_once("code=").unwrap().1, "password": password}))
 }
 
 fn code(text: impl ToString) -> OneTimeCode {
@@ -172,7 +172,7 @@ async fn losing_a_role_or_the_account_ends_streams_and_tokens() {
 async fn a_terminal_gets_one_session_for_its_code_and_an_onlooker_none() {
     let api = Fixture::with_apps().await;
     let (session, shown) = (api.person("dev", json!({})).await, device_code("secret"));
-    let poll = |secret: &str| sign_in(json!({"device": {"secret": secret}}));
+    let poll = |secret: &str| sign_in(json!({"method": "device", "secret": secret}));
     api.refuses("", poll("secret"), "nobody has approved").await;
     let terminal = async {
         api.api.until(Duration::from_secs(5), |state| state.user(&email("dev"))?.device).await.unwrap();

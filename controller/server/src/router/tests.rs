@@ -39,6 +39,7 @@ async fn refusal(api: &Fixture, endpoint: Endpoint, query: &[String], headers: &
         "{role}" => "agent",
         "{token}" => "t999",
         "{name}" => "localhost",
+        "{user}" => "nobody@example.org",
         _ if segment.starts_with('{') => "7",
         _ => segment,
     });

@@ -71,7 +71,7 @@ async fn teams_give_roles_and_a_flow_works_only_in_its_own_browser() {
     let visit = async |person: &str| {
         let begun = api.ok("", call::begin_sso()).await;
         let query: Fields = reqwest::Url::parse(&begun.url).unwrap().query_pairs().into_owned().collect();
-        json!({"sso": {"flow": begun.flow, "state": query["state"], "code": format!("{person} {}", query["code_challenge"])}})
+        json!({"method": "sso", "flow": begun.flow, "state": query["state"], "code": format!("{person} {}", query["code_challenge"])})
     };
     let session = api.ok("", sign_in(visit("dev").await)).await.token;
     assert_eq!(api.ok(&session, call::list_apps()).await.len(), 2);
@@ -79,7 +79,7 @@ async fn teams_give_roles_and_a_flow_works_only_in_its_own_browser() {
     api.refuses("", sign_in(visit("unverified").await), "does not confirm your e-mail address").await;
     for (stolen, part) in [("state", "not begun in this browser"), ("code", "bad_verification_code")] {
         let mut own = visit("stranger").await;
-        own["sso"][stolen] = visit("dev").await["sso"][stolen].take();
+        own[stolen] = visit("dev").await[stolen].take();
         api.refuses("", sign_in(own), part).await;
     }
 }
