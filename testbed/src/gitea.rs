@@ -37,8 +37,10 @@ impl Gitea {
         for user in ["owner", "outsider"] {
             gitea.run(&format!("admin user create --username {user} --email {user}@example.org --password {PASSWORD} --must-change-password=false"))?;
         }
-        gitea.token = gitea
+        let printed = gitea
             .run("admin user generate-access-token --raw --username owner --scopes write:repository,write:issue")?;
+        // On a busy machine, it also prints lines of its log.
+        gitea.token = printed.lines().filter(|line| !line.contains(' ')).collect();
         gitea.restart()?;
         Ok(gitea)
     }
