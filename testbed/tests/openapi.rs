@@ -9,7 +9,7 @@ use pontoon_testbed::s3::python_tools;
 use pontoon_testbed::{Cluster, Options, api, app, skip};
 
 /// These answer with streams that do not end, reach other machines, or take away what the test itself needs.
-const LEFT_OUT: [&str; 25] = [
+const LEFT_OUT: [&str; 27] = [
     "CreateService",
     "FollowEvents",
     "TailRequests",
@@ -34,6 +34,8 @@ const LEFT_OUT: [&str; 25] = [
     "PutPool",
     "TestWebhook",
     "DownloadSource",
+    "ConnectGit",
+    "ConnectProvider",
     "CheckDns",
 ];
 
