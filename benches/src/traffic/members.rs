@@ -15,17 +15,21 @@ const NGINX: &str = "daemon off; master_process off; pid pid; events {} \
 
 fn output(program: &str, args: &[&str]) -> Result<String> {
     let done = Command::new(program).args(args).output().with_context(|| format!("{program} does not start"))?;
-    ensure!(done.status.success(), "{program}: {}", String::from_utf8_lossy(&done.stderr));
+    ensure!(done.status.success(), "{program} {args:?}: {}", String::from_utf8_lossy(&done.stderr));
     Ok(String::from_utf8(done.stdout)?)
 }
 
 /// Signs in as a browser does, and returns the cookie.
 fn sign_in(cluster: &Cluster, jar: &str, url: &str) -> Result<String> {
     let header = |name: &str, args: &[&str]| {
-        let format = format!("%header{{{name}}}");
+        let (format, body) = (format!("%header{{{name}}}"), format!("{jar}.body"));
         let fixed = [
             "-fsS",
-            "-o/dev/null",
+            // A new cluster needs a moment to create the key for cookies.
+            "--retry",
+            "5",
+            "-o",
+            &body,
             "-b",
             jar,
             "-c",
@@ -55,6 +59,7 @@ pub(crate) fn run() -> Result<()> {
     );
     let source = app::write(folder.path(), "nginx", &[("Procfile", &web), ("template", NGINX)])?;
     for app in ["open", "closed"] {
+        cluster.run(&["app", "create", app])?.ok()?;
         cluster.run_in(Some(&source), &["deploy", "--app", app])?.ok()?;
         // One in each site, so that no request goes through the other balancer.
         cluster.run(&["scale", "2", "--app", app])?.ok()?;
