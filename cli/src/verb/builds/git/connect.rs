@@ -81,7 +81,7 @@ pub(super) async fn connect(session: &Session, args: ConnectArgs) -> anyhow::Res
             .controller_url
             .or(client.send(call::show_dashboard()).await?.map(|dashboard| dashboard.url))
             .or(known.and_then(|known| known.controller_url))
-            .or(client.known_urls().into_iter().next()),
+            .or(Some(client.current_url().to_owned())),
         poll_seconds: args.poll.map(seconds),
     };
     output::note("checking the repository");
