@@ -153,3 +153,9 @@ impl ChangeLinks {
         Self { set: [(service.to_string(), link)].into(), ..Self::default() }
     }
 }
+
+impl Service {
+    pub fn is_running(&self) -> bool {
+        matches!(self.state, ServiceState::Ready | ServiceState::Unhealthy)
+    }
+}

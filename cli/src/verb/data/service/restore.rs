@@ -4,7 +4,6 @@ use anyhow::{Context, bail};
 use clap::Args;
 use pontoon_api::call;
 use pontoon_api::services::{CreateService, Service};
-use pontoon_api::states::ServiceState;
 use pontoon_api::volumes::AppData;
 use pontoon_kit::clock;
 use pontoon_model::{AppName, BaseReason, HostName, RecoveryTarget, RestorableRange, Timestamp, VolumeAction};
@@ -56,7 +55,7 @@ pub(super) async fn restore(session: &Session, args: RestoreServiceArgs) -> anyh
             if time.0 > clock::unix_millis() {
                 bail!("{} is in the future; --latest restores the last archived state", utc(time));
             }
-            at_time(&data, restore.snapshot, time, service.as_ref().is_some_and(is_running))?
+            at_time(&data, restore.snapshot, time, service.as_ref().is_some_and(Service::is_running))?
         }
         None if latest => last_archived(&data, restore.snapshot)?,
         None => Source::snapshot(&data, restore.snapshot)?,
@@ -70,14 +69,14 @@ pub(super) async fn restore(session: &Session, args: RestoreServiceArgs) -> anyh
 pub(super) async fn fork(session: &Session, ForkArgs { service, new, host }: ForkArgs) -> anyhow::Result<()> {
     let service = find(session, &service.name).await?;
     let name = &service.name;
-    if !is_running(&service) {
+    if !service.is_running() {
         bail!("{name} is not running; `pontoon service restore {name} --into {new}` makes a copy from its backups");
     }
     if session.client.send(call::show_app(&new)).await.is_ok() {
         bail!("an app or a service already uses the name {new}; choose another");
     }
     let mut data = session.client.send(call::show_data(name)).await?;
-    let source = match best(&data, data.restorable.iter().filter(|range| range.is_open)) {
+    let source = match data.best(data.restorable.iter().filter(|range| range.is_open)) {
         Some(range) => {
             Source { snapshot: range.snapshot, until: Some(RecoveryTarget::Now), time: Timestamp(clock::unix_millis()) }
         }
@@ -87,10 +86,6 @@ pub(super) async fn fork(session: &Session, ForkArgs { service, new, host }: For
         }
     };
     copy(session, &data, true, source, &new, host).await
-}
-
-fn is_running(service: &Service) -> bool {
-    matches!(service.state, ServiceState::Ready | ServiceState::Unhealthy)
 }
 
 /// Creates `new` from a backup in `data`. `exists` is false if its service was destroyed.
@@ -145,17 +140,10 @@ fn ranges(data: &AppData, number: Option<u32>) -> anyhow::Result<Vec<&Restorable
     }
 }
 
-/// The newest one, preferably of a base backup that has passed its test.
-fn best<'a>(data: &AppData, ranges: impl Iterator<Item = &'a RestorableRange>) -> Option<&'a RestorableRange> {
-    let is_verified =
-        |number| data.snapshots.iter().any(|snapshot| snapshot.number == number && snapshot.unverified.is_none());
-    ranges.max_by_key(|range| (is_verified(range.snapshot), range.snapshot))
-}
-
 fn at_time(data: &AppData, number: Option<u32>, time: Timestamp, is_running: bool) -> anyhow::Result<Source> {
     let (app, ranges) = (&data.app, ranges(data, number)?);
     let covers = |range: &&RestorableRange| range.from <= time && (time <= range.until || range.is_open && is_running);
-    if let Some(range) = best(data, ranges.iter().copied().filter(covers)) {
+    if let Some(range) = data.best(ranges.iter().copied().filter(covers)) {
         return Ok(Source { snapshot: range.snapshot, until: Some(RecoveryTarget::Time(time)), time });
     }
     let before = ranges.iter().map(|range| range.until).filter(|until| *until < time).max().map(utc);
@@ -176,7 +164,7 @@ fn last_archived(data: &AppData, number: Option<u32>) -> anyhow::Result<Source> 
     let (app, ranges) = (&data.app, ranges(data, number)?);
     let time = ranges.iter().map(|range| range.until).max().unwrap_or_default();
     let range =
-        best(data, ranges.iter().copied().filter(|range| range.until == time)).context("there is no base backup")?;
+        data.best(ranges.iter().copied().filter(|range| range.until == time)).context("there is no base backup")?;
     let snapshot = range.snapshot;
     let is_new =
         data.snapshots.iter().any(|found| found.number == snapshot && found.reason() == BaseReason::NewService);

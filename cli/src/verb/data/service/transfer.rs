@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow, bail};
 use clap::{Args, ValueEnum};
 use pontoon_api::services::Service;
-use pontoon_api::states::ServiceState;
 use pontoon_model::{AppName, Capability, Link, ServiceSettings};
 
 use super::{NameArg, find, require};
@@ -207,7 +206,7 @@ pub(super) fn has_binary_dump(service: &Service) -> bool {
 async fn find_running(session: &Session, name: &AppName, purpose: &str) -> anyhow::Result<Service> {
     let service = find(session, name).await?;
     require(&service, Capability::Transfer, purpose)?;
-    if !matches!(service.state, ServiceState::Ready | ServiceState::Unhealthy) {
+    if !service.is_running() {
         bail!("{name} is {}; try again when it is ready", service.state);
     }
     Ok(service)
