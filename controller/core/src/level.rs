@@ -80,3 +80,6 @@ pub(crate) const WAKING_RELEASES: u32 = 5;
 
 /// From this level on there are accounts, and the dashboard can have an address.
 pub const ACCOUNTS: u32 = 5;
+
+/// Changes that are refused if somebody else came first.
+pub const REVISIONS: u32 = 5;

@@ -26,6 +26,7 @@ pub mod placement;
 pub mod plan;
 pub mod replica;
 pub mod replication;
+pub mod revision;
 pub mod state;
 pub mod view;
 pub mod volumes;

@@ -438,6 +438,8 @@ fn commands() -> Vec<Command> {
         .into(),
         AddToProject { project: name("team"), app: name("web"), create: true, env: [("A".into(), "b".into())].into() }
             .into(),
+        SetJob { app: name("web"), name: "tidy".into(), job: Some(nightly()) }.into(),
+        IfUnchanged { revision: Digest::of(b"null") }.into(),
         #[cfg(feature = "next-level")]
         NextLevelProbe { app, note: "n".into() }.into(),
     ]
@@ -1273,6 +1275,7 @@ fn golden_bytes_of_every_row() {
         "AccessRow.members",
         &AccessRow { app: name("web"), access: Access { members: true, ..Access::default() }, version: 3 },
     );
+    row(&mut text, "App.jobs", &App { jobs: [("tidy".into(), (nightly(), at))].into(), ..App::new(name("web"), at) });
     row(&mut text, "App.shared_env", &App { shared_env: ["A".into()].into(), ..App::new(name("web"), at) });
     let (shared, quota, former_apps) =
         (["A".into()].into(), Quota { apps: Some(1), ..Quota::default() }, [name("db")].into());
@@ -1337,4 +1340,8 @@ fn golden_bytes_of_a_state_at_each_level() {
         assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
     }
     expect_file!["golden/state.txt"].assert_eq(&text);
+}
+
+fn nightly() -> pontoon_model::Job {
+    pontoon_model::Job { schedule: "@daily".into(), command: "tidy".into(), timezone: None, timeout_secs: Some(60) }
 }

@@ -1,23 +1,62 @@
 //! Jobs, which the leader starts when their schedule wants it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pontoon_model::{AppName, Exit, HostState, JobRun, JobsRow, ProcessName, Servo, ServoStatus};
+use pontoon_model::{App, AppName, Exit, HostState, Job, JobRun, JobsRow, ProcessName, Servo, ServoStatus, Timestamp};
 
-use crate::command::RunJob;
+use crate::command::{RunJob, SetJob};
 use crate::level::FACTS;
 use crate::{Outcome, Rejected, Reply, State};
 
+/// Of an app itself; they are stored in its row.
+const MOST_JOBS: usize = 50;
+
 impl State {
+    /// The jobs of an app and of its live release, each with the time from which it counts.
+    pub fn jobs_of<'a>(&'a self, app: &'a App) -> BTreeMap<&'a String, (&'a Job, Timestamp)> {
+        let live = self.live_release(&app.name).into_iter();
+        let deployed =
+            live.flat_map(|live| live.settings.jobs.iter().map(|(name, job)| (name, (job, live.created_at))));
+        deployed.chain(app.jobs.iter().map(|(name, (job, since))| (name, (job, *since)))).collect()
+    }
+
+    pub(super) fn set_job(&mut self, SetJob { app, name, job }: &SetJob) -> Outcome {
+        let mut row = self.app_or_reject(app)?;
+        let is_deployed = self.live_release(app).map(|live| live.settings.jobs.contains_key(name));
+        match (job, is_deployed) {
+            (Some(_), None) => {
+                return Err(Rejected::conflict(format!(
+                    "{app} has no live release that could run a job; deploy it first"
+                )));
+            }
+            (Some(job), _) => drop(row.jobs.insert(name.clone(), (job.clone(), self.header.time))),
+            (None, _) if row.jobs.remove(name).is_some() => {}
+            (None, Some(true)) => {
+                return Err(Rejected::conflict(format!(
+                    "the job {name} is part of the source; remove it there, and deploy"
+                )));
+            }
+            (None, _) => return Err(no_such_job(app, name)),
+        }
+        if row.jobs.len() > MOST_JOBS {
+            return Err(Rejected::invalid(format!("{app} has {MOST_JOBS} jobs, which is the limit; remove one first")));
+        }
+        if job.is_none() && is_deployed != Some(true) && !self.runs_of(app, name).is_empty() {
+            // Nothing would end the run at its timeout.
+            if self.running(app, name).is_some() {
+                return Err(Rejected::conflict(format!("the job {name} is running; wait for it, or stop its servo")));
+            }
+            self.change_runs(app, |row| drop(row.runs.remove(name)));
+        }
+        self.put_app(row);
+        Ok(Reply::Done)
+    }
+
     pub(super) fn run_job(&mut self, command: &RunJob) -> Outcome {
         let RunJob { app: name, job, planned } = command;
         let app = self.app_or_reject(name)?;
-        let release = app.live.and_then(|live| self.release(name, live.release));
-        let wanted = release.and_then(|release| release.settings.jobs.get(job)).cloned().ok_or_else(|| {
-            Rejected::not_found(format!(
-                "the live release of {name} has no job {job}; `pontoon cron list` lists its jobs"
-            ))
-        })?;
+        let wanted = self.jobs_of(&app).get(job).ok_or_else(|| no_such_job(name, job))?.0.clone();
         if self.runs_of(name, job).last().is_some_and(|last| last.planned >= *planned) {
             return Ok(Reply::Done);
         }
@@ -95,4 +134,8 @@ impl State {
         let row = self.jobs.entry(app.clone());
         change(Arc::make_mut(row.or_insert_with(|| JobsRow { app: app.clone(), runs: Default::default() }.into())));
     }
+}
+
+fn no_such_job(app: &AppName, job: &str) -> Rejected {
+    Rejected::not_found(format!("{app} has no job {job}; `pontoon cron list` lists its jobs"))
 }

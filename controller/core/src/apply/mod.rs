@@ -60,11 +60,16 @@ impl State {
         self.touched.clear();
         self.answers.expire(self.header.time);
         let mut senders = std::iter::repeat_n(TokenId::default(), 0);
+        let mut revision = None;
         let apply = |stamped: &KeyedCommand| {
-            let outcome = self.act_as(senders.next(), stamped).and_then(|()| self.apply_stamped(stamped));
+            let expected = revision.take_if(|_| !matches!(stamped.command, Command::ActAs(_)));
+            let allowed = self.act_as(senders.next(), stamped).and_then(|()| self.check_revision(expected, stamped));
+            let outcome = allowed.and_then(|()| self.apply_stamped(stamped));
             self.actor = None;
-            if let Command::ActAs(next) = &stamped.command {
-                senders = std::iter::repeat_n(next.token, next.commands);
+            match &stamped.command {
+                Command::ActAs(next) => senders = std::iter::repeat_n(next.token, next.commands),
+                Command::IfUnchanged(next) => revision = Some(next.revision),
+                _ => {}
             }
             outcome
         };
@@ -167,7 +172,8 @@ impl State {
             Command::PromoteRelease(command) => self.promote_release(command),
             Command::ChangeGit(command) => self.as_a_whole(|state| state.change_git(command)),
             Command::NoteGit(command) => self.as_a_whole(|state| state.note_git(command)),
-            Command::ActAs(_) => Ok(Reply::Done),
+            Command::ActAs(_) | Command::IfUnchanged(_) => Ok(Reply::Done),
+            Command::SetJob(command) => self.set_job(command),
             Command::ChangeUser(command) => self.as_a_whole(|state| state.change_user(command)),
             Command::SignIn(command) => self.as_a_whole(|state| state.begin_session(command)),
             Command::ChangeSignIn(command) => self.as_a_whole(|state| state.change_sign_in(&command.change)),
@@ -328,6 +334,7 @@ fn needs_deduplication(command: &Command) -> bool {
         command,
         Command::ApplyPlan(_)
             | Command::ActAs(_)
+            | Command::IfUnchanged(_)
             | Command::ReportServos(_)
             | Command::ReportMembers(_)
             | Command::ReportBuild(_)

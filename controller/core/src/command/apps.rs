@@ -168,3 +168,12 @@ pub struct RejectSideRelease {
     pub release: ReleaseNumber,
     pub reason: String,
 }
+
+/// Sets or removes a cron job of the app itself.
+#[wire(kind = 271, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetJob {
+    pub app: AppName,
+    pub name: String,
+    pub job: Option<pontoon_model::Job>,
+}

@@ -72,3 +72,10 @@ pub struct NextLevelProbe {
     pub app: pontoon_model::AppName,
     pub note: String,
 }
+
+/// The next command of the entry, not counting [`super::ActAs`], is refused unless what it edits still has this revision.
+#[wire(kind = 272, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IfUnchanged {
+    pub revision: pontoon_model::Digest,
+}

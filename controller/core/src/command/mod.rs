@@ -207,6 +207,8 @@ commands! {
     CreateProject,
     SetQuota,
     AddToProject,
+    SetJob,
+    IfUnchanged,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

@@ -202,11 +202,12 @@ impl State {
 
     /// An app's row was `old` and is now `new`, or gone.
     pub(super) fn index_app(&mut self, old: Option<&App>, new: Option<&App>, name: &AppName) {
-        // Most changes of an app do not matter to the planner, such as labels and environment.
+        // Most changes of an app do not matter to the planner, such as labels and environment. The cron scheduler
+        // follows the same version.
         let same = match (old, new) {
             (Some(old), Some(new)) => {
-                (old.live, old.deployment, &old.scale, &old.been_live)
-                    == (new.live, new.deployment, &new.scale, &new.been_live)
+                (old.live, old.deployment, &old.scale, &old.been_live, &old.jobs)
+                    == (new.live, new.deployment, &new.scale, &new.been_live, &new.jobs)
             }
             (old, new) => old.is_none() && new.is_none(),
         };

@@ -42,6 +42,9 @@ pub struct App {
     /// The variables of `env` that follow those of its project.
     #[since(5)]
     pub shared_env: BTreeSet<String>,
+    /// Cron jobs besides those of the live release, and when each was set. They take precedence.
+    #[since(5)]
+    pub jobs: BTreeMap<String, (crate::Job, Timestamp)>,
     /// Stands in for a field of a later Pontoon version; exists only in test builds.
     #[cfg(feature = "next-level")]
     #[since(6)]
@@ -65,6 +68,7 @@ impl App {
             project: None,
             preview_of: None,
             shared_env: BTreeSet::new(),
+            jobs: BTreeMap::new(),
             #[cfg(feature = "next-level")]
             note: String::new(),
         }

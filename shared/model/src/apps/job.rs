@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{AppName, Exit, Servo, ServoId, Timestamp, wire};
 
-/// `[cron.NAME]` of the manifest.
+/// `[cron.NAME]` of the manifest, or a job of `pontoon cron set`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
     /// As in crontab(5), for example `0 3 * * *`.
@@ -22,6 +22,9 @@ pub struct Job {
 }
 
 impl Job {
+    /// A running job keeps its memory reserved.
+    pub const LONGEST_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
+
     /// How long a run may take.
     pub fn timeout(&self) -> Duration {
         Duration::from_secs(self.timeout_secs.unwrap_or(60 * 60).into())

@@ -13,6 +13,11 @@ use crate::MemoryBytes;
 pub struct Digest(pub [u8; 32]);
 
 impl Digest {
+    /// Of a value's JSON, which is the same in later versions as long as their new fields are unset.
+    pub fn of_json(value: &impl serde::Serialize) -> Self {
+        Self::of(&serde_json::to_vec(value).expect("stored values have string keys only"))
+    }
+
     pub fn of(bytes: &[u8]) -> Self {
         Self(Sha256::digest(bytes).into())
     }
