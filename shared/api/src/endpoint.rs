@@ -61,6 +61,9 @@ generate::endpoints! {
         /// An app's servos. A `read` token sees `(hidden)` instead of the command of a one-off.
         ListServos: GET "/v1/apps/{app}/servos", ReadApp,
             list_servos(app: &AppName) => List<Servo>;
+        /// The servos of all apps.
+        ListAllServos: GET "/v1/servos", Any,
+            list_all_servos() => List<Servo>;
         /// One servo. A one-off can still be read for a while after it has exited.
         ShowServo: GET "/v1/apps/{app}/servos/{servo}", ReadApp,
             show_servo(app: &AppName, servo: ServoId) => Servo;
@@ -77,9 +80,15 @@ generate::endpoints! {
         /// Runs a command in the servo, over a WebSocket. `docs/reference/terminal-protocol.md` describes the protocol.
         OpenTerminal: GET "/v1/apps/{app}/servos/{servo}/terminal", OwnApp,
             open_terminal(app: &AppName, servo: ServoId) => WebSocket;
-        /// The cron jobs of the live release, when they run next, and their last runs.
+        /// The cron jobs of an app and of its live release, when they run next, and their last runs.
         ListJobs: GET "/v1/apps/{app}/jobs", ReadApp,
             list_jobs(app: &AppName) => Vec<jobs::Job>;
+        /// Adds or replaces a cron job without a deploy. It takes precedence over one of this name in the source.
+        PutJob: PUT "/v1/apps/{app}/jobs/{job}", OwnApp,
+            put_job(app: &AppName, job: &ProcessName), body jobs::PutJob => Changed;
+        /// Removes a cron job that is not part of the source.
+        RemoveJob: DELETE "/v1/apps/{app}/jobs/{job}", OwnApp,
+            remove_job(app: &AppName, job: &ProcessName) => Changed;
         /// Runs a cron job now.
         RunJob: POST "/v1/apps/{app}/jobs/{job}", OwnApp,
             run_job(app: &AppName, job: &ProcessName) => Servo;
@@ -158,6 +167,12 @@ generate::endpoints! {
         /// Sets the branch and folder that `git push` deploys, for an app without a connected repository.
         SetGitSource: PUT "/v1/apps/{app}/git/source", OwnApp,
             set_git_source(app: &AppName), body GitSource => Changed;
+        /// Says what a new app would be built as from a repository. Nothing is stored.
+        InspectGit: POST "/v1/inspections/git", ProjectAdmin,
+            inspect_git(), body git::ConnectGit => Source;
+        /// Says what a new app would be built as from an archive. Nothing is stored.
+        InspectSource: POST "/v1/inspections/source", ProjectAdmin,
+            inspect_source(), upload Archive => Source;
         /// Checks that a repository can be read, and from then on deploys the newest commit of its branch.
         ConnectGit: PUT "/v1/apps/{app}/git", OwnApp,
             connect_git(app: &AppName), body git::ConnectGit => git::GitChanged;
@@ -534,6 +549,9 @@ generate::endpoints! {
         /// The API token that the request has sent.
         ShowOwnToken: GET "/v1/token", Any,
             show_own_token() => Token;
+        /// The endpoints that the caller may use, and the revisions of the settings that they change.
+        ShowOperations: GET "/v1/operations", Any,
+            show_operations(), query OperationsQuery => operations::Operations;
         /// The API tokens, without their secrets.
         ListTokens: GET "/v1/tokens", Account,
             list_tokens() => List<Token>;
@@ -659,6 +677,23 @@ generate::endpoints! {
 }
 
 impl Endpoint {
+    /// Those that take [`operations::REVISION_HEADER`].
+    pub const WITH_REVISION: [Self; 13] = [
+        Self::ChangeEnv,
+        Self::SetScale,
+        Self::SetAutoscale,
+        Self::PutJob,
+        Self::SetLimits,
+        Self::ConnectGit,
+        Self::SetPreviews,
+        Self::ChangeProject,
+        Self::SetQuota,
+        Self::SetBackups,
+        Self::SetAcme,
+        Self::PutPool,
+        Self::ChangeSignIn,
+    ];
+
     /// Whether the header `Idempotency-Key` has an effect. Sources and commits are identified by their content, and a
     /// repeated promotion or transfer reports its progress.
     pub fn takes_idempotency_key(self) -> bool {
@@ -669,6 +704,8 @@ impl Endpoint {
         let ignores_it = matches!(
             self,
             UploadSource
+                | Self::InspectGit
+                | Self::InspectSource
                 | Self::CloneProject
                 | Self::InviteUser
                 | Self::ResetUser

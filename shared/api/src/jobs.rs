@@ -19,6 +19,23 @@ pub struct Job {
     pub next: Option<u64>,
     /// The newest first.
     pub runs: Vec<Run>,
+    /// Whether it was set with `PutJob`, and not by the source.
+    #[serde(default)]
+    pub editable: bool,
+    #[serde(default)]
+    pub timeout_seconds: Option<u32>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PutJob {
+    /// As in crontab(5).
+    pub schedule: String,
+    pub command: String,
+    /// The time zone of the schedule; UTC if absent.
+    pub timezone: Option<String>,
+    /// An hour by default, and at most a day.
+    pub timeout_seconds: Option<u32>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

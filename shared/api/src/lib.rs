@@ -24,6 +24,7 @@ pub mod manifest;
 pub mod media;
 pub mod network;
 pub mod openapi;
+pub mod operations;
 pub mod outages;
 pub mod pools;
 pub mod ports;
@@ -58,6 +59,6 @@ pub use request::{
 };
 pub use response::{
     App, AppScale, Audit, AuditRecord, Balancer, Build, Changed, Controller, ControllerTiming, CreatedToken,
-    Deployment, Exit, Host, ItemChanged, LogLine, MembershipChanged, NextToBalance, Release, Route, RouteTarget,
-    RunningVersion, Servo, Source, Status, Token, Upgrade,
+    Deployment, Exit, Host, ItemChanged, LogLine, MembershipChanged, MissingVariable, NextToBalance, Release, Route,
+    RouteTarget, RunningVersion, Servo, Source, Status, Token, Upgrade,
 };

@@ -31,8 +31,6 @@ const MAX_RELEASE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 const MAX_DRAIN: Duration = Duration::from_secs(24 * 60 * 60);
 /// Limit of `[deploy] watch`: after this time users notice a failure themselves.
 const MAX_WATCH: Duration = Duration::from_secs(15 * 60);
-/// Limit of `[cron.NAME] timeout`: a running job keeps its memory reserved.
-const MAX_JOB_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 /// Limit of `[build] packages`; what they need is installed with them.
 const MAX_PACKAGES: usize = 50;
 /// Limit of `[health] timeout`: a servo that needs longer never becomes ready.
@@ -402,7 +400,7 @@ impl Manifest {
             return Err(format!("[cron.{name}] command is empty; write what it runs"));
         }
         let is_too_long =
-            |section: &CronSection| section.timeout.is_some_and(|time| time.is_zero() || time > MAX_JOB_TIMEOUT);
+            |section: &CronSection| section.timeout.is_some_and(|time| time.is_zero() || time > Job::LONGEST_TIMEOUT);
         if let Some((name, _)) = self.cron.iter().find(|(_, section)| is_too_long(section)) {
             return Err(format!("[cron.{name}] timeout must be from \"1s\" to \"24h\""));
         }

@@ -18,7 +18,7 @@ macro_rules! parameters {
 }
 
 parameters! {
-    DeployProjectQuery DestroyProjectQuery ImportQuery RemoveUserQuery SnapshotQuery TemplateQuery
+    DeployProjectQuery DestroyProjectQuery ImportQuery OperationsQuery RemoveUserQuery SnapshotQuery TemplateQuery
     AppQuery AuditQuery BackupQuery BalanceQuery ConsistencyQuery DomainQuery EventQuery GitServiceQuery HistoryQuery ListQuery
     LogFilter LogQuery OutputQuery ProgramQuery PullQuery RemoveControllerQuery RoutesQuery TailQuery UploadQuery
 }
@@ -241,4 +241,13 @@ pub struct ConsistencyQuery {
 pub enum Consistency {
     Stale,
     Linearizable,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct OperationsQuery {
+    /// For the endpoints of an app.
+    pub app: Option<AppName>,
+    /// For the endpoints of a project.
+    pub project: Option<pontoon_model::ProjectName>,
 }

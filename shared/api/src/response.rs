@@ -153,6 +153,16 @@ pub struct Source {
     /// What the source asks for and does not get, the most important first. Each begins with `warning:` or `note:`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// The variables that the app must get before this can be built.
+    #[serde(default)]
+    pub missing_variables: Vec<MissingVariable>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MissingVariable {
+    pub name: String,
+    /// If it is the URL of a service: its kind.
+    pub service: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -253,6 +263,9 @@ pub struct Release {
     /// Whether files such as `fly.toml` and `bin/post_compile` count. They do not for apps that an earlier version has deployed.
     #[serde(default)]
     pub reads_platform_files: bool,
+    /// For people: how it differs from the release before, if that is still kept. It never has the value of a variable.
+    #[serde(default)]
+    pub changes: Vec<String>,
     /// The person who made it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<Email>,

@@ -1,22 +1,48 @@
 //! `pontoon cron`: commands that run on a schedule.
 
+use std::time::Duration;
+
 use clap::Subcommand;
 use pontoon_api::call;
-use pontoon_api::jobs::Job;
+use pontoon_api::jobs::{Job, PutJob};
 use pontoon_kit::clock;
 use pontoon_model::ProcessName;
 
-use crate::args::AppArg;
+use crate::args::{AppArg, parse_duration};
 use crate::output::{self, age, table};
 use crate::session::{Session, app_of};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// List the cron jobs of the live release, with their last results
+    /// List the cron jobs of an app, with their last results
     List(AppArg),
+    /// Add or replace a cron job, without a deploy
+    Set {
+        /// Name of the job
+        job: ProcessName,
+        /// When it runs, e.g. "0 3 * * *" or @hourly
+        schedule: String,
+        /// Shell command, in quotes
+        command: String,
+        /// Time zone of the schedule, e.g. Europe/Berlin [default: UTC]
+        #[arg(long, value_name = "ZONE")]
+        timezone: Option<String>,
+        /// Stop a run after this time [default: 1h]
+        #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+        stop_after: Option<Duration>,
+        #[command(flatten)]
+        app: AppArg,
+    },
+    /// Remove a cron job that is not in pontoon.toml
+    Remove {
+        /// Name of the job
+        job: ProcessName,
+        #[command(flatten)]
+        app: AppArg,
+    },
     /// Run a cron job now
     Run {
-        /// Job to run: NAME of [cron.NAME] in pontoon.toml
+        /// Name of the job
         job: ProcessName,
         #[command(flatten)]
         app: AppArg,
@@ -28,6 +54,17 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::List(app) => {
             let jobs = session.client.send(call::list_jobs(&app_of(&app)?)).await?;
             Ok(output::print(session.format, &jobs, |jobs| list(jobs))?)
+        }
+        Verb::Set { job, schedule, command, timezone, stop_after, app } => {
+            let timeout_seconds = stop_after.map(|time| time.as_secs().try_into().unwrap_or(u32::MAX));
+            let (app, body) = (app_of(&app)?, PutJob { schedule, command, timezone, timeout_seconds });
+            let changed = session.client.send(call::put_job(&app, &job, &body)).await?;
+            let message = format!("set the job {job}; `pontoon cron list --app {app}` shows when it runs");
+            Ok(output::print(session.format, &changed, |_| message)?)
+        }
+        Verb::Remove { job, app } => {
+            let changed = session.client.send(call::remove_job(&app_of(&app)?, &job)).await?;
+            Ok(output::print(session.format, &changed, |_| format!("removed the job {job}"))?)
         }
         Verb::Run { job, app } => {
             let app = app_of(&app)?;
@@ -71,6 +108,8 @@ mod tests {
         let (state, ended, exit) = ("failed".into(), Some(started + 1), Some(exit));
         let run = Run { state, planned: started, started, ended, servo: Some(ServoId(4)), exit };
         let tidy = Job {
+            editable: false,
+            timeout_seconds: None,
             name: "tidy".into(),
             schedule: "0 3 * * *".into(),
             timezone: Some("Europe/Berlin".into()),

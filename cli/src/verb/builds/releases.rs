@@ -60,6 +60,7 @@ mod tests {
     #[test]
     fn each_release_has_its_outcome() {
         let release = |number, live: bool| Release {
+            changes: Vec::new(),
             number: ReleaseNumber(number),
             version: live.then(|| "1.1.0".to_owned()),
             created_at: clock::unix_millis() - 600_000,

@@ -2,6 +2,7 @@
 
 mod destroyed_apps;
 mod idempotency;
+mod revisions;
 mod roles;
 
 use std::collections::BTreeMap;

@@ -126,6 +126,7 @@ fn outcome<'a>(state: &'a State, app: &App, release: &Release) -> (ReleaseState,
 
 pub(crate) fn release(state: &State, app: &App, release: &Release) -> api::Release {
     let (release_state, deployment) = outcome(state, app, release);
+    let before = state.releases(&app.name).rfind(|other| other.number < release.number);
     api::Release {
         user: release.settings.user.clone(),
         number: release.number,
@@ -149,6 +150,7 @@ pub(crate) fn release(state: &State, app: &App, release: &Release) -> api::Relea
         bundle: release.bundle.digest,
         bundle_size: bundle_size(release).0,
         commit: release.settings.commit.clone(),
+        changes: before.map(|before| super::release_changes::between(before, release)).unwrap_or_default(),
         reads_platform_files: release.settings.reads_platform_files,
     }
 }

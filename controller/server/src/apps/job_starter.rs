@@ -42,7 +42,7 @@ impl LeaderTask for JobStarter {
     }
 }
 
-/// The jobs of all live releases.
+/// The jobs of all apps.
 #[derive(Default)]
 struct Jobs {
     /// The state that they were read from.
@@ -55,7 +55,7 @@ struct ScheduledJob {
     name: String,
     schedule: Schedule,
     timeout: Duration,
-    /// When its release was made.
+    /// When it was set, or its release was made.
     since: Timestamp,
 }
 
@@ -74,13 +74,11 @@ fn scheduled(state: &State) -> Vec<ScheduledJob> {
     if state.feature_level() < level::FACTS {
         return Vec::new();
     }
-    let releases = state.apps().filter_map(|app| state.release(&app.name, app.live?.release));
-    let jobs = releases.flat_map(|release| release.settings.jobs.iter().map(move |(name, job)| (release, name, job)));
-    let with_schedule = jobs.filter_map(|(release, name, job)| {
-        // Checked when the release was deployed.
+    let jobs = state.apps().flat_map(|app| state.jobs_of(app).into_iter().map(move |job| (app, job)));
+    let with_schedule = jobs.filter_map(|(app, (name, (job, since)))| {
+        // Checked when it was deployed or set.
         let schedule = Schedule::of(job).ok()?;
-        let (app, timeout, since) = (release.app.clone(), job.timeout(), release.created_at);
-        Some(ScheduledJob { app, name: name.clone(), schedule, timeout, since })
+        Some(ScheduledJob { app: app.name.clone(), name: name.clone(), schedule, timeout: job.timeout(), since })
     });
     with_schedule.collect()
 }
@@ -178,6 +176,32 @@ mod tests {
         assert_eq!(jobs.due(&state, now.plus(minute)), []);
         let stop = EndOneOff { app: "shop".parse().unwrap(), servo };
         assert_eq!(jobs.due(&state, now.plus(minute * 10)), [stop.into()]);
+    }
+
+    #[test]
+    fn a_job_that_is_set_later_counts_from_then_and_hides_the_deployed_one_until_it_is_removed() {
+        let (mut state, before) = cluster("*/30 * * * *");
+        let (mut jobs, after) = (Jobs::default(), |minutes: u64| before.plus(Duration::from_secs(60 * minutes)));
+        let set = |job| {
+            Command::from(pontoon_core::command::SetJob { app: "shop".parse().unwrap(), name: "tidy".into(), job })
+        };
+        let planned = |due: Vec<Command>| match &due[..] {
+            [Command::RunJob(run)] => run.planned,
+            other => panic!("{other:?}"),
+        };
+        apply(&mut state, before, RaiseFeatureLevel { to: level::FACTS + 1 });
+        assert_eq!(planned(jobs.due(&state, after(5))), after(1));
+        let job = pontoon_model::Job {
+            schedule: "* * * * *".into(),
+            command: "x".into(),
+            timezone: None,
+            timeout_secs: None,
+        };
+        apply(&mut state, after(5), set(Some(job)));
+        assert_eq!(jobs.due(&state, after(5)), []);
+        assert_eq!(planned(jobs.due(&state, after(6))), after(6));
+        apply(&mut state, after(6), set(None));
+        assert_eq!(planned(jobs.due(&state, after(33))), after(31));
     }
 
     #[test]

@@ -1,15 +1,15 @@
-//! Jobs of the live release, and their runs.
+//! The cron jobs of an app, and their runs.
 
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
-use pontoon_api::jobs::{Job, Run};
+use pontoon_api::jobs::{Job, PutJob, Run};
 use pontoon_api::states::RunState;
 use pontoon_core::{Reply, State, command};
-use pontoon_model::{self as model, AppName, JobRun};
+use pontoon_model::{self as model, AppName, JobRun, ProcessName};
 use pontoon_source::Schedule;
 
 use super::convert;
-use super::servos::{command_line_for, find_servo};
+use super::servos::{MAX_COMMAND, command_line_for, find_servo};
 use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
@@ -23,10 +23,11 @@ pub(crate) async fn list(
     Path(app): Path<AppName>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<Vec<Job>>> {
-    let live = find_app(&state, &app)?.live;
-    let release = live.and_then(|live| state.release(&app, live.release));
+    let row = find_app(&state, &app)?;
     let now = api.feed.now();
-    let to_response = |(name, job): (&String, &model::Job)| Job {
+    let to_response = |(name, (job, _)): (&String, (&model::Job, _))| Job {
+        editable: row.jobs.contains_key(name),
+        timeout_seconds: job.timeout_secs,
         name: name.clone(),
         schedule: job.schedule.clone(),
         timezone: job.timezone.clone(),
@@ -34,7 +35,34 @@ pub(crate) async fn list(
         next: Schedule::of(job).ok().and_then(|schedule| schedule.next(now)).map(|time| time.0),
         runs: state.runs_of(&app, name).iter().rev().map(|run| run_of(&state, run)).collect(),
     };
-    Ok(Json(release.into_iter().flat_map(|release| &release.settings.jobs).map(to_response).collect()))
+    Ok(Json(state.jobs_of(row).into_iter().map(to_response).collect()))
+}
+
+pub(crate) async fn put(
+    Context(api): Context<Api>,
+    key: Key,
+    Path((app, name)): Path<(AppName, ProcessName)>,
+    Json(PutJob { schedule, command, timezone, timeout_seconds }): Json<PutJob>,
+) -> ApiResult<impl IntoResponse> {
+    let job = model::Job { schedule, command, timezone, timeout_secs: timeout_seconds };
+    for (field, text) in [("schedule", &job.schedule), ("command", &job.command)] {
+        if text.trim().is_empty() || text.len() > MAX_COMMAND || text.contains('\0') {
+            return Err(ApiError::invalid(format!("the {field} must have 1 to {MAX_COMMAND} bytes, and no NUL byte")));
+        }
+    }
+    if job.timeout().is_zero() || job.timeout() > model::Job::LONGEST_TIMEOUT {
+        return Err(ApiError::invalid("the timeout must be from 1 second to 24 hours"));
+    }
+    Schedule::of(&job).map_err(ApiError::invalid)?;
+    api.change(key, command::SetJob { app, name: name.to_string(), job: Some(job) }).await
+}
+
+pub(crate) async fn remove(
+    Context(api): Context<Api>,
+    key: Key,
+    Path((app, name)): Path<(AppName, String)>,
+) -> ApiResult<impl IntoResponse> {
+    api.change(key, command::SetJob { app, name, job: None }).await
 }
 
 fn run_of(state: &State, run: &JobRun) -> Run {

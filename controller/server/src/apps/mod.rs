@@ -10,6 +10,7 @@ pub(crate) mod jobs;
 pub(crate) mod labels;
 pub(crate) mod membership;
 pub(crate) mod problems;
+mod release_changes;
 pub(crate) mod releases;
 pub(crate) mod servos;
 pub(crate) mod side_release;

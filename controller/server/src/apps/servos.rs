@@ -19,7 +19,7 @@ use crate::rest::paging::Paging;
 use crate::rest::params::{find_app, parse_id};
 
 /// Longest command of a one-off or a terminal session, in bytes.
-const MAX_COMMAND: usize = 8 * 1024;
+pub(super) const MAX_COMMAND: usize = 8 * 1024;
 
 /// Finds an app's servo.
 pub(crate) fn find_servo<'a>(state: &'a State, app: &AppName, id: ServoId) -> ApiResult<&'a Arc<model::Servo>> {
@@ -38,6 +38,14 @@ pub(crate) fn command_line_for(caller: &Caller, app: &AppName, command: String) 
 fn visible_to(caller: &Caller, state: &State, servo: &model::Servo) -> Servo {
     let shown = convert::servo(state, servo);
     Servo { one_off: shown.one_off.map(|command| command_line_for(caller, &servo.app, command)), ..shown }
+}
+
+pub(crate) async fn list_all(caller: Caller, paging: Paging<Servo>, Snapshot(state): Snapshot) -> ApiResult<Response> {
+    json_on_worker(move || {
+        let readable = state.servos().filter(|servo| caller.can_read(&servo.app));
+        paging.page(readable.map(|servo| visible_to(&caller, &state, servo)))
+    })
+    .await
 }
 
 pub(crate) async fn list(

@@ -40,7 +40,12 @@ pub(crate) async fn upload(
 ) -> ApiResult<Json<Source>> {
     let allowed = if dry_run { Ok(()) } else { find_app(&api.feed.snapshot(), &app).map(drop) };
     let (_permit, incoming) = receive(&api, allowed, &headers, body).await?;
-    accept(&api, &app, dry_run, incoming).await.map(Json)
+    accept(&api, Some(&app), dry_run, incoming).await.map(Json)
+}
+
+pub(crate) async fn inspect(Context(api): Context<Api>, headers: HeaderMap, body: Body) -> ApiResult<Json<Source>> {
+    let (_permit, incoming) = receive(&api, Ok(()), &headers, body).await?;
+    accept(&api, None, true, incoming).await.map(Json)
 }
 
 /// Writes an upload to a file, if it is `allowed`.
@@ -84,7 +89,7 @@ pub(crate) async fn download(
     while let Some(bytes) = download.next().await? {
         incoming.write(&bytes).await?;
     }
-    accept(&api, &app, false, incoming).await.map(Json)
+    accept(&api, Some(&app), false, incoming).await.map(Json)
 }
 
 pub(crate) fn permit(api: &Api) -> ApiResult<SemaphorePermit<'_>> {
@@ -92,10 +97,21 @@ pub(crate) fn permit(api: &Api) -> ApiResult<SemaphorePermit<'_>> {
     permit.map_err(|_| ApiError::busy("this controller is receiving too many uploads; try again soon"))
 }
 
-/// Inspects a received source, and stores it unless this is a dry run.
-pub(crate) async fn accept(api: &Api, app: &AppName, dry_run: bool, mut incoming: Incoming) -> ApiResult<Source> {
+/// Inspects a received source, and stores it unless this is a dry run. Without `app`, it is for a new one.
+pub(crate) async fn accept(
+    api: &Api,
+    app: Option<&AppName>,
+    dry_run: bool,
+    mut incoming: Incoming,
+) -> ApiResult<Source> {
     let path = incoming.flushed().await?.to_owned();
-    let history = history(&api.feed.snapshot(), app);
+    let state = api.feed.snapshot();
+    let of_new_app = History {
+        runtime: None,
+        live_has_web: None,
+        ignores_platform_files: state.feature_level() < level::PLATFORM_FILES,
+    };
+    let history = app.map_or(of_new_app, |app| history(&state, app));
     let Prepared { inspection, detected, converted, top_folder } =
         on_worker(move || Ok(pontoon_source::prepare(&path, &history)?)).await?;
     if let Some(converted) = converted {
@@ -110,9 +126,13 @@ pub(crate) async fn accept(api: &Api, app: &AppName, dry_run: bool, mut incoming
     };
     if !dry_run {
         let copies = api.replicator.replicate(blob).await?;
-        tracing::info!(%app, digest = %blob.digest, size = %blob.size, copies, "a source was uploaded");
+        tracing::info!(app = app.map(AppName::as_str), digest = %blob.digest, size = %blob.size, copies, "a source was uploaded");
     }
     Ok(Source {
+        missing_variables: super::variables::missing(
+            &detected.manifest,
+            app.and_then(|app| state.app(app)).map(AsRef::as_ref),
+        ),
         digest: blob.digest,
         size: blob.size.0,
         files: inspection.files,

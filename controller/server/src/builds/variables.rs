@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use data_encoding::{BASE64, HEXLOWER};
-use pontoon_api::PreviewSettings;
 use pontoon_api::manifest::{Encoding, Manifest, Variable};
+use pontoon_api::{MissingVariable, PreviewSettings};
 use pontoon_core::State;
-use pontoon_model::{AppName, Secret, ServiceSettings};
+use pontoon_model::{App, AppName, Secret, ServiceSettings};
 
 use crate::apps::env::place;
 use crate::rest::Api;
@@ -46,6 +46,21 @@ pub(super) fn check(
              FILE --app {app}`, and deploy again"
         ))),
     }
+}
+
+/// Those for which [`check`] would refuse the source, if it were built as `app` or as a new one.
+pub(super) fn missing(manifest: &Manifest, app: Option<&App>) -> Vec<MissingVariable> {
+    let named = BTreeSet::from_iter(manifest.env.keys().chain(manifest.files.values()).chain(manifest.secrets.keys()));
+    let unset = named.into_iter().filter(|name| app.is_none_or(|app| !app.env.contains_key(*name)));
+    let missing = |name: &String| {
+        let service = match manifest.env.get(name) {
+            Some(Variable::Value(_) | Variable::Generate(_)) => return None,
+            Some(Variable::Service(kind)) => Some(kind.clone()),
+            Some(Variable::Required) | None => None,
+        };
+        Some(MissingVariable { name: name.clone(), service })
+    };
+    unset.filter_map(missing).collect()
 }
 
 /// The variables whose values are not in the source.

@@ -115,7 +115,8 @@ impl Watcher {
     pub(super) async fn build(&self, app: &AppName, attempt: &mut Attempt, before: Option<&Attempt>) -> ApiResult<()> {
         let (api, tree) = (&self.connection.api, attempt.tree.clone().unwrap_or_default());
         let packed = self.checkout.inspect(move |repository, folder| repository.pack(&tree, false, folder)).await?;
-        let source = source::accept(api, app, false, api.store.copy(packed.file.path(), MAX_PACKED).await?).await?;
+        let source =
+            source::accept(api, Some(app), false, api.store.copy(packed.file.path(), MAX_PACKED).await?).await?;
         let secrets = packed.secrets.iter().map(|path| secret_warning(path));
         let notes: Vec<_> = source
             .notes

@@ -3,7 +3,9 @@
 use std::ops::RangeInclusive;
 
 use axum::extract::State as Context;
+use pontoon_api::Source;
 use pontoon_api::git::{ConnectGit, GitChanged};
+use pontoon_api::source::MAX_PACKED;
 use pontoon_core::command::{ChangeGit, GitChange};
 use pontoon_core::{State, level};
 use pontoon_kit::network::is_public;
@@ -16,6 +18,7 @@ use super::attempt::FETCHED;
 use super::checkout::{Checkout, Credentials};
 use super::forge::ForgeClient;
 use super::{GitSync, open, seal};
+use crate::builds::source;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path};
@@ -95,6 +98,23 @@ pub(crate) async fn connect(
     });
     notes.push(format!("the repository is polled every {poll_secs} s"));
     Ok(Applied { index, body: GitChanged { index, notes } })
+}
+
+pub(crate) async fn inspect(Context(sync): Context<GitSync>, Json(body): Json<ConnectGit>) -> ApiResult<Json<Source>> {
+    let (api, address) = (&sync.api, Address::parse(&body.url)?);
+    let _permit = source::permit(api)?;
+    let credentials = credentials(&body, &address, Credentials::default()).await?;
+    let mut checkout = Checkout::new(&sync, address, credentials).await?;
+    let GitSource { branch, dir } = body.source.checked().map_err(ApiError::invalid)?;
+    let branch = tried(&mut checkout, GitSource { branch, dir: None }).await?.branch.unwrap_or_default();
+    checkout.fetch(&[(&format!("refs/heads/{branch}"), FETCHED)], 1).await?;
+    let packed = checkout.inspect(move |repository, folder| {
+        repository.pack(&repository.tree(&repository.describe(FETCHED)?.id, dir.as_deref())?, false, folder)
+    });
+    let packed = packed.await?;
+    let mut found = source::accept(api, None, true, api.store.copy(packed.file.path(), MAX_PACKED).await?).await?;
+    found.notes.extend(packed.warnings);
+    Ok(Json(found))
 }
 
 pub(crate) async fn disconnect(

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
 use pontoon_api::Changed;
+use pontoon_core::command::{ActAs, IfUnchanged};
 use pontoon_core::{Command, KeyedCommand, Outcome, Reply, State};
 use serde::Serialize;
 
@@ -46,11 +47,15 @@ impl Api {
             let key = key.of_item(n).unwrap_or_else(|| self.proposer.fresh_key());
             KeyedCommand { key, command }
         };
-        let sender = key.sender.map(|token| pontoon_core::command::ActAs { token, commands: commands.len() });
-        let sender = sender.map(|command| KeyedCommand { key: self.proposer.fresh_key(), command: command.into() });
-        let stamped = sender.into_iter().chain((0..).zip(commands).map(stamp)).collect();
+        let condition = key.revision.map(|revision| IfUnchanged { revision }.into());
+        let sender = key.sender.map(|token| ActAs { token, commands: commands.len() }.into());
+        let prefix = condition.into_iter().chain(sender);
+        let mut stamped =
+            Vec::from_iter(prefix.map(|command| KeyedCommand { key: self.proposer.fresh_key(), command }));
+        let added = stamped.len();
+        stamped.extend((0..).zip(commands).map(stamp));
         let (mut outcomes, index) = self.proposer.propose_stamped(stamped).await?;
-        outcomes.drain(..usize::from(key.sender.is_some()));
+        outcomes.drain(..added);
         Ok((outcomes, index))
     }
 

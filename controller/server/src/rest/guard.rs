@@ -8,6 +8,7 @@ use axum::extract::{FromRef, Request};
 use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
+use pontoon_api::operations::REVISION_HEADER;
 use pontoon_api::{Endpoint, ErrorCode, Needs};
 
 use super::Api;
@@ -28,6 +29,7 @@ pub(crate) struct Guarded<H> {
     changes: bool,
     /// Whether its body may be too large for memory. Uploads are identified by their content and need no idempotency key.
     is_upload: bool,
+    takes_revision: bool,
 }
 
 /// A marker type that distinguishes [`Guarded`] from axum's own handlers.
@@ -61,11 +63,18 @@ where
         "DELETE" => MethodFilter::DELETE,
         other => unreachable!("{action} has the method {other}, which no endpoint has"),
     };
-    let is_upload =
-        [Endpoint::UploadSource, Endpoint::DeployProject, Endpoint::ImportVolume, Endpoint::Push, Endpoint::Pull]
-            .map(Endpoint::name)
-            .contains(&action);
-    on(filter, Guarded { handler, action, needs, changes: filter != MethodFilter::GET, is_upload })
+    let is_upload = [
+        Endpoint::UploadSource,
+        Endpoint::InspectSource,
+        Endpoint::DeployProject,
+        Endpoint::ImportVolume,
+        Endpoint::Push,
+        Endpoint::Pull,
+    ]
+    .map(Endpoint::name)
+    .contains(&action);
+    let takes_revision = Endpoint::WITH_REVISION.map(Endpoint::name).contains(&action);
+    on(filter, Guarded { handler, action, needs, changes: filter != MethodFilter::GET, is_upload, takes_revision })
 }
 
 impl<H, T, S> Handler<(Guard, T), S> for Guarded<H>
@@ -93,6 +102,13 @@ where
             let change = self.changes.then(|| (request.method().clone(), request.uri().clone()));
             let permit = || if self.changes { api.limits.change().map(Some) } else { Ok(None) };
             let allowed = api.feed.look(|state| caller.check(state, self.needs, request.uri().path()));
+            let allowed =
+                allowed.and_then(|()| match request.headers().contains_key(REVISION_HEADER) && !self.takes_revision {
+                    true => Err(super::error::ApiError::invalid(
+                        "this endpoint checks no revision; send the request without one",
+                    )),
+                    false => Ok(()),
+                });
             let mut answer = match allowed.and_then(|()| permit()) {
                 Ok(_permit) if !self.changes || self.is_upload => self.handler.call(request, state).await,
                 Ok(_permit) => match fingerprint(request, &caller).await {

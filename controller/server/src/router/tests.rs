@@ -86,7 +86,7 @@ async fn every_handler_takes_exactly_the_headers_of_the_document() {
         let own: Vec<&str> = parameters(&document, endpoint, "header").into_iter().map(name).collect();
         let query = parameters(&document, endpoint, "query");
         let required: Vec<String> = query.into_iter().filter(|one| one["required"] == true).map(example).collect();
-        for header in ["Idempotency-Key", "Last-Event-ID"] {
+        for header in ["Idempotency-Key", "Last-Event-ID", pontoon_api::operations::REVISION_HEADER] {
             let refused = refusal(&api, endpoint, &required, &[(header, "not valid")]).await;
             assert_eq!(refused.contains(header), own.contains(&header), "{endpoint:?}, {header}: {refused}");
         }

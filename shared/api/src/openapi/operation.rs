@@ -37,6 +37,12 @@ pub(super) fn describe(endpoint: Endpoint, schemas: &mut SchemaGenerator) -> Val
             "A UUID or 32 hexadecimal digits: a retry with the same key is not applied twice.",
         );
     }
+    if Endpoint::WITH_REVISION.contains(&endpoint) {
+        operation.header(
+            crate::operations::REVISION_HEADER,
+            "From `GET /v1/operations`: the change gets 409 if these settings have changed since.",
+        );
+    }
     let error = match endpoint.path().starts_with("/git/") {
         true => text("text/plain"),
         false => operation.json::<ErrorBody>(),

@@ -6,6 +6,7 @@
 
 use axum::extract::{FromRef, FromRequestParts, Request};
 use http::request::Parts;
+use pontoon_api::operations::REVISION_HEADER;
 use pontoon_core::State;
 use pontoon_core::level::SCOPED_KEYS;
 use pontoon_model::{Digest, IdempotencyKey};
@@ -47,12 +48,14 @@ pub(crate) struct Key {
     given: Option<u128>,
     /// The token of the person who has sent it.
     pub(in crate::rest) sender: Option<pontoon_model::TokenId>,
+    /// What the changed settings must still have.
+    pub(in crate::rest) revision: Option<Digest>,
 }
 
 impl Key {
     /// For changes that a retry may repeat.
     pub(crate) fn none() -> Self {
-        Self { given: None, sender: None }
+        Self { given: None, sender: None, revision: None }
     }
 
     /// Releases and deployments then name the person.
@@ -62,7 +65,7 @@ impl Key {
 
     /// A key as controllers below [`SCOPED_KEYS`] use it: the same for every request.
     pub(crate) fn unscoped(given: u128) -> Self {
-        Self { given: Some(given), sender: None }
+        Self { given: Some(given), ..Self::none() }
     }
 
     pub(crate) fn is_given(self) -> bool {
@@ -94,7 +97,12 @@ where
 
     async fn from_request_parts(parts: &mut Parts, shared: &S) -> ApiResult<Self> {
         let caller = Caller::from_request_parts(parts, shared).await?;
-        let Some(header) = parts.headers.get(HEADER) else { return Ok(Self::none().sent_by(&caller)) };
+        let revision =
+            parts.headers.get(REVISION_HEADER).map(|value| value.to_str().unwrap_or_default().parse()).transpose();
+        let revision = revision
+            .map_err(|_| ApiError::invalid(format!("{REVISION_HEADER} must be a revision from GET /v1/operations")))?;
+        let key = Self { revision, ..Self::none().sent_by(&caller) };
+        let Some(header) = parts.headers.get(HEADER) else { return Ok(key) };
         let digits: String = header.to_str().unwrap_or_default().chars().filter(|c| *c != '-').collect();
         let given = (digits.len() == 32).then(|| u128::from_str_radix(&digits, 16).ok()).flatten();
         let given =
@@ -114,8 +122,8 @@ where
         }
         let unscoped = Self::unscoped(given);
         match api.feed.look(|state| is_upgraded(state) && !unscoped.is_answered(state)) {
-            true => Ok(Self { given: Some(hash(given, &request.0)), sender: None }.sent_by(&caller)),
-            false => Ok(unscoped.sent_by(&caller)),
+            true => Ok(Self { given: Some(hash(given, &request.0)), ..key }),
+            false => Ok(Self { given: Some(given), ..key }),
         }
     }
 }
