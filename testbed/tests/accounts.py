@@ -15,8 +15,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pyotp
-from dashboard import PATIENCE, Visitor
 from playwright.sync_api import Browser, sync_playwright
+from visitor import PATIENCE, Visitor
 
 PONTOON, AXE, HTTP, HTTPS, PROVIDER, *CONTROLLERS = sys.argv[1:]
 DASHBOARD = f"https://pontoon.localhost:{HTTPS}"
@@ -106,6 +106,8 @@ def terminal_and_app(lead: Visitor) -> None:
     subprocess.run(["git", "init", "--quiet"], check=True)
     assert f"@pontoon.localhost:{HTTPS}/git/wiki.git" in pontoon("git remote --app wiki", LAPTOP)
     pontoon("domain add wiki.team.localhost --app wiki", LAPTOP)
+    lead.open("/apps/wiki/domains")
+    lead.until("wiki.team.localhost automatic")
     pontoon("access members on --app wiki", LAPTOP)
     lead.page.goto(f"http://wiki.localhost:{HTTP}/plain")
     lead.until("hello lead@example.org admin /plain -", reload=True)
@@ -154,12 +156,11 @@ def groups(browser: Browser) -> tuple[Visitor, Visitor]:
 def removal(operator: Visitor, lead: Visitor) -> None:
     stream = subprocess.Popen([PONTOON, "logs", "--follow", "--app", "wiki"], env=LAPTOP, stdout=subprocess.PIPE)
     assert stream.stdout.readline()
-    for link in ["Projects", "team", "People", "lead@example.org"]:
+    for link in ["Projects", "team", "People"]:
         operator.press("link", link)
         operator.check()
-    operator.page.get_by_label("This cannot be undone").check()
     assert stream.poll() is None
-    operator.press("button", "Remove the account")
+    operator.in_dialog("Remove lead@example.org")
     stream.communicate(timeout=20)
     assert "was revoked" in pontoon("whoami", LAPTOP, code=1)
     lead.until("Sign in to Pontoon", reload=True)

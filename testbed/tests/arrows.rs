@@ -20,7 +20,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("pontoon-source", &["pontoon-api", "pontoon-kit", "pontoon-model"]),
     ("pontoon-proto", &["pontoon-model"]),
     ("pontoon-core", &["pontoon-model"]),
-    ("pontoon-dashboard", &["pontoon-api", "pontoon-kit", "pontoon-model"]),
+    ("pontoon-dashboard", &["pontoon-api", "pontoon-kit", "pontoon-model", "pontoon-source", "pontoon-terminal"]),
     ("pontoon-enrol", &["pontoon-kit", "pontoon-model", "pontoon-proto"]),
     ("pontoon-relay", &["pontoon-enrol", "pontoon-kit", "pontoon-model", "pontoon-proto"]),
     ("pontoon-consensus", &["pontoon-core", "pontoon-kit", "pontoon-model", "pontoon-proto"]),

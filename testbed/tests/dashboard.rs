@@ -20,8 +20,8 @@ fn driver() -> Result<PathBuf> {
     Ok(String::from_utf8(output.stdout)?.trim().into())
 }
 
-#[test]
-fn people_deploy_promote_and_go_back_with_a_keyboard_and_without_javascript() -> Result<()> {
+/// Runs journeys of `dashboard.py` in one new cluster.
+fn visit(options: Options, journeys: &[&str]) -> Result<()> {
     let python = match driver() {
         Ok(python) => python,
         Err(why) => {
@@ -29,35 +29,60 @@ fn people_deploy_promote_and_go_back_with_a_keyboard_and_without_javascript() ->
             return Ok(());
         }
     };
-    let cluster = Cluster::start(Options::process())?;
-    let folder = tempfile::tempdir()?;
+    let (mut cluster, folder) = (Cluster::start(options)?, tempfile::tempdir()?);
+    if journeys == ["sources"] {
+        cluster.configure_controllers("source_networks = [\"127.0.0.1\"]")?;
+    }
     let source = app::copy_of("procfile-hello", folder.path())?;
-    let web = r#"web: [ -z "$BROKEN" ] || { echo "broken: $BROKEN"; exit 3; }; echo "greeting: $GREETING"; exec perl server.pl"#;
+    let web = r#"web: [ -z "$BROKEN" ] || { echo "broken: $BROKEN"; exit 3; }; sleep ${SLOW:-0}; printf 'greeting: \033[32m%s\n' "$GREETING"; exec perl server.pl"#;
     std::fs::write(source.join("Procfile"), web)?;
-    let axe = python.with_file_name("../axe.min.js");
-    for (name, script) in [("with-script", "on"), ("without-script", "off")] {
-        let test = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/dashboard.py");
+    std::fs::write(source.join("pontoon.toml"), "[env]\nGREETING = { required = true }")?;
+    for journey in journeys {
         let mut visit = Command::new(&python);
-        visit.arg(test).arg(link(&cluster)?).args([&axe, &source]).args([name, script]);
-        let output = visit.output()?;
-        ensure!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));
+        visit
+            .arg("-B")
+            .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/dashboard.py"))
+            .current_dir(folder.path());
+        visit.arg(link(&cluster)?).arg(python.with_file_name("../axe.min.js")).arg(&source).arg(journey);
+        let output =
+            visit.args(cluster.controllers.iter().filter_map(|one| one.pid()).map(|pid| pid.to_string())).output()?;
+        ensure!(output.status.success(), "{journey}: {}", String::from_utf8_lossy(&output.stderr));
     }
     Ok(())
 }
 
+fn visit_as_root(journey: &str) -> Result<()> {
+    if skip::root_or_skip("volumes in a browser") { visit(Options::docker(), &[journey]) } else { Ok(()) }
+}
+
+#[test]
+fn people_deploy_promote_and_go_back_with_a_keyboard_and_without_javascript() -> Result<()> {
+    visit(Options::process(), &["with-script", "without-script"])
+}
+
+#[test]
+fn every_page_is_accessible_in_a_browser_and_keeps_its_input_when_controllers_die() -> Result<()> {
+    visit(Options::process(), &["settings"])
+}
+
 #[test]
 fn a_browser_has_a_terminal_in_a_servo() -> Result<()> {
-    if skip::docker_or_skip("a terminal in a browser") { visit_with_docker("terminal") } else { Ok(()) }
+    if skip::docker_or_skip("a terminal in a browser") { visit(Options::docker(), &["terminal"]) } else { Ok(()) }
+}
+
+#[test]
+fn an_empty_cluster_gets_an_app_with_a_database_by_keyboard() -> Result<()> {
+    visit_as_root("first-day")
 }
 
 #[test]
 fn a_service_is_created_restored_and_destroyed_in_a_browser() -> Result<()> {
-    if skip::root_or_skip("a service in a browser") { visit_with_docker("service") } else { Ok(()) }
+    visit_as_root("service")
 }
 
 #[test]
-fn a_project_is_deployed_in_a_browser() -> Result<()> {
-    if skip::root_or_skip("a project in a browser") { visit_with_docker("project") } else { Ok(()) }
+fn each_kind_of_source_is_deployed_in_a_browser() -> Result<()> {
+    visit_as_root("sources")
 }
 
 #[test]
@@ -87,26 +112,6 @@ fn a_team_signs_in_with_a_browser_at_the_dashboards_address() -> Result<()> {
         .args([http, tls, ports[0].port()].map(|port| port.to_string()));
     let output =
         visit.args(cluster.controllers.iter().filter_map(|one| one.pid()).map(|pid| pid.to_string())).output()?;
-    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    Ok(())
-}
-
-fn visit_with_docker(what: &str) -> Result<()> {
-    let python = match driver() {
-        Ok(python) => python,
-        Err(why) => {
-            skip::browser_or_skip(&format!("a {what} in a browser"), Err(why));
-            return Ok(());
-        }
-    };
-    let cluster = Cluster::start(Options::docker())?;
-    let source = app::example("procfile-hello");
-    cluster.run(&["deploy", source.to_str().context("path")?])?.ok()?;
-    let axe = python.with_file_name("../axe.min.js");
-    let test = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/dashboard.py");
-    let mut visit = Command::new(&python);
-    visit.arg(test).arg(link(&cluster)?).args([&axe, &source]).args(["procfile-hello", what]);
-    let output = visit.output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }

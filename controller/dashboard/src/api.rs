@@ -1,26 +1,29 @@
 //! The dashboard's transport for calls of the REST API: straight to the router, with the visitor's token.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{FromRequestParts, Request};
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt as _;
+use futures_util::stream::BoxStream;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
-use http::{Extensions, HeaderValue, StatusCode};
+use http::{Extensions, HeaderValue};
 use http_body_util::{BodyExt, Limited};
 use hyper::upgrade::OnUpgrade;
-use pontoon_api::media::{Lines, WebSocket};
-use pontoon_api::{Call, LogLine, client};
+use pontoon_api::media::{Binary, Lines, WebSocket};
+use pontoon_api::{Call, Endpoint, LogLine, call, client};
 use serde::de::DeserializeOwned;
 use tokio_util::codec::{FramedRead, LinesCodec, LinesCodecError};
 use tokio_util::io::StreamReader;
 
-use crate::{Origin, layout, session};
+use crate::failure::{Answer, Failure};
+use crate::outages::Checked;
+use crate::{Origin, session, visit};
 
 /// Larger answers of the API are not for pages.
 const MAX_ANSWER: usize = 64 * 1024 * 1024;
@@ -34,13 +37,6 @@ pub(crate) struct Api {
     token: String,
 }
 
-/// Why a call has failed; as a response, a page that says so.
-#[derive(Debug)]
-pub(crate) struct Failure {
-    pub(crate) status: StatusCode,
-    pub(crate) message: String,
-}
-
 /// What was found in a log.
 #[derive(Debug)]
 pub(crate) struct Log {
@@ -50,8 +46,6 @@ pub(crate) struct Log {
     /// Whether all of the log was read.
     pub(crate) is_complete: bool,
 }
-
-pub(crate) type Answer<T> = Result<T, Failure>;
 
 impl Api {
     pub(crate) fn new(origin: Origin, token: String) -> Self {
@@ -64,23 +58,40 @@ impl Api {
     }
 
     pub(crate) async fn send<T: DeserializeOwned>(&self, call: Call<T>) -> Answer<T> {
-        self.send_once(call, None).await
+        self.send_with(call, &[]).await
     }
 
-    /// Sends the change of a form. If the form is sent twice, its `key` has the change applied once.
-    pub(crate) async fn send_once<T: DeserializeOwned>(&self, call: Call<T>, key: Option<&str>) -> Answer<T> {
-        read(self.open(call.into_request(), key, None).await?).await
+    pub(crate) async fn send_with<T: DeserializeOwned>(&self, call: Call<T>, headers: &[(&str, &str)]) -> Answer<T> {
+        read(self.open(call.into_request(), headers, None).await?).await
     }
 
     pub(crate) async fn upload<T: DeserializeOwned>(&self, call: Call<T>, archive: Body) -> Answer<T> {
-        read(self.open(call.into_request(), None, Some(archive)).await?).await
+        read(self.open(call.into_request(), &[], Some(archive)).await?).await
+    }
+
+    pub(crate) async fn outages(&self) -> Answer<Option<Arc<Checked>>> {
+        // The answer may be that of another visitor.
+        visit::require(Endpoint::ShowOutages)?;
+        let api = self.clone();
+        Ok(self.origin.outages.get(async move { api.send(call::show_outages()).await }).await)
+    }
+
+    pub(crate) async fn download(&self, call: Call<Binary>) -> Answer<Body> {
+        self.open(call.into_request(), &[], None).await
+    }
+
+    /// The lines of a stream, as they arrive.
+    pub(crate) async fn lines(
+        &self,
+        call: client::Request,
+    ) -> Answer<BoxStream<'static, Result<String, LinesCodecError>>> {
+        let reader = StreamReader::new(self.open(call, &[], None).await?.map_err(io::Error::other).into_data_stream());
+        Ok(FramedRead::new(reader, LinesCodec::new_with_max_length(MAX_ANSWER)).boxed())
     }
 
     /// The newest `most` lines of a log, in the order of their times.
     pub(crate) async fn log(&self, call: Call<Lines<LogLine>>, most: usize) -> Answer<Log> {
-        let body = self.open(call.into_request(), None, None).await?;
-        let reader = StreamReader::new(body.map_err(io::Error::other).into_data_stream());
-        let mut lines = FramedRead::new(reader, LinesCodec::new_with_max_length(MAX_ANSWER));
+        let mut lines = self.lines(call.into_request()).await?;
         let (mut newest, mut found, mut at) = (BTreeMap::new(), 0, 0);
         let reading = async {
             while let Some(line) = lines.next().await {
@@ -115,17 +126,17 @@ impl Api {
     }
 
     /// The body of a successful answer.
-    async fn open(&self, call: client::Request, key: Option<&str>, upload: Option<Body>) -> Answer<Body> {
+    async fn open(&self, call: client::Request, headers: &[(&str, &str)], upload: Option<Body>) -> Answer<Body> {
         let mut request = Request::builder().method(call.method()).uri(call.target());
         request = request.header(AUTHORIZATION, format!("Bearer {}", self.token));
-        if let Some(key) = key {
-            request = request.header("idempotency-key", key);
+        for (name, value) in headers {
+            request = request.header(*name, *value);
         }
         let request = match call.body() {
             Some(json) => request.header(CONTENT_TYPE, "application/json").body(json.to_vec().into()),
             None => request.body(upload.unwrap_or_default()),
         };
-        let request = request.map_err(Failure::internal)?;
+        let request = request.map_err(Failure::invalid)?;
         let answer = (self.origin.rest)(request, self.origin.from).await;
         let status = answer.status();
         if status.is_success() {
@@ -133,7 +144,7 @@ impl Api {
         }
         let body = collect(answer.into_body()).await?;
         let said = serde_json::from_slice::<pontoon_api::ErrorBody>(&body).ok().map(|body| body.error.message);
-        Err(Failure { status, message: said.unwrap_or_else(|| format!("the controller answered {status}")) })
+        Err(Failure::new(status, said.unwrap_or_else(|| format!("the controller answered {status}"))))
     }
 }
 
@@ -143,37 +154,6 @@ async fn collect(body: Body) -> Answer<Vec<u8>> {
 
 async fn read<T: DeserializeOwned>(body: Body) -> Answer<T> {
     serde_json::from_slice(&collect(body).await?).map_err(Failure::internal)
-}
-
-impl Failure {
-    pub(crate) fn internal(error: impl Display) -> Self {
-        Self { status: StatusCode::INTERNAL_SERVER_ERROR, message: error.to_string() }
-    }
-
-    /// Of a field that cannot be used.
-    pub(crate) fn of(error: impl Display) -> Self {
-        Self::invalid(error.to_string())
-    }
-
-    /// Of a form that would overwrite a change that its sender has not seen.
-    pub(crate) fn outdated(what: impl Display) -> Self {
-        let message =
-            format!("{what} since you opened the page, so your change was not applied. Load the page again to see it.");
-        Self { status: StatusCode::CONFLICT, message }
-    }
-
-    pub(crate) fn invalid(message: impl Into<String>) -> Self {
-        Self { status: StatusCode::BAD_REQUEST, message: message.into() }
-    }
-}
-
-impl IntoResponse for Failure {
-    fn into_response(self) -> Response {
-        if self.status == StatusCode::UNAUTHORIZED {
-            return session::ended();
-        }
-        (self.status, layout::error("That did not work", &self.message)).into_response()
-    }
 }
 
 /// Refuses visitors who have not signed in, by sending them to the page where they can.

@@ -13,11 +13,31 @@ const CSS: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript";
 
 /// Name, type and content.
-const FILES: [(&str, &str, &str); 7] = [
-    ("style.css", CSS, include_str!("../assets/style.css")),
+const FILES: [(&str, &str, &str); 6] = [
+    (
+        "style.css",
+        CSS,
+        concat!(
+            include_str!("../assets/style/base.css"),
+            include_str!("../assets/style/layout.css"),
+            include_str!("../assets/style/components.css"),
+            include_str!("../assets/style/forms.css"),
+            include_str!("../assets/style/figures.css")
+        ),
+    ),
     ("icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
-    ("htmx.js", SCRIPT, include_str!("../assets/htmx.min.js")),
-    ("pages.js", SCRIPT, include_str!("../assets/pages.js")),
+    // One module, so that a page needs one request for it.
+    (
+        "pages.js",
+        SCRIPT,
+        concat!(
+            include_str!("../assets/script/updates.js"),
+            include_str!("../assets/script/forms.js"),
+            include_str!("../assets/script/search.js"),
+            include_str!("../assets/script/charts.js"),
+            include_str!("../assets/script/logs.js")
+        ),
+    ),
     ("terminal.js", SCRIPT, include_str!("../assets/terminal.js")),
     ("xterm.js", SCRIPT, include_str!("../assets/xterm.min.js")),
     ("xterm.css", CSS, include_str!("../assets/xterm.css")),

@@ -10,7 +10,7 @@ use http::header::{
 };
 use http::{HeaderMap, Method, StatusCode};
 
-use crate::{layout, session};
+use crate::{session, ui};
 
 /// Everything comes from the controller itself, and no page has scripts or styles within its text.
 pub(crate) const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
@@ -28,20 +28,20 @@ pub(crate) async fn check(request: Request<Body>, next: Next) -> Response {
     let changes = !matches!(*request.method(), Method::GET | Method::HEAD);
     // A WebSocket of another site would have the cookie in browsers that do not know `SameSite`.
     let changes = changes || request.headers().contains_key(UPGRADE);
-    let is_update = session::is_update(request.headers());
+    let is_of_script = session::is_of_script(request.headers());
     let is_public = request.extensions().get::<crate::AtOwnAddress>().is_some();
     let mut answer = if changes
         && (!is_same_origin(request.headers()) || is_public && !has_https_origin(request.headers()))
     {
         let why =
             "The form was sent by another site, or by a browser that does not send its origin. Open the page again.";
-        (StatusCode::FORBIDDEN, layout::error("Not accepted", why)).into_response()
+        (StatusCode::FORBIDDEN, ui::page::error("Not accepted", why)).into_response()
     } else {
         next.run(request).await
     };
-    // htmx would follow the redirect itself, and replace the part of the page with nothing.
-    if is_update && let Some(to) = answer.headers_mut().remove(LOCATION) {
-        answer.headers_mut().insert("hx-redirect", to);
+    // `fetch` would follow the redirect itself, and the browser would stay where it is.
+    if is_of_script && let Some(to) = answer.headers_mut().remove(LOCATION) {
+        answer.headers_mut().insert("pontoon-location", to);
         *answer.status_mut() = StatusCode::OK;
     }
     for (name, value) in HEADERS {
@@ -51,8 +51,8 @@ pub(crate) async fn check(request: Request<Body>, next: Next) -> Response {
     answer
 }
 
-pub(crate) async fn limit_body(request: Request<Body>, next: Next) -> crate::api::Answer<Response> {
-    Ok(next.run(crate::with_small_body(request).await.map_err(crate::api::Failure::invalid)?).await)
+pub(crate) async fn limit_body(request: Request<Body>, next: Next) -> crate::failure::Answer<Response> {
+    Ok(next.run(crate::with_small_body(request).await.map_err(crate::failure::Failure::invalid)?).await)
 }
 
 fn has_https_origin(headers: &HeaderMap) -> bool {

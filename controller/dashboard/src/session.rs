@@ -1,34 +1,28 @@
 //! A session is an API token in a cookie that scripts cannot read and other sites cannot send.
 
-use axum::extract::Request;
-use axum::middleware::Next;
 use axum::response::{AppendHeaders, Html, IntoResponse, Redirect, Response};
 use http::header::{COOKIE, ORIGIN, SET_COOKIE, USER_AGENT};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, Method, Uri};
-use pontoon_api::call;
 use pontoon_model::accounts::Pending;
 use serde::Deserialize;
 
 use crate::Origin;
-use crate::api::{Answer, Api};
 
-/// Where visitors are sent whose session is over.
-const ENDED: &str = "/sign-in?ended=true";
+/// An extension of responses to somebody who must sign in again.
+#[derive(Clone, Copy)]
+pub(crate) struct Ended;
 
 /// How long a session lasts, in seconds: a working day.
 pub(crate) const LIFE: u64 = 12 * 60 * 60;
-
-tokio::task_local! {
-    /// Whether the visitor of the page that is being made is a person, but no cluster admin.
-    pub(crate) static IS_MEMBER: bool;
-}
 
 #[derive(Clone, Copy)]
 pub(crate) enum Cookie {
     Session,
     /// While the browser is at the identity provider.
     Sso,
+    /// What a form has done, until the next page has said it.
+    Done,
 }
 
 impl Cookie {
@@ -37,6 +31,8 @@ impl Cookie {
         match self {
             Self::Session if is_public => "__Host-pontoon_session",
             Self::Session => "pontoon_session",
+            Self::Done if is_public => "__Host-pontoon_done",
+            Self::Done => "pontoon_done",
             Self::Sso => "__Host-pontoon_sso",
         }
     }
@@ -63,6 +59,7 @@ impl Cookie {
     fn header(self, is_public: bool, is_secure: bool, value: &str) -> (HeaderName, String) {
         let (same_site, seconds) = match self {
             Self::Session => ("Strict", LIFE),
+            Self::Done => ("Strict", 30),
             Self::Sso => ("Lax", 600),
         };
         let (seconds, secure) =
@@ -92,7 +89,7 @@ impl From<String> for Target {
 }
 
 impl Target {
-    fn of(method: &Method, uri: &Uri) -> Self {
+    pub(crate) fn of(method: &Method, uri: &Uri) -> Self {
         uri.path_and_query().filter(|_| method == Method::GET).map(ToString::to_string).unwrap_or_default().into()
     }
 
@@ -116,25 +113,6 @@ impl Target {
     }
 }
 
-/// Lets only those on to a page who have finished signing in. The API checks that too; this tells them where to go.
-pub(crate) async fn require(api: Api, request: Request, next: Next) -> Answer<Response> {
-    let target = Target::of(request.method(), request.uri());
-    let account = match api.send(call::show_account()).await {
-        Err(failure)
-            if failure.status == http::StatusCode::UNAUTHORIZED
-                && target.0.is_some()
-                && !is_update(request.headers()) =>
-        {
-            return Ok(remove_cookie(&format!("{}&ended=true", target.after("/sign-in"))));
-        }
-        account => account?,
-    };
-    if account.pending.is_some() {
-        return Ok(target.redirect(account.pending).into_response());
-    }
-    Ok(IS_MEMBER.scope(account.user.is_some_and(|user| !user.roles.admin), next.run(request)).await)
-}
-
 /// A browser sends no cookie when somebody follows a link from another site, but it does when the page is loaded again.
 pub(crate) fn without_cookie(parts: &Parts) -> Response {
     let from_elsewhere = parts.headers.get("sec-fetch-site").is_some_and(|site| site == "cross-site");
@@ -142,15 +120,18 @@ pub(crate) fn without_cookie(parts: &Parts) -> Response {
         return Html("<!doctype html><meta http-equiv=\"refresh\" content=\"0\"><title>Pontoon</title>")
             .into_response();
     }
+    let target = Target::of(&parts.method, &parts.uri);
     // Only a page that was opened in a session sends forms and asks for updates.
-    let has_ended = parts.method != Method::GET || is_update(&parts.headers);
-    let sign_in = Target::of(&parts.method, &parts.uri).after("/sign-in");
-    Redirect::to(if has_ended { ENDED } else { &sign_in }).into_response()
+    if parts.method != Method::GET || is_of_script(&parts.headers) {
+        return ended(&target);
+    }
+    Redirect::to(&target.after("/sign-in")).into_response()
 }
 
 /// The response to a cookie whose token is no longer valid.
-pub(crate) fn ended() -> Response {
-    remove_cookie(ENDED)
+pub(crate) fn ended(target: &Target) -> Response {
+    let sign_in = remove_cookie(&format!("/sign-in?ended=true&next={}", crate::text::in_query(target.path())));
+    (axum::Extension(Ended), sign_in).into_response()
 }
 
 pub(crate) fn remove_cookie(redirect_to: &str) -> Response {
@@ -161,9 +142,9 @@ pub(crate) fn remove_cookie(redirect_to: &str) -> Response {
         .into_response()
 }
 
-/// Whether htmx asks for a part of a page.
-pub(crate) fn is_update(headers: &HeaderMap) -> bool {
-    headers.contains_key("hx-request")
+/// Whether a page's script asks for an update or sends a form.
+pub(crate) fn is_of_script(headers: &HeaderMap) -> bool {
+    headers.contains_key("pontoon-script")
 }
 
 /// For the list of sessions.

@@ -11,9 +11,10 @@ use pontoon_api::sign_in::{Credentials, EnterApp, INVITATION_PAGE, SignIn};
 use pontoon_api::{CreateToken, Token, call};
 use serde::Deserialize;
 
-use crate::api::{Answer, Api, Failure};
+use crate::api::Api;
+use crate::failure::{Answer, Failure};
 use crate::session::{self, Cookie, LIFE, Target};
-use crate::{Origin, layout};
+use crate::{Origin, ui};
 
 /// The name of the tokens that links are exchanged for.
 const TOKEN_NAME: &str = "dashboard";
@@ -43,7 +44,7 @@ pub(crate) async fn ask(
     Extension(origin): Extension<Origin>,
     Query(Asked { token, ended, next }): Query<Asked>,
 ) -> Markup {
-    let why = ended.then_some("Your session has expired. If you have just sent a form, nothing was changed.");
+    let why = ended.then_some("Your session has expired. Sign in again.");
     form(&origin, &Typed { link: token, next, ..Typed::default() }, why).await
 }
 
@@ -64,7 +65,7 @@ async fn form(origin: &Origin, typed: &Typed, why: Option<&str>) -> Markup {
     };
     let content = html! {
         h1 { "Sign in to Pontoon" }
-        (layout::refusal(why))
+        (ui::refusal(why))
         @if !typed.link.is_empty() {
             form method="post" action="/sign-in" { input type="hidden" name="link" value=(typed.link); button { "Sign in" } }
         } @else if let Some(methods) = methods.filter(|methods| methods.password || methods.provider.is_some()) {
@@ -86,7 +87,7 @@ async fn form(origin: &Origin, typed: &Typed, why: Option<&str>) -> Markup {
             (with_token(true))
         }
     };
-    layout::plain("Sign in", content)
+    ui::page::plain("Sign in", content)
 }
 
 async fn start_session(
@@ -108,7 +109,7 @@ pub(crate) async fn begin(
     let signing_in = async {
         if !typed.email.is_empty() {
             let credentials = Credentials::Password {
-                email: typed.email.parse().map_err(Failure::of)?,
+                email: typed.email.parse().map_err(Failure::invalid)?,
                 password: typed.password.clone(),
             };
             return start_session(&origin, &headers, credentials, &typed.next).await;
@@ -147,7 +148,7 @@ async fn invitation(origin: &Origin, code: String, why: Option<&str>) -> Answer<
     let methods = api.send(call::show_sign_in_methods()).await?;
     let content = html! {
         h1 { "Set up your account" }
-        (layout::refusal(why))
+        (ui::refusal(why))
         @if let Some((provider, url)) = methods.provider.zip(methods.url) {
             p { a.button href={ (url) "/sign-in/sso" } { "Continue with " (provider) } }
             p.hint { "Your address there must be " (email) "." }
@@ -157,12 +158,12 @@ async fn invitation(origin: &Origin, code: String, why: Option<&str>) -> Answer<
                 input type="hidden" name="code" value=(code);
                 label for="email" { "E-mail address" }
                 input #email type="email" value=(email) autocomplete="username" readonly;
-                (layout::new_password("password"))
+                (ui::Field::new_password("password"))
                 button { "Set the password" }
             }
         }
     };
-    Ok(layout::plain("Set up your account", content))
+    Ok(ui::page::plain("Set up your account", content))
 }
 
 pub(crate) async fn accept_invitation(
@@ -233,13 +234,14 @@ pub(crate) async fn enter_app(api: Api, Query(EnterApp { url, challenge }): Quer
     let url =
         BASE64URL_NOPAD.decode(url.as_bytes()).ok().and_then(|url| String::from_utf8(url).ok()).unwrap_or_default();
     let url = api.send(call::enter_app(&EnterApp { url, challenge })).await?;
-    let page = layout::plain("Signing in", html! { h1 { "Signing in" } p { a href=(url) { "Continue to the app" } } });
+    let page =
+        ui::page::plain("Signing in", html! { h1 { "Signing in" } p { a href=(url) { "Continue to the app" } } });
     Ok(([(http::header::REFRESH, format!("0; url={url}"))], page).into_response())
 }
 
 async fn check(origin: Origin, token: &str) -> Answer<String> {
     if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-') {
-        return Err(Failure { status: StatusCode::UNAUTHORIZED, message: String::new() });
+        return Err(Failure::new(StatusCode::UNAUTHORIZED, ""));
     }
     Api::new(origin, token.to_owned()).send(call::show_own_token()).await.map(|_| token.to_owned())
 }

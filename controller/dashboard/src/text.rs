@@ -1,7 +1,11 @@
 //! Figures and times as people read them.
 
+use std::fmt::Display;
+use std::time::Duration;
+
 use maud::{Markup, html};
 use pontoon_kit::clock::{rfc3339, unix_millis};
+use pontoon_model::{CpuMillis, MemoryBytes};
 
 /// A time in Unix milliseconds, as the time since then; the exact one is its title.
 pub(crate) fn time(at: u64) -> Markup {
@@ -12,7 +16,7 @@ pub(crate) fn time(at: u64) -> Markup {
 pub(crate) fn since(now: u64, at: u64) -> String {
     let seconds = now.abs_diff(at) / 1000;
     let (count, unit) = match seconds {
-        0..5 => return "now".to_owned(),
+        0..5 => return if at > now { "now" } else { "just now" }.to_owned(),
         5..60 => (seconds, "second"),
         60..3_600 => (seconds / 60, "minute"),
         3_600..86_400 => (seconds / 3_600, "hour"),
@@ -45,6 +49,56 @@ pub(crate) fn millis(ms: Option<f64>) -> String {
     }
 }
 
+/// As in `2026-01-31 14:30:00`.
+pub(crate) fn utc(at: u64) -> String {
+    rfc3339(at / 1000).trim_end_matches('Z').replace('T', " ")
+}
+
+pub(crate) fn time_or(at: Option<u64>, otherwise: &str) -> Markup {
+    at.map_or_else(|| html! { (otherwise) }, time)
+}
+
+pub(crate) fn or_dash(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "–".to_owned(), |value| value.to_string())
+}
+
+pub(crate) fn counted(count: impl Display, thing: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {thing}{}", if count == "1" { "" } else { "s" })
+}
+
+pub(crate) fn joined(items: impl IntoIterator<Item: Display>) -> String {
+    Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(", ")
+}
+
+pub(crate) fn as_lines(pairs: impl IntoIterator<Item = (impl Display, impl Display)>) -> String {
+    Vec::from_iter(pairs.into_iter().map(|(name, value)| format!("{name} = {value}"))).join("\n")
+}
+
+/// The word that the API has for a variant.
+pub(crate) fn word(variant: impl serde::Serialize) -> String {
+    serde_json::to_value(variant).ok().and_then(|word| word.as_str().map(str::to_owned)).unwrap_or_default()
+}
+
+pub(crate) fn seconds(seconds: impl Into<u64>) -> String {
+    match seconds.into() {
+        // Not in months and years, which are no whole days.
+        days if days > 0 && days.is_multiple_of(86_400) => format!("{}d", days / 86_400),
+        seconds => humantime::format_duration(Duration::from_secs(seconds)).to_string(),
+    }
+}
+
+/// Not rounded, so that saving a form does not change it.
+pub(crate) fn exact_size(MemoryBytes(bytes): MemoryBytes) -> String {
+    let unit =
+        [(30, 'G'), (20, 'M'), (10, 'K')].into_iter().find(|(bits, _)| bytes > 0 && bytes.trailing_zeros() >= *bits);
+    unit.map_or_else(|| bytes.to_string(), |(bits, unit)| format!("{}{unit}", bytes >> bits))
+}
+
+pub(crate) fn cores(cpu: CpuMillis) -> f64 {
+    f64::from(cpu.0) / 1000.0
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -56,12 +110,25 @@ mod tests {
     }
 
     #[test]
+    fn a_form_reads_back_the_values_that_it_shows() {
+        for size in [0, 1_500, 3 << 19, (21 << 29), 1 << 30].map(MemoryBytes) {
+            assert_eq!(exact_size(size).parse(), Ok(size));
+        }
+        for cpu in (10..4_000).map(CpuMillis) {
+            assert_eq!(cores(cpu).to_string().parse::<CpuMillis>().unwrap(), cpu);
+        }
+        for time in [0_u64, 90, 31_536_000, 31_536_001] {
+            assert_eq!(humantime::parse_duration(&seconds(time)).unwrap().as_secs(), time);
+        }
+    }
+
+    #[test]
     fn times_are_rounded_down() {
         let now = 1_000_000_000;
         let text = |ms_ago: u64| since(now, now - ms_ago);
         assert_eq!(
             [text(0), text(59_999), text(60_000), text(7_300_000)],
-            ["now", "59 seconds ago", "1 minute ago", "2 hours ago"]
+            ["just now", "59 seconds ago", "1 minute ago", "2 hours ago"]
         );
         assert_eq!(since(now, now + 3 * 86_400_000), "in 3 days");
     }

@@ -5,22 +5,27 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read, Seek as _, SeekFrom};
 use std::ops::Range;
 use std::path::Path;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use futures_util::{TryStreamExt as _, stream};
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use multer::{Constraints, Field, Multipart, SizeLimit};
 use pontoon_api::source::{MAX_PACKED, MAX_TEXT};
 use pontoon_kit::text::decode_lossy;
-use tokio::io::{AsyncSeekExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncWriteExt as _;
 use tokio_util::io::ReaderStream;
 
-use crate::api::{Answer, Failure};
+use crate::failure::{Answer, Failure};
+use crate::submit::{self, Submitted};
 
+/// A browser that sends nothing for this long is gone.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// What an unpacked folder may have. The API limits the packed archive.
 const MAX_FOLDER: u64 = 2 * 1024 * 1024 * 1024;
 const MAX_FILES: usize = 200_000;
@@ -29,21 +34,97 @@ const IGNORE_FILES: [&str; 2] = [".gitignore", ".pontoonignore"];
 /// Folders that builds make anew, and that may have more files than everything else.
 const LEFT_OUT: [&str; 4] = [".git", "node_modules", ".venv", "__pycache__"];
 
-/// The source as an archive.
-pub(crate) async fn receive(request: Request<Body>) -> Answer<Body> {
-    let kind = request.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-    let boundary = multer::parse_boundary(kind).map_err(|_| Failure::invalid("The form has no files."))?;
-    let limits = SizeLimit::new().whole_stream(MAX_FOLDER).per_field(MAX_PACKED.0);
-    let stream = request.into_body().into_data_stream();
-    let mut form = Multipart::with_constraints(stream, boundary, Constraints::new().size_limit(limits));
+/// An uploaded source, which can be read more than once.
+pub(crate) struct Archive(File);
+
+impl Archive {
+    /// Of a few small files.
+    pub(crate) fn of(files: &[(&str, &str)]) -> Answer<Self> {
+        let pack = || {
+            let mut archive = tar::Builder::new(GzEncoder::new(tempfile::tempfile()?, Compression::fast()));
+            for (path, text) in files {
+                archive.append_data(&mut header(text.len() as u64, 0o644), path, text.as_bytes())?;
+            }
+            archive.into_inner()?.finish()
+        };
+        pack().map(Self).map_err(Failure::internal)
+    }
+
+    pub(crate) fn body(&self) -> Answer<Body> {
+        let file = (&self.0).rewind().and_then(|()| self.0.try_clone()).map_err(Failure::internal)?;
+        Ok(Body::from_stream(ReaderStream::new(tokio::fs::File::from_std(file))))
+    }
+}
+
+fn header(size: u64, mode: u32) -> tar::Header {
+    let mut header = tar::Header::new_gnu();
+    header.set_size(size);
+    header.set_mode(mode);
+    header
+}
+
+/// A form with files. Its other fields go to `add`.
+struct Parts<F> {
+    form: Multipart<'static>,
+    add: F,
+    /// In bytes, for those other fields.
+    room: usize,
+}
+
+impl<F: FnMut(&str, &str) -> Answer<()>> Parts<F> {
+    fn of(request: Request, limits: SizeLimit, add: F) -> Answer<Self> {
+        let kind = request.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+        let boundary = multer::parse_boundary(kind).map_err(|_| Failure::invalid("The form has no files."))?;
+        let stream = stream::try_unfold(request.into_body().into_data_stream(), |mut body| async {
+            let next = tokio::time::timeout(IDLE_TIMEOUT, body.try_next()).await?;
+            io::Result::Ok(next.map_err(io::Error::other)?.map(|bytes| (bytes, body)))
+        });
+        let form = Multipart::with_constraints(stream, boundary, Constraints::new().size_limit(limits));
+        Ok(Self { form, add, room: submit::MOST_BYTES })
+    }
+
+    async fn next_file(&mut self) -> Answer<Option<Field<'static>>> {
+        while let Some(mut field) = self.form.next_field().await.map_err(refused)? {
+            match field.file_name() {
+                // Nothing was chosen there.
+                Some("") => continue,
+                Some(_) => return Ok(Some(field)),
+                None => {}
+            }
+            let mut text = Vec::new();
+            while let Some(part) = field.chunk().await.map_err(refused)? {
+                self.room = self
+                    .room
+                    .checked_sub(part.len())
+                    .ok_or_else(|| Failure::invalid("A form may have 512 KiB of text."))?;
+                text.extend(part);
+            }
+            (self.add)(field.name().unwrap_or_default(), &String::from_utf8_lossy(&text))?;
+        }
+        Ok(None)
+    }
+}
+
+/// The file that is a form's last field, as it arrives.
+pub(crate) async fn stream(form: &mut Submitted, request: Request) -> Answer<Option<Body>> {
+    let mut parts = Parts::of(request, SizeLimit::new(), |name: &str, value: &str| form.add(name, value))?;
+    Ok(parts.next_file().await?.map(Body::from_stream))
+}
+
+/// The field `archive`, or the folder in `files`; `None` if neither was chosen.
+pub(crate) async fn source(form: &mut Submitted, request: Request) -> Answer<Option<Archive>> {
+    receive(request, |name: &str, value: &str| form.add(name, value)).await
+}
+
+async fn receive(request: Request, add: impl FnMut(&str, &str) -> Answer<()>) -> Answer<Option<Archive>> {
+    let mut parts = Parts::of(request, SizeLimit::new().whole_stream(MAX_FOLDER).per_field(MAX_PACKED.0), add)?;
     let mut spool = tokio::fs::File::from_std(tempfile::tempfile().map_err(Failure::internal)?);
-    let (mut files, mut end) = (BTreeMap::new(), 0);
-    while let Some(mut field) = form.next_field().await.map_err(refused)? {
+    let (mut files, mut end, mut archives) = (BTreeMap::new(), 0, 0);
+    while let Some(mut field) = parts.next_file().await? {
         if field.name() == Some("archive") {
             append(&mut field, &mut spool).await?;
-            return read_back(spool).await;
-        }
-        if let Some(path) = field.file_name().and_then(inside) {
+            archives += 1;
+        } else if let Some(path) = field.file_name().and_then(inside) {
             let start = end;
             end += append(&mut field, &mut spool).await?;
             files.insert(path, start..end);
@@ -52,12 +133,17 @@ pub(crate) async fn receive(request: Request<Body>) -> Answer<Body> {
             }
         }
     }
-    if files.is_empty() {
-        return Err(Failure::invalid("Nothing was chosen, or the folder is empty."));
+    let spool = spool.into_std().await;
+    match (archives, files.len()) {
+        (0, 0) => Ok(None),
+        (1, 0) => Ok(Some(Archive(spool))),
+        (0, _) => {
+            let packed =
+                tokio::task::spawn_blocking(move || Folder { spool, files }.pack()).await.map_err(Failure::internal)?;
+            Ok(Some(Archive(packed.map_err(Failure::internal)?)))
+        }
+        _ => Err(Failure::of_field("archive", "Choose a folder or an archive, not both.")),
     }
-    let folder = Folder { spool: spool.into_std().await, files };
-    let packed = tokio::task::spawn_blocking(move || folder.pack()).await.map_err(Failure::internal)?;
-    read_back(packed.map_err(Failure::internal)?.into()).await
 }
 
 /// Returns the length of the field.
@@ -71,19 +157,14 @@ async fn append(field: &mut Field<'_>, file: &mut tokio::fs::File) -> Answer<u64
     Ok(length)
 }
 
-async fn read_back(mut file: tokio::fs::File) -> Answer<Body> {
-    file.rewind().await.map_err(Failure::internal)?;
-    Ok(Body::from_stream(ReaderStream::new(file)))
-}
-
 fn too_large() -> Failure {
-    Failure {
-        status: StatusCode::PAYLOAD_TOO_LARGE,
-        message: format!(
+    Failure::new(
+        StatusCode::PAYLOAD_TOO_LARGE,
+        format!(
             "An upload may have {MAX_FILES} files of up to {MAX_PACKED}, and 2 GiB in all. `pontoon deploy` skips \
              the files that .gitignore lists."
         ),
-    }
+    )
 }
 
 fn refused(error: multer::Error) -> Failure {
@@ -117,9 +198,7 @@ impl Folder {
             // Browsers do not say which files are programs; those that name their interpreter are.
             let start = content.fill_buf()?;
             let is_program = start.starts_with(b"#!") || start.starts_with(b"\x7fELF");
-            let mut header = tar::Header::new_gnu();
-            header.set_size(place.end - place.start);
-            header.set_mode(if is_program { 0o755 } else { 0o644 });
+            let mut header = header(place.end - place.start, if is_program { 0o755 } else { 0o644 });
             archive.append_data(&mut header, path, content)?;
         }
         archive.into_inner()?.finish()
@@ -174,7 +253,8 @@ mod tests {
         };
         let form = files.iter().map(part).collect::<String>() + "--b--\r\n";
         let request = Request::builder().header(CONTENT_TYPE, "multipart/form-data; boundary=b").body(form.into());
-        let archive = receive(request.unwrap()).await.unwrap().collect().await.unwrap().to_bytes();
+        let archive = receive(request.unwrap(), |_, _| Ok(())).await.unwrap().unwrap();
+        let archive = archive.body().unwrap().collect().await.unwrap().to_bytes();
         let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(&archive[..]));
         let entries = archive.entries().unwrap().map(Result::unwrap);
         entries.map(|entry| (entry.path().unwrap().display().to_string(), io::read_to_string(entry).unwrap())).collect()

@@ -1,57 +1,39 @@
-//! One file for each page, with the forms on it.
+//! One file for each page, with its routes and the handlers of its forms.
 
-pub(crate) mod account;
-pub(crate) mod activity;
-pub(crate) mod app;
-pub(crate) mod app_data;
-pub(crate) mod apps;
-pub(crate) mod builds;
-pub(crate) mod data;
-pub(crate) mod data_actions;
-pub(crate) mod deployments;
-pub(crate) mod domains;
-pub(crate) mod hosts;
-pub(crate) mod logs;
-pub(crate) mod overview;
-pub(crate) mod people;
-pub(crate) mod projects;
-pub(crate) mod reference;
-pub(crate) mod releases;
-pub(crate) mod services;
-pub(crate) mod terminal;
-pub(crate) mod tokens;
-pub(crate) mod totp;
-pub(crate) mod variables;
+mod app;
+mod cluster;
+mod data;
+mod home;
+mod new;
+mod prelude;
+mod projects;
+mod reference;
+mod search;
+mod streams;
+pub(crate) mod team;
 
-use axum::response::{IntoResponse, Redirect, Response};
-use http::StatusCode;
-use pontoon_api::Changed;
-use pontoon_model::AppName;
-use serde::Deserialize;
+use axum::response::{IntoResponse, Response};
 
-use crate::api::Answer;
-use crate::layout;
+use crate::Routes;
+use crate::failure::Failure;
 
-/// A form without fields of its own.
-#[derive(Deserialize)]
-pub(crate) struct Once {
-    #[serde(default)]
-    pub(crate) key: Option<String>,
-}
-
-/// After a change, the browser gets the page anew, so that loading it again repeats nothing.
-pub(crate) fn then<T>(changed: Answer<T>, path: &str) -> Answer<Redirect> {
-    changed.map(|_| Redirect::to(path))
-}
-
-/// Like [`then`], but if the change has started a deployment of `app`, the browser gets the page that shows its outcome.
-pub(crate) fn then_watch(changed: Answer<Changed>, app: &AppName, path: &str) -> Answer<Redirect> {
-    Ok(match changed?.deployment {
-        Some(id) => Redirect::to(&format!("/apps/{app}/deployments/{}", id.0)),
-        None => Redirect::to(path),
-    })
+/// For visitors who have signed in.
+pub(crate) fn routes() -> Routes {
+    [
+        home::routes(),
+        search::routes(),
+        streams::routes(),
+        new::routes(),
+        app::routes(),
+        data::routes(),
+        projects::routes(),
+        cluster::routes(),
+        team::routes(),
+        reference::routes(),
+    ]
+    .concat()
 }
 
 pub(crate) async fn missing() -> Response {
-    (StatusCode::NOT_FOUND, layout::error("No such page", "There is no page at this address.")).into_response()
+    Failure::not_found("There is no page at this address.").into_response()
 }

@@ -1,49 +1,37 @@
 //! The reference of the API, made from its description for programs.
 
-use std::collections::BTreeMap;
-
-use maud::{Markup, html};
-use pontoon_api::call;
 use serde_json::Value;
 
-use crate::api::{Answer, Api};
-use crate::layout;
+use crate::pages::prelude::*;
 
 const TYPES: &str = "#/components/schemas/";
 
-pub(crate) async fn show(api: Api) -> Answer<Markup> {
+pub(super) fn routes() -> Routes {
+    vec![("/reference", get(show)), ("/reference/{name}", get(show_type))]
+}
+
+async fn show(api: Api) -> Answer<Markup> {
     let document = api.send(call::show_open_api()).await?;
-    let mut groups: BTreeMap<&str, Vec<(&str, &str, &Value)>> = BTreeMap::new();
-    for (path, methods) in members(&document["paths"]) {
-        for (method, operation) in members(methods) {
-            groups.entry(text(&operation["tags"][0])).or_default().push((path, method, operation));
-        }
-    }
-    Ok(layout::page(
-        "API",
-        "/reference",
-        html! {
-            h1 { "API" }
-            p {
-                "Every request needs the header " code { "Authorization: Bearer TOKEN" } ", with one of your " a href="/tokens" { "tokens" } ". "
-                code { (call::show_open_api().request()) } " describes the same for programs."
-            }
-            @for (group, operations) in &groups {
-                section aria-labelledby={ "group-" (group) } {
-                    h2 #{ "group-" (group) } { (group) }
-                    @for (path, method, operation) in operations { (endpoint(path, method, operation)) }
-                }
-            }
-            section aria-labelledby="types" {
-                h2 #types { "Types" }
-                @for (name, schema) in members(&document["components"]["schemas"]) {
-                    h3 #{ "type-" (name) } { (name) }
-                    p { (text(&schema["description"])) }
-                    @if schema["properties"].is_object() { (fields(name, schema)) } @else { p { (kind(schema)) } }
-                }
-            }
-        },
-    ))
+    let all = Endpoint::ALL.iter().map(|row| (row, &document["paths"][row.path()][row.method().to_lowercase()]));
+    let list = List::new("endpoints", all, |(row, operation)| {
+        format!("{} {} {}", row.method(), row.path(), text(&operation["description"]))
+    });
+    let list =
+        list.items("rows", |(row, operation)| html! { li { div { (endpoint(row.path(), row.method(), operation)) } } });
+    let about = format!(
+        "Every request needs the header `Authorization: Bearer TOKEN`. `{}` describes the same for programs.",
+        call::show_open_api().request()
+    );
+    Ok(Page::of(Section::Reference).about(about).without_updates().show(html! { div.card { (list) } }))
+}
+
+async fn show_type(api: Api, Path(name): Path<String>) -> Answer<Markup> {
+    let document = api.send(call::show_open_api()).await?;
+    let schema =
+        document["components"]["schemas"].get(&name).ok_or_else(|| Failure::not_found("The API has no such type."))?;
+    let content =
+        html! { div.card { @if schema["properties"].is_object() { (fields(schema)) } @else { p { (kind(schema)) } } } };
+    Ok(Page::new(Section::Reference, &name).about(text(&schema["description"])).without_updates().show(content))
 }
 
 fn endpoint(path: &str, method: &str, operation: &Value) -> Markup {
@@ -51,8 +39,8 @@ fn endpoint(path: &str, method: &str, operation: &Value) -> Markup {
     let done = members(&operation["responses"]).find(|(status, _)| *status != "default");
     html! {
         details {
-            summary { code { (method.to_uppercase()) " " (path) } " " (text(&operation["summary"])) }
-            @for paragraph in text(&operation["description"]).split("\n\n") { p { (paragraph) } }
+            summary { code { (method) " " (path) } " " (text(&operation["summary"])) }
+            @for paragraph in text(&operation["description"]).split("\n\n") { p { (message(paragraph)) } }
             dl {
                 @for parameter in parameters {
                     dt { code { (text(&parameter["name"])) } " in the " (text(&parameter["in"])) }
@@ -75,30 +63,24 @@ fn content(part: &Value) -> Markup {
     }
 }
 
-fn fields(name: &str, schema: &Value) -> Markup {
+fn fields(schema: &Value) -> Markup {
     let required = |field: &str| schema["required"].as_array().is_some_and(|all| all.iter().any(|one| one == field));
-    html! {
-        div.scroll tabindex="0" role="region" aria-label={ "Fields of " (name) } {
-            table {
-                thead { tr { th scope="col" { "Field" } th scope="col" { "Type" } th scope="col" { "Meaning" } } }
-                tbody {
-                    @for (field, schema) in members(&schema["properties"]) {
-                        tr {
-                            th scope="row" { code { (field) } }
-                            td { (kind(schema)) @if !required(field) { ", optional" } }
-                            td { p { (text(&schema["description"])) } }
-                        }
-                    }
-                }
+    let rows = html! {
+        @for (field, schema) in members(&schema["properties"]) {
+            tr {
+                th scope="row" { code { (field) } }
+                td.prose { span { (kind(schema)) } @if !required(field) { ", optional" } }
+                td.prose { (message(text(&schema["description"]))) }
             }
         }
-    }
+    };
+    ui::table("fields", &["Field", "Type", "Meaning"], rows)
 }
 
 /// The type of a value in words, with links to those that have fields.
 fn kind(schema: &Value) -> Markup {
     if let Some(name) = schema["$ref"].as_str().and_then(|reference| reference.strip_prefix(TYPES)) {
-        return html! { a href={ "#type-" (name) } { (name) } };
+        return html! { a href={ "/reference/" (name) } { (name) } };
     }
     let choices = ["anyOf", "oneOf"].iter().find_map(|key| schema[key].as_array());
     if let Some(choices) = choices {
@@ -138,7 +120,7 @@ mod tests {
         let words = |schema: Value| kind(&schema).into_string();
         assert_eq!(words(json!({ "type": "array", "items": { "type": "string" } })), "list of string");
         let app = json!({ "anyOf": [{ "$ref": "#/components/schemas/App" }, { "type": "null" }] });
-        assert_eq!(words(app), r##"<a href="#type-App">App</a> or null"##);
+        assert_eq!(words(app), r#"<a href="/reference/App">App</a> or null"#);
         assert_eq!(words(json!({ "type": ["integer", "null"] })), "integer or null");
     }
 }

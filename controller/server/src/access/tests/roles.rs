@@ -69,7 +69,6 @@ fn filled(path: &str) -> String {
         "{project}" => "team",
         "{user}" => "nobody@example.org",
         "{role}" => "agent",
-        "{action}" => "destroy",
         other if other.starts_with('{') => "999",
         other => other,
     };
@@ -125,6 +124,9 @@ async fn each_endpoint_admits_exactly_those_of_its_line() {
         let (method, path) = (endpoint.method(), format!("{}{query}", filled(endpoint.path())));
         write!(table, "{method} {}:", endpoint.path()).unwrap();
         for (name, token) in &callers {
+            let offers =
+                api.ask("GET", "/v1/operations?app=shop&project=team", Some(token), None, fresh_address()).await.body;
+            let is_offered = offers["allowed"].as_array().map(|all| all.contains(&endpoint.name().into()));
             let answer = api
                 .open(
                     method,
@@ -134,7 +136,11 @@ async fn each_endpoint_admits_exactly_those_of_its_line() {
                     fresh_address(),
                 )
                 .await;
-            if got_through(name, endpoint.name(), answer).await {
+            let is_admitted = got_through(name, endpoint.name(), answer).await;
+            if ["/v1/apps/{app}", "/v1/projects/{project}"].iter().any(|start| endpoint.path().starts_with(start)) {
+                assert_eq!(is_offered.unwrap_or_default(), is_admitted, "{endpoint:?} as {name}");
+            }
+            if is_admitted {
                 write!(table, " {name}").unwrap();
             }
         }
@@ -159,7 +165,7 @@ async fn each_page_admits_exactly_those_of_its_line() {
         let open = |token: &str, site: &str| {
             let request = Request::builder()
                 .method(method)
-                .uri(format!("{}?email=root@example.org", filled(path)))
+                .uri(format!("{}?snapshot=1&from=shop", filled(path)))
                 .header("sec-fetch-site", site);
             api.app.answer(
                 request.header("cookie", format!("pontoon_session={token}")).body(Body::empty()).unwrap(),
@@ -182,6 +188,25 @@ async fn each_page_admits_exactly_those_of_its_line() {
         table.push('\n');
     }
     expect_file!["pages.txt"].assert_eq(&table);
+}
+
+#[tokio::test]
+async fn those_who_may_only_read_get_no_form_and_no_link_to_a_forbidden_page() {
+    let Scene { api, callers } = scene().await;
+    for (name, token) in callers.iter().filter(|(name, _)| ["viewer", "read"].contains(name)) {
+        let (mut paths, mut seen) = (vec!["/".to_owned()], std::collections::BTreeSet::new());
+        while let Some(path) = paths.pop() {
+            let request = Request::get(&path).header("cookie", format!("pontoon_session={token}"));
+            let (status, page) = api.send(request.body(Body::empty()).unwrap()).await;
+            let page = String::from_utf8_lossy(&page);
+            assert_eq!(status, 200, "{path} as {name}");
+            assert!(!page.contains(r#"name="_form""#) || ["/account", "/tokens"].contains(&&*path), "{path} as {name}");
+            let links = page.split("href=\"").skip(1).filter_map(|rest| rest.split(['"', '?', '#']).next());
+            let own = links.filter(|link| link.starts_with('/') && !link.starts_with("/reference/"));
+            paths.extend(own.map(str::to_owned).filter(|link| seen.insert(link.clone())));
+        }
+        assert!(seen.contains("/apps/shop/settings"), "{seen:?}");
+    }
 }
 
 #[tokio::test]

@@ -1,0 +1,90 @@
+// Sends forms without leaving the page, so that no failure loses what was typed or chosen. Also dialogs and copying.
+
+document.addEventListener("input", ({ target }) => {
+    target.form?.setAttribute("data-edited", "");
+    if (target.type !== "file") return;
+    // The files of a form are alternatives, and browsers have no button that empties one.
+    for (const other of target.form.querySelectorAll("[type=file]")) if (other !== target) other.value = "";
+    target.form.querySelector("[name=_confirmed]")?.setAttribute("value", "");
+});
+
+function showRefusal(form, refusal) {
+    form.querySelectorAll(".refusal").forEach((old) => old.remove());
+    form.prepend(Object.assign(refusal, { tabIndex: -1 }));
+    form.toggleAttribute("data-edited", true);
+    refusal.focus();
+}
+
+function showReturned(form, fresh) {
+    form.replaceWith(fresh);
+    fresh.toggleAttribute("data-edited", true);
+    for (const chosen of form.querySelectorAll("[type=file]")) fresh.elements[chosen.name].files = chosen.files;
+    const first = fresh.querySelector("[aria-invalid], .review, .refusal");
+    if (first?.matches(".refusal")) first.tabIndex = -1;
+    first?.focus();
+}
+
+function showResult(page) {
+    delete main.dataset.every;
+    main.replaceChildren(...page.getElementById("main").childNodes);
+    document.title = page.title;
+    main.focus();
+    scrollTo(0, 0);
+}
+
+document.addEventListener("submit", async (event) => {
+    const form = event.target;
+    if (!form.matches(".form")) return;
+    event.preventDefault();
+    if (form.ariaBusy) return;
+    form.ariaBusy = "true";
+    const data = new FormData(form, event.submitter);
+    // An upload takes as long as it is large; the controller ends one that stalls.
+    const sending = form.enctype.startsWith("multipart/") ? { body: data } : { body: new URLSearchParams(data), signal: AbortSignal.timeout(300_000) };
+    const { ok, next, page } = await ask(form.getAttribute("action"), { method: "POST", ...sending }).catch(() => ({}));
+    if (next) return location.assign(next);
+    form.ariaBusy = null;
+    const [fresh, refusal] = [page?.getElementById(form.getAttribute("id")), page?.querySelector(".refusal")];
+    if (fresh) return showReturned(form, fresh);
+    if (ok && !refusal) return showResult(page);
+    const unknown = "The controller did not answer, so it is not known whether this was applied. What you typed is still here: send it again in a moment.";
+    showRefusal(form, refusal ?? element("div", { className: "refusal", role: "alert" }, notice("bad", unknown)));
+});
+
+// Going back must not show a form that is still being sent.
+addEventListener("pageshow", ({ persisted }) => persisted && location.reload());
+
+async function copy(button) {
+    const text = button.previousElementSibling;
+    getSelection().selectAllChildren(text);
+    // There is no clipboard over plain HTTP, except on this machine.
+    const isCopied = await navigator.clipboard?.writeText(text.textContent).then(() => true, () => false);
+    button.textContent = isCopied ? "Copied" : "Press Ctrl-C";
+    if (isCopied) getSelection().removeAllRanges();
+}
+
+// Adds a variable to the changes that are being collected.
+function stage({ dataset, value }) {
+    const field = main.querySelector(`[name=${dataset.stage}]`);
+    field.value = [field.value.trimEnd(), value.trimEnd()].filter(Boolean).join(field.matches("textarea") ? "\n" : " ");
+    field.form.toggleAttribute("data-edited", true);
+    field.closest("dialog")?.showModal();
+    field.focus();
+}
+
+document.addEventListener("click", (event) => {
+    const button = event.target.closest("button, .close");
+    if (button?.matches(".copy")) return copy(button);
+    if (button?.matches("[data-stage]")) return stage(button);
+    if (button?.matches(".close")) button.closest("dialog").close();
+    else if (button?.popoverTargetElement?.matches("dialog")) button.popoverTargetElement.showModal();
+    else return;
+    event.preventDefault();
+});
+
+// A form without fields has nothing to keep once its message was read.
+document.addEventListener("focusout", ({ target, relatedTarget }) => {
+    const form = target.closest?.(".form");
+    if (form && !form.contains(relatedTarget) && !form.querySelector(".field")) form.removeAttribute("data-edited");
+});
+

@@ -1,0 +1,186 @@
+//! Deploys a folder, an archive, an image, or the build of another app. New apps take the same steps.
+
+use std::collections::BTreeMap;
+
+use axum::extract::Request;
+use pontoon_api::query::UploadQuery;
+use pontoon_api::services::ChangeLinks;
+use pontoon_api::side_release::{PromoteFrom, SetSideRelease};
+use pontoon_api::{ChangeEnv, Source, StartBuild};
+
+use super::git;
+use crate::pages::prelude::*;
+use crate::upload::{self, Archive};
+
+pub(super) fn routes() -> Routes {
+    vec![
+        ("/apps/{app}/deploy", get(show).post(of_upload)),
+        ("/apps/{app}/deploy/image", post(of_image)),
+        ("/apps/{app}/deploy/promote", post(of_other_app)),
+    ]
+}
+
+async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
+    let (row, status) = try_join!(api.send(call::show_app(&app)), api.send(call::show_git(&app)))?;
+    let preview = row.live.map(|_| Field::switch("preview", "As a preview, beside the live release", false));
+    let upload = Form::new(Endpoint::StartBuild, Tab::Deploy.of(&app), "Deploy the files")
+        .fields(upload_fields())
+        .fields(preview);
+    let image = Form::new(Endpoint::StartBuild, format!("/apps/{app}/deploy/image"), "Deploy the image")
+        .fields([image_field()])
+        .more([manifest_field()]);
+    let other = Form::new(Endpoint::PromoteFrom, format!("/apps/{app}/deploy/promote"), "Deploy its build");
+    let other = other.fields([Field::text("from", "Other app").example("shop-staging").required().wide()]);
+    Ok(Page::of_app(&app, Tab::Deploy).busy(git::is_busy(&status)).show(html! {
+        (git::cards(&app, &status))
+        (card("From your computer").show(upload))
+        div.columns { (card("From an image").show(image)) (card("From another app").about("Its live build, with this app's variables.").show(other)) }
+    }))
+}
+
+pub(crate) fn upload_fields() -> [Field; 2] {
+    [
+        Field::folder("files", "Folder").hint("What `.gitignore` lists is left out."),
+        Field::file("archive", "Or an archive").hint("zip, tar, tar.gz or tar.zst"),
+    ]
+}
+
+pub(crate) fn image_field() -> Field {
+    Field::text("image", "Image").example("nginx:1.27").required().wide()
+}
+
+pub(crate) fn manifest_field() -> Field {
+    Field::area("toml", "pontoon.toml", 5)
+        .hint("For volumes, health checks and other settings. Each deploy of an image needs it anew.")
+}
+
+pub(crate) async fn uploaded(form: &mut Submitted, request: Request) -> Answer<Archive> {
+    upload::source(form, request)
+        .await?
+        .ok_or_else(|| Failure::of_field("files", "Choose a folder that has files, or an archive."))
+}
+
+pub(crate) fn image(form: &Submitted) -> Answer<Archive> {
+    let image: String = form.get("image")?;
+    if image.starts_with('-')
+        || !image.chars().all(|sign| sign.is_ascii_alphanumeric() || "._-/:@".contains(sign))
+        || image.contains("//")
+    {
+        return Err(Failure::of_field("image", "Enter the name of an image, as in nginx:1.27."));
+    }
+    let settings = format!("{}\n[build]\nruntime = \"dockerfile\"\n", form.raw("toml"));
+    Archive::of(&[("Dockerfile", &format!("FROM {image}\n")), ("pontoon.toml", &settings)])
+}
+
+/// The variables and databases that an app gets before its build.
+#[derive(Default)]
+pub(crate) struct Setup {
+    variables: BTreeMap<String, String>,
+    links: ChangeLinks,
+}
+
+impl Setup {
+    /// Shows what was detected and asks for what is missing, until the form's sender has agreed.
+    pub(crate) async fn agreed(form: &Submitted, source: &Source) -> Answer<Self> {
+        let services = form.send(call::list_services()).await?;
+        let (mut setup, mut fields, mut is_complete) =
+            (Self { variables: form.variables("env")?, ..Self::default() }, Vec::new(), true);
+        for missing in &source.missing_variables {
+            let (name, key) = (&missing.name, format!("review.{}", missing.name));
+            if setup.variables.contains_key(name) {
+                continue;
+            }
+            let (field, value) = (Field::area(&key, name, 1).required(), form.raw(&key));
+            let fitting =
+                services.iter().filter(|one| Some(&one.kind) == missing.service.as_ref()).map(|one| &one.name);
+            match fitting.clone().find(|one| one.as_str() == value.trim()) {
+                Some(service) => setup.links.set.extend(ChangeLinks::attach(service, name.clone()).set),
+                None if value.is_empty() || missing.service.is_some() && !value.contains("://") => is_complete = false,
+                None => drop(setup.variables.insert(name.clone(), value.to_owned())),
+            }
+            fields.push(field.value(value).hint(match (&missing.service, joined(fitting.take(10))) {
+                (None, _) => "The app needs this variable.".to_owned(),
+                (Some(kind), known) if known.is_empty() => {
+                    format!("A URL, or the name of a {kind} database. Create one in another tab first.")
+                }
+                (Some(kind), known) => format!("A URL, or the name of a {kind} database: {known}."),
+            }));
+        }
+        if is_complete && form.is_confirmed() {
+            return Ok(setup);
+        }
+        Err(Submitted::review(html! {
+            dl.facts {
+                (fact("Runtime", &source.runtime))
+                (fact("Detected by", &source.because))
+                (fact("Files", source.files))
+                @for (process, command) in source.processes.iter().filter(|one| !one.1.is_empty()) { (fact(&format!("Process {process}"), html! { code { (command) } })) }
+            }
+            (notices(Tone::Warning, &source.notes))
+            (notices(Tone::Bad, form.is_confirmed().then_some("A variable below is empty, or names no database.")))
+            @for field in fields { (field) }
+        }))
+    }
+
+    pub(crate) async fn stage(self, form: &Submitted, app: &AppName) -> Answer<()> {
+        if !self.variables.is_empty() {
+            form.send(call::change_env(app, &ChangeEnv { set: self.variables, unset: Vec::new(), stage: true }))
+                .await
+                .about("env")?;
+        }
+        if !self.links.set.is_empty() {
+            form.send(call::change_links(app, &ChangeLinks { stage: true, ..self.links })).await?;
+        }
+        // The build is checked against what this controller has applied.
+        form.send(call::show_app(app).linearizable()).await.map(drop)
+    }
+}
+
+pub(crate) async fn store(form: &Submitted, app: &AppName, archive: &Archive) -> Answer<Source> {
+    form.api.upload(call::upload_source(app, &UploadQuery::default()), archive.body()?).await
+}
+
+pub(crate) async fn build(form: &Submitted, app: &AppName, source: &Source) -> Answer<Done> {
+    let body =
+        StartBuild { beside: form.is_on("preview").then(SetSideRelease::default), ..StartBuild::of(source.digest) };
+    done(format!("/apps/{app}/builds/{}", form.send(call::start_build(app, &body)).await?.id.0), "")
+}
+
+async fn deploy(form: &Submitted, app: &AppName, archive: &Archive) -> Answer<Done> {
+    let source = store(form, app, archive).await?;
+    if !source.notes.is_empty() || !source.missing_variables.is_empty() {
+        Setup::agreed(form, &source).await?.stage(form, app).await?;
+    }
+    let started = build(form, app, &source).await;
+    if source.missing_variables.is_empty() {
+        started
+    } else {
+        started.leaving("The variables are saved for the next deploy.")
+    }
+}
+
+async fn of_upload(mut form: Submitted, Path(app): Path<AppName>, request: Request) -> Answer<Done> {
+    // Nothing is written to the disk for somebody who may not deploy.
+    visit::require(Endpoint::StartBuild)?;
+    let archive = uploaded(&mut form, request).await?;
+    deploy(&form, &app, &archive).await
+}
+
+async fn of_image(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    let archive = image(&form)?;
+    if form.text("toml").is_none() && form.send(call::show_data(&app)).await?.volumes.iter().any(|volume| volume.in_use)
+    {
+        form.confirm(notices(
+            Tone::Warning,
+            ["The app has volumes. Without its `pontoon.toml` under More options, it may start without them."],
+        ))?;
+    }
+    deploy(&form, &app, &archive).await
+}
+
+async fn of_other_app(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    let changed = form
+        .send(call::promote_from(&app, &PromoteFrom { from: form.get("from")?, release: None, version: None }))
+        .await?;
+    watch(changed, &app, Tab::Releases.of(&app), "")
+}

@@ -1,0 +1,161 @@
+//! Where an app is reached: its domains with their certificates, and its TCP ports.
+
+use std::time::Duration;
+
+use pontoon_api::App;
+use pontoon_api::edge::{AddDomain, CertificateState, Domain, NamedCertificate};
+use pontoon_api::ports::{AddPort, Port};
+use pontoon_api::query::{AppQuery, DomainQuery};
+use pontoon_model::ProcessName;
+
+use crate::pages::prelude::*;
+
+pub(super) fn routes() -> Routes {
+    vec![
+        ("/apps/{app}/domains", get(show).post(add)),
+        ("/apps/{app}/domains/remove", post(remove)),
+        ("/apps/{app}/ports", post(add_port)),
+        ("/apps/{app}/ports/remove", post(remove_port)),
+    ]
+}
+
+async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
+    let own = AppQuery::of(&app);
+    let (row, domains, ports) = try_join!(
+        api.send(call::show_app(&app)),
+        api.send(call::list_domains(&own)),
+        api.send(call::list_ports(&own))
+    )?;
+    let dns = match visit::query().text("dns") {
+        Some(host) => match api.send(call::check_dns(&host)).await {
+            Ok(check) => notices(if check.leads_here { Tone::Good } else { Tone::Warning }, [check.text]),
+            Err(failure) => notices(Tone::Warning, [failure.message]),
+        },
+        None => html! {},
+    };
+    let field = Field::text("domain", "Domain")
+        .example("www.example.org")
+        .hint("Point its DNS record at the balancers.")
+        .required();
+    let add = Form::new(Endpoint::AddDomain, Tab::Domains.of(&app), "Add the domain").fields([field]);
+    let about = format!("Its default name is {}.", or_dash(row.domains.first()));
+    Ok(Page::of_app(&app, Tab::Domains).show(html! {
+        (card("Domains").about(&about).action(ui::offer(Endpoint::SetAcme, "/https", "HTTPS settings")).show(html! { (dns) (list(&app, domains)) (add) }))
+        (port_card(&row, &ports))
+    }))
+}
+
+/// Its first domains, and its default address.
+pub(super) fn addresses(app: &App, domains: &[Domain]) -> Markup {
+    const MOST: usize = 3;
+    let default = app.urls.first().filter(|_| app.live.is_none() || app.scale.contains_key(&ProcessName::web()));
+    let port = default.and_then(|url| url.parse::<http::Uri>().ok()?.port_u16());
+    let url = |one: &Domain| {
+        let (host, path) = one.domain.split_once('/').unwrap_or((&one.domain, ""));
+        match port {
+            _ if host.starts_with('*') => one.domain.clone(),
+            Some(port) => format!("http://{host}:{port}/{path}"),
+            None if one.certificate.fingerprint.is_some() => format!("https://{host}/{path}"),
+            None => format!("http://{host}/{path}"),
+        }
+    };
+    html! {
+        @for url in domains.iter().take(MOST).map(url).chain(default.cloned()) { div { (ui::web_link(&url)) } }
+        @if domains.len() > MOST { a href=(Tab::Domains.of(&app.name)) { (domains.len() - MOST) " more" } }
+        @if domains.is_empty() && default.is_none() { "no web address" }
+    }
+}
+
+fn list(app: &AppName, mut domains: Vec<Domain>) -> Markup {
+    domains.sort_by_key(|one| std::cmp::Reverse(one.added_at));
+    let list = List::new("domains", domains, |one| one.domain.clone())
+        .or(Icon::Globe, "The app has no domain of its own yet.");
+    list.table(&["Domain", "Certificate", ""], |one| {
+        let remove = Form::new(Endpoint::RemoveDomain, format!("/apps/{app}/domains/remove"), "Remove").item(&one.domain);
+        html! {
+            th scope="row" { (one.domain) }
+            td.prose { (certificate(&one.certificate)) }
+            td {
+                div.actions {
+                    a.button href=(visit::here_with("dns", one.domain.split('/').next().unwrap_or_default())) { "Check DNS" }
+                    (remove.ask("Requests to this domain no longer reach the app."))
+                }
+            }
+        }
+    })
+}
+
+pub(crate) fn certificate(certificate: &NamedCertificate) -> Markup {
+    let (tone, text) = match certificate.certificate {
+        CertificateState::Uploaded => (Tone::Good, "uploaded"),
+        CertificateState::Ordered => (Tone::Good, "automatic"),
+        CertificateState::Waits => (Tone::Busy, "being ordered"),
+        CertificateState::Wildcard => (Tone::Warning, "a wildcard needs an upload"),
+        CertificateState::None => (Tone::Neutral, "none"),
+        CertificateState::Unknown => (Tone::Neutral, "unknown"),
+    };
+    html! {
+        (badge(if certificate.error.is_some() { Tone::Bad } else { tone }, text))
+        @if let Some(ends) = certificate.ends { span.hint { " expires " (time(ends)) } }
+        @if let Some(error) = &certificate.error { p.error { (message(error)) } }
+    }
+}
+
+fn port_card(app: &App, ports: &[Port]) -> Markup {
+    let processes = Vec::from_iter(app.scale.keys().filter(|process| process.is_tcp()));
+    let add = Form::new(Endpoint::AddPort, format!("/apps/{}/ports", app.name), "Open a port");
+    let add = add
+        .fields([
+            Field::one_of("process", "Process", &processes),
+            Field::number("port", "Port").hint("Empty: any free one."),
+        ])
+        .more([
+            Field::one_of("proxy_protocol", "PROXY protocol", ["off", "v1", "v2"]).value("off"),
+            Field::text("idle", "Close idle connections after").example("10m"),
+            Field::number("connections", "Connections per balancer").example("1000"),
+        ]);
+    let list = List::new("ports", ports, |port| port.port.to_string());
+    let list = list.or(Icon::Machine, "No port is open. A process named `tcp` or `tcp-NAME` can have one.").table(&["Port", "Process", "Balancers", ""], |port| {
+        let close = Form::new(Endpoint::RemovePort, format!("/apps/{}/ports/remove", app.name), "Close port").item(port.port);
+        html! {
+            th scope="row" { (port.port) }
+            td { (port.process) }
+            td.prose {
+                @for at in &port.balancers {
+                    (badge(Tone::good_if(at.listening), format!("{} {}", at.balancer, if at.listening { "listens" } else { "does not listen" }))) " "
+                    @if let Some(problem) = &at.problem { p.error { (message(problem)) } }
+                }
+            }
+            td { div.actions { (close.ask("Clients can no longer connect to it.")) } }
+        }
+    });
+    let add = html! { @if !processes.is_empty() { (add.dialog("Anybody who reaches a balancer can then connect to this process.")) } };
+    card("TCP ports").about("For processes that do not speak HTTP.").action(add).show(list)
+}
+
+async fn add(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    let added = form.send(call::add_domain(&app, &AddDomain { domain: form.get("domain")? })).await?;
+    done(Tab::Domains.of(&app), if added.already { "The app has this domain already" } else { "Added the domain" })
+}
+
+async fn remove(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    form.send(call::remove_domain(&app, &DomainQuery { domain: form.get("item")? })).await?;
+    done(Tab::Domains.of(&app), "Removed the domain")
+}
+
+async fn add_port(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    let body = AddPort {
+        process: form.optional("process")?,
+        port: form.number("port")?,
+        proxy_protocol: form.choice("proxy_protocol")?,
+        idle_ms: form.duration("idle", Duration::from_millis(1))?.unwrap_or_default(),
+        connections: form.number("connections")?,
+    };
+    let port = form.send(call::add_port(&app, &body)).await?;
+    done(Tab::Domains.of(&app), format!("{} has port {}", port.process, port.port))
+}
+
+async fn remove_port(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    form.send(call::remove_port(&app, form.count("item")?)).await?;
+    done(Tab::Domains.of(&app), "Removed the port")
+}

@@ -1,0 +1,213 @@
+//! The repository that an app deploys from, and the previews of its pull requests.
+
+use pontoon_api::git::{
+    ApprovePull, CommitDeploy, ConnectGit, GitChanged, GitConnection, GitStatus, Previews, SetPreviews,
+};
+use pontoon_api::states::CommitState;
+use pontoon_model::git::GitSource;
+
+use crate::pages::prelude::*;
+use crate::typed::required;
+
+pub(super) fn routes() -> Routes {
+    vec![
+        ("/apps/{app}/git", post(reconnect)),
+        ("/apps/{app}/git/sync", post(sync)),
+        ("/apps/{app}/git/disconnect", post(disconnect)),
+        ("/apps/{app}/git/previews", post(set_previews)),
+        ("/apps/{app}/git/previews/off", post(end_previews)),
+        ("/apps/{app}/git/approve", post(approve)),
+    ]
+}
+
+pub(crate) fn with_fields(form: Form, status: Option<&GitStatus>) -> Form {
+    let (connection, source) = (
+        status.and_then(|status| status.connection.as_ref()),
+        status.map(|status| status.source.clone()).unwrap_or_default(),
+    );
+    let token = if connection.is_some() {
+        "Empty: it stays as it is."
+    } else {
+        "For a private repository, commit statuses and previews."
+    };
+    form.fields([
+        Field::text("repository", "Repository URL")
+            .example("https://git.example.org/team/shop.git")
+            .maybe(connection.map(|one| &one.url))
+            .main(),
+        Field::text("branch", "Branch").maybe(source.branch).hint(if connection.is_some() {
+            ""
+        } else {
+            "Empty: its default branch."
+        }),
+        Field::secret("token", "Access token").hint(token),
+    ])
+    .more([
+        Field::text("folder", "Folder of the app").example("services/web").maybe(source.dir),
+        Field::text("poll", "Check for commits every")
+            .example("1m")
+            .maybe(connection.map(|one| text::seconds(one.poll_seconds))),
+        Field::text("forge", "Start page of the forge")
+            .hint("If it is not at the top of the repository's host.")
+            .wide(),
+        Field::area("key", "Private deploy key", 3).hint("For an SSH URL."),
+    ])
+}
+
+pub(crate) fn wanted(form: &Submitted) -> Answer<ConnectGit> {
+    Ok(ConnectGit {
+        url: form.get("repository")?,
+        // Left out, the folder would stay as it is.
+        source: GitSource { branch: form.text("branch"), dir: form.text("folder").or(Some(".".to_owned())) },
+        token: form.text("token"),
+        deploy_key: form.text("key"),
+        forge_url: form.text("forge"),
+        controller_url: None,
+        poll_seconds: form.seconds("poll")?,
+    })
+}
+
+pub(crate) async fn connect(form: &Submitted, app: &AppName) -> Answer<Markup> {
+    let (dashboard, before) = try_join!(form.send(call::show_dashboard()), form.send(call::show_git(app)))?;
+    let controller_url = dashboard.map(|one| one.url).or(before.connection.and_then(|one| one.controller_url));
+    let changed = form.send(call::connect_git(app, &ConnectGit { controller_url, ..wanted(form)? })).await?;
+    Ok(notes(app, "The repository is connected", &changed))
+}
+
+/// They may have the webhook's secret, and are not stored.
+fn notes(app: &AppName, title: &str, changed: &GitChanged) -> Markup {
+    Page::new(Section::Apps, app).result(title, notices(Tone::Neutral, &changed.notes), &Tab::Deploy.of(app))
+}
+
+pub(super) fn is_busy(status: &GitStatus) -> bool {
+    status.connection.as_ref().is_some_and(|one| {
+        one.error.is_none() && one.head.as_ref().is_none_or(|head| head.state == CommitState::Deploying)
+    })
+}
+
+pub(super) fn cards(app: &AppName, status: &GitStatus) -> Markup {
+    let form = |endpoint, action, verb| Form::new(endpoint, format!("/apps/{app}/git{action}"), verb);
+    let connect = |opener| {
+        with_fields(form(Endpoint::ConnectGit, "", "Connect"), Some(status))
+            .dialog_behind(opener, "Its newest commit is deployed now, and each later one.")
+    };
+    let Some(connection) = &status.connection else {
+        let advice = format!(
+            "No repository is connected. To push straight to the cluster, run `pontoon git remote --app {app}`."
+        );
+        return card("Repository").action(connect("Connect a repository")).show(ui::empty(Icon::Branch, &advice));
+    };
+    let disconnect = form(Endpoint::DisconnectGit, "/disconnect", "Disconnect")
+        .ask("Commits are no longer deployed, and previews are destroyed with their data. The app keeps running.");
+    let content = html! {
+        dl.facts {
+            (fact("URL", &connection.url))
+            (fact("Branch", or_dash(status.source.branch.as_ref())))
+            @if let Some(folder) = &status.source.dir { (fact("Folder", folder)) }
+            (fact("Checked every", text::seconds(connection.poll_seconds)))
+            (fact("Last webhook", time_or(connection.last_webhook_at, "never")))
+        }
+        (notices(Tone::Bad, &connection.error))
+        (commit(app, connection.head.as_ref()))
+    };
+    html! {
+        (card("Repository").action(form(Endpoint::SyncGit, "/sync", "Check now")).action(connect("Edit")).action(disconnect).show(content))
+        (preview_card(app, connection, status.previews.as_ref()))
+    }
+}
+
+fn commit(app: &AppName, head: Option<&CommitDeploy>) -> Markup {
+    let Some(head) = head else { return html! { p { (badge(Tone::Busy, "fetching")) } } };
+    html! {
+        div.actions {
+            (head.state.badge()) code { (head.commit.short()) } span { (head.commit.subject) } span.hint { (head.commit.author) }
+            @if let Some(build) = head.build { a.button href={ "/apps/" (app) "/builds/" (build.0) } { "Show the deploy" } }
+        }
+        (notices(Tone::Bad, &head.reason))
+        (notices(Tone::Warning, &head.notes))
+    }
+}
+
+fn preview_card(app: &AppName, connection: &GitConnection, previews: Option<&Previews>) -> Markup {
+    let (heading, defaults) = (card("Pull requests"), SetPreviews::default());
+    let on = Form::new(Endpoint::SetPreviews, format!("/apps/{app}/git/previews"), "Turn on previews").fields([
+        Field::number("limit", "Most at a time").value(defaults.limit).required(),
+        Field::text("sleep", "Sleep without requests after")
+            .value(text::seconds(defaults.sleep_after_seconds))
+            .required(),
+        Field::switch("public", "Anybody may visit them", false).hint("Otherwise only the project's members."),
+    ]);
+    let on = on.more([
+        Field::text("fork", "Database to copy for each"),
+        Field::secret("password", "Basic auth").hint("As `USER:PASSWORD`."),
+        Field::area("processes", "Processes besides web", 2).example("worker = 1"),
+        super::variables::field("Variables", 3),
+    ]);
+    let previews = match previews {
+        Some(previews) => previews,
+        None if connection.forge.is_none() => {
+            return heading.show(html! { p.hint { "With an access token, each pull request can get a preview." } });
+        }
+        None => {
+            return heading
+                .action(on.dialog("Each pull request gets an app of its own."))
+                .show(html! { p.hint { "Previews are off." } });
+        }
+    };
+    let list = List::new("pull requests", &previews.pull_requests, |pull| pull.number.to_string())
+        .or(Icon::Branch, "No pull request is open.");
+    let list = list.table(&["Number", "Commit", "Address", ""], |pull| {
+        let approve = Form::new(Endpoint::ApprovePull, format!("/apps/{app}/git/approve"), "Approve").item(pull.number);
+        html! {
+            th scope="row" { "#" (pull.number) }
+            td.prose { (commit(pull.app.as_ref().unwrap_or(app), pull.head.as_ref())) }
+            td { @if let Some(url) = &pull.url { (ui::web_link(url)) } }
+            td {
+                @if let Some(head) = pull.head.as_ref().filter(|head| head.state == CommitState::NeedsApproval) {
+                    (approve.hidden("commit", &head.commit.id).ask(format!("An outsider's commit `{}` then runs on your machines. Read it first.", head.commit.id)))
+                }
+            }
+        }
+    });
+    let off = Form::new(Endpoint::EndPreviews, format!("/apps/{app}/git/previews/off"), "Turn off previews")
+        .ask("All previews are destroyed with their data.");
+    heading.action(off).show(html! { (notices(Tone::Bad, &previews.error)) (list) })
+}
+
+async fn reconnect(form: Submitted, Path(app): Path<AppName>) -> Answer<Markup> {
+    connect(&form, &app).await
+}
+
+async fn disconnect(form: Submitted, Path(app): Path<AppName>) -> Answer<Markup> {
+    Ok(notes(&app, "The repository is disconnected", &form.send(call::disconnect_git(&app)).await?))
+}
+
+async fn sync(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    form.send(call::sync_git(&app)).await?;
+    done(Tab::Deploy.of(&app), "Checking the repository")
+}
+
+async fn set_previews(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    let body = SetPreviews {
+        limit: form.count("limit")?,
+        sleep_after_seconds: required("sleep", form.seconds("sleep")?)?,
+        env: form.variables("env")?,
+        processes: form.lines("processes")?,
+        login: form.text("password"),
+        fork: form.optional("fork")?,
+        public: form.is_on("public"),
+    };
+    form.send(call::set_previews(&app, &body)).await?;
+    done(Tab::Deploy.of(&app), "Previews are on")
+}
+
+async fn end_previews(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    form.send(call::end_previews(&app)).await?;
+    done(Tab::Deploy.of(&app), "Previews are off")
+}
+
+async fn approve(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    form.send(call::approve_pull(&app, &ApprovePull { number: form.count("item")?, commit: form.get("commit")? }))
+        .await?;
+    done(Tab::Deploy.of(&app), "Approved the commit")
+}

@@ -1,0 +1,104 @@
+//! The list of apps. Each tab of an app is a file of this folder, or of [`super::data`].
+
+pub(crate) mod deploy;
+pub(crate) mod domains;
+pub(crate) mod git;
+mod jobs;
+mod logs;
+mod metrics;
+pub(crate) mod overview;
+pub(crate) mod progress;
+mod releases;
+mod scaling;
+pub(crate) mod settings;
+mod terminal;
+mod traffic;
+pub(crate) mod variables;
+
+use pontoon_api::App;
+use pontoon_model::{ProcessName, ProjectName};
+
+use crate::pages::prelude::*;
+
+pub(super) fn routes() -> Routes {
+    let own = vec![("/apps", get(show))];
+    [
+        own,
+        deploy::routes(),
+        domains::routes(),
+        git::routes(),
+        jobs::routes(),
+        logs::routes(),
+        metrics::routes(),
+        overview::routes(),
+        progress::routes(),
+        releases::routes(),
+        scaling::routes(),
+        settings::routes(),
+        terminal::routes(),
+        traffic::routes(),
+        variables::routes(),
+    ]
+    .concat()
+}
+
+async fn show(api: Api) -> Answer<Markup> {
+    let (mut apps, services) = try_join!(api.send(call::list_apps()), api.send(call::list_services()))?;
+    apps.retain(|app| services.iter().all(|service| service.name != app.name));
+    Ok(Page::of(Section::Apps)
+        .action(ui::offer(Endpoint::CreateApp, "/new", "New app"))
+        .show(html! { div.card { (list(&apps)) } }))
+}
+
+pub(super) fn list(apps: &[App]) -> Markup {
+    let advice = match may(Endpoint::CreateApp) {
+        true => "There are no apps yet. Choose New app, or run `pontoon deploy`.",
+        false => "You have no apps. To see those of a project, ask one of its admins for a role.",
+    };
+    let list = List::new("apps", apps, |app| {
+        format!("{} {} {}", app.name, project_of(app), text::as_lines(app.labels.iter()))
+    });
+    list.or(Icon::App, advice).table(&["App", "State", "Project", "Release", "Address"], |app| {
+        html! {
+            th scope="row" { (ui::app_link(&app.name)) }
+            td { (state(app)) }
+            td { (project_of(app)) }
+            td { (or_dash(app.live)) }
+            td { @if let Some(url) = app.urls.first().filter(|_| app.scale.contains_key(&ProcessName::web())) { (ui::web_link(url)) } @else { "–" } }
+        }
+    })
+}
+
+pub(super) fn project_of(app: &App) -> ProjectName {
+    app.project.clone().unwrap_or_else(ProjectName::of_other_apps)
+}
+
+/// The members of a replicated database are more than its scale.
+pub(super) fn ready_text(ready: u32, wanted: u32) -> String {
+    if ready > wanted { format!("{ready} ready") } else { format!("{ready} of {wanted} ready") }
+}
+
+fn state(app: &App) -> Markup {
+    let wanted: u32 = app.scale.values().map(|scale| scale.count + scale.sites.values().sum::<u32>()).sum();
+    let ready = ready_text(app.ready, wanted);
+    match (app.live, app.deployment) {
+        _ if !app.waiting.is_empty() => badge(Tone::Bad, format!("{ready}; waiting")),
+        (_, Some(_)) => badge(Tone::Busy, "deploying"),
+        (None, None) => badge(Tone::Neutral, "not deployed"),
+        (Some(_), None) if wanted == 0 => badge(Tone::Neutral, "scaled to zero"),
+        (Some(_), None) => badge(Tone::good_if(app.ready >= wanted), ready),
+    }
+}
+
+/// What people must know before all servos of an app are replaced.
+async fn restart_effect(api: &Api, app: &AppName) -> Answer<&'static str> {
+    let has_volumes = api.send(call::show_data(app)).await.if_allowed()?.is_some_and(|data| !data.volumes.is_empty());
+    Ok(match has_volumes {
+        true => {
+            "It has volumes, so each servo stops before its successor starts. Open connections end, and new ones wait meanwhile."
+        }
+        false => {
+            "Its servos are replaced. Requests go to the new ones, or wait for them; terminals and long-lived connections end."
+        }
+    })
+}

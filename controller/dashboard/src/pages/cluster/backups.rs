@@ -1,0 +1,110 @@
+//! The cluster's scheduled backups.
+
+use pontoon_api::backups::{Backups, SetBackups};
+use pontoon_model::MemoryBytes;
+
+use crate::pages::prelude::*;
+use crate::typed::required;
+
+pub(super) fn routes() -> Routes {
+    vec![("/backups", get(show).post(save)), ("/backups/stored", get(stored).post(make)), ("/backups/off", post(end))]
+}
+
+async fn show(api: Api) -> Answer<Markup> {
+    let backups = api.send(call::show_backups()).await?;
+    let backups = backups.as_ref();
+    let url = Field::text("url", "Where")
+        .example("s3://bucket/pontoon")
+        .hint("A bucket, or a folder that every controller has.");
+    let form = Form::new(Endpoint::SetBackups, "/backups", "Check and save").fields([
+        url.maybe(backups.map(|now| &now.url)).main(),
+        Field::text("endpoint", "S3 endpoint").hint("Empty: AWS.").maybe(backups.and_then(|now| now.endpoint.as_ref())),
+        Field::text("region", "Region").maybe(backups.and_then(|now| now.region.as_ref())),
+        Field::text("access_key", "Access key").maybe(backups.and_then(|now| now.access_key.as_ref())),
+        Field::secret("secret_key", "Secret key").hint("Enter it each time you save."),
+        Field::text("interval", "Every")
+            .value(text::seconds(backups.map_or(86_400, |now| now.every_s)))
+            .hint("From 15m to 31d.")
+            .required(),
+        Field::switch("bundles", "Include the built apps", backups.is_none_or(|now| now.bundles)),
+    ]);
+    let page = Page::of(Section::Backups)
+        .about("Encrypted copies of the cluster's state. Snapshots of databases and volumes go to the same place.");
+    Ok(page.busy(backups.is_some_and(is_running)).show(html! {
+        @if let Some(backups) = backups { (state(backups)) } @else { (notices(Tone::Warning, ["Backups are off."])) }
+        (card("Settings").show(form))
+    }))
+}
+
+fn is_running(backups: &Backups) -> bool {
+    let ended = backups.last.as_ref().map(|last| last.at.0).max(backups.failed_at);
+    ended.is_none() || backups.asked > ended
+}
+
+fn state(backups: &Backups) -> Markup {
+    let actions = html! {
+        (Form::new(Endpoint::MakeBackup, "/backups/stored", "Back up now"))
+        a.button href="/backups/stored" { "All backups" }
+        (Form::new(Endpoint::EndBackups, "/backups/off", "Turn off").subject("backups").ask("No more are made. The stored ones stay, and open only with the passphrase that you have kept."))
+    };
+    let state = match &backups.error {
+        _ if is_running(backups) => badge(Tone::Busy, "running"),
+        Some(_) => badge(Tone::Bad, "failed"),
+        None => badge(Tone::Good, "stored"),
+    };
+    card("Last backup").action(actions).show(html! {
+        dl.facts {
+            (fact("State", state))
+            (fact("Last success", time_or(backups.last.as_ref().map(|last| last.at.0), "never")))
+            (fact("Size", or_dash(backups.last.as_ref().map(|last| MemoryBytes(last.size)))))
+            (fact("Where", &backups.url))
+        }
+        (notices(Tone::Bad, backups.error.iter().chain(&backups.latest_error)))
+    })
+}
+
+/// A page of its own and without updates, since it asks the bucket.
+async fn stored(api: Api) -> Answer<Markup> {
+    let all = api.send(call::list_stored_backups()).await?;
+    let list =
+        List::new("backups", all.iter().rev(), |one| one.name.clone()).or(Icon::Archive, "No backup is stored yet.");
+    let list = list.table(
+        &["Name", "Made", "Size"],
+        |one| html! { th scope="row" { (one.name) } td { (time(one.at.0)) } td { (MemoryBytes(one.size)) } },
+    );
+    Ok(Page::new(Section::Backups, "Stored")
+        .about("`pontoon restore` makes a new cluster from one.")
+        .without_updates()
+        .show(html! { div.card { (list) } }))
+}
+
+async fn save(form: Submitted) -> Answer<Markup> {
+    let body = SetBackups {
+        url: form.get("url")?,
+        endpoint: form.text("endpoint"),
+        region: form.text("region"),
+        access_key: form.text("access_key"),
+        secret_key: form.text("secret_key"),
+        session_token: None,
+        every_s: required("interval", form.seconds("interval")?)?,
+        bundles: form.is_on("bundles"),
+    };
+    let set = form.send(call::set_backups(&body)).await?;
+    let versioned = if set.versioned {
+        " The bucket keeps deleted files, so give it a lifecycle rule for noncurrent versions."
+    } else {
+        ""
+    };
+    let about = format!("Keep it outside the cluster: no backup opens without it.{versioned}");
+    Ok(Page::of(Section::Backups).secret("Save this passphrase", &about, &set.passphrase))
+}
+
+async fn make(form: Submitted) -> Answer<Done> {
+    form.send(call::make_backup()).await?;
+    done("/backups", "The backup is starting")
+}
+
+async fn end(form: Submitted) -> Answer<Done> {
+    form.send(call::end_backups()).await?;
+    done("/backups", "Backups are off")
+}

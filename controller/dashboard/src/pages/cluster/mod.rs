@@ -1,0 +1,26 @@
+//! The machines and the settings of the cluster as a whole.
+
+mod alerts;
+mod backups;
+mod host;
+mod https;
+mod log_drains;
+mod machines;
+pub(crate) mod outages;
+mod pools;
+
+use crate::Routes;
+
+pub(super) fn routes() -> Routes {
+    [
+        alerts::routes(),
+        backups::routes(),
+        host::routes(),
+        https::routes(),
+        log_drains::routes(),
+        machines::routes(),
+        outages::routes(),
+        pools::routes(),
+    ]
+    .concat()
+}

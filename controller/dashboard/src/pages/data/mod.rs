@@ -1,0 +1,79 @@
+//! Databases and volumes: the list of all, and the tab of one app.
+
+mod links;
+mod restore;
+pub(crate) mod service;
+mod transfer;
+mod volumes;
+
+use pontoon_api::services::Service;
+
+use super::app::progress;
+use super::home::problems;
+use crate::pages::prelude::*;
+
+pub(super) fn routes() -> Routes {
+    let own = vec![("/data", get(list)), ("/apps/{app}/data", get(show))];
+    [own, links::routes(), restore::routes(), service::routes(), transfer::routes(), volumes::routes()].concat()
+}
+
+async fn list(api: Api) -> Answer<Markup> {
+    let services = api.send(call::list_services()).await?;
+    let all = api.send(call::list_data()).await.if_allowed()?.unwrap_or_default();
+    let databases = List::new("databases", &services, |one| format!("{} {}", one.name, one.kind))
+        .or(Icon::Database, "There are no databases yet.");
+    let databases = databases.table(&["Database", "Kind", "State", "Copies", "Last backup", "Attached to"], |one| {
+        html! {
+            th scope="row" { (link(&one.name)) }
+            td { (service::kind_name(&one.kind)) }
+            td { (one.state.badge()) }
+            td { (service::copies(one, all.iter().find(|data| data.app == one.name))) }
+            td { (time_or(one.last_backup.map(|at| at.0), "never")) }
+            td.prose { (joined(one.attached.iter().map(|to| &to.app))) }
+        }
+    });
+    let others = all.iter().filter(|data| services.iter().all(|one| one.name != data.app));
+    let volumes = List::new("volumes", others, |data| data.app.to_string()).table(&["App", "Volumes", "Host", "Last snapshot"], |data| {
+        html! {
+            th scope="row" { (link(&data.app)) }
+            td.prose { (joined(data.volumes.iter().map(|one| format!("{} ({})", one.name, one.usage())))) @if data.volumes.is_empty() { "only copies of earlier ones" } }
+            td { (or_dash(data.volumes.first().map(|one| &one.host))) }
+            td { (time_or(data.snapshots.last().map(|one| one.at.0), "never")) }
+        }
+    });
+    let page = Page::of(Section::Data).action(ui::offer(Endpoint::CreateService, "/new/database", "New database"));
+    Ok(page.show(html! { div.card { (databases) } (card("Volumes of apps").show(volumes)) }))
+}
+
+fn link(app: &AppName) -> Markup {
+    html! { a href=(Tab::Data.of(app)) { (app) } }
+}
+
+fn action(endpoint: Endpoint, app: &AppName, name: &str, verb: &str) -> Form {
+    Form::new(endpoint, format!("/apps/{app}/data/{name}"), verb)
+}
+
+async fn find(api: &Api, name: &AppName) -> Answer<Service> {
+    let found = api.send(call::list_services()).await?.into_iter().find(|service| service.name == *name);
+    found.ok_or_else(|| Failure::not_found(format!("{name} is not a database. Databases lists them.")))
+}
+
+async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
+    let (data, services, status) =
+        try_join!(api.send(call::show_data(&app)), api.send(call::list_services()), api.send(call::show_status()))?;
+    let hosts = api.send(call::list_hosts()).await.if_allowed()?.unwrap_or_default();
+    let own = services.iter().find(|service| service.name == app);
+    let (latest, links) = (progress::latest(&api, &app).await, links::draw(&api, &app, &services).await?);
+    let is_changing = own
+        .is_some_and(|own| own.state.tone() == Tone::Busy || own.replication.as_ref().is_some_and(|all| !all.settled));
+    Ok(Page::of_app(&app, Tab::Data).busy(data.task.is_some() || is_changing).show(html! {
+        (problems::draw(status.problem_details.iter().filter(|problem| problem.app.as_ref() == Some(&app))))
+        (volumes::task(&data))
+        (latest)
+        @if let Some(own) = own { (service::draw(own, &data)) }
+        (links)
+        (restore::draw(&data, own))
+        @if let Some(own) = own { (transfer::dumps(own)) }
+        (volumes::draw(&data, &hosts, own.is_some()))
+    }))
+}

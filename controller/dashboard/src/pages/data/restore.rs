@@ -1,0 +1,190 @@
+//! Snapshots, restoring to a point in time, and forks.
+//!
+//! A fork has two steps, each of which the cluster finishes by itself: an empty database is created, and a backup is restored into it.
+
+use pontoon_api::services::{CreateService, Service};
+use pontoon_api::volumes::AppData;
+use pontoon_kit::clock::unix_millis;
+use pontoon_model::{MemoryBytes, RecoveryTarget, RestorableRange, Timestamp, VolumeAction};
+
+use super::volumes::start;
+use super::{action, find};
+use crate::pages::prelude::*;
+use crate::typed::required;
+use crate::ui::chart::{place, time_axis};
+
+pub(super) fn routes() -> Routes {
+    vec![
+        ("/apps/{app}/data/snapshot", post(snapshot)),
+        ("/apps/{app}/data/restore", post(to_snapshot)),
+        ("/apps/{app}/data/rewind", post(to_time)),
+        ("/apps/{app}/data/fork", post(fork)),
+        ("/apps/{app}/data/fill", get(ask_fill).post(fill)),
+    ]
+}
+
+const REPLACES: &str = "It stops, and restarts without what was written since. Its current files are set aside.";
+
+pub(super) fn draw(data: &AppData, service: Option<&Service>) -> Markup {
+    let app = &data.app;
+    let list =
+        List::new("snapshots", data.snapshots.iter().rev(), |one| format!("{} {}", one.number, text::utc(one.at.0)));
+    let list = list.or(Icon::Archive, "There are no snapshots yet.").table(&["Number", "Taken", "Size", "Where", "Content", ""], |one| {
+        let restore = action(Endpoint::StartVolumeTask, app, "restore", "Restore").hidden("item", one.number).subject(format!("snapshot {}", one.number));
+        html! {
+            th scope="row" { (one.number) }
+            td { (time(one.at.0)) }
+            td { (MemoryBytes(one.size)) }
+            td { (one.location.place) }
+            td.prose { @if one.unverified.is_some() { (badge(Tone::Bad, "may not restore")) " " } (one.describe()) }
+            td {
+                div.actions {
+                    @if one.added.is_some() { (ui::offer(Endpoint::ListSnapshotFiles, format!("/apps/{app}/data/files?snapshot={}", one.number), "Files")) }
+                    (restore.ask(format!("{app} goes back to {} UTC. {REPLACES}", text::utc(one.at.0))))
+                }
+            }
+        }
+    });
+    let take = html! { @if !data.volumes.is_empty() { (action(Endpoint::StartVolumeTask, app, "snapshot", "Take a snapshot")) } };
+    html! {
+        @if let Some(service) = service.filter(|_| !data.restorable.is_empty()) { (timeline(data, service)) }
+        @if !data.volumes.is_empty() || !data.snapshots.is_empty() { (card("Snapshots").action(take).show(list)) }
+    }
+}
+
+/// The archive of a running server reaches up to now.
+fn end_of(range: &RestorableRange, service: &Service) -> u64 {
+    if range.is_open && service.is_running() { unix_millis() } else { range.until.0 }
+}
+
+/// The times that can be restored, in whole seconds and without overlaps.
+fn spans(data: &AppData, service: &Service) -> Vec<(u64, u64)> {
+    let mut all = Vec::from_iter(
+        data.restorable.iter().map(|range| (range.from.0.next_multiple_of(1_000), end_of(range, service))),
+    );
+    all.sort_unstable();
+    all.dedup_by(|next, kept| {
+        let overlaps = next.0 <= kept.1;
+        kept.1 = if overlaps { kept.1.max(next.1) } else { kept.1 };
+        overlaps
+    });
+    all
+}
+
+fn in_words(spans: &[(u64, u64)]) -> String {
+    joined(spans.iter().map(|(from, until)| format!("from {} to {}", text::utc(*from), text::utc(*until))))
+}
+
+fn timeline(data: &AppData, service: &Service) -> Markup {
+    let spans = spans(data, service);
+    let whole = spans.first().map_or(0, |span| span.0)..unix_millis();
+    let into = Field::text("name", "Into a new database").hint("Its name. Empty: this one is replaced.");
+    let form = action(Endpoint::StartVolumeTask, &data.app, "rewind", "Restore").reviewed();
+    let form = form
+        .fields([Field::moment("at", "Time (UTC)").required()])
+        .fields(may(Endpoint::CreateService).then_some(into));
+    card("Restore to a point in time").about(&format!("Any second {} (UTC). Dots are base backups.", in_words(&spans))).show(html! {
+        (notices(Tone::Bad, &data.archive_error))
+        svg.timeline aria-hidden="true" data-from=[may(Endpoint::StartVolumeTask).then_some(whole.start)] data-until=(whole.end) {
+            @for (from, until) in spans.iter().map(|span| (place(&whole, span.0), place(&whole, span.1))) {
+                rect x={ (from) "%" } width=(format!("{:.2}%", (until - from).max(0.0))) height="100%" {}
+            }
+            @for range in &data.restorable { circle cx={ (place(&whole, range.from.0)) "%" } cy="50%" r="6" {} }
+            (time_axis(&whole))
+        }
+        (form)
+    })
+}
+
+/// The backup that brings back `time`, or else the newest state; and that state's time.
+fn source(data: &AppData, service: &Service, time: Option<Timestamp>) -> Answer<(u32, Option<RecoveryTarget>, u64)> {
+    let at = time.map_or_else(unix_millis, |time| time.0);
+    let covering =
+        data.best(data.restorable.iter().filter(|range| (range.from.0..=end_of(range, service)).contains(&at)));
+    match (covering, time, data.snapshots.last()) {
+        (Some(range), ..) => Ok((range.snapshot, Some(time.map_or(RecoveryTarget::Now, RecoveryTarget::Time)), at)),
+        (None, Some(_), _) => Err(Failure::of_field(
+            "at",
+            format!("No backup has this time. Choose one {}.", in_words(&spans(data, service))),
+        )),
+        (None, None, Some(newest)) => Ok((newest.number, None, newest.at.0)),
+        (None, None, None) => {
+            Err(Failure::invalid(format!("{} has no backup. Take a snapshot of it first.", data.app)))
+        }
+    }
+}
+
+async fn load(api: &Api, app: &AppName) -> Answer<(AppData, Service)> {
+    try_join!(api.send(call::show_data(app)), find(api, app))
+}
+
+async fn snapshot(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    start(&form, &app, VolumeAction::Snapshot).await
+}
+
+async fn to_snapshot(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    start(&form, &app, VolumeAction::restore(form.count("item")?, None)).await
+}
+
+async fn to_time(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    let (data, service) = load(&form.api, &app).await?;
+    let (snapshot, until, at) = source(&data, &service, Some(required("at", form.moment("at")?)?))?;
+    let when = format!("{} UTC, which was {}", text::utc(at), text::since(unix_millis(), at));
+    if let Some(copy) = form.optional::<AppName>("name")? {
+        form.confirm(html! { p { (copy) " gets the data of " (when) ". " (app) " stays as it is." } })?;
+        return create_copy(&form, &app).await;
+    }
+    form.confirm(notices(Tone::Warning, [format!("{app} goes back to {when}. {REPLACES}")]))?;
+    start(&form, &app, VolumeAction::Restore { snapshot, to: None, until, from: None }).await
+}
+
+pub(super) fn fork_form(app: &AppName) -> Markup {
+    let form = action(Endpoint::CreateService, app, "fork", "Fork").subject(app).fields([Field::text(
+        "name",
+        "Name of the copy",
+    )
+    .required()]);
+    html! { @if may(Endpoint::DestroyApp) { (form.dialog("A new database gets the same data, and a password of its own. This one keeps running.")) } }
+}
+
+async fn fork(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    let data = form.send(call::show_data(&app)).await?;
+    let next = create_copy(&form, &app).await?;
+    if data.task.is_none() && !data.restorable.iter().any(|range| range.is_open) {
+        start(&form, &app, VolumeAction::Snapshot).await.leaving("The new database was created, but is empty.")?;
+    }
+    Ok(next)
+}
+
+async fn create_copy(form: &Submitted, original: &AppName) -> Answer<Done> {
+    let copy = CreateService { like: Some(original.clone()), ..CreateService::named(form.get("name")?) };
+    form.send(call::create_service(&copy)).await.about("name")?;
+    done(format!("/apps/{}/data/fill?from={original}&at={}", copy.name, text::in_query(form.raw("at"))), "")
+}
+
+async fn ask_fill(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
+    let query = visit::query();
+    let from: AppName = query.get("from")?;
+    let ((data, original), (own, copy)) = try_join!(load(&api, &from), load(&api, &app))?;
+    let waits = !copy.is_running() || data.task.is_some() || own.task.is_some();
+    let content = match source(&data, &original, query.moment("at")?) {
+        _ if waits => {
+            html! { p { (copy.state.badge()) " Stay on this page: " (app) " has no data yet. It must be ready, and backups must have ended." } }
+        }
+        Err(failure) => notices(Tone::Bad, [failure.message]),
+        Ok((.., at)) => {
+            let effect = html! { p { "This replaces all data in " (app) " with that of " (from) " as of " (text::utc(at)) " UTC." } };
+            html! { (action(Endpoint::StartVolumeTask, &app, "fill", "Copy the data").hidden("from", &from).hidden("at", query.raw("at")).content(effect)) }
+        }
+    };
+    let latest = crate::pages::app::progress::latest(&api, &app).await;
+    Ok(Page::of_app(&app, Tab::Data)
+        .busy(true)
+        .show(html! { (card("Step 2 of 2: copy the data").show(content)) (latest) }))
+}
+
+async fn fill(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    let (data, original) = load(&form.api, &form.get("from")?).await?;
+    let (snapshot, until, _) = source(&data, &original, form.moment("at")?)?;
+    start(&form, &app, VolumeAction::Restore { snapshot, to: None, until, from: Some(original.name) }).await
+}

@@ -1,0 +1,161 @@
+//! A database: its state, its members, and its copies in other sites.
+
+use pontoon_api::replication::{ForceFailover, Replication, SetReplicas};
+use pontoon_api::services::{CreateService, Service, UpdateService};
+use pontoon_api::states::{MemberRole, Survives};
+use pontoon_api::volumes::AppData;
+use pontoon_model::{MemoryBytes, ServiceSettings, VolumeAction};
+
+use super::action;
+use crate::pages::app::settings::{check_name, name_field};
+use crate::pages::prelude::*;
+
+pub(super) fn routes() -> Routes {
+    vec![
+        ("/apps/{app}/data/url", get(url)),
+        ("/apps/{app}/data/update", post(update)),
+        ("/apps/{app}/data/replicas", post(set_replicas)),
+        ("/apps/{app}/data/standby", post(add_standby)),
+        ("/apps/{app}/data/promote", post(promote_standby)),
+        ("/apps/{app}/data/force", post(force)),
+    ]
+}
+
+pub(crate) fn kind_name(kind: &str) -> &str {
+    match kind {
+        ServiceSettings::POSTGRES => "PostgreSQL",
+        "mariadb" => "MariaDB",
+        "valkey" => "Valkey (Redis)",
+        "mongodb" => "MongoDB",
+        own => own,
+    }
+}
+
+/// How many copies a replicated service of this kind has.
+pub(crate) fn replicas_of(kind: &str) -> u32 {
+    if kind == ServiceSettings::POSTGRES { 3 } else { 2 }
+}
+
+pub(super) fn copies(service: &Service, data: Option<&AppData>) -> Markup {
+    match (&service.replication, &service.standby, &service.standby_of) {
+        (Some(Replication { survives: Survives::Site, .. }), ..) => badge(Tone::Good, "survives a site"),
+        (Some(Replication { survives: Survives::Host, .. }), ..) => badge(Tone::Warning, "survives only a host"),
+        (Some(_), ..) => badge(Tone::Warning, "no failover now"),
+        (_, Some(standby), _) => html! { "standby " (super::link(standby)) },
+        (.., Some(primary)) => html! { "standby of " (super::link(primary)) },
+        _ if data.is_some_and(|data| data.replica.is_some()) => badge(Tone::Neutral, "with a replica"),
+        _ => badge(Tone::Neutral, "single server"),
+    }
+}
+
+pub(super) fn draw(service: &Service, data: &AppData) -> Markup {
+    let content = html! {
+        dl.facts {
+            (fact("Kind", kind_name(&service.kind)))
+            (fact("State", service.state.badge()))
+            (fact("Copies", copies(service, Some(data))))
+            @if let Some(host) = &service.host { (fact("Host", ui::host_link(host))) }
+            (fact("Last backup", time_or(service.last_backup.map(|at| at.0), "never")))
+        }
+        @if let Some(replication) = &service.replication { (members(&service.name, replication)) }
+    };
+    card("Database").action(actions(service, data)).show(content)
+}
+
+fn actions(service: &Service, data: &AppData) -> Markup {
+    let name = &service.name;
+    let replicas = |count: u32, verb| action(Endpoint::SetReplicas, name, "replicas", verb).hidden("replicas", count);
+    let failover = Field::select(
+        "failover",
+        "Failover",
+        [("manual", "When I say so"), ("auto", "Automatic; may lose the last minute")],
+    )
+    .wide();
+    let wanted = replicas_of(&service.kind);
+    html! {
+        @if service.is_running() {
+            (ui::offer(Endpoint::ShowServiceUrl, format!("/apps/{name}/data/url"), "Show its URL"))
+            (super::restore::fork_form(name))
+            (action(Endpoint::UpdateService, name, "update", "Update").subject(name).dialog("It gets the newest minor version and restarts, which ends its connections."))
+        }
+        @if let Some(primary) = &service.standby_of {
+            (action(Endpoint::ForceFailover, primary, "promote", "Promote").subject(name).ask(format!(
+                "{primary} stops, and its apps use this standby. A running PostgreSQL primary hands over every write first; otherwise writes that have not arrived here are lost."
+            )))
+        } @else if service.replication.is_some() || data.replica.is_some() {
+            (replicas(1, "Stop replicating").ask("Its other copies are removed, so it no longer survives the loss of its host. It may restart."))
+        } @else if service.standby.is_none() && service.is_running() {
+            (replicas(wanted, "Replicate").subject(name).fields((wanted == 2).then_some(failover)).dialog(format!("It gets {wanted} copies in different sites, and may restart once.")))
+            @if service.supports_standby && wanted == 2 {
+                (action(Endpoint::CreateService, name, "standby", "Add a standby").dialog("A second database follows this one, and you can promote it."))
+            }
+        }
+    }
+}
+
+fn members(name: &AppName, replication: &Replication) -> Markup {
+    let rows = html! {
+        @for member in &replication.members {
+            tr {
+                th scope="row" { (ui::host_link(&member.host)) }
+                td { (or_dash(member.site.as_ref())) }
+                td { @if member.role == MemberRole::Primary { span.badge.busy { (Icon::Star) (member.role) } } @else { (badge(Tone::Neutral, &member.role)) } }
+                td.prose { (member.state.badge()) @if let Some(why) = &member.reason { p.hint { (message(why)) } } }
+                td { (or_dash(member.lag_bytes.map(MemoryBytes))) }
+            }
+        }
+    };
+    html! {
+        (ui::table("members", &["Member", "Site", "Role", "State", "Lag"], rows))
+        @if let Some(why) = &replication.reason { p.hint { "Last change of the primary, " (time(replication.since.0)) ": " (message(why)) } }
+        @if let Some(left) = replication.members.iter().find(|member| Some(member.id) == replication.survivor) {
+            div.actions {
+                (action(Endpoint::ForceFailover, name, "force", "Force a failover").hidden("member", left.id.0).fields([name_field(name.as_str())]).ask(format!(
+                    "It goes on with the data on {} alone. Commits that had reached only the others are lost. If those are only cut off, switch them off first.", left.host
+                )))
+            }
+        }
+    }
+}
+
+async fn url(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
+    let found = api.send(call::show_service_url(&app)).await?;
+    let content = html! {
+        p { "It has the password, and works in attached apps. From your computer, use " code { "pontoon service connect " (app) } "." }
+        (ui::to_copy(&found.url))
+        @if let Some(url) = &found.read_url { p { "This one reads from the nearest standby:" } (ui::to_copy(url)) }
+    };
+    Ok(Page::of_app(&app, Tab::Data).result("Connection URL", content, &Tab::Data.of(&app)))
+}
+
+async fn update(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    let build = form.send(call::update_service(&app, &UpdateService { refresh: true, ..Default::default() })).await?;
+    done(format!("/apps/{app}/builds/{}", build.id.0), "")
+}
+
+async fn set_replicas(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    form.send(call::set_replicas(
+        &app,
+        &SetReplicas { replicas: form.count("replicas")?, failover: form.choice("failover")? },
+    ))
+    .await?;
+    done(Tab::Data.of(&app), "The change has begun")
+}
+
+async fn add_standby(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    let name: AppName = format!("{app}-standby").parse().map_err(Failure::invalid)?;
+    form.send(call::create_service(&CreateService { standby_of: Some(app), ..CreateService::named(name.clone()) }))
+        .await?;
+    done(Tab::Data.of(&name), "")
+}
+
+async fn promote_standby(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    super::volumes::start(&form, &app, VolumeAction::Failover { lossless: false }).await
+}
+
+async fn force(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    check_name(&form, app.as_str())?;
+    form.send(call::force_failover(&app, &ForceFailover { member: pontoon_model::MemberId(form.count("member")?) }))
+        .await?;
+    done(Tab::Data.of(&app), "The failover has begun")
+}

@@ -1,0 +1,154 @@
+//! Data in and out: dumps of databases, and the files of volumes.
+
+use std::io;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::{IntoResponse, Response};
+use futures_util::{StreamExt as _, stream};
+use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use pontoon_api::query::{ImportQuery, SnapshotQuery};
+use pontoon_api::services::Service;
+use pontoon_model::{Capability, FileType, MemoryBytes, ServiceSettings};
+
+use super::action;
+use crate::dump::Transfer;
+use crate::pages::prelude::*;
+use crate::upload;
+
+pub(super) fn routes() -> Routes {
+    vec![
+        ("/apps/{app}/data/export", post(export_dump)),
+        ("/apps/{app}/data/import", post(import_dump)),
+        ("/apps/{app}/data/files", get(files).post(import_volume)),
+        ("/apps/{app}/data/archive", get(export_files)),
+    ]
+}
+
+pub(super) fn dumps(service: &Service) -> Markup {
+    if !service.supports.contains(&Capability::Transfer) || !service.is_running() || !may(Endpoint::RunOneOff) {
+        return html! {};
+    }
+    let import = action(Endpoint::RunOneOff, &service.name, "import", "Import").fields([
+        Field::switch("replace", "Replace all its data, if it is not empty", false)
+            .hint("Its apps lose their connections, and everything they have stored."),
+        Field::secret("secret_url", "URL of a running database").wide(),
+        Field::file("dump", "Or a dump").hint("SQL, gzipped or not, or that of `pg_dump -Fc`.").wide(),
+    ]);
+    // Not a `Form`, which a script would send: the browser itself must save the answer.
+    let export =
+        html! { form method="post" action={ "/apps/" (service.name) "/data/export" } { button { "Download a dump" } } };
+    let import =
+        html! { @if service.standby_of.is_none() { (import.dialog("Keep this page open until it has ended.")) } };
+    card("Import and export")
+        .about("Dumps stream between your browser and the database.")
+        .action(export)
+        .action(import)
+        .show("")
+}
+
+async fn with_dumps(api: &Api, app: &AppName) -> Answer<Service> {
+    let found = Some(super::find(api, app).await?).filter(|service| service.supports.contains(&Capability::Transfer));
+    found.ok_or_else(|| Failure::invalid(format!("{app} cannot import or export dumps. Use its snapshots.")))
+}
+
+fn download(name: String, body: Body) -> Response {
+    (
+        [
+            (CONTENT_TYPE, "application/octet-stream".to_owned()),
+            (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
+        ],
+        body,
+    )
+        .into_response()
+}
+
+/// If the export fails halfway, so does the download.
+async fn export_dump(api: Api, Path(app): Path<AppName>) -> Answer<Response> {
+    let is_postgres = with_dumps(&api, &app).await?.kind == ServiceSettings::POSTGRES;
+    let (format, ending) = if is_postgres { ("custom", "dump") } else { ("gzip", "sql.gz") };
+    let mut transfer = Transfer::start(&api, &app, ["export", format], Body::empty()).await?;
+    let first =
+        transfer.next().await?.ok_or_else(|| Failure::invalid("The export is empty. Read the database's logs."))?;
+    let rest = stream::try_unfold(transfer, |mut transfer| async {
+        let next = transfer.next().await.map_err(|failure| io::Error::other(failure.message))?;
+        io::Result::Ok(next.map(|bytes| (bytes, transfer)))
+    });
+    Ok(download(format!("{app}.{ending}"), Body::from_stream(stream::iter([Ok(first)]).chain(rest))))
+}
+
+async fn import_dump(mut form: Submitted, Path(app): Path<AppName>, request: Request) -> Answer<Markup> {
+    let (verb, input) = match (upload::stream(&mut form, request).await?, form.text("secret_url")) {
+        (Some(dump), None) => ("import", dump),
+        // Not as an argument, which the cluster would store and show.
+        (None, Some(url)) if url.contains("://") && !url.contains(char::is_control) => ("copy", (url + "\n").into()),
+        _ => {
+            return Err(Failure::of_field(
+                "secret_url",
+                "Either enter a URL such as postgresql://USER:PASSWORD@HOST/DATABASE, or choose a dump.",
+            ));
+        }
+    };
+    with_dumps(&form.api, &app).await?;
+    let mut transfer =
+        Transfer::start(&form.api, &app, [verb, if form.is_on("replace") { "replace" } else { "if-empty" }], input)
+            .await?;
+    while transfer.next().await?.is_some() {}
+    let said = Vec::from_iter(transfer.said().lines().map(str::to_owned));
+    Ok(Page::of_app(&app, Tab::Data).result("The data is imported", ui::log::last_lines(&said), &Tab::Data.of(&app)))
+}
+
+pub(super) fn import_form(app: &AppName, volume: &str) -> Markup {
+    let form =
+        action(Endpoint::ImportVolume, app, "files", "Import").hidden("item", volume).subject(format!("into {volume}"));
+    let form = form.fields([Field::file("archive", "Archive").hint("tar, tar.gz or tar.zst").required().wide()]);
+    form.ask("The archive replaces the whole volume, and the app restarts. Its current files are set aside.")
+}
+
+async fn import_volume(mut form: Submitted, Path(app): Path<AppName>, request: Request) -> Answer<Done> {
+    let archive = crate::typed::required("archive", upload::stream(&mut form, request).await?)?;
+    form.api.upload(call::import_volume(&app, &form.get::<String>("item")?, &ImportQuery::default()), archive).await?;
+    done(Tab::Data.of(&app), "")
+}
+
+fn chosen() -> Answer<SnapshotQuery> {
+    let query = visit::query();
+    Ok(SnapshotQuery { snapshot: query.count("snapshot")?, path: query.raw("path").to_owned() })
+}
+
+async fn files(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
+    let chosen = chosen()?;
+    let files = api.send(call::list_snapshot_files(&app, &chosen)).await?;
+    let to = |page, path: &str| {
+        format!(
+            "/apps/{app}/data/{page}?snapshot={}&path={}",
+            chosen.snapshot,
+            text::in_query(path.trim_start_matches('/'))
+        )
+    };
+    let list = List::new("files", &files, |file| file.name.clone()).or(Icon::Folder, "This folder is empty.").table(&["Name", "Size", "Changed", ""], |file| {
+        let path = format!("{}/{}", chosen.path, file.name);
+        html! {
+            th.prose scope="row" { @if file.kind == FileType::Folder { a href=(to("files", &path)) { (file.name) "/" } } @else { (file.name) } }
+            td { @if file.kind == FileType::File { (MemoryBytes(file.size)) } }
+            td { (time(file.modified.0)) }
+            td { div.actions { a.button href=(to("archive", &path)) { "Download" } } }
+        }
+    });
+    let actions = html! {
+        @if !chosen.path.is_empty() { a.button href=(to("files", chosen.path.rsplit_once('/').unwrap_or_default().0)) { "Up" } }
+        a.button href=(to("archive", &chosen.path)) { "Download all" }
+    };
+    let title = format!("Snapshot {}: /{}", chosen.snapshot, chosen.path);
+    Ok(Page::of_app(&app, Tab::Data)
+        .without_updates()
+        .show(card(&title).about("Downloads are tar.zst archives.").action(actions).show(list)))
+}
+
+async fn export_files(api: Api, Path(app): Path<AppName>) -> Answer<Response> {
+    let chosen = chosen()?;
+    Ok(download(
+        format!("{app}-{}.tar.zst", chosen.snapshot),
+        api.download(call::export_snapshot(&app, &chosen)).await?,
+    ))
+}

@@ -1,0 +1,144 @@
+//! An app's volumes, their replica, and the tasks that work on them.
+
+use pontoon_api::Host;
+use pontoon_api::states::HostState;
+use pontoon_api::volumes::{AppData, Prune, Replica};
+use pontoon_model::{Takeover, VolumeAction};
+
+use super::action;
+use crate::pages::prelude::*;
+
+pub(super) fn routes() -> Routes {
+    vec![
+        ("/apps/{app}/data/move", post(move_to)),
+        ("/apps/{app}/data/failover", post(use_replica)),
+        ("/apps/{app}/data/cancel", post(cancel)),
+        ("/apps/{app}/data/remove", post(remove)),
+        ("/apps/{app}/data/prune", post(prune)),
+    ]
+}
+
+/// The cluster starts tasks of its own, which must not hide how that of a person has ended.
+const RECENT_MS: u64 = 15 * 60_000;
+
+pub(super) fn task(data: &AppData) -> Markup {
+    let now = pontoon_kit::clock::unix_millis();
+    let ended = data
+        .ended
+        .iter()
+        .rev()
+        .enumerate()
+        .filter(|(at, one)| one.at.0 + RECENT_MS > now || *at == 0 && one.error.is_some());
+    let rows = html! {
+        @if let Some(task) = &data.task {
+            li data-key=(task.id) {
+                (badge(Tone::Busy, "running"))
+                div { (task.action) @if task.halted { "; the app is stopped meanwhile" } }
+                (action(Endpoint::CancelVolumeTask, &data.app, "cancel", "Cancel the task").ask("The volumes stay as they were."))
+            }
+        }
+        @for (_, one) in ended.take(3) {
+            li data-key=(one.id) {
+                (badge(Tone::good_if(one.error.is_none()), if one.error.is_none() { "finished" } else { "failed" }))
+                div { (one.action) @if let Some(error) = &one.error { p.error { (message(error)) } } }
+                span.hint { (time(one.at.0)) }
+            }
+        }
+    };
+    html! { @if !rows.0.is_empty() { (card("Tasks").show(html! { ul.rows { (rows) } })) } }
+}
+
+pub(super) fn draw(data: &AppData, hosts: &[Host], is_database: bool) -> Markup {
+    let app = &data.app;
+    let others = hosts
+        .iter()
+        .filter(|host| host.state == HostState::Up && data.volumes.iter().all(|volume| volume.host != host.name));
+    let to =
+        Field::select("host", "New host", others.map(|host| (&host.name, format!("{} in {}", host.name, host.site))))
+            .or_none("Any other");
+    let moving = action(Endpoint::StartVolumeTask, app, "move", "Move").subject("the volumes").fields([to]);
+    let list = List::new("volumes", &data.volumes, |volume| volume.name.clone());
+    let list = list.or(Icon::Archive, "There are no volumes. Declare one under `[volumes]` in `pontoon.toml`.").table(&["Volume", "Host", "Used", ""], |volume| {
+        let remove = action(Endpoint::RemoveVolume, app, "remove", "Remove").item(&volume.name);
+        html! {
+            th scope="row" { (volume.name) @if !volume.in_use { " " (badge(Tone::Neutral, "not in use")) } }
+            td { (ui::host_link(&volume.host)) }
+            td { (volume.usage()) }
+            td {
+                div.actions {
+                    @if !volume.in_use { (remove.ask("Its files are set aside, and the next volume of this name is empty.")) }
+                    @else if !is_database { (super::transfer::import_form(app, &volume.name)) }
+                }
+            }
+        }
+    });
+    let moving = html! { @if !data.volumes.is_empty() { (moving.dialog("They are copied while the app runs. It is stopped for the last changes.")) } };
+    html! {
+        @if !is_database || !data.volumes.is_empty() {
+            (card("Volumes").action(moving).show(html! { (list) @if let Some(copy) = &data.replica { (replica(app, copy)) } }))
+        }
+        @if !data.leftovers.is_empty() { (leftovers(data)) }
+    }
+}
+
+fn replica(app: &AppName, replica: &Replica) -> Markup {
+    let effect = match replica.source_up {
+        true => "The app restarts there, and loses no write.",
+        false => {
+            "The app loses what it wrote since the replica was updated. Make sure that the host of the volumes is off, or both may write."
+        }
+    };
+    html! {
+        div.heading {
+            dl.facts {
+                (fact("Replica on", or_dash(replica.host.as_ref())))
+                (fact("Updated", time_or(replica.synced_at.map(|at| at.0), "not yet")))
+                (fact("Failover", replica.failover.to_string()))
+            }
+            @if replica.synced_at.is_some() { (action(Endpoint::StartVolumeTask, app, "failover", "Fail over").hidden("forced", !replica.source_up).ask(effect)) }
+        }
+        (notices(Tone::Bad, &replica.error))
+    }
+}
+
+fn leftovers(data: &AppData) -> Markup {
+    let list = List::new("unused files", &data.leftovers, |one| one.location.path.clone()).table(&["Folder", "Where", "Why", "Deleted"], |one| {
+        html! { th.prose scope="row" { (one.location.path) } td { (one.location.place) } td.prose { (one.why) } td { (time_or(one.delete_at.map(|at| at.0), "only on request")) } }
+    });
+    card("Set aside")
+        .action(
+            action(Endpoint::PruneVolumes, &data.app, "prune", "Delete these files")
+                .ask("This cannot be undone. Snapshots are kept."),
+        )
+        .show(list)
+}
+
+/// The app's page shows how the task ends.
+pub(super) async fn start(form: &Submitted, app: &AppName, action: VolumeAction) -> Answer<Done> {
+    form.send(call::start_volume_task(app, &action)).await?;
+    done(Tab::Data.of(app), "")
+}
+
+async fn move_to(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    start(&form, &app, VolumeAction::Move { to: form.optional("host")? }).await
+}
+
+async fn use_replica(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    let how = if form.is_on("forced") { Takeover::Forced } else { Takeover::Planned };
+    start(&form, &app, VolumeAction::UseReplica { how, synced_at: None }).await
+}
+
+async fn cancel(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    form.send(call::cancel_volume_task(&app)).await?;
+    done(Tab::Data.of(&app), "Cancelled the task")
+}
+
+async fn remove(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    form.send(call::remove_volume(&app, &form.get::<String>("item")?)).await?;
+    done(Tab::Data.of(&app), "Set the volume aside")
+}
+
+async fn prune(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    form.send(call::prune_volumes(&app, &Prune::default())).await?;
+    done(Tab::Data.of(&app), "The files are being deleted")
+}

@@ -1,0 +1,66 @@
+//! Problems, each with the way to the page that solves it.
+
+use pontoon_api::problems::{Problem, ProblemKind};
+
+use crate::pages::prelude::*;
+
+pub(crate) fn draw<'a>(problems: impl IntoIterator<Item = &'a Problem>) -> Markup {
+    let row = |problem: &&Problem| {
+        html! {
+            li {
+                (problem.severity.badge())
+                div {
+                    p { (message(&problem.message)) }
+                    p.hint { @if let Some(step) = &problem.next_step { (message(step)) " · " } "began " (time(problem.since)) }
+                }
+                (remedy(problem))
+            }
+        }
+    };
+    card("Problems").show(List::new("problems", problems, ToString::to_string).items("rows", row))
+}
+
+fn remedy(problem: &Problem) -> Markup {
+    use ProblemKind::*;
+    let of_app = |tab: Tab, text| html! { @if let Some(app) = &problem.app { a.button href=(tab.of(app)) { (text) } } };
+    match problem.kind {
+        NoHosts | EvenVoters | MembersShareSite => {
+            ui::offer(Endpoint::CreateJoinToken, "/hosts#add-a-machine", "Add a machine")
+        }
+        NoLeader
+        | ControllerDown
+        | ControllerDiskLow
+        | ControllerLagging
+        | ControllerClockBehind
+        | ControllerTiming
+        | ControllerNotVoting => ui::offer(Endpoint::ListControllers, "/hosts#controllers", "Open the controllers"),
+        SiteRelaysQuorum | ServosUnreachable | PlainBetweenSites => {
+            ui::offer(Endpoint::ShowNetwork, "/network", "Check the network")
+        }
+        HostSuspect | HostLost | HostDockerDown | HostFirewallFlushed | HostDiskLow | HostPortsOpen | HostCloned => {
+            ui::offer(Endpoint::ListHosts, format!("/hosts/{}", problem.subject), "Open the host")
+        }
+        BalancerDisconnected | DnsFailoverFailing => {
+            ui::offer(Endpoint::ListBalancers, "/hosts#balancers", "Open the balancers")
+        }
+        AppServosMissing | ProcessServosMissing | AppServerErrors => of_app(Tab::Logs, "Read the logs"),
+        AppSlow | AppWaiting => of_app(Tab::Scaling, "Check the scale"),
+        GitSyncFailing | GitDeployFailed => of_app(Tab::Deploy, "Check the repository"),
+        VolumeHostLost => of_app(Tab::Data, "Fail over or restore"),
+        VolumeFull | VolumeBlocksDrain | ReplicaBehind | ReplicaUnusable | WritesLost => {
+            of_app(Tab::Data, "Open the volumes")
+        }
+        SnapshotFailed | SnapshotDamaged | TestRestoreFailed | WalArchiveFailing | WalArchiveGap => {
+            of_app(Tab::Data, "Open the snapshots")
+        }
+        ServiceNotReady | FailoverImpossible | StandbyBehind | MembersUnreachable => {
+            of_app(Tab::Data, "Open the database")
+        }
+        BackupOverdue | NoRemoteSnapshot => ui::offer(Endpoint::SetBackups, "/backups", "Set up backups"),
+        CertificateExpiring => ui::offer(Endpoint::RetryOrders, "/https", "Renew it"),
+        LogDrainFailing => ui::offer(Endpoint::ListLogDrains, "/log-drains", "Check the drain"),
+        WebhookFailing => ui::offer(Endpoint::ListWebhooks, "/alerts", "Check the alert"),
+        PoolProviderFailing | PoolCannotProvision => ui::offer(Endpoint::ListPools, "/pools", "Open the pool"),
+        Unknown => of_app(Tab::Overview, "Open the app"),
+    }
+}

@@ -1,0 +1,84 @@
+//! Compose files that are pasted or uploaded, for a new project or an existing one.
+
+use axum::extract::Request;
+use pontoon_api::projects::{ChangeProject, ProjectPlan};
+use pontoon_api::query::DeployProjectQuery;
+use pontoon_model::ProjectName;
+
+use crate::pages::app::{deploy, variables};
+use crate::pages::prelude::*;
+use crate::upload;
+
+pub(super) fn routes() -> Routes {
+    vec![("/new/compose", get(ask).post(deploy))]
+}
+
+async fn ask() -> Answer<Markup> {
+    visit::require(Endpoint::DeployProject)?;
+    let name = Field::text("name", "Project")
+        .value(visit::query().raw("project"))
+        .hint("Each service becomes the app PROJECT-SERVICE.")
+        .required();
+    let text =
+        Field::area("compose", "Compose file", 12).hint("Paste it, or choose its folder if it needs other files.");
+    let values = variables::field("Variables", 3)
+        .hint("The values of `${NAME}`, as in `.env`. The project stores them when you choose Review.");
+    let form = Form::new(Endpoint::DeployProject, visit::path(), "Deploy")
+        .reviewed()
+        .fields([name, text])
+        .fields(deploy::upload_fields());
+    super::form_page(Section::Projects, "Deploy a compose file", form.fields([values, pull_field()]))
+}
+
+pub(super) fn pull_field() -> Field {
+    Field::switch("pull", "Pull the newest images, also for unchanged services", false)
+}
+
+async fn deploy(mut form: Submitted, request: Request) -> Answer<Done> {
+    visit::require(Endpoint::DeployProject)?;
+    let archive = upload::source(&mut form, request).await?;
+    let (project, mut set) = (form.get::<ProjectName>("name")?, form.variables("env")?);
+    if archive.is_some() == form.text("compose").is_some() {
+        return Err(Failure::of_field("compose", "Either paste a compose file, or choose a folder or an archive."));
+    }
+    let has_values = !set.is_empty();
+    if has_values {
+        let known = form.send(call::show_project_env(&project)).await.if_allowed()?.unwrap_or_default();
+        set.retain(|name, value| known.get(name) != Some(value));
+    }
+    if !set.is_empty() {
+        // Its apps would restart before the review.
+        if form.send(call::show_project(&project)).await.if_allowed()?.is_some_and(|row| !row.services.is_empty()) {
+            return Err(Failure::of_field(
+                "env",
+                format!("{project} has apps already, so change its variables on its own page."),
+            ));
+        }
+        form.send(call::change_project(&project, &ChangeProject { set, ..Default::default() })).await.about("env")?;
+        form.send(call::show_project(&project).linearizable()).await?;
+    }
+    let query = DeployProjectQuery { file: None, dry_run: !form.is_confirmed(), pull: form.is_on("pull") };
+    let body = archive.as_ref().map_or_else(|| Ok(form.raw("compose").to_owned().into()), upload::Archive::body)?;
+    let plan = form.api.upload(call::deploy_project(&project, &query), body).await.about("compose");
+    let plan = if has_values { plan.leaving(format!("The project {project} keeps the variables.")) } else { plan }?;
+    form.confirm(review(&plan))?;
+    done(format!("/projects/{project}"), "")
+}
+
+pub(super) fn review(plan: &ProjectPlan) -> Markup {
+    let rows = html! {
+        @for service in &plan.services {
+            tr {
+                th scope="row" { (service.name) }
+                td.prose { @if service.changes.is_empty() { "unchanged" } @else { (service.changes.join("; ")) } }
+                td { (or_dash(service.url.as_ref())) }
+            }
+        }
+    };
+    html! {
+        (notices(Tone::Warning, plan.is_update.then(|| format!("{} exists. Its services that change are restarted.", plan.project))))
+        (ui::table("planned services", &["Service", "Change", "Address"], rows))
+        (notices(Tone::Neutral, &plan.notes))
+        (notices(Tone::Bad, plan.missing_grants.iter().map(|command| format!("It needs access to its host, which an admin grants first: `{command}`"))))
+    }
+}

@@ -1,0 +1,152 @@
+//! New apps: where one comes from, what was detected, and its first deploy. Nothing is created before the review.
+
+pub(crate) mod compose;
+mod database;
+mod templates;
+
+use axum::extract::Request;
+use pontoon_api::CreateApp;
+use pontoon_model::ProjectName;
+use pontoon_model::accounts::Role;
+
+use super::app::deploy::{self, Setup};
+use super::app::{git, variables};
+use crate::pages::prelude::*;
+use crate::upload::Archive;
+
+pub(super) fn routes() -> Routes {
+    let own = vec![
+        ("/new", get(choose)),
+        ("/new/repository", get(ask_repository).post(of_repository)),
+        ("/new/folder", get(ask_folder).post(of_folder)),
+        ("/new/image", get(ask_image).post(of_image)),
+        ("/new/empty", get(ask_name).post(empty)),
+    ];
+    [own, compose::routes(), database::routes(), templates::routes()].concat()
+}
+
+async fn choose() -> Answer<Markup> {
+    visit::require(Endpoint::CreateApp)?;
+    let ways = [
+        ("/new/repository", Icon::Branch, "Git repository", "GitHub, GitLab, Gitea or any other. Each push deploys."),
+        ("/templates", Icon::Grid, "Template", "A ready-made app from a catalogue."),
+        ("/new/compose", Icon::Layers, "Compose file", "Several services that run together."),
+        ("/new/image", Icon::App, "Docker image", "From a registry."),
+        ("/new/folder", Icon::Folder, "Folder or archive", "Source from your computer. Its language is detected."),
+        ("/new/database", Icon::Database, "Database", "PostgreSQL, MariaDB, Valkey or MongoDB."),
+    ];
+    Ok(Page::new(Section::Apps, "New app").about("What would you like to run?").without_updates().show(html! {
+        ul.gallery { @for (path, icon, name, about) in ways { (ui::tile(path, icon, name, about)) } }
+        p.hint { "Or " a href="/new/empty" { "create an empty app" } ", and deploy to it later." }
+    }))
+}
+
+/// The name, and the projects in which the visitor may create apps.
+async fn name_fields(api: &Api) -> Answer<Vec<Field>> {
+    visit::require(Endpoint::CreateApp)?;
+    let (projects, account) = try_join!(api.send(call::list_projects()), api.send(call::show_account()))?;
+    let is_own = |name: &ProjectName| {
+        account.admin || account.user.as_ref().is_some_and(|user| user.roles.of(name) == Some(Role::Admin))
+    };
+    let others = projects.into_iter().map(|project| project.name).filter(|name| *name != ProjectName::of_other_apps());
+    let own = [ProjectName::of_other_apps()].into_iter().chain(others).filter(is_own);
+    Ok(vec![
+        Field::text("name", "Name").hint("Lower-case letters, digits and hyphens.").required(),
+        Field::one_of("project", "Project", own).value(visit::query().raw("project")),
+    ])
+}
+
+fn form_page(section: Section, title: &str, form: Form) -> Answer<Markup> {
+    Ok(Page::new(section, title).without_updates().show(html! { div.card.narrow { (form) } }))
+}
+
+async fn new_app(api: &Api) -> Answer<Form> {
+    let form = Form::new(Endpoint::CreateApp, visit::path(), "Create and deploy").reviewed();
+    Ok(form.fields(name_fields(api).await?).more([variables::field("Variables", 3)]))
+}
+
+async fn ask_repository(api: Api) -> Answer<Markup> {
+    form_page(Section::Apps, "New app from a repository", git::with_fields(new_app(&api).await?, None))
+}
+
+async fn ask_folder(api: Api) -> Answer<Markup> {
+    form_page(Section::Apps, "New app from a folder", new_app(&api).await?.fields(deploy::upload_fields()))
+}
+
+async fn ask_image(api: Api) -> Answer<Markup> {
+    form_page(
+        Section::Apps,
+        "New app from an image",
+        new_app(&api).await?.fields([deploy::image_field()]).more([deploy::manifest_field()]),
+    )
+}
+
+async fn ask_name(api: Api) -> Answer<Markup> {
+    form_page(
+        Section::Apps,
+        "New empty app",
+        Form::new(Endpoint::CreateApp, visit::path(), "Create").fields(name_fields(&api).await?),
+    )
+}
+
+async fn free_name(form: &Submitted) -> Answer<AppName> {
+    let name = form.get("name")?;
+    match form.send(call::show_app(&name)).await.if_allowed()? {
+        Some(_) => Err(Failure::of_field(
+            "name",
+            format!("{name} exists already. Choose another name, or open it under Apps."),
+        )),
+        None => Ok(name),
+    }
+}
+
+/// Creates an app, and destroys it again if `start` is refused.
+async fn create<T>(form: &Submitted, app: &AppName, setup: Setup, start: impl Future<Output = Answer<T>>) -> Answer<T> {
+    // Without the form's key: of two copies of this request, only the one that has made the app may destroy it.
+    form.api
+        .send(call::create_app(&CreateApp { name: app.clone(), project: form.optional("project")? }))
+        .await
+        .about("name")?;
+    let starting = async {
+        form.send(call::show_app(app).linearizable()).await?;
+        setup.stage(form, app).await?;
+        start.await
+    };
+    let started = starting.await;
+    let is_refused = started.as_ref().is_err_and(|failure| failure.status.is_client_error());
+    if is_refused && form.api.send(call::destroy_app(app)).await.is_ok() {
+        return started.leaving("Nothing was created.");
+    }
+    started.leaving(format!("The app {app} was created; go on at its page."))
+}
+
+async fn of_repository(form: Submitted) -> Answer<Markup> {
+    let app = free_name(&form).await?;
+    let setup = Setup::agreed(&form, &form.send(call::inspect_git(&git::wanted(&form)?)).await?).await?;
+    create(&form, &app, setup, git::connect(&form, &app)).await
+}
+
+async fn of_archive(form: &Submitted, archive: &Archive) -> Answer<Done> {
+    let app = free_name(form).await?;
+    let setup = Setup::agreed(form, &form.api.upload(call::inspect_source(), archive.body()?).await?).await?;
+    create(form, &app, setup, async { deploy::build(form, &app, &deploy::store(form, &app, archive).await?).await })
+        .await
+}
+
+async fn of_folder(mut form: Submitted, request: Request) -> Answer<Done> {
+    visit::require(Endpoint::CreateApp)?;
+    let archive = deploy::uploaded(&mut form, request).await?;
+    of_archive(&form, &archive).await
+}
+
+async fn of_image(form: Submitted) -> Answer<Done> {
+    of_archive(&form, &deploy::image(&form)?).await
+}
+
+async fn empty(form: Submitted) -> Answer<Done> {
+    let app = form
+        .send(call::create_app(&CreateApp { name: form.get("name")?, project: form.optional("project")? }))
+        .await
+        .about("name")?;
+    done(Tab::Deploy.of(&app.name), format!("Created {}", app.name))
+}

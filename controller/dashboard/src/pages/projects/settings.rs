@@ -1,0 +1,93 @@
+//! A project's variables and quota; cloning and destroying it.
+
+use pontoon_api::projects::{ChangeProject, CloneProject, Project};
+use pontoon_api::query::DestroyProjectQuery;
+use pontoon_model::{MemoryBytes, ProjectName, Quota};
+
+use super::{action, page_of};
+use crate::pages::app::settings::{check_name, name_field};
+use crate::pages::app::variables;
+use crate::pages::prelude::*;
+
+pub(super) fn routes() -> Routes {
+    vec![
+        ("/projects/{project}/variables", post(change_variables)),
+        ("/projects/{project}/quota", post(set_quota)),
+        ("/projects/{project}/clone", post(clone)),
+        ("/projects/{project}/destroy", post(destroy)),
+    ]
+}
+
+pub(super) async fn draw(api: &Api, Project { name, quota, used, .. }: &Project) -> Answer<Markup> {
+    if *name == ProjectName::of_other_apps() {
+        return Ok(html! {});
+    }
+    let values = api.send(call::show_project_env(name)).await.if_allowed()?;
+    let editor = variables::editor(action(Endpoint::ChangeProject, name, "variables", "Apply the changes"))
+        .dialog_behind("Change variables", "Nothing changes until you have reviewed it.");
+    let limits = action(Endpoint::SetQuota, name, "quota", "Change the quota").fields([
+        Field::number("apps", "Most apps").maybe(quota.apps),
+        Field::number("servos", "Most servos").maybe(quota.servos),
+        Field::text("memory", "Most memory").example("8G").maybe(quota.memory.map(text::exact_size)),
+    ]);
+    let usage = html! {
+        dl.facts {
+            (fact("Apps", html! { (used.apps) @if let Some(most) = quota.apps { " of " (most) } }))
+            (fact("Servos", html! { (used.servos) @if let Some(most) = quota.servos { " of " (most) } }))
+            (fact("Memory", html! { (MemoryBytes(used.memory)) @if let Some(most) = quota.memory { " of " (most) } }))
+        }
+    };
+    let copy = action(Endpoint::CloneProject, name, "clone", "Clone").subject(name);
+    let copy = copy.fields([
+        Field::text("name", "Name of the copy").required(),
+        Field::switch("with_data", "With the data of its databases", false),
+    ]);
+    let destroy = action(Endpoint::DestroyProject, name, "destroy", "Destroy").subject(name);
+    let destroy =
+        destroy.fields([name_field(name.as_str()), Field::switch("set_aside", "Also set its volumes aside", false)]);
+    let destroy = destroy.ask(format!(
+        "This stops and deletes {}, with releases and variables. Snapshots are kept.",
+        counted(used.apps, "app")
+    ));
+    Ok(html! {
+        div.columns {
+            @if let Some(values) = &values { (card("Variables").about("For its apps and its compose file.").action(editor).show(variables::list(values))) }
+            (card("Quota").action(limits.dialog("Empty: no limit. What already runs keeps running.")).show(usage))
+        }
+        (card("Clone or destroy").action(copy.dialog("Copies its members, variables, apps and databases, as for staging.")).action(destroy).show(""))
+    })
+}
+
+async fn change_variables(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Markup> {
+    let now = form.send(call::show_project_env(&project)).await?;
+    let (set, unset) =
+        variables::reviewed(&form, &now, "Its apps restart. A compose file gets them with its next deploy.")?;
+    let changed = form
+        .send(call::change_project(&project, &ChangeProject { set, unset, ..Default::default() }))
+        .await
+        .about("env")?;
+    let content = html! {
+        @for (app, id) in &changed.restarted { p { (app) " is restarting: " a href={ "/apps/" (app) "/deployments/" (id.0) } { "see how that ends" } } }
+        (notices(Tone::Warning, changed.overridden.iter().map(|(app, names)| format!("{app} keeps its own value of {}.", joined(names)))))
+    };
+    Ok(Page::new(Section::Projects, &project).result("The variables are saved", content, &page_of(&project)))
+}
+
+async fn set_quota(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Done> {
+    let quota = Quota { apps: form.number("apps")?, servos: form.number("servos")?, memory: form.optional("memory")? };
+    form.send(call::set_quota(&project, &quota)).await?;
+    done(page_of(&project), "Saved the quota")
+}
+
+async fn clone(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Markup> {
+    let body = CloneProject { to: form.get("name")?, with_data: form.is_on("with_data") };
+    let copy = form.send(call::clone_project(&project, &body)).await?;
+    let content = html! { p { "Its apps have no release yet. Under Deploy, each can take the build of its original." } (notices(Tone::Warning, &copy.notes)) };
+    Ok(Page::new(Section::Projects, &body.to).result("The project is cloned", content, &page_of(&body.to)))
+}
+
+async fn destroy(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Done> {
+    check_name(&form, project.as_str())?;
+    form.send(call::destroy_project(&project, &DestroyProjectQuery { volumes: form.is_on("set_aside") })).await?;
+    done("/projects", format!("Destroyed the apps of {project}"))
+}

@@ -1,0 +1,109 @@
+//! Accounts.
+
+use pontoon_api::accounts::{ChangeUser, Invitation, InviteUser, ResetUser, User};
+use pontoon_kit::clock;
+use pontoon_model::accounts::{Role, Roles};
+
+use crate::pages::prelude::*;
+use crate::pages::projects::members::role_field;
+
+pub(super) fn routes() -> Routes {
+    vec![
+        ("/people", get(show).post(invite)),
+        ("/people/admin", post(set_admin)),
+        ("/people/reset", post(reset)),
+        ("/people/remove", post(remove)),
+    ]
+}
+
+async fn show(api: Api) -> Answer<Markup> {
+    let (users, projects, rules) =
+        try_join!(api.send(call::list_users()), api.send(call::list_projects()), super::sign_in_rules::draw(&api))?;
+    let list = List::new("people", &users, |user| format!("{} {}", user.email, user.roles))
+        .or(Icon::People, "There are no accounts yet. Invite yourself first.");
+    let list = list.table(&["Address", "Roles", "Signs in with", "Last sign-in", ""], |user| {
+        html! {
+            th scope="row" { (user.email) }
+            td.prose { (user.roles) }
+            td { (user.sign_in_text(clock::unix_millis())) }
+            td { (time_or(user.signed_in_at, "never")) }
+            td { div.actions { (actions(user)) } }
+        }
+    });
+    let projects = projects.iter().map(|project| &project.name);
+    let invite = Form::new(Endpoint::InviteUser, "/people", "Invite").fields([
+        Field::email("email", "E-mail address").required(),
+        Field::one_of("project", "Project", projects).or_none("None"),
+        role_field(Role::Developer),
+        Field::switch("admin", "Admin of the whole cluster", false),
+    ]);
+    Ok(Page::of(Section::People)
+        .action(invite.dialog("You get a link to send to them."))
+        .show(html! { div.card { (list) } (rules) }))
+}
+
+fn actions(user: &User) -> Markup {
+    let form = |endpoint, action, verb| Form::new(endpoint, format!("/people/{action}"), verb).item(&user.email);
+    let admin = form(Endpoint::ChangeUser, "admin", "Save").fields([Field::switch(
+        "admin",
+        "Admin of the whole cluster",
+        user.roles.admin,
+    )]);
+    let reset = form(Endpoint::ResetUser, "reset", "Reset").fields([Field::switch(
+        "totp",
+        "Also remove the second factor",
+        false,
+    )]);
+    html! {
+        (admin.dialog_behind("Edit", "Roles in a project are set on its page."))
+        (reset.ask("The password and all sessions stop working now. You get a link with which they choose a new one."))
+        (form(Endpoint::RemoveUser, "remove", "Remove").ask("All their sessions, tokens and terminals end. This cannot be undone."))
+    }
+}
+
+fn link_page(Invitation { email, link, ttl_seconds, .. }: &Invitation) -> Markup {
+    let partial = if link.starts_with('/') {
+        " Put the dashboard's address in front of it; under HTTPS it gets one that everybody can reach."
+    } else {
+        ""
+    };
+    let about = format!(
+        "Send it now: it is not shown again. It works once, and expires in {} hours.{partial}",
+        ttl_seconds / 3600
+    );
+    Page::of(Section::People).secret(&format!("Link for {email}"), &about, link)
+}
+
+async fn invite(form: Submitted) -> Answer<Markup> {
+    let roles = Roles {
+        admin: form.is_on("admin"),
+        projects: form.optional("project")?.zip(form.optional("role")?).into_iter().collect(),
+    };
+    Ok(link_page(
+        &form
+            .send(call::invite_user(&InviteUser { email: form.get("email")?, roles, link: Default::default() }))
+            .await
+            .about("email")?,
+    ))
+}
+
+async fn reset(form: Submitted) -> Answer<Markup> {
+    Ok(link_page(
+        &form
+            .send(call::reset_user(
+                &form.get("item")?,
+                &ResetUser { totp: form.is_on("totp"), link: Default::default() },
+            ))
+            .await?,
+    ))
+}
+
+async fn set_admin(form: Submitted) -> Answer<Done> {
+    form.send(call::change_user(&form.get("item")?, &ChangeUser { admin: form.is_on("admin") })).await?;
+    done("/people", "Saved the role")
+}
+
+async fn remove(form: Submitted) -> Answer<Done> {
+    form.send(call::remove_user(&form.get("item")?, &Default::default())).await?;
+    done("/people", "Removed the account")
+}

@@ -1,0 +1,205 @@
+//! Forms, in the page or in a dialog. A form is only drawn for those who may call its endpoint.
+//!
+//! Hidden fields tell [`crate::submit`] where it came from (`_page`, `_form`), and carry its idempotency key (`_key`) and the revision
+//! of the settings that it shows.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use maud::{Markup, Render, html};
+use pontoon_api::Endpoint;
+use pontoon_model::Digest;
+
+use super::field::{Entered, Field};
+use super::{Tone, notice, refusal};
+use crate::submit::{Returned, revision_field};
+use crate::text::message;
+use crate::visit::{self, may};
+
+pub(crate) struct Form {
+    endpoint: Endpoint,
+    action: String,
+    verb: String,
+    /// What the verb applies to. In a row of a table, only screen readers need it.
+    subject: String,
+    hidden: Vec<(&'static str, String)>,
+    content: Markup,
+    fields: Vec<Field>,
+    more: Vec<Field>,
+    version: Option<u64>,
+    is_destructive: bool,
+    is_reviewed: bool,
+}
+
+impl Form {
+    pub(crate) fn new(endpoint: Endpoint, action: impl Into<String>, verb: impl Into<String>) -> Self {
+        let (subject, hidden, content, fields, more) = Default::default();
+        Self {
+            endpoint,
+            action: action.into(),
+            verb: verb.into(),
+            subject,
+            hidden,
+            content,
+            fields,
+            more,
+            version: None,
+            is_destructive: false,
+            is_reviewed: false,
+        }
+    }
+
+    pub(crate) fn subject(self, subject: impl ToString) -> Self {
+        Self { subject: format!(" {}", subject.to_string()), ..self }
+    }
+
+    pub(crate) fn hidden(mut self, name: &'static str, value: impl ToString) -> Self {
+        self.hidden.push((name, value.to_string()));
+        self
+    }
+
+    /// The subject, which the handler gets as the field `item`.
+    pub(crate) fn item(self, item: impl ToString) -> Self {
+        self.hidden("item", item.to_string()).subject(item)
+    }
+
+    /// Above the fields.
+    pub(crate) fn content(self, content: Markup) -> Self {
+        Self { content, ..self }
+    }
+
+    pub(crate) fn fields(mut self, fields: impl IntoIterator<Item = Field>) -> Self {
+        self.fields.extend(fields);
+        self
+    }
+
+    /// Fields that few need, folded away.
+    pub(crate) fn more(mut self, fields: impl IntoIterator<Item = Field>) -> Self {
+        self.more.extend(fields);
+        self
+    }
+
+    /// For settings that have a version of their own, instead of a revision.
+    pub(crate) fn version(self, version: u64) -> Self {
+        Self { version: Some(version), ..self }
+    }
+
+    /// Its handler always asks for a review first.
+    pub(crate) fn reviewed(self) -> Self {
+        Self { is_reviewed: true, ..self }
+    }
+
+    pub(crate) fn destructive(self) -> Self {
+        Self { is_destructive: true, ..self }
+    }
+
+    /// A destructive action, which first says what it interrupts.
+    pub(crate) fn ask(self, effect: impl AsRef<str>) -> Markup {
+        self.destructive().dialog(effect)
+    }
+
+    pub(crate) fn dialog(self, about: impl AsRef<str>) -> Markup {
+        let opener = self.verb.clone();
+        self.dialog_behind(&opener, about)
+    }
+
+    /// A popover opens without script; with it, the dialog is modal.
+    pub(crate) fn dialog_behind(self, opener: &str, about: impl AsRef<str>) -> Markup {
+        if !may(self.endpoint) {
+            return html! {};
+        }
+        let (id, is_open) = (format!("{}-dialog", self.id()), self.returned().is_some());
+        let cancel = html! {
+            @if is_open { a.button.close href=(visit::path()) { "Close" } }
+            @else { button.close type="button" popovertarget=(id) popovertargetaction="hide" autofocus[self.fields.is_empty()] { "Close" } }
+        };
+        html! {
+            button.danger[self.is_destructive] #{ (id) "-opener" } type="button" popovertarget=(id) { (opener) span.hidden { (self.subject) } }
+            dialog #(id) popover[!is_open] open[is_open] aria-label={ (opener) (self.subject) } {
+                h2 { (opener) (self.subject) @if self.is_destructive { "?" } }
+                p { (message(about.as_ref())) }
+                (self.draw(Some(cancel)))
+            }
+        }
+    }
+
+    fn id(&self) -> String {
+        format!("form-{}", Digest::of_json(&(&self.action, &self.hidden)).short())
+    }
+
+    fn returned(&self) -> Option<Arc<Returned>> {
+        visit::current()?.returned.clone().filter(|returned| returned.typed.raw("_form") == self.id())
+    }
+
+    /// The field that a failure names, or else the first that the API's message names, or else the main or only one.
+    fn wrong_field(&self, Returned { failure, .. }: &Returned) -> Option<&str> {
+        let named =
+            |name: &str| self.fields.iter().chain(&self.more).find(|field| field.name.eq_ignore_ascii_case(name));
+        let cause = failure.message.split([';', '`']).next().unwrap_or_default();
+        let in_message = || cause.split(|sign: char| !sign.is_alphanumeric() && sign != '_').find_map(named);
+        let only = self.fields.first().filter(|_| self.fields.len() + self.more.len() == 1);
+        let main = self.fields.iter().find(|field| field.is_main).or(only);
+        let found = failure.field.as_deref().map_or_else(|| in_message().or(main), named);
+        found.filter(|_| failure.is_about_input()).map(|field| field.name.as_str())
+    }
+
+    fn draw(&self, cancel: Option<Markup>) -> Markup {
+        let Some(visit) = visit::current().filter(|_| may(self.endpoint)) else { return html! {} };
+        let (id, returned, revision_name) = (self.id(), self.returned(), revision_field(self.endpoint));
+        let returned = returned.as_deref().inspect(|returned| returned.is_shown.store(true, Ordering::Relaxed));
+        let revision = visit.operations.revisions.get(self.endpoint.name()).map(ToString::to_string);
+        let revision = self.version.map(|version| version.to_string()).or(revision);
+        let is_outdated = returned.is_some_and(|returned| returned.typed.text(&revision_name) != revision);
+        let is_conflict =
+            is_outdated && returned.is_some_and(|returned| returned.failure.status == http::StatusCode::CONFLICT);
+        let wrong = returned.filter(|_| !is_conflict).and_then(|returned| self.wrong_field(returned));
+        let review =
+            returned.and_then(|returned| Some((returned.failure.review.as_ref()?, returned.typed.fingerprint())));
+        let why = returned.filter(|_| review.is_none()).map(|returned| returned.failure.message.as_str());
+        // After a server error the change may have been applied, so sending it again must count as a retry.
+        let key = returned
+            .filter(|returned| returned.failure.status.is_server_error())
+            .and_then(|returned| returned.typed.text("_key"));
+        let entered = |field: &Field| Entered {
+            value: returned.map(|returned| returned.typed.raw(&field.name)),
+            error: why.filter(|_| wrong == Some(&field.name)),
+            is_outdated,
+        };
+        let fields =
+            |fields: &[Field]| html! { div.fields { @for field in fields { (field.draw(&id, &entered(field))) } } };
+        let unfolds = self.more.iter().any(|field| wrong == Some(&field.name) || field.differs_from(&entered(field)));
+        let is_bare = self.fields.is_empty() && self.content.0.is_empty() && cancel.is_none();
+        let has_files = self.fields.iter().any(Field::is_upload);
+        html! {
+            form.form.bare[is_bare] #(id) method="post" action=(self.action) enctype=[has_files.then_some("multipart/form-data")] {
+                input type="hidden" name="_page" value=[visit.uri.path_and_query()];
+                input type="hidden" name="_form" value=(id);
+                input type="hidden" name="_key" value=(key.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>())));
+                @if let Some(revision) = &revision { input type="hidden" name=(revision_name) value=(revision); }
+                @for (name, value) in &self.hidden { input type="hidden" name=(name) value=(value); }
+                (refusal(why.filter(|_| wrong.is_none())))
+                @if is_outdated && !is_conflict { (notice(Tone::Warning, html! { "Somebody else has changed these settings meanwhile." })) }
+                (self.content)
+                @if !self.fields.is_empty() { (fields(&self.fields)) }
+                @if !self.more.is_empty() { details open[unfolds] { summary { "More options" } (fields(&self.more)) } }
+                @if let Some((review, _)) = &review { div.review tabindex="-1" autofocus { h2 { "Review" } (review) } }
+                div.actions {
+                    @if let Some((_, fingerprint)) = &review {
+                        button.primary name="_confirmed" value=(fingerprint) { (self.verb) (self.subject) }
+                    } @else if self.is_reviewed {
+                        button.primary { "Review" }
+                    } @else {
+                        button.primary[!is_bare].danger[self.is_destructive] { span { (self.verb) span.hidden[is_bare] { (self.subject) } } }
+                    }
+                    @if let Some(cancel) = cancel { (cancel) }
+                }
+            }
+        }
+    }
+}
+
+impl Render for Form {
+    fn render(&self) -> Markup {
+        self.draw(None)
+    }
+}

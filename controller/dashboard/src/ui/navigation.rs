@@ -1,0 +1,100 @@
+//! The pages in the sidebar and the tabs of an app. The search finds them by name and by their keywords.
+
+use pontoon_api::Endpoint;
+use pontoon_model::AppName;
+
+use super::Icon;
+use crate::visit::{Subject, may, subject};
+
+pub(crate) struct Place {
+    pub(crate) path: &'static str,
+    pub(crate) name: &'static str,
+    pub(crate) icon: Icon,
+    /// Without access to this, it is not offered.
+    needs: Endpoint,
+    pub(crate) keywords: &'static str,
+}
+
+impl Place {
+    pub(crate) fn is_open(&self) -> bool {
+        may(self.needs)
+    }
+}
+
+macro_rules! places {
+    ($kind:ident { $($variant:ident: $path:literal, $name:literal, $icon:ident, $needs:ident, $keywords:literal;)* }) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(crate) enum $kind { $($variant,)* }
+
+        impl $kind {
+            pub(crate) const ALL: &[Self] = &[$(Self::$variant,)*];
+
+            pub(crate) fn place(self) -> Place {
+                match self {
+                    $(Self::$variant => Place { path: $path, name: $name, icon: Icon::$icon, needs: Endpoint::$needs, keywords: $keywords },)*
+                }
+            }
+        }
+    };
+}
+
+places!(Section {
+    Overview: "/", "Overview", Map, ShowStatus, "home sites status problems";
+    Apps: "/apps", "Apps", App, ListApps, "";
+    Projects: "/projects", "Projects", Folder, ListProjects, "compose members quota";
+    Data: "/data", "Databases", Database, ListServices, "volumes services postgres";
+    Templates: "/templates", "Templates", Grid, SearchTemplates, "gallery catalogue";
+    Machines: "/hosts", "Machines", Machine, ListHosts, "hosts controllers balancers network join";
+    Pools: "/pools", "Pools", Cloud, ListPools, "cloud ec2 hetzner digitalocean";
+    Https: "/https", "HTTPS", Lock, ShowAcme, "base domain certificates acme tls ssl";
+    Backups: "/backups", "Backups", Archive, ShowBackups, "s3";
+    Alerts: "/alerts", "Alerts", Bell, ListWebhooks, "webhooks notifications slack mail";
+    LogDrains: "/log-drains", "Log drains", Lines, ListLogDrains, "syslog";
+    People: "/people", "People", People, ListUsers, "users invite team sso sign-in";
+    Tokens: "/tokens", "Tokens", Key, ListTokens, "";
+    Activity: "/activity", "Activity", Pulse, ShowAudit, "audit";
+    Reference: "/reference", "API", Code, ShowOpenApi, "rest reference";
+    Account: "/account", "Account", Person, ShowAccount, "password totp 2fa sessions";
+});
+
+impl Section {
+    /// Its heading in the sidebar.
+    pub(super) fn group(self) -> &'static str {
+        match self {
+            Self::Overview | Self::Apps | Self::Projects | Self::Data | Self::Templates => "",
+            Self::Machines | Self::Pools | Self::Https | Self::Backups | Self::Alerts | Self::LogDrains => "Cluster",
+            Self::People | Self::Tokens | Self::Activity | Self::Reference | Self::Account => "Access",
+        }
+    }
+}
+
+places!(Tab {
+    Overview: "", "Overview", App, ShowApp, "servos restart terminal";
+    Deploy: "/deploy", "Deploy", Branch, ShowGit, "git repository image previews";
+    Releases: "/releases", "Releases", Layers, ListReleases, "rollback builds canary";
+    Logs: "/logs", "Logs", Lines, AppLogs, "output";
+    Metrics: "/metrics", "Metrics", Pulse, AppHistory, "charts";
+    Variables: "/variables", "Variables", Key, ShowEnv, "environment secrets";
+    Scaling: "/scaling", "Scaling", Grid, ShowAutoscale, "autoscaling autoscale memory";
+    Jobs: "/jobs", "Jobs", Clock, ListJobs, "cron run";
+    Domains: "/domains", "Domains", Globe, ListDomains, "dns ports";
+    Traffic: "/traffic", "Traffic", Lock, ShowTraffic, "maintenance password";
+    Data: "/data", "Data", Database, ShowData, "database volumes snapshots restore";
+    Settings: "/settings", "Settings", Folder, ShowLimits, "labels delete destroy";
+});
+
+impl Tab {
+    /// For the app or database of this page.
+    pub(crate) fn is_open(self) -> bool {
+        self.place().is_open()
+            && match subject() {
+                Subject::App => true,
+                Subject::Database => !matches!(self, Self::Deploy | Self::Domains | Self::Traffic),
+                Subject::Data => self == Self::Data,
+            }
+    }
+
+    pub(crate) fn of(self, app: &AppName) -> String {
+        format!("/apps/{app}{}", self.place().path)
+    }
+}

@@ -1,0 +1,188 @@
+"""The settings of a cluster, every page, and the sources of new apps. dashboard.py runs these."""
+
+import base64
+import json
+import os
+import signal
+import subprocess
+import tarfile
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+from dashboard_apps import create
+from playwright.sync_api import expect
+from visitor import IMAGE_PATIENCE, MARKUP, PATIENCE, Visitor
+
+IMAGE = "pontoon/run-python-3.13:1"
+SITE = f"image: '{IMAGE}', command: python3 -m http.server 8000, volumes: ['data:/data']"
+
+
+@contextmanager
+def server() -> Iterator[tuple[str, list[bytes]]]:
+    """Serves the files and repositories of the current folder, and keeps what is posted. Yields its URL and that."""
+    posted: list[bytes] = []
+
+    class Handler(SimpleHTTPRequestHandler):
+        def do_GET(self) -> None:
+            return self.git(b"") if "/.git/" in self.path else super().do_GET()
+
+        def do_POST(self) -> None:
+            posted.append(self.rfile.read(int(self.headers["Content-Length"])))
+            if "/.git/" in self.path:
+                self.git(posted[-1])
+            else:
+                self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n")
+
+        def git(self, body: bytes) -> None:
+            path, _, query = self.path.partition("?")
+            request = {"PATH_INFO": path, "QUERY_STRING": query, "REQUEST_METHOD": self.command, "CONTENT_TYPE": self.headers.get("Content-Type", "")}
+            env = os.environ | request | {"GIT_PROJECT_ROOT": os.getcwd(), "GIT_HTTP_EXPORT_ALL": "1", "GIT_PROTOCOL": self.headers.get("Git-Protocol", "")}
+            self.wfile.write(b"HTTP/1.0 200 OK\r\n" + subprocess.check_output(["git", "http-backend"], input=body, env=env))
+
+        def log_message(self, *_: object) -> None:
+            pass
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as listener:
+        threading.Thread(target=listener.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{listener.server_port}", posted
+        listener.shutdown()
+
+
+def settings(visitor: Visitor, folder: str, controllers: list[int]) -> None:
+    visitor.sees("1 of 6 done", "If this fails:", "leads")
+    create(visitor, folder, "shop")
+    visitor.press("link", "Settings")
+    visitor.in_dialog("Change labels", {"Add or change": f"team = {MARKUP}"})
+    visitor.sees(f"team {MARKUP}")
+    Path("backups").mkdir()
+    visitor.press("link", "Backups")
+    visitor.send("Check and save", {"Where": str(Path("backups").resolve()), "Every": "1m"})
+    visitor.is_refused("Every", "1m", "15 minutes")
+    visitor.send("Check and save", {"Every": "1h"})
+    visitor.press("link", "Continue")
+    visitor.until("State stored")
+    visitor.press("link", "Log drains")
+    visitor.send("Add the drain", {"Name": "archive", "URL": MARKUP})
+    visitor.is_refused("URL", MARKUP, "URL")
+    team(visitor)
+    every_page(visitor)
+    visitor.open("/apps/shop/metrics")
+    expect(visitor.page.get_by_role("group", name="Servos: at most 1")).to_be_visible(timeout=150_000)
+    visitor.page.get_by_role("group", name="Servos: at most 1").press("ArrowLeft")
+    visitor.sees("running: 1", "v1")
+    controllers_die(visitor, controllers)
+
+
+def team(visitor: Visitor) -> None:
+    visitor.press("link", "People")
+    visitor.in_dialog("Invite", {"E-mail address": "dev@example.org"})
+    visitor.sees("/sign-in/invitation")
+    visitor.open("/projects")
+    visitor.in_dialog("Create a project", {"Name": "team"})
+    visitor.in_dialog("Add a member", {"E-mail address": "dev@example.org", "Role in the project": "viewer"})
+    visitor.in_dialog("Change the quota", {"Most apps": "2"})
+    visitor.sees("dev@example.org viewer", "Apps 0 of 2")
+
+
+def every_page(visitor: Visitor) -> None:
+    """All that links lead to, but one page of each machine, site and type."""
+    paths, seen = ["/", "/apps/nothing", f"/search?q={MARKUP}"], set()
+    for path in paths:
+        kind = path.rpartition("/")[0] + "/*" if path.startswith(("/hosts/", "/sites/", "/reference/")) else path
+        if kind not in seen and not path.endswith("/terminal"):
+            seen.add(kind)
+            visitor.open(path)
+            assert visitor.page.locator(".refusal").count() == (path == "/apps/nothing"), f"{path}: {visitor.text()}"
+            visitor.check()
+            paths += visitor.page.eval_on_selector_all("a[href^='/']", "links => links.map(link => link.pathname)")
+    assert len(seen) > 40, seen
+
+
+def controllers_die(visitor: Visitor, controllers: list[int]) -> None:
+    visitor.open("/apps/shop/domains")
+    visitor.fill("Domain", "kept.example.org")
+    for pid in controllers:
+        os.kill(pid, signal.SIGKILL)
+    visitor.until("This page is out of date")
+    visitor.send("Add the domain")
+    visitor.sees("it is not known whether this was applied")
+    expect(visitor.field("Domain")).to_have_value("kept.example.org")
+    visitor.check()
+
+
+def sources(visitor: Visitor, folder: str) -> None:
+    compose_file(visitor)
+    visitor.open("/new/image")
+    visitor.page.get_by_text("More options").press("Enter")
+    visitor.send("Review", {"Name": "files", "Image": IMAGE, "pontoon.toml": "[processes]\nweb = 'python3 -m http.server $PORT'"})
+    visitor.send("Create and deploy")
+    visitor.until("It is live at", IMAGE_PATIENCE)
+    with server() as (url, _):
+        template(visitor, url)
+        repository(visitor, folder, url)
+
+
+def project_is_deployed(visitor: Visitor) -> None:
+    visitor.check()
+    visitor.send("Deploy")
+    visitor.until("1 of 1", IMAGE_PATIENCE)
+    expect(visitor.page.locator("#outcome")).to_contain_text("done", timeout=PATIENCE * 1000)
+    visitor.check()
+
+
+def compose_file(visitor: Visitor) -> None:
+    text = f"services: {{ site: {{ {SITE}, ports: ['80:8000'], environment: ['A=${{TITLE:?}}'], {json.dumps(MARKUP)}: 1 }} }}"
+    visitor.open("/new/compose")
+    visitor.send("Review", {"Project": "wiki", "Compose file": text})
+    visitor.is_refused("Compose file", text, "TITLE")
+    visitor.send("Review", {"Variables": "TITLE=Wiki"})
+    visitor.sees("<img src=x")
+    project_is_deployed(visitor)
+    visitor.press("link", "Volumes and snapshots")
+    Path(MARKUP).write_text("kept")
+    with tarfile.open("data.tar", "w") as archive:
+        archive.add(MARKUP)
+    visitor.in_dialog("Import into data", {"Archive": "data.tar"})
+    visitor.until("finished importing")
+    visitor.send("Take a snapshot")
+    visitor.until("Restore snapshot 1")
+    visitor.check()
+    visitor.open(visitor.page.get_by_role("link", name="Files").first.get_attribute("href"))
+    visitor.press("link", "data/")
+    visitor.sees(MARKUP)
+    with visitor.page.expect_download() as download:
+        visitor.page.get_by_role("link", name="Download all").press("Enter")
+    assert subprocess.check_output(["tar", "--zstd", "-xOf", download.value.path()]) == b"kept"
+
+
+def template(visitor: Visitor, url: str) -> None:
+    compose = f"services: {{ site: {{ {SITE}, environment: [SERVICE_URL_SITE_8000, 'A=${{OWNER:?}}'] }} }}"
+    entry = {"compose": base64.b64encode(compose.encode()).decode(), "slogan": MARKUP, "documentation": "javascript:alert(1)"}
+    Path("templates.json").write_text(json.dumps({f"notes-{number}": entry for number in range(30)}))
+    visitor.open("/templates")
+    visitor.in_dialog("Add a catalogue", {"Name": "own", "URL": f"{url}/templates.json"})
+    visitor.press("link", "Next")
+    visitor.sees("25–30 of 30", MARKUP)
+    visitor.check()
+    visitor.send("Filter", {"Search templates": "NOTES-17"})
+    visitor.press("link", "notes-17")
+    visitor.send("Review", {"OWNER": "me"})
+    project_is_deployed(visitor)
+
+
+def repository(visitor: Visitor, folder: str, url: str) -> None:
+    for command in [["init"], ["add", "."], ["-c", "user.name=Author", "-c", "user.email=a@example.org", "commit", "-m", MARKUP]]:
+        subprocess.run(["git", *command], cwd=folder, check=True, capture_output=True)
+    visitor.open("/new/repository")
+    visitor.send("Review", {"Name": "shop", "Repository URL": f"{url}/{Path(folder).name}/.git", "Branch": "none"})
+    visitor.is_refused("Branch", "none", "no branch none")
+    visitor.send("Review", {"Branch": ""})
+    visitor.send("Create and deploy", {"GREETING": "hello"})
+    visitor.press("link", "Continue")
+    visitor.until("deployed")
+    visitor.check()
+    visitor.press("link", "Releases")
+    visitor.sees(f"{MARKUP} (Author)")

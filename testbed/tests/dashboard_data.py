@@ -1,0 +1,132 @@
+"""Apps with databases. dashboard.py runs these."""
+
+import time
+from datetime import UTC, datetime
+from pathlib import Path
+
+from dashboard_apps import create
+from dashboard_cluster import server
+from visitor import IMAGE_PATIENCE, MARKUP, Visitor
+
+# Several times the window of a terminal session.
+ROWS = 100_000
+
+
+def add_database(visitor: Visitor, kind: str, name: str) -> None:
+    visitor.press("link", "Data")
+    visitor.press("link", "New database")
+    visitor.send("Create", {"Kind": kind, "Name": name})
+    visitor.until("Attach to an app", IMAGE_PATIENCE)
+    visitor.in_dialog("Attach to an app")
+    visitor.until("Deployed")
+
+
+def first_day(visitor: Visitor, folder: str) -> None:
+    """From an empty cluster to an app with a database, a domain, autoscaling and an alert, with Tab, Enter and typing."""
+    visitor.uses_tab = True
+    create(visitor, folder, "shop")
+    add_database(visitor, "PostgreSQL", "db")
+    visitor.press("link", "Variables")
+    visitor.sees("DATABASE_URL")
+    visitor.press("link", "Domains")
+    visitor.send("Add the domain", {"Domain": "www.store.localhost"})
+    visitor.press("link", "Scaling")
+    visitor.send("Autoscale web", {"At least": "2", "At most": "3"})
+    visitor.until("2 of 2 ready")
+    visitor.check()
+    visitor.press("link", "Overview")
+    with visitor.second_tab() as user:
+        user.page.goto(visitor.page.get_by_role("link", name="www.store.localhost").get_attribute("href"))
+        assert "Hello from a Procfile" in user.page.content()
+    with server() as (url, posted):
+        visitor.press("link", "Alerts")
+        visitor.send("Add the alert", {"Name": "ops", "URL": url})
+        visitor.press("link", "Continue")
+        visitor.send("Test ops")
+        visitor.sees("has accepted the test")
+        assert posted
+    visitor.check()
+    visitor.press("link", "Pontoon")
+    visitor.sees("4 of 6 done", "Databases db")
+    visitor.check()
+    visitor.uses_tab = False
+    dumps_and_points_in_time(visitor)
+
+
+def sql(visitor: Visitor, database: str, statement: str, result: str) -> None:
+    visitor.open(f"/apps/{database}/data/url")
+    url = visitor.page.inner_text("pre")
+    visitor.press("link", "Jobs")
+    visitor.send("Run", {"Command to run": f'psql {url} -Atc "{statement}"'})
+    visitor.until("Last exit")
+    visitor.until(result)
+
+
+def dumps_and_points_in_time(visitor: Visitor) -> None:
+    count = "select count(*) || ' rows' from t"
+    rows = "".join(f"{number:064}\n" for number in range(ROWS))
+    Path("good.sql").write_text(f"create table t (a text);\ncopy t from stdin;\n{rows}\\.\n")
+    Path("bad.sql").write_text("create tabel t (a text);\n")
+    visitor.open("/apps/db/data")
+    visitor.in_dialog("Import", {"Or a dump": "bad.sql"})
+    visitor.sees("syntax error")
+    visitor.send("Import", {"Or a dump": "good.sql"})
+    visitor.sees("The data is imported")
+    visitor.press("link", "Continue")
+    visitor.until("Restore to a point in time", IMAGE_PATIENCE)
+    visitor.check()
+    with visitor.page.expect_download() as download:
+        visitor.page.get_by_role("button", name="Download a dump").press("Enter")
+    download.value.save_as("db.dump")
+    # The form takes whole seconds.
+    time.sleep(1)
+    before = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S")
+    sql(visitor, "db", "delete from t", f"DELETE {ROWS}")
+    visitor.open("/apps/db/data")
+    visitor.send("Review", {"Time (UTC)": "2001-01-01T00:00:01", "Into a new database": "copy"})
+    visitor.is_refused("Time (UTC)", "2001-01-01T00:00:01", "No backup has this time")
+    visitor.send("Review", {"Time (UTC)": before})
+    visitor.send("Restore")
+    fill_copy(visitor)
+    sql(visitor, "copy", count, f"{ROWS} rows")
+    visitor.open("/apps/db/data")
+    visitor.in_dialog("Import", {"Replace all its data, if it is not empty": "on", "Or a dump": "db.dump"})
+    visitor.sees("The data is imported")
+    sql(visitor, "db", count, f"{ROWS} rows")
+
+
+def fill_copy(visitor: Visitor) -> None:
+    visitor.until("This replaces all data", IMAGE_PATIENCE)
+    visitor.send("Copy the data")
+    visitor.until("finished restoring", IMAGE_PATIENCE)
+    visitor.until("State ready")
+
+
+def service(visitor: Visitor, folder: str) -> None:
+    """Takes a database without a WAL archive through every action of its page."""
+    create(visitor, folder, "shop")
+    add_database(visitor, "Valkey", "cache")
+    visitor.press("link", "Data")
+    visitor.in_dialog("Attach a database", {"Variable": MARKUP})
+    visitor.is_refused("Variable", MARKUP, "<img src=x")
+    visitor.open("/apps/cache/data")
+    visitor.sees("shop REDIS_URL")
+    visitor.send("Take a snapshot")
+    visitor.until("test restore passed")
+    visitor.in_dialog("Restore snapshot 1")
+    visitor.until("snapshot 1 replaced it")
+    visitor.check()
+    visitor.in_dialog("Move the volumes")
+    # The only snapshot is then on the same host as the volume, so the cluster takes another.
+    visitor.until("Restore snapshot 2")
+    visitor.sees("it moved to")
+    visitor.in_dialog("Fork cache", {"Name of the copy": "copy"})
+    fill_copy(visitor)
+    visitor.open("/apps/cache/data")
+    visitor.in_dialog("Detach cache")
+    visitor.until("Deployed")
+    visitor.press("link", "Databases")
+    visitor.check()
+    visitor.open("/apps/cache/settings")
+    visitor.in_dialog("Destroy cache", {"Type cache to confirm": "cache"})
+    visitor.until("the service was destroyed")
