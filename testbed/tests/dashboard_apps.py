@@ -73,21 +73,22 @@ def maintenance(visitor: Visitor, name: str) -> None:
 
 def two_people(visitor: Visitor, name: str) -> None:
     """The second one is told, keeps the input, and can then send it knowingly."""
-    for tab, label, button, saved in [
-        ("scaling", "Servos", "Scale web", "3 servos"),
-        ("traffic", "Requests per second and client", "Save the settings", "Saved the traffic settings"),
+    for tab, label, untouched, button, saved in [
+        ("scaling", "Servos", {}, "Scale web", "3 servos"),
+        ("traffic", "Requests per second and client", {"Largest request body": "5M"}, "Save the settings", "Saved the traffic settings"),
     ]:
         visitor.open(f"/apps/{name}/{tab}")
         visitor.fill(label, "3")
         with visitor.second_tab() as other:
-            other.send(button, {label: "2"})
+            other.send(button, {label: "2"} | untouched)
         visitor.send(button)
         visitor.sees("Saved meanwhile: 2")
         visitor.send(button)
         visitor.sees(saved)
+        assert {one: visitor.field(one).input_value() for one in untouched} == untouched
     visitor.open(f"/apps/{name}/variables")
-    visitor.send("Review", {"Add or change": "# two at once\nCOLOUR=blue\nSIZE='a b'"})
-    visitor.sees("COLOUR added", "SIZE added")
+    visitor.send("Review", {"Add or change": "# pasted\nPORT=80\nCOLOUR=blue\nSIZE='a b'"})
+    visitor.sees("COLOUR added", "SIZE added", "PORT is skipped")
     visitor.check()
     with visitor.second_tab() as other:
         set_variables(other, "COLOUR=red")

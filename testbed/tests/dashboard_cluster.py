@@ -140,6 +140,9 @@ def compose_file(visitor: Visitor) -> None:
     visitor.is_refused("Compose file", text, "TITLE")
     visitor.send("Review", {"Variables": "TITLE=Wiki"})
     visitor.sees("<img src=x")
+    with visitor.second_tab() as other:
+        other.open("/projects/wiki")
+        other.sees("Not found")
     project_is_deployed(visitor)
     visitor.press("link", "Volumes and snapshots")
     Path(MARKUP).write_text("kept")

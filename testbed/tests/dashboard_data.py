@@ -54,12 +54,10 @@ def first_day(visitor: Visitor, folder: str) -> None:
 
 
 def sql(visitor: Visitor, database: str, statement: str, result: str) -> None:
-    visitor.open(f"/apps/{database}/data/url")
-    url = visitor.page.inner_text("pre")
-    visitor.press("link", "Jobs")
-    visitor.send("Run", {"Command to run": f'psql {url} -Atc "{statement}"'})
+    visitor.open(f"/apps/{database}/jobs")
+    visitor.send("Run", {"Command to run": f'psql -h /data -U postgres app -Atc "{statement}"'})
     visitor.until("Last exit")
-    visitor.until(result)
+    visitor.until(result, 15)
 
 
 def dumps_and_points_in_time(visitor: Visitor) -> None:
@@ -106,9 +104,6 @@ def service(visitor: Visitor, folder: str) -> None:
     """Takes a database without a WAL archive through every action of its page."""
     create(visitor, folder, "shop")
     add_database(visitor, "Valkey", "cache")
-    visitor.press("link", "Data")
-    visitor.in_dialog("Attach a database", {"Variable": MARKUP})
-    visitor.is_refused("Variable", MARKUP, "<img src=x")
     visitor.open("/apps/cache/data")
     visitor.sees("shop REDIS_URL")
     visitor.send("Take a snapshot")
@@ -125,7 +120,10 @@ def service(visitor: Visitor, folder: str) -> None:
     visitor.open("/apps/cache/data")
     visitor.in_dialog("Detach cache")
     visitor.until("Deployed")
-    visitor.press("link", "Databases")
+    visitor.press("link", "Data")
+    visitor.in_dialog("Attach a database", {"Variable": MARKUP})
+    visitor.is_refused("Variable", MARKUP, "<img src=x")
+    visitor.open("/data")
     visitor.check()
     visitor.open("/apps/cache/settings")
     visitor.in_dialog("Destroy cache", {"Type cache to confirm": "cache"})

@@ -410,6 +410,9 @@ fn take(world: &mut World, step: &Step) {
             drop(world.apply(RestartServo { app: app(a), servo }));
         }
         Step::Restart(a) => drop(world.apply(Restart { app: app(a) })),
+        Step::Run(a) if world.state.index().is_multiple_of(3) => {
+            drop(world.apply(set_job(a, "tidy", world.state.index().is_multiple_of(2))))
+        }
         Step::Run(a) => drop(world.apply(RunOneOff { app: app(a), command: "true".into() })),
         Step::End(a, s) => drop(world.apply(EndOneOff { app: app(a), servo: ServoId(s) })),
         Step::Ready(s) => {
@@ -646,4 +649,29 @@ fn a_retried_request_runs_a_job_once() {
     });
     assert!(matches!(outcomes[0], Ok(pontoon_core::Reply::Servo(_))) && outcomes[0] == outcomes[1], "{outcomes:?}");
     assert_eq!(world.state.runs_of(&app, "tidy").len(), 1);
+}
+
+fn set_job(of: u8, name: &str, exists: bool) -> SetJob {
+    let job = pontoon_model::Job { schedule: "@daily".into(), command: "x".into(), timezone: None, timeout_secs: None };
+    SetJob { app: app(of), name: name.into(), job: exists.then_some(job) }
+}
+
+#[test]
+fn only_a_job_that_was_set_and_does_not_run_can_be_removed() {
+    let mut world = World::new();
+    (2..=5).for_each(|to| assert!(world.apply(RaiseFeatureLevel { to }).is_ok()));
+    world.host("a", "east", MemoryBytes::mib(4096));
+    world.apply(CreateApp { name: app(0) }).unwrap();
+    assert_eq!(kind(&world.apply(set_job(0, "own", true))), Some(RejectedKind::Conflict), "without a release");
+    world.build_with_job(&app(0), "tidy").unwrap();
+    world.converge();
+    for name in ["own", "idle"] {
+        world.apply(set_job(0, name, true)).unwrap();
+    }
+    world.apply(RunJob { app: app(0), job: "own".into(), planned: Timestamp(1) }).unwrap();
+    let removed = ["tidy", "own", "idle", "idle"].map(|name| kind(&world.apply(set_job(0, name, false))));
+    assert_eq!(
+        removed,
+        [Some(RejectedKind::Conflict), Some(RejectedKind::Conflict), None, Some(RejectedKind::NotFound)]
+    );
 }

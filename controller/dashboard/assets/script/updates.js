@@ -26,7 +26,7 @@ const notice = (tone, ...content) => element("div", { className: `notice ${tone}
 // Otherwise the page would go on saying that everything works.
 function showStale(why, ...more) {
     const stale = document.getElementById("stale");
-    const shown = notice("warning", `This page is out of date since ${updatedAt.toLocaleTimeString()}: ${why} `, ...more);
+    const shown = notice("warning", `This page is out of date since ${updatedAt.toISOString().slice(11, 19)} UTC: ${why} `, ...more);
     if (stale.textContent !== shown.textContent) stale.replaceChildren(shown);
 }
 

@@ -37,7 +37,7 @@ pub(crate) struct Field {
 pub(super) struct Entered<'a> {
     pub(super) value: Option<&'a str>,
     pub(super) error: Option<&'a str>,
-    /// Whether somebody else has saved the form meanwhile.
+    /// Whether somebody else has saved another value meanwhile.
     pub(super) is_outdated: bool,
 }
 
@@ -162,6 +162,11 @@ impl Field {
 
     pub(super) fn is_upload(&self) -> bool {
         matches!(self.kind, Kind::File | Kind::Folder)
+    }
+
+    /// Tells later whether the field was touched; by default of its saved value.
+    pub(super) fn fingerprint(&self, value: Option<&str>) -> String {
+        pontoon_model::Digest::of_json(&(&self.name, value.unwrap_or(&self.value))).short()
     }
 
     pub(super) fn differs_from(&self, entered: &Entered) -> bool {

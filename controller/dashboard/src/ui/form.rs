@@ -1,7 +1,7 @@
 //! Forms, in the page or in a dialog. A form is only drawn for those who may call its endpoint.
 //!
 //! Hidden fields tell [`crate::submit`] where it came from (`_page`, `_form`), and carry its idempotency key (`_key`) and the revision
-//! of the settings that it shows.
+//! and the values (`_shown`) of the settings that it shows.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,8 +13,9 @@ use pontoon_model::Digest;
 use super::field::{Entered, Field};
 use super::{Tone, notice, refusal};
 use crate::submit::{Returned, revision_field};
-use crate::text::message;
-use crate::visit::{self, may};
+use crate::text::{joined, message};
+use crate::typed::Typed;
+use crate::visit::{self, Visit, may};
 
 pub(crate) struct Form {
     endpoint: Endpoint,
@@ -143,27 +144,49 @@ impl Form {
         found.filter(|_| failure.is_about_input()).map(|field| field.name.as_str())
     }
 
+    fn revision(&self, visit: &Visit) -> Option<String> {
+        let revision = visit.operations.revisions.get(self.endpoint.name()).map(ToString::to_string);
+        self.version.map(|version| version.to_string()).or(revision)
+    }
+
+    fn hidden_fields(&self, visit: &Visit, returned: Option<&Returned>) -> Markup {
+        // After a server error the change may have been applied, so sending it again must count as a retry.
+        let key = returned
+            .filter(|returned| returned.failure.status.is_server_error())
+            .and_then(|returned| returned.typed.text("_key"));
+        html! {
+            input type="hidden" name="_page" value=[visit.uri.path_and_query()];
+            input type="hidden" name="_form" value=(self.id());
+            input type="hidden" name="_key" value=(key.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>())));
+            @if let Some(revision) = self.revision(visit) {
+                input type="hidden" name=(revision_field(self.endpoint)) value=(revision);
+                input type="hidden" name="_shown" value=(joined(self.fields.iter().chain(&self.more).map(|field| field.fingerprint(None))));
+            }
+            @for (name, value) in &self.hidden { input type="hidden" name=(name) value=(value); }
+        }
+    }
+
     fn draw(&self, cancel: Option<Markup>) -> Markup {
         let Some(visit) = visit::current().filter(|_| may(self.endpoint)) else { return html! {} };
-        let (id, returned, revision_name) = (self.id(), self.returned(), revision_field(self.endpoint));
+        let (id, returned) = (self.id(), self.returned());
         let returned = returned.as_deref().inspect(|returned| returned.is_shown.store(true, Ordering::Relaxed));
-        let revision = visit.operations.revisions.get(self.endpoint.name()).map(ToString::to_string);
-        let revision = self.version.map(|version| version.to_string()).or(revision);
-        let is_outdated = returned.is_some_and(|returned| returned.typed.text(&revision_name) != revision);
+        let typed = returned.map(|returned| &returned.typed);
+        let is_outdated =
+            typed.is_some_and(|typed| typed.text(&revision_field(self.endpoint)) != self.revision(&visit));
         let is_conflict =
             is_outdated && returned.is_some_and(|returned| returned.failure.status == http::StatusCode::CONFLICT);
         let wrong = returned.filter(|_| !is_conflict).and_then(|returned| self.wrong_field(returned));
         let review =
             returned.and_then(|returned| Some((returned.failure.review.as_ref()?, returned.typed.fingerprint())));
         let why = returned.filter(|_| review.is_none()).map(|returned| returned.failure.message.as_str());
-        // After a server error the change may have been applied, so sending it again must count as a retry.
-        let key = returned
-            .filter(|returned| returned.failure.status.is_server_error())
-            .and_then(|returned| returned.typed.text("_key"));
-        let entered = |field: &Field| Entered {
-            value: returned.map(|returned| returned.typed.raw(&field.name)),
-            error: why.filter(|_| wrong == Some(&field.name)),
-            is_outdated,
+        let entered = |field: &Field| {
+            // A field that was not touched gets what somebody else may have saved meanwhile.
+            let is_touched =
+                |typed: &&Typed| !typed.raw("_shown").contains(&field.fingerprint(Some(typed.raw(&field.name))));
+            let value = typed.filter(is_touched).map(|typed| typed.raw(&field.name));
+            let is_outdated =
+                is_outdated && typed.is_some_and(|typed| !typed.raw("_shown").contains(&field.fingerprint(None)));
+            Entered { value, error: why.filter(|_| wrong == Some(&field.name)), is_outdated }
         };
         let fields =
             |fields: &[Field]| html! { div.fields { @for field in fields { (field.draw(&id, &entered(field))) } } };
@@ -172,11 +195,7 @@ impl Form {
         let has_files = self.fields.iter().any(Field::is_upload);
         html! {
             form.form.bare[is_bare] #(id) method="post" action=(self.action) enctype=[has_files.then_some("multipart/form-data")] {
-                input type="hidden" name="_page" value=[visit.uri.path_and_query()];
-                input type="hidden" name="_form" value=(id);
-                input type="hidden" name="_key" value=(key.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>())));
-                @if let Some(revision) = &revision { input type="hidden" name=(revision_name) value=(revision); }
-                @for (name, value) in &self.hidden { input type="hidden" name=(name) value=(value); }
+                (self.hidden_fields(&visit, returned))
                 (refusal(why.filter(|_| wrong.is_none())))
                 @if is_outdated && !is_conflict { (notice(Tone::Warning, html! { "Somebody else has changed these settings meanwhile." })) }
                 (self.content)

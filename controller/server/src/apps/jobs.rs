@@ -53,7 +53,7 @@ pub(crate) async fn put(
     if job.timeout().is_zero() || job.timeout() > model::Job::LONGEST_TIMEOUT {
         return Err(ApiError::invalid("the timeout must be from 1 second to 24 hours"));
     }
-    Schedule::of(&job).map_err(ApiError::invalid)?;
+    Schedule::of(&job).map_err(|why| ApiError::invalid(format!("the job {why}")))?;
     api.change(key, command::SetJob { app, name: name.to_string(), job: Some(job) }).await
 }
 

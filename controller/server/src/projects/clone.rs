@@ -76,6 +76,7 @@ fn plan(state: &State, of: &ProjectName, to: &ProjectName, with_data: bool) -> A
         let left = [
             (state.edge().domains_of(old).next().is_some(), "its domains"),
             (state.edge().ports_of(old).next().is_some(), "its TCP ports"),
+            (state.app(old).is_some_and(|app| !app.jobs.is_empty()), "the cron jobs that are not in its source"),
             (state.git_of(old).is_some(), "its git settings"),
             (state.replication_of(old).is_some() || state.standby_of(old).is_some(), "its standbys"),
             (with_data && !is_database && state.volumes_of(old).is_some(), "the files in its volumes"),

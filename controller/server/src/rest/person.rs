@@ -60,7 +60,7 @@ impl Person {
     /// It is the same whether or not a project exists.
     pub(super) fn lacks(&self, needed: &str) -> ApiError {
         ApiError::forbidden(format!(
-            "this needs {needed}, which {} ({}) does not have; check the name, or ask an admin",
+            "{} ({}) may not do this: it needs {needed}; check the name, or ask an admin",
             self.email, self.roles
         ))
     }

@@ -83,8 +83,8 @@ impl Setup {
     /// Shows what was detected and asks for what is missing, until the form's sender has agreed.
     pub(crate) async fn agreed(form: &Submitted, source: &Source) -> Answer<Self> {
         let services = form.send(call::list_services()).await?;
-        let (mut setup, mut fields, mut is_complete) =
-            (Self { variables: form.variables("env")?, ..Self::default() }, Vec::new(), true);
+        let (variables, note) = super::variables::of_app(form)?;
+        let (mut setup, mut fields, mut is_complete) = (Self { variables, ..Self::default() }, Vec::new(), true);
         for missing in &source.missing_variables {
             let (name, key) = (&missing.name, format!("review.{}", missing.name));
             if setup.variables.contains_key(name) {
@@ -117,6 +117,7 @@ impl Setup {
                 @for (process, command) in source.processes.iter().filter(|one| !one.1.is_empty()) { (fact(&format!("Process {process}"), html! { code { (command) } })) }
             }
             (notices(Tone::Warning, &source.notes))
+            (notices(Tone::Neutral, note))
             (notices(Tone::Bad, form.is_confirmed().then_some("A variable below is empty, or names no database.")))
             @for field in fields { (field) }
         }))

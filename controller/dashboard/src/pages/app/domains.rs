@@ -121,6 +121,7 @@ fn port_card(app: &App, ports: &[Port]) -> Markup {
             th scope="row" { (port.port) }
             td { (port.process) }
             td.prose {
+                @if port.balancers.is_empty() { (badge(Tone::Warning, "unknown")) span.hint { " No balancer has reported it to this controller; try to connect." } }
                 @for at in &port.balancers {
                     (badge(Tone::good_if(at.listening), format!("{} {}", at.balancer, if at.listening { "listens" } else { "does not listen" }))) " "
                     @if let Some(problem) = &at.problem { p.error { (message(problem)) } }
@@ -152,7 +153,7 @@ async fn add_port(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
         connections: form.number("connections")?,
     };
     let port = form.send(call::add_port(&app, &body)).await?;
-    done(Tab::Domains.of(&app), format!("{} has port {}", port.process, port.port))
+    done(Tab::Domains.of(&app), format!("Balancers are asked to open port {}", port.port))
 }
 
 async fn remove_port(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {

@@ -31,7 +31,7 @@ pub(crate) fn with_fields(form: Form, status: Option<&GitStatus>) -> Form {
         "For a private repository, commit statuses and previews."
     };
     form.fields([
-        Field::text("repository", "Repository URL")
+        Field::text("url", "Repository URL")
             .example("https://git.example.org/team/shop.git")
             .maybe(connection.map(|one| &one.url))
             .main(),
@@ -56,7 +56,7 @@ pub(crate) fn with_fields(form: Form, status: Option<&GitStatus>) -> Form {
 
 pub(crate) fn wanted(form: &Submitted) -> Answer<ConnectGit> {
     Ok(ConnectGit {
-        url: form.get("repository")?,
+        url: form.get("url")?,
         // Left out, the folder would stay as it is.
         source: GitSource { branch: form.text("branch"), dir: form.text("folder").or(Some(".".to_owned())) },
         token: form.text("token"),

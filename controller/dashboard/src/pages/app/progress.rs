@@ -6,6 +6,7 @@ use pontoon_api::side_release::SideRelease;
 use pontoon_api::states::{BuildState, DeploymentState, SideReleaseState};
 use pontoon_api::{Build, Deployment};
 use pontoon_kit::clock::unix_millis;
+use pontoon_model::ReleaseNumber;
 
 use super::{domains, logs};
 use crate::pages::prelude::*;
@@ -32,18 +33,21 @@ struct Deploy {
 
 async fn of_build(api: Api, Path((app, id)): Numbered) -> Answer<Markup> {
     let build = api.send(call::show_build(&app, id.parse().map_err(Failure::invalid)?)).await?;
-    let deployment = match build.deployment {
-        Some(id) => api.send(call::show_deployment(&app, id)).await.if_allowed()?,
-        None => None,
-    };
+    let deployment = first_of(&api, &app, build.release).await?;
     show(&api, &app, Some(build), deployment).await
 }
 
 async fn of_deployment(api: Api, Path((app, id)): Numbered) -> Answer<Markup> {
-    let id = id.parse().map_err(Failure::invalid)?;
-    let (deployment, builds) =
-        try_join!(api.send(call::show_deployment(&app, id)), api.send(call::list_builds(&AppQuery::of(&app))))?;
-    show(&api, &app, builds.into_iter().find(|build| build.deployment == Some(id)), Some(deployment)).await
+    let deployment = api.send(call::show_deployment(&app, id.parse().map_err(Failure::invalid)?)).await?;
+    let release = Some(deployment.release);
+    let (first, builds) = try_join!(first_of(&api, &app, release), api.send(call::list_builds(&AppQuery::of(&app))))?;
+    let build = builds.into_iter().find(|build| build.release == release);
+    show(&api, &app, build.filter(|_| first.is_some_and(|first| first.id == deployment.id)), Some(deployment)).await
+}
+
+/// Later deployments of a release, such as restarts, have nothing to do with its build.
+async fn first_of(api: &Api, app: &AppName, release: Option<ReleaseNumber>) -> Answer<Option<Deployment>> {
+    Ok(api.send(call::list_deployments(app)).await?.into_iter().rfind(|one| Some(one.release) == release))
 }
 
 async fn show(api: &Api, app: &AppName, build: Option<Build>, deployment: Option<Deployment>) -> Answer<Markup> {
@@ -67,6 +71,9 @@ async fn show(api: &Api, app: &AppName, build: Option<Build>, deployment: Option
         dl.facts { (fact("State", html! { span #outcome role="status" { (badge(tone, outcome)) } })) (deploy.facts()) }
         (deploy.steps())
         (deploy.reasons())
+        @if tone == Tone::Bad && Tab::Deploy.is_open() {
+            div.actions { (ui::offer(Endpoint::ChangeEnv, Tab::Variables.of(app), "Change variables")) (ui::offer(Endpoint::StartBuild, Tab::Deploy.of(app), "New deploy")) }
+        }
         @if let Some(beside) = &deploy.beside {
             dl.facts { (fact("It runs beside the live release at", html! { @for url in &beside.urls { div { (ui::web_link(url)) } } })) }
             div.actions { (ui::offer(Endpoint::PromoteBeside, Tab::Releases.of(app), "Promote or stop it")) }

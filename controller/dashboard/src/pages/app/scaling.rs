@@ -38,6 +38,11 @@ fn size_card(app: &AppName, process: &ProcessName, scale: &AppScale, is_automati
     let sites = Field::area("sites", "Additional servos in certain sites", 2)
         .example("fra = 2")
         .value(text::as_lines(&scale.sites));
+    let count = if visit::subject() == visit::Subject::Database {
+        count.hint("1, or 0 to stop it. For more copies, replicate it under Data.")
+    } else {
+        count
+    };
     let form = Form::new(Endpoint::SetScale, Tab::Scaling.of(app), "Scale")
         .item(process)
         .fields((!is_automatic).then_some(count))
@@ -85,7 +90,7 @@ fn rules_card(app: &AppName, process: &ProcessName, autoscale: &Autoscale) -> Ma
     let content = html! {
         @if let Some(rules) = saved {
             p { "It keeps " (rules.min) " to " (rules.max) " servos." }
-            @if let Some(status) = autoscale.status.get(process) { p.hint { "Load: " (status.load) ". " (message(&status.summary())) } }
+            @if let Some(status) = autoscale.status.get(process) { p.hint { "Load: " (status.load) " · " (message(&status.summary())) } }
         }
         (form)
     };

@@ -54,9 +54,21 @@ pub(crate) fn editor(form: Form) -> Form {
         .fields([field("Add or change", 8), Field::text("remove", "Remove").hint("Names, separated by spaces.").wide()])
 }
 
+/// What was pasted for an app, and a note if `PORT` was left out, which many `.env` files have.
+pub(super) fn of_app(form: &Submitted) -> Answer<(Variables, Option<&'static str>)> {
+    let mut set = form.variables("env")?;
+    let note = set.remove("PORT").map(|_| "PORT is skipped: Pontoon sets it for each servo.");
+    Ok((set, note))
+}
+
 /// The changes of an [`editor`], once its sender has reviewed them.
-pub(crate) fn reviewed(form: &Submitted, now: &Variables, effect: &str) -> Answer<(Variables, Vec<String>)> {
-    let (set, unset) = (form.variables("env")?, form.words::<String, Vec<_>>("remove")?);
+pub(crate) fn reviewed(
+    form: &Submitted,
+    set: Variables,
+    now: &Variables,
+    effect: &str,
+) -> Answer<(Variables, Vec<String>)> {
+    let unset: Vec<String> = form.words("remove")?;
     // The request must not depend on the present values, or a retry would be another one.
     if form.is_confirmed() {
         return Ok((set, unset));
@@ -94,7 +106,8 @@ async fn change(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
         true => "They take effect with the next deploy.",
         false => super::restart_effect(&form.api, &app).await?,
     };
-    let (set, unset) = reviewed(&form, &now, effect)?;
+    let (set, note) = of_app(&form)?;
+    let (set, unset) = reviewed(&form, set, &now, &format!("{} {effect}", note.unwrap_or_default()))?;
     let changed = form.send(call::change_env(&app, &ChangeEnv { set, unset, stage })).await.about("env")?;
     watch(changed, &app, Tab::Variables.of(&app), "Saved the variables for the next deploy")
 }

@@ -21,7 +21,9 @@ pub(super) fn routes() -> Routes {
 }
 
 async fn show(api: Api, Path(name): Path<HostName>) -> Answer<Markup> {
-    let host = api.send(call::list_hosts()).await?.into_iter().find(|host| host.name == name);
+    let hosts = api.send(call::list_hosts()).await?;
+    let is_last = hosts.iter().all(|other| other.name == name || other.state != HostState::Up);
+    let host = hosts.into_iter().find(|host| host.name == name);
     let host = host.ok_or_else(|| Failure::not_found(format!("There is no host {name}. Machines lists them.")))?;
     let (range, query) = chart::chosen_range();
     let (usage, history, servos, status, volumes, outages) = try_join!(
@@ -43,7 +45,7 @@ async fn show(api: Api, Path(name): Path<HostName>) -> Answer<Markup> {
         time: |point| point.at,
         markers: Vec::new(),
     };
-    Ok(Page::new(Section::Machines, &name).action(actions(&host, &joined(with_data))).show(html! {
+    Ok(Page::new(Section::Machines, &name).action(actions(&host, &joined(with_data), is_last)).show(html! {
         (problems::draw(status.problem_details.iter().filter(|problem| problem.app.is_none() && problem.subject == name.as_str())))
         div.card #summary {
             dl.facts {
@@ -68,14 +70,14 @@ async fn show(api: Api, Path(name): Path<HostName>) -> Answer<Markup> {
 }
 
 /// `with_data` names the apps that have volumes here.
-fn actions(host: &Host, with_data: &str) -> Markup {
+fn actions(host: &Host, with_data: &str, is_last: bool) -> Markup {
     let form = |endpoint, action, verb| {
         Form::new(endpoint, format!("/hosts/{}/{action}", host.name), verb).subject(&host.name)
     };
     let if_data = |text: &str| if with_data.is_empty() { String::new() } else { format!(" {text}: {with_data}.") };
     html! {
         @if matches!(host.state, HostState::Draining | HostState::Drained) { (form(Endpoint::UndrainHost, "undrain", "Undrain")) } @else {
-            (form(Endpoint::DrainHost, "drain", "Drain").ask(format!(
+            (form(Endpoint::DrainHost, "drain", "Drain").content(notices(Tone::Warning, is_last.then_some("No other host is up, so nothing can move, and nothing can be deployed."))).ask(format!(
                 "This moves {} to other hosts, and it gets no new ones.{}", counted(host.servos, "servo"), if_data("These pause while their volumes move")
             )))
         }

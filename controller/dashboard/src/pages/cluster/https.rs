@@ -57,8 +57,8 @@ async fn show(api: Api) -> Answer<Markup> {
 fn address_card(dashboard: Option<&Dashboard>, base_domain: &str) -> Markup {
     let set = Form::new(Endpoint::SetDashboard, "/https/dashboard", "Set the address").fields([
         Field::text("address", "Address")
-            .value(format!("pontoon.{base_domain}"))
-            .hint("With the port, unless that is 443.")
+            .maybe(dashboard.map(|now| now.url.trim_start_matches("https://")))
+            .hint(format!("As in `pontoon.{base_domain}`. Add the port unless browsers reach HTTPS at 443."))
             .required()
             .wide(),
         Field::switch("behind_proxy", "A proxy in front of the balancers has the certificate", false),

@@ -80,7 +80,7 @@ async fn attach(form: Submitted, Path(here): Path<AppName>) -> Answer<Done> {
     let variable = form.text("variable").unwrap_or(super::find(&form.api, &name).await?.variable);
     let body = ChangeLinks { replace: form.is_on("replace"), ..ChangeLinks::attach(&name, variable) };
     watch(
-        form.send(call::change_links(&app, &body)).await?,
+        form.send(call::change_links(&app, &body)).await.about("variable")?,
         &app,
         Tab::Data.of(&here),
         format!("Attached {name} to {app}"),

@@ -1,5 +1,6 @@
 //! Databases and volumes: the list of all, and the tab of one app.
 
+mod fork;
 mod links;
 mod restore;
 pub(crate) mod service;
@@ -14,7 +15,8 @@ use crate::pages::prelude::*;
 
 pub(super) fn routes() -> Routes {
     let own = vec![("/data", get(list)), ("/apps/{app}/data", get(show))];
-    [own, links::routes(), restore::routes(), service::routes(), transfer::routes(), volumes::routes()].concat()
+    [own, fork::routes(), links::routes(), restore::routes(), service::routes(), transfer::routes(), volumes::routes()]
+        .concat()
 }
 
 async fn list(api: Api) -> Answer<Markup> {
@@ -64,10 +66,12 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
     let hosts = api.send(call::list_hosts()).await.if_allowed()?.unwrap_or_default();
     let own = services.iter().find(|service| service.name == app);
     let (latest, links) = (progress::latest(&api, &app).await, links::draw(&api, &app, &services).await?);
+    let fork = fork::second_step(&api, own).await?;
     let is_changing = own
         .is_some_and(|own| own.state.tone() == Tone::Busy || own.replication.as_ref().is_some_and(|all| !all.settled));
-    Ok(Page::of_app(&app, Tab::Data).busy(data.task.is_some() || is_changing).show(html! {
+    Ok(Page::of_app(&app, Tab::Data).busy(data.task.is_some() || is_changing || fork.is_some()).show(html! {
         (problems::draw(status.problem_details.iter().filter(|problem| problem.app.as_ref() == Some(&app))))
+        @if let Some(fork) = &fork { (fork) }
         (volumes::task(&data))
         (latest)
         @if let Some(own) = own { (service::draw(own, &data)) }

@@ -1,8 +1,6 @@
-//! Snapshots, restoring to a point in time, and forks.
-//!
-//! A fork has two steps, each of which the cluster finishes by itself: an empty database is created, and a backup is restored into it.
+//! Snapshots, and restoring to a point in time.
 
-use pontoon_api::services::{CreateService, Service};
+use pontoon_api::services::Service;
 use pontoon_api::volumes::AppData;
 use pontoon_kit::clock::unix_millis;
 use pontoon_model::{MemoryBytes, RecoveryTarget, RestorableRange, Timestamp, VolumeAction};
@@ -18,8 +16,6 @@ pub(super) fn routes() -> Routes {
         ("/apps/{app}/data/snapshot", post(snapshot)),
         ("/apps/{app}/data/restore", post(to_snapshot)),
         ("/apps/{app}/data/rewind", post(to_time)),
-        ("/apps/{app}/data/fork", post(fork)),
-        ("/apps/{app}/data/fill", get(ask_fill).post(fill)),
     ]
 }
 
@@ -97,7 +93,11 @@ fn timeline(data: &AppData, service: &Service) -> Markup {
 }
 
 /// The backup that brings back `time`, or else the newest state; and that state's time.
-fn source(data: &AppData, service: &Service, time: Option<Timestamp>) -> Answer<(u32, Option<RecoveryTarget>, u64)> {
+pub(super) fn source(
+    data: &AppData,
+    service: &Service,
+    time: Option<Timestamp>,
+) -> Answer<(u32, Option<RecoveryTarget>, u64)> {
     let at = time.map_or_else(unix_millis, |time| time.0);
     let covering =
         data.best(data.restorable.iter().filter(|range| (range.from.0..=end_of(range, service)).contains(&at)));
@@ -114,7 +114,7 @@ fn source(data: &AppData, service: &Service, time: Option<Timestamp>) -> Answer<
     }
 }
 
-async fn load(api: &Api, app: &AppName) -> Answer<(AppData, Service)> {
+pub(super) async fn load(api: &Api, app: &AppName) -> Answer<(AppData, Service)> {
     try_join!(api.send(call::show_data(app)), find(api, app))
 }
 
@@ -132,59 +132,8 @@ async fn to_time(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
     let when = format!("{} UTC, which was {}", text::utc(at), text::since(unix_millis(), at));
     if let Some(copy) = form.optional::<AppName>("name")? {
         form.confirm(html! { p { (copy) " gets the data of " (when) ". " (app) " stays as it is." } })?;
-        return create_copy(&form, &app).await;
+        return super::fork::create(&form, &app, Some(at)).await;
     }
     form.confirm(notices(Tone::Warning, [format!("{app} goes back to {when}. {REPLACES}")]))?;
     start(&form, &app, VolumeAction::Restore { snapshot, to: None, until, from: None }).await
-}
-
-pub(super) fn fork_form(app: &AppName) -> Markup {
-    let form = action(Endpoint::CreateService, app, "fork", "Fork").subject(app).fields([Field::text(
-        "name",
-        "Name of the copy",
-    )
-    .required()]);
-    html! { @if may(Endpoint::DestroyApp) { (form.dialog("A new database gets the same data, and a password of its own. This one keeps running.")) } }
-}
-
-async fn fork(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
-    let data = form.send(call::show_data(&app)).await?;
-    let next = create_copy(&form, &app).await?;
-    if data.task.is_none() && !data.restorable.iter().any(|range| range.is_open) {
-        start(&form, &app, VolumeAction::Snapshot).await.leaving("The new database was created, but is empty.")?;
-    }
-    Ok(next)
-}
-
-async fn create_copy(form: &Submitted, original: &AppName) -> Answer<Done> {
-    let copy = CreateService { like: Some(original.clone()), ..CreateService::named(form.get("name")?) };
-    form.send(call::create_service(&copy)).await.about("name")?;
-    done(format!("/apps/{}/data/fill?from={original}&at={}", copy.name, text::in_query(form.raw("at"))), "")
-}
-
-async fn ask_fill(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
-    let query = visit::query();
-    let from: AppName = query.get("from")?;
-    let ((data, original), (own, copy)) = try_join!(load(&api, &from), load(&api, &app))?;
-    let waits = !copy.is_running() || data.task.is_some() || own.task.is_some();
-    let content = match source(&data, &original, query.moment("at")?) {
-        _ if waits => {
-            html! { p { (copy.state.badge()) " Stay on this page: " (app) " has no data yet. It must be ready, and backups must have ended." } }
-        }
-        Err(failure) => notices(Tone::Bad, [failure.message]),
-        Ok((.., at)) => {
-            let effect = html! { p { "This replaces all data in " (app) " with that of " (from) " as of " (text::utc(at)) " UTC." } };
-            html! { (action(Endpoint::StartVolumeTask, &app, "fill", "Copy the data").hidden("from", &from).hidden("at", query.raw("at")).content(effect)) }
-        }
-    };
-    let latest = crate::pages::app::progress::latest(&api, &app).await;
-    Ok(Page::of_app(&app, Tab::Data)
-        .busy(true)
-        .show(html! { (card("Step 2 of 2: copy the data").show(content)) (latest) }))
-}
-
-async fn fill(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
-    let (data, original) = load(&form.api, &form.get("from")?).await?;
-    let (snapshot, until, _) = source(&data, &original, form.moment("at")?)?;
-    start(&form, &app, VolumeAction::Restore { snapshot, to: None, until, from: Some(original.name) }).await
 }

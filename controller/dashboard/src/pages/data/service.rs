@@ -75,7 +75,7 @@ fn actions(service: &Service, data: &AppData) -> Markup {
     html! {
         @if service.is_running() {
             (ui::offer(Endpoint::ShowServiceUrl, format!("/apps/{name}/data/url"), "Show its URL"))
-            (super::restore::fork_form(name))
+            (super::fork::form(name))
             (action(Endpoint::UpdateService, name, "update", "Update").subject(name).dialog("It gets the newest minor version and restarts, which ends its connections."))
         }
         @if let Some(primary) = &service.standby_of {

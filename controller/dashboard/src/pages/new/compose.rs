@@ -1,5 +1,7 @@
 //! Compose files that are pasted or uploaded, for a new project or an existing one.
 
+use std::collections::BTreeMap;
+
 use axum::extract::Request;
 use pontoon_api::projects::{ChangeProject, ProjectPlan};
 use pontoon_api::query::DeployProjectQuery;
@@ -22,7 +24,7 @@ async fn ask() -> Answer<Markup> {
     let text =
         Field::area("compose", "Compose file", 12).hint("Paste it, or choose its folder if it needs other files.");
     let values = variables::field("Variables", 3)
-        .hint("The values of `${NAME}`, as in `.env`. The project stores them when you choose Review.");
+        .hint("The values of `${NAME}`, as in `.env`. The project stores them; with a folder or an archive, already at Review.");
     let form = Form::new(Endpoint::DeployProject, visit::path(), "Deploy")
         .reviewed()
         .fields([name, text])
@@ -37,32 +39,49 @@ pub(super) fn pull_field() -> Field {
 async fn deploy(mut form: Submitted, request: Request) -> Answer<Done> {
     visit::require(Endpoint::DeployProject)?;
     let archive = upload::source(&mut form, request).await?;
-    let (project, mut set) = (form.get::<ProjectName>("name")?, form.variables("env")?);
+    let (project, dry_run) = (form.get::<ProjectName>("name")?, !form.is_confirmed());
     if archive.is_some() == form.text("compose").is_some() {
         return Err(Failure::of_field("compose", "Either paste a compose file, or choose a folder or an archive."));
     }
-    let has_values = !set.is_empty();
-    if has_values {
-        let known = form.send(call::show_project_env(&project)).await.if_allowed()?.unwrap_or_default();
-        set.retain(|name, value| known.get(name) != Some(value));
-    }
-    if !set.is_empty() {
-        // Its apps would restart before the review.
-        if form.send(call::show_project(&project)).await.if_allowed()?.is_some_and(|row| !row.services.is_empty()) {
-            return Err(Failure::of_field(
-                "env",
-                format!("{project} has apps already, so change its variables on its own page."),
-            ));
+    let set = new_values(&form, &project).await?;
+    let (stores, text) = (!set.is_empty() && (!dry_run || archive.is_some()), form.raw("compose"));
+    let body = match archive {
+        Some(archive) => archive.body()?,
+        None if dry_run && !set.is_empty() => {
+            upload::Archive::of(&[("compose.yaml", text), (".env", form.raw("env"))])?.body()?
         }
+        None => text.to_owned().into(),
+    };
+    if stores {
         form.send(call::change_project(&project, &ChangeProject { set, ..Default::default() })).await.about("env")?;
         form.send(call::show_project(&project).linearizable()).await?;
     }
-    let query = DeployProjectQuery { file: None, dry_run: !form.is_confirmed(), pull: form.is_on("pull") };
-    let body = archive.as_ref().map_or_else(|| Ok(form.raw("compose").to_owned().into()), upload::Archive::body)?;
+    let query = DeployProjectQuery { file: None, dry_run, pull: form.is_on("pull") };
     let plan = form.api.upload(call::deploy_project(&project, &query), body).await.about("compose");
-    let plan = if has_values { plan.leaving(format!("The project {project} keeps the variables.")) } else { plan }?;
+    let plan = if stores {
+        plan.leaving(format!("The project {project} exists now, and keeps the variables."))
+    } else {
+        plan
+    }?;
     form.confirm(review(&plan))?;
     done(format!("/projects/{project}"), "")
+}
+
+/// The form's variables that the project lacks.
+async fn new_values(form: &Submitted, project: &ProjectName) -> Answer<BTreeMap<String, String>> {
+    let (mut set, known) =
+        (form.variables("env")?, form.send(call::show_project_env(project)).await.if_allowed()?.unwrap_or_default());
+    set.retain(|name, value| known.get(name) != Some(value));
+    // Its apps would restart without a review of that.
+    if !set.is_empty()
+        && form.send(call::show_project(project)).await.if_allowed()?.is_some_and(|row| !row.services.is_empty())
+    {
+        return Err(Failure::of_field(
+            "env",
+            format!("{project} has apps already, so change its variables on its own page."),
+        ));
+    }
+    Ok(set)
 }
 
 pub(super) fn review(plan: &ProjectPlan) -> Markup {

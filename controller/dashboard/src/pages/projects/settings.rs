@@ -18,7 +18,7 @@ pub(super) fn routes() -> Routes {
     ]
 }
 
-pub(super) async fn draw(api: &Api, Project { name, quota, used, .. }: &Project) -> Answer<Markup> {
+pub(super) async fn draw(api: &Api, Project { name, quota, used, services, .. }: &Project) -> Answer<Markup> {
     if *name == ProjectName::of_other_apps() {
         return Ok(html! {});
     }
@@ -45,10 +45,17 @@ pub(super) async fn draw(api: &Api, Project { name, quota, used, .. }: &Project)
     let destroy = action(Endpoint::DestroyProject, name, "destroy", "Destroy").subject(name);
     let destroy =
         destroy.fields([name_field(name.as_str()), Field::switch("set_aside", "Also set its volumes aside", false)]);
-    let destroy = destroy.ask(format!(
-        "This stops and deletes {}, with releases and variables. Snapshots are kept.",
-        counted(used.apps, "app")
-    ));
+    // The services of a compose file go with it; other apps do not.
+    let others = services.iter().filter(|one| one.image.is_none() && one.name == one.app.as_str()).count();
+    let destroy = match others {
+        0 => destroy.ask(format!(
+            "This stops and deletes {}, and removes its members. Snapshots are kept.",
+            counted(used.apps, "app")
+        )),
+        _ => {
+            html! { @if may(Endpoint::DestroyProject) { span.hint { "To destroy it, first destroy or move its " (counted(others, "app")) "." } } }
+        }
+    };
     Ok(html! {
         div.columns {
             @if let Some(values) = &values { (card("Variables").about("For its apps and its compose file.").action(editor).show(variables::list(values))) }
@@ -60,8 +67,12 @@ pub(super) async fn draw(api: &Api, Project { name, quota, used, .. }: &Project)
 
 async fn change_variables(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Markup> {
     let now = form.send(call::show_project_env(&project)).await?;
-    let (set, unset) =
-        variables::reviewed(&form, &now, "Its apps restart. A compose file gets them with its next deploy.")?;
+    let (set, unset) = variables::reviewed(
+        &form,
+        form.variables("env")?,
+        &now,
+        "Its apps restart. A compose file gets them with its next deploy.",
+    )?;
     let changed = form
         .send(call::change_project(&project, &ChangeProject { set, unset, ..Default::default() }))
         .await
@@ -89,5 +100,5 @@ async fn clone(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Mark
 async fn destroy(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Done> {
     check_name(&form, project.as_str())?;
     form.send(call::destroy_project(&project, &DestroyProjectQuery { volumes: form.is_on("set_aside") })).await?;
-    done("/projects", format!("Destroyed the apps of {project}"))
+    done("/projects", format!("Destroyed {project}"))
 }

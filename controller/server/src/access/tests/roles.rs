@@ -165,7 +165,7 @@ async fn each_page_admits_exactly_those_of_its_line() {
         let open = |token: &str, site: &str| {
             let request = Request::builder()
                 .method(method)
-                .uri(format!("{}?snapshot=1&from=shop", filled(path)))
+                .uri(format!("{}?snapshot=1", filled(path)))
                 .header("sec-fetch-site", site);
             api.app.answer(
                 request.header("cookie", format!("pontoon_session={token}")).body(Body::empty()).unwrap(),
