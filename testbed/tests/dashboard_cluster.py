@@ -102,10 +102,16 @@ def every_page(visitor: Visitor) -> None:
 
 
 def controllers_die(visitor: Visitor, controllers: list[int]) -> None:
-    visitor.open("/apps/shop/domains")
-    visitor.fill("Domain", "kept.example.org")
-    for pid in controllers:
+    """The first one serves the pages."""
+    visitor.open("/")
+    for pid, said in [(controllers[2], "controller down"), (controllers[1], "This controller reaches no leader")]:
         os.kill(pid, signal.SIGKILL)
+        visitor.until(said)
+    visitor.check()
+    visitor.open("/apps/shop/domains")
+    visitor.send("Add the domain", {"Domain": "kept.example.org"})
+    expect(visitor.page.get_by_role("alert")).to_be_visible()
+    os.kill(controllers[0], signal.SIGKILL)
     visitor.until("This page is out of date")
     visitor.send("Add the domain")
     visitor.sees("it is not known whether this was applied")

@@ -56,6 +56,7 @@ pub(crate) enum Subject {
 impl Subject {
     async fn of(api: &Api, name: Option<&AppName>) -> Answer<Self> {
         let Some(name) = name else { return Ok(Self::App) };
+        // The cheapest read that says whether the app exists.
         Ok(match api.send(call::show_labels(name)).await.if_allowed()? {
             None => Self::Data,
             Some(_) if api.send(call::list_services()).await?.iter().any(|service| service.name == *name) => {

@@ -21,6 +21,7 @@ function showReturned(form, fresh) {
     for (const chosen of form.querySelectorAll("[type=file]")) fresh.elements[chosen.name].files = chosen.files;
     const first = fresh.querySelector("[aria-invalid], .review, .refusal");
     if (first?.matches(".refusal")) first.tabIndex = -1;
+    if (first?.matches(".review")) fresh.lastElementChild.scrollIntoView({ block: "center" });
     first?.focus();
 }
 

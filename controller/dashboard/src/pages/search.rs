@@ -1,8 +1,9 @@
 //! Finds apps, their pages, projects, domains, machines and settings.
 
-use pontoon_api::query::AppQuery;
+use pontoon_api::query::{AppQuery, OperationsQuery};
 
 use crate::pages::prelude::*;
+use crate::visit::Subject;
 
 pub(super) fn routes() -> Routes {
     vec![("/search", get(show))]
@@ -24,6 +25,9 @@ async fn find(api: &Api, search: &str) -> Answer<Vec<Found>> {
         api.send(call::list_domains(&AppQuery::ALL))
     )?;
     let hosts = api.send(call::list_hosts()).await.if_allowed()?.unwrap_or_default();
+    let services = api.send(call::list_services()).await?;
+    let subject =
+        |app: &AppName| if services.iter().any(|one| one.name == *app) { Subject::Database } else { Subject::App };
     let mut found = Vec::new();
     let mut offer = |icon, name: String, keywords: &str, kind, path: String| {
         let text = format!("{name} {keywords}").to_lowercase();
@@ -38,7 +42,10 @@ async fn find(api: &Api, search: &str) -> Answer<Vec<Found>> {
     for place in Section::ALL.iter().map(|section| section.place()).filter(|place| place.is_open()) {
         offer(place.icon, place.name.into(), place.keywords, "Page", place.path.into());
     }
-    apps.iter().for_each(|app| offer(Icon::App, app.name.to_string(), "", "App", Tab::Overview.of(&app.name)));
+    apps.iter().for_each(|app| match subject(&app.name) {
+        Subject::App => offer(Icon::App, app.name.to_string(), "", "App", Tab::Overview.of(&app.name)),
+        _ => offer(Icon::Database, app.name.to_string(), "", "Database", Tab::Data.of(&app.name)),
+    });
     projects
         .iter()
         .for_each(|one| offer(Icon::Folder, one.name.to_string(), "", "Project", format!("/projects/{}", one.name)));
@@ -46,22 +53,23 @@ async fn find(api: &Api, search: &str) -> Answer<Vec<Found>> {
         offer(Icon::Machine, host.name.to_string(), host.site.as_str(), "Machine", format!("/hosts/{}", host.name))
     });
     domains.iter().for_each(|one| offer(Icon::Globe, one.domain.clone(), "", "Domain", Tab::Domains.of(&one.app)));
-    // Whether a tab is open depends on the app, so one with secrets is only offered to those who may change some app.
-    let tabs = Vec::from_iter(Tab::ALL[1..].iter().filter(|tab| **tab != Tab::Variables || changes_apps()));
-    for (app, tab) in apps.iter().flat_map(|app| tabs.iter().map(move |tab| (&app.name, tab))) {
-        let place = tab.place();
-        offer(place.icon, format!("{app}: {}", place.name), place.keywords, "Page", tab.of(app));
+    for (app, subject) in apps.iter().map(|app| (&app.name, subject(&app.name))) {
+        for (tab, place) in Tab::ALL[1..].iter().filter(|tab| tab.fits(subject)).map(|tab| (tab, tab.place())) {
+            offer(place.icon, format!("{app}: {}", place.name), place.keywords, "Page", tab.of(app));
+        }
     }
     found.sort_by_key(|one| !one.name.eq_ignore_ascii_case(search));
+    found.truncate(SHOWN);
+    // The only tab that needs more than seeing the app.
+    for app in &apps {
+        let Some(at) = found.iter().position(|one| one.path == Tab::Variables.of(&app.name)) else { continue };
+        let own =
+            api.send(call::show_operations(&OperationsQuery { app: Some(app.name.clone()), project: None })).await?;
+        if !own.allowed.contains(Endpoint::ShowEnv.name()) {
+            found.remove(at);
+        }
+    }
     Ok(found)
-}
-
-fn changes_apps() -> bool {
-    let roles = visit::current().and_then(|visit| Some(visit.account.user.clone()?.roles));
-    may(Endpoint::ChangeManyLabels)
-        && roles.is_none_or(|roles| {
-            roles.admin || roles.projects.values().any(|role| *role > pontoon_model::accounts::Role::Viewer)
-        })
 }
 
 async fn show(api: Api) -> Answer<Markup> {
@@ -71,7 +79,7 @@ async fn show(api: Api) -> Answer<Markup> {
         div.card.narrow {
             form.filter role="search" { (Field::text("q", "App, machine or page").value(search)) button.primary { "Search" } }
             div #results {
-                ul.results { @for one in found.iter().take(SHOWN) { li { a href=(one.path) { (one.icon) (one.name) " " span.hint { (one.kind) } } } } }
+                ul.results { @for one in &found { li { a href=(one.path) { (one.icon) (one.name) " " span.hint { (one.kind) } } } } }
                 @if found.is_empty() { (ui::empty(Icon::Search, "Nothing matches this search.")) }
             }
         }

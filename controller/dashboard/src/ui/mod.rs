@@ -87,9 +87,9 @@ pub(crate) fn fact(name: &str, value: impl Render) -> Markup {
     html! { div { dt { (name) } dd { (value) } } }
 }
 
-/// A link that looks like a button, for those who may use what it leads to.
+/// A link that looks like a button, for those who may use what it leads to, and are not there yet.
 pub(crate) fn offer(endpoint: Endpoint, to: impl AsRef<str>, text: &str) -> Markup {
-    html! { @if may(endpoint) { a.button href=(to.as_ref()) { (text) } } }
+    html! { @if may(endpoint) && to.as_ref() != crate::visit::path() { a.button href=(to.as_ref()) { (text) } } }
 }
 
 pub(crate) fn app_link(app: &AppName) -> Markup {

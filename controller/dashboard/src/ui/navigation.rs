@@ -86,12 +86,15 @@ places!(Tab {
 impl Tab {
     /// For the app or database of this page.
     pub(crate) fn is_open(self) -> bool {
-        self.place().is_open()
-            && match subject() {
-                Subject::App => true,
-                Subject::Database => !matches!(self, Self::Deploy | Self::Domains | Self::Traffic),
-                Subject::Data => self == Self::Data,
-            }
+        self.place().is_open() && self.fits(subject())
+    }
+
+    pub(crate) fn fits(self, subject: Subject) -> bool {
+        match subject {
+            Subject::App => true,
+            Subject::Database => !matches!(self, Self::Deploy | Self::Domains | Self::Traffic),
+            Subject::Data => self == Self::Data,
+        }
     }
 
     pub(crate) fn of(self, app: &AppName) -> String {

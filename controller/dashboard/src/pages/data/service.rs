@@ -79,6 +79,7 @@ fn actions(service: &Service, data: &AppData) -> Markup {
             (action(Endpoint::UpdateService, name, "update", "Update").subject(name).dialog("It gets the newest minor version and restarts, which ends its connections."))
         }
         @if let Some(primary) = &service.standby_of {
+            // This task needs the role that a forced failover does.
             (action(Endpoint::ForceFailover, primary, "promote", "Promote").subject(name).ask(format!(
                 "{primary} stops, and its apps use this standby. A running PostgreSQL primary hands over every write first; otherwise writes that have not arrived here are lost."
             )))

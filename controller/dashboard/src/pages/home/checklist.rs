@@ -50,7 +50,7 @@ pub(super) async fn draw(api: &Api, status: &Status) -> Answer<Markup> {
     Ok(html! {
         @if finished < steps.len() {
             div.card #first-steps {
-                details open[!has_app || finished < 4] {
+                details open[!has_app || finished < 4 && status.problems.is_empty()] {
                     summary { strong { "First steps" } " · " (finished) " of " (steps.len()) " done" }
                     ol.steps {
                         @for (is_done, name, why, path) in steps {

@@ -25,7 +25,7 @@ async fn show(api: Api) -> Answer<Markup> {
     };
     let page = page.action(ui::offer(Endpoint::CreateApp, "/new", "New app"));
     Ok(page.show(
-        html! { (problems::draw(problems)) (steps) @if may(Endpoint::ShowOutages) { (totals(&status)) } (content) },
+        html! { (problems::draw(problems)) (steps) (content) @if may(Endpoint::ShowOutages) { (totals(&status)) } },
     ))
 }
 

@@ -22,7 +22,7 @@ pub(crate) fn draw<'a>(problems: impl IntoIterator<Item = &'a Problem>) -> Marku
 
 fn remedy(problem: &Problem) -> Markup {
     use ProblemKind::*;
-    let of_app = |tab: Tab, text| html! { @if let Some(app) = &problem.app { a.button href=(tab.of(app)) { (text) } } };
+    let of_app = |tab: Tab, text| html! { @if let Some(app) = &problem.app { (ui::offer(Endpoint::ListApps, tab.of(app), text)) } };
     match problem.kind {
         NoHosts | EvenVoters | MembersShareSite => {
             ui::offer(Endpoint::CreateJoinToken, "/hosts#add-a-machine", "Add a machine")

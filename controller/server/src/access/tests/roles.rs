@@ -194,7 +194,8 @@ async fn each_page_admits_exactly_those_of_its_line() {
 async fn those_who_may_only_read_get_no_form_and_no_link_to_a_forbidden_page() {
     let Scene { api, callers } = scene().await;
     for (name, token) in callers.iter().filter(|(name, _)| ["viewer", "read"].contains(name)) {
-        let (mut paths, mut seen) = (vec!["/".to_owned()], std::collections::BTreeSet::new());
+        let (mut paths, mut seen) =
+            (vec!["/".to_owned(), "/search?q=shop".to_owned()], std::collections::BTreeSet::new());
         while let Some(path) = paths.pop() {
             let request = Request::get(&path).header("cookie", format!("pontoon_session={token}"));
             let (status, page) = api.send(request.body(Body::empty()).unwrap()).await;
