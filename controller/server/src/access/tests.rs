@@ -210,10 +210,10 @@ async fn a_browser_with_a_revoked_session_is_sent_to_sign_in_and_loses_its_cooki
     assert_eq!(api.run(call::revoke_token(parsed(&made["id"]))).await.0, 200);
     let cookie = format!("pontoon_session={}", made["token"].as_str().unwrap());
     // A page that is loaded, and one that updates itself.
-    for (sent, redirect) in [("x-none", "location"), ("hx-request", "hx-redirect")].repeat(6) {
-        let request = Request::get("/").header("cookie", &cookie).header(sent, "true");
+    for (sent, redirect) in [("x-none", "location"), ("pontoon-script", "pontoon-location")].repeat(6) {
+        let request = Request::get("/hosts").header("cookie", &cookie).header(sent, "true");
         let answer = api.app.answer(request.body(Body::empty()).unwrap(), office).await;
-        assert_eq!(header(&answer, redirect), Some("/sign-in?ended=true"));
+        assert_eq!(header(&answer, redirect), Some("/sign-in?ended=true&next=%2Fhosts"));
         let set = header(&answer, "set-cookie").unwrap_or_default();
         assert!(set.starts_with("pontoon_session=;") && set.contains("Max-Age=0"), "{set}");
     }
