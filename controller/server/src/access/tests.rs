@@ -329,6 +329,9 @@ async fn tokens_expire_on_time_after_a_clock_was_fast() {
 #[tokio::test]
 async fn the_use_of_a_token_is_recorded_once_an_hour_without_a_write_of_its_own() {
     let api = Fixture::with_apps().await;
+    // The writes of a new cluster must not be counted.
+    api.until_newest_level().await;
+    api.api.until(Duration::from_secs(30), |state| state.trust().sealing_key().map(drop)).await.unwrap();
     let token = api.token(&["read"], None).await;
     for _ in 0..3 {
         assert_eq!(api.ask("GET", "/v1/token", Some(&token.1), None, HERE).await.status, 200);
