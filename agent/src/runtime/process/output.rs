@@ -73,6 +73,10 @@ pub(super) fn read(
 type Sink = mpsc::Sender<Result<LogLine, RuntimeError>>;
 
 async fn copy(folder: &Path, tail: Option<u32>, follow: bool, sink: &Sink) -> io::Result<()> {
+    // The servo is being started or removed. Its follower asks again, and would get these lines twice, as they have no times.
+    if follow && Record::read(folder)?.is_none() {
+        return Ok(());
+    }
     let mut files = [Tailed::new(folder.join(OUT), false), Tailed::new(folder.join(ERR), true)];
     let mut first = true;
     loop {
@@ -173,6 +177,14 @@ mod tests {
         fs::write(folder.path().join(ERR), "oh\nno end").unwrap();
         assert_eq!(texts(folder.path(), None).await, ["1", "2", "oh", "no end"]);
         assert_eq!(texts(folder.path(), Some(2)).await, ["oh", "no end"]);
+    }
+
+    #[tokio::test]
+    async fn a_process_that_prints_before_its_record_is_written_is_not_followed_yet() {
+        let folder = tempfile::tempdir().unwrap();
+        fs::write(folder.path().join(OUT), "early\nhalf a li").unwrap();
+        let lines: Vec<LogLine> = read(ServoId(1), folder.path().to_owned(), None, true).try_collect().await.unwrap();
+        assert_eq!(lines, []);
     }
 
     #[tokio::test]
