@@ -126,6 +126,13 @@ def preview_and_rollback(visitor: Visitor, folder: str, name: str) -> None:
     visitor.until("Preview ready")
     visitor.press("link", "Promote or stop it")
     visitor.check()
+    visitor.press("button", "Set share v6")
+    with visitor.second_tab() as other:
+        other.in_dialog("Set share v6", {"Percent of the requests": "10"})
+    visitor.send("Set share v6", {"Percent of the requests": "20"})
+    visitor.sees("Saved meanwhile: 10")
+    visitor.send("Set share v6")
+    visitor.sees("20%")
     for button in ["Promote v6", "Roll back to v1"]:
         visitor.in_dialog(button)
         visitor.until("Deployed")

@@ -1,13 +1,13 @@
 //! Keeps two people who edit the same settings from overwriting each other.
 //!
 //! A revision is a hash of the settings, so nothing is stored for it. Log entries contain revisions: what goes into one must not
-//! change once it is released.
+//! change once it is released, which `tests/golden/revisions.txt` checks.
 
 use std::fmt;
 
 use pontoon_model::{AppName, Digest, ProjectName};
 
-use crate::command::{ChangeEnv, StageEnv};
+use crate::command::{ChangeEnv, ChangeUser, StageEnv, UserChange};
 use crate::{Command, KeyedCommand, Rejected, State};
 
 /// Settings that people edit together.
@@ -19,12 +19,19 @@ pub enum Edited<'a> {
     Jobs(&'a AppName),
     Limits(&'a AppName),
     Git(&'a AppName),
+    Labels(&'a AppName),
+    Shares(&'a AppName),
     Project(&'a ProjectName),
+    Members(&'a ProjectName),
     Quota(&'a ProjectName),
     Backups,
     Acme,
     Pools,
     SignIn,
+    Admins,
+    HostLabels,
+    Webhooks,
+    LogDrains,
 }
 
 impl<'a> Edited<'a> {
@@ -37,12 +44,21 @@ impl<'a> Edited<'a> {
             // Its other settings have a version.
             Command::SetAccess(command) => Self::Limits(&command.app),
             Command::ChangeGit(command) => Self::Git(&command.app),
+            Command::ChangeLabels(command) => Self::Labels(&command.app),
+            Command::SetSideRelease(command) => Self::Shares(&command.app),
+            Command::ChangeUser(ChangeUser { change: UserChange::SetRole { project, .. }, .. }) => {
+                Self::Members(project)
+            }
             Command::ChangeProject(command) => Self::Project(&command.project),
             Command::SetQuota(command) => Self::Quota(&command.project),
             Command::SetBackups(_) => Self::Backups,
             Command::SetAcme(_) => Self::Acme,
             Command::PutPool(_) => Self::Pools,
             Command::ChangeSignIn(_) => Self::SignIn,
+            Command::ChangeUser(ChangeUser { change: UserChange::SetAdmin(_), .. }) => Self::Admins,
+            Command::LabelHost(_) => Self::HostLabels,
+            Command::PutWebhook(_) => Self::Webhooks,
+            Command::PutLogDrain(_) => Self::LogDrains,
             _ => return None,
         })
     }
@@ -57,12 +73,19 @@ impl fmt::Display for Edited<'_> {
             Self::Jobs(app) => write!(f, "the cron jobs of {app}"),
             Self::Limits(app) => write!(f, "the limits of {app}"),
             Self::Git(app) => write!(f, "the git settings of {app}"),
+            Self::Labels(app) => write!(f, "the labels of {app}"),
+            Self::Shares(app) => write!(f, "the previews or the canary of {app}"),
+            Self::Members(project) => write!(f, "the members of {project}"),
             Self::Project(project) => write!(f, "the variables or grants of {project}"),
             Self::Quota(project) => write!(f, "the quota of {project}"),
             Self::Backups => f.write_str("the backup settings"),
             Self::Acme => f.write_str("the ACME settings"),
             Self::Pools => f.write_str("a pool"),
             Self::SignIn => f.write_str("the sign-in settings"),
+            Self::Admins => f.write_str("the cluster's admins"),
+            Self::HostLabels => f.write_str("the labels of a host"),
+            Self::Webhooks => f.write_str("an alert"),
+            Self::LogDrains => f.write_str("a log drain"),
         }
     }
 }
@@ -76,20 +99,37 @@ impl State {
                 // The autoscaler's changes are nobody's edit.
                 let is_manual = |process| rules(app).is_none_or(|rules| !rules.contains_key(process));
                 let all = self.app(app).into_iter().flat_map(|app| &app.scale);
-                let edits =
-                    all.map(|(process, scale)| (process, scale.size, is_manual(process).then_some(&scale.count)));
-                Digest::of_json(&Vec::from_iter(edits))
+                of_all(all.map(|(process, scale)| (process, scale.size, is_manual(process).then_some(&scale.count))))
             }
             Edited::Autoscale(app) => Digest::of_json(&rules(app)),
             Edited::Jobs(app) => Digest::of_json(&self.app(app).map(|app| &app.jobs)),
             Edited::Limits(app) => Digest::of_json(&self.edge().access_of(app).0.limits),
             Edited::Git(app) => Digest::of_json(&self.git_of(app).map(|row| row.generation)),
+            Edited::Labels(app) => Digest::of_json(&self.app(app).map(|app| &app.labels)),
+            Edited::Shares(app) => {
+                of_all(self.edge().beside_of(app).iter().filter_map(|one| Some((one.release()?, one.share, one.count))))
+            }
+            Edited::Members(name) => {
+                of_all(self.users().filter_map(|user| Some((&user.email, user.roles.projects.get(name)?))))
+            }
             Edited::Project(name) => Digest::of_json(&self.project(name).map(|row| (&row.variables, &row.grants))),
             Edited::Quota(name) => Digest::of_json(&self.project(name).map(|row| &row.quota)),
             Edited::Backups => Digest::of_json(&self.backups().map(|row| &row.target)),
             Edited::Acme => Digest::of_json(&self.acme().row().map(|row| row.version)),
-            Edited::Pools => Digest::of_json(&Vec::from_iter(self.pools().map(|row| (&row.name, &row.settings)))),
+            Edited::Pools => of_all(self.pools().map(|row| (&row.name, &row.settings))),
             Edited::SignIn => Digest::of_json(self.sign_in_settings()),
+            Edited::Admins => of_all(self.users().filter(|user| user.roles.admin).map(|user| &user.email)),
+            Edited::HostLabels => of_all(
+                self.hosts().filter(|host| !host.facts.labels.is_empty()).map(|host| (&host.name, &host.facts.labels)),
+            ),
+            Edited::Webhooks => {
+                let all = self.webhooks().into_iter().flat_map(|row| &row.hooks);
+                of_all(all.map(|(name, hook)| (name, &hook.url, &hook.events, &hook.app)))
+            }
+            Edited::LogDrains => {
+                let all = self.log_drains().into_iter().flat_map(|row| &row.drains);
+                of_all(all.map(|(name, drain)| (name, &drain.url, &drain.app, drain.requests)))
+            }
         }
     }
 
@@ -104,4 +144,8 @@ impl State {
             None => Err(Rejected::invalid("this change has no revision; send it without one")),
         }
     }
+}
+
+fn of_all(settings: impl Iterator<Item: serde::Serialize>) -> Digest {
+    Digest::of_json(&Vec::from_iter(settings))
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use expect_test::expect_file;
 use pontoon_core::command::*;
+use pontoon_core::revision::Edited;
 use pontoon_core::{
     Command, Entry, KeyedCommand, Op, Rejected, RejectedKind, Reply, State, decode_outcome, encode_outcome,
 };
@@ -862,6 +863,7 @@ fn line(text: &mut String, name: &str, bytes: &[u8]) {
 struct Samples {
     lowest: String,
     json: String,
+    revisions: String,
 }
 
 #[test]
@@ -964,6 +966,22 @@ fn row<T: Wire + PartialEq + std::fmt::Debug>(text: &mut Samples, name: &str, va
         assert_eq!(&wire::decode::<T>(&bytes).unwrap(), value);
         line(text, name, &bytes);
     }
+    // Some samples are not rows of the state.
+    if let Ok(state) = State::from_records([wire::encode(value).unwrap()]) {
+        let own = revisions(&state).into_iter().zip(revisions(&State::default())).filter(|(own, empty)| own != empty);
+        own.for_each(|(own, _)| writeln!(text.revisions, "{name}: {own}").unwrap());
+    }
+}
+
+/// A version that computed another revision from the same rows would replay the log differently.
+fn revisions(state: &State) -> Vec<String> {
+    use Edited::*;
+    let (apps, projects) = (["web", "shop"].map(name), ["team", "shop"].map(name));
+    let of_apps =
+        apps.iter().flat_map(|app| [Variables, Scale, Autoscale, Jobs, Limits, Git, Labels, Shares].map(|of| of(app)));
+    let of_projects = projects.iter().flat_map(|project| [Project, Members, Quota].map(|of| of(project)));
+    let all = of_apps.chain(of_projects).chain([Backups, Acme, Pools, SignIn, Admins, HostLabels, Webhooks, LogDrains]);
+    all.map(|edited| format!("{edited} {}", state.revision(edited).short())).collect()
 }
 
 /// Like [`row`], in the layout of an older feature level.
@@ -1047,7 +1065,9 @@ fn golden_bytes_of_every_row() {
     row_at(&mut text, "Host", &host, 1);
     let host = Host { runtime: RuntimeKind::UnlimitedDocker, ..host };
     row_at(&mut text, "Host", &host, 1);
-    row(&mut text, "Host", &Host { facts: facts(), ..host });
+    row(&mut text, "Host", &Host { facts: facts(), ..host.clone() });
+    let labels = [("disk".into(), "ssd".into())].into_iter().collect();
+    row(&mut text, "Host.labels", &Host { facts: HostFacts { labels, ..facts() }, ..host });
     let balancer = Balancer {
         name: name("lb"),
         site: name("east"),
@@ -1275,6 +1295,12 @@ fn golden_bytes_of_every_row() {
         "AccessRow.members",
         &AccessRow { app: name("web"), access: Access { members: true, ..Access::default() }, version: 3 },
     );
+    let limits = Some(AppLimits { servos: Some(2), memory: Some(MemoryBytes::mib(1)) });
+    row(
+        &mut text,
+        "AccessRow.limits",
+        &AccessRow { app: name("web"), access: Access { limits, ..Access::default() }, version: 3 },
+    );
     row(&mut text, "App.jobs", &App { jobs: [("tidy".into(), (nightly(), at))].into(), ..App::new(name("web"), at) });
     row(&mut text, "App.shared_env", &App { shared_env: ["A".into()].into(), ..App::new(name("web"), at) });
     let (shared, quota, former_apps) =
@@ -1282,6 +1308,8 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "Project.quota", &Project { shared, quota, former_apps, ..Project::new(name("team"), at) });
     expect_file!["golden/rows.txt"].assert_eq(&text.lowest);
     expect_file!["golden/rows-json.txt"].assert_eq(&text.json);
+    revisions(&State::default()).iter().for_each(|one| writeln!(text.revisions, "no rows: {one}").unwrap());
+    expect_file!["golden/revisions.txt"].assert_eq(&text.revisions);
 }
 
 #[test]

@@ -678,7 +678,7 @@ generate::endpoints! {
 
 impl Endpoint {
     /// Those that take [`operations::REVISION_HEADER`].
-    pub const WITH_REVISION: [Self; 13] = [
+    pub const WITH_REVISION: [Self; 20] = [
         Self::ChangeEnv,
         Self::SetScale,
         Self::SetAutoscale,
@@ -686,12 +686,19 @@ impl Endpoint {
         Self::SetLimits,
         Self::ConnectGit,
         Self::SetPreviews,
+        Self::ChangeLabels,
+        Self::SetBeside,
+        Self::SetMember,
         Self::ChangeProject,
         Self::SetQuota,
         Self::SetBackups,
         Self::SetAcme,
         Self::PutPool,
         Self::ChangeSignIn,
+        Self::ChangeUser,
+        Self::LabelHost,
+        Self::PutWebhook,
+        Self::PutLogDrain,
     ];
 
     /// Whether the header `Idempotency-Key` has an effect. Sources and commits are identified by their content, and a

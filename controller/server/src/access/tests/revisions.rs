@@ -4,14 +4,23 @@ use axum::body::Body;
 use http::Request;
 use pontoon_api::operations::REVISION_HEADER;
 use pontoon_api::{Endpoint, call};
+use pontoon_core::command::RegisterHost;
+use pontoon_model::{Capacity, Incarnation, RuntimeKind};
 use serde_json::{Value, json};
 
-use crate::fixture::{Fixture, TOKEN, from_json};
+use crate::fixture::{Fixture, TOKEN, from_json, parsed};
+use crate::rest::extract::Key;
 
 async fn send(api: &Fixture, token: &str, endpoint: Endpoint, revision: &str, body: &Value) -> u16 {
+    let named = |part| match part {
+        "{project}" => "team",
+        "{user}" => "dev@example.org",
+        _ if str::starts_with(part, '{') => "shop",
+        _ => part,
+    };
     let request = Request::builder()
         .method(endpoint.method())
-        .uri(endpoint.path().replace("{app}", "shop").replace("{project}", "team"))
+        .uri(Vec::from_iter(endpoint.path().split('/').map(named)).join("/"))
         .header("authorization", format!("Bearer {token}"))
         .header("content-type", "application/json")
         .header("idempotency-key", "7".repeat(32))
@@ -24,6 +33,10 @@ async fn of_two_changes_with_one_revision_exactly_one_is_applied_and_may_be_retr
     let api = Fixture::with_apps().await;
     let person = api.person("root", json!({"admin": true})).await;
     api.ok(TOKEN, call::create_project(&from_json(json!({"project": "team"})))).await;
+    api.person("dev", json!({})).await;
+    let (incarnation, capacity, runtime) = (Incarnation(1), Capacity::default(), RuntimeKind::Docker);
+    let host = RegisterHost { name: parsed("shop"), site: parsed("east"), incarnation, capacity, runtime };
+    api.api.propose(Key::none(), host).await.unwrap();
     let read = async |token| {
         api.ok(token, call::show_operations(&from_json(json!({"app": "shop", "project": "team"})))).await.revisions
     };
@@ -39,6 +52,16 @@ async fn of_two_changes_with_one_revision_exactly_one_is_applied_and_may_be_retr
             (Endpoint::ChangeProject, json!({"set": {"A": n.to_string()}})),
             (Endpoint::SetQuota, json!({"apps": n})),
             (Endpoint::SetBackups, json!({"url": folder.path(), "every_s": 3_600 * n})),
+            (Endpoint::ChangeLabels, json!({"set": {"a": n.to_string()}})),
+            (Endpoint::LabelHost, json!({"set": {"a": n.to_string()}})),
+            (Endpoint::SetMember, json!({"role": if n == 2 { "viewer" } else { "developer" }})),
+            (Endpoint::ChangeUser, json!({"admin": true})),
+            (Endpoint::PutWebhook, json!({"url": format!("https://127.0.0.1:1/{n}")})),
+            (Endpoint::PutLogDrain, json!({"url": format!("https://127.0.0.1:1/{n}")})),
+            (
+                Endpoint::SetAcme,
+                json!({"directory": "https://127.0.0.1:1/dir", "email": format!("{n}@example.org"), "agree_tos": true}),
+            ),
         ]
     };
     for ((endpoint, one), (_, other)) in changes(2).into_iter().zip(changes(3)) {
