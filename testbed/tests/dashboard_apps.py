@@ -33,6 +33,20 @@ def create(visitor: Visitor, folder: str, name: str) -> None:
     visitor.until("It is live at")
 
 
+def first_deploy_fails(visitor: Visitor, folder: str) -> None:
+    visitor.open("/new/folder")
+    visitor.page.get_by_text("More options").press("Enter")
+    visitor.send("Review", {"Name": "late", "Folder": folder, "Variables": "GREETING=hello\nBROKEN=yes"})
+    visitor.send("Create and deploy")
+    visitor.until("Retry the deploy")
+    visitor.press("link", "Change variables")
+    visitor.send("Review", {"Remove": "BROKEN"})
+    visitor.send("Apply the changes")
+    visitor.check()
+    visitor.send("Retry the deploy")
+    visitor.until("It is live at")
+
+
 def set_variables(visitor: Visitor, text: str) -> None:
     visitor.send("Review", {"Add or change": text})
     visitor.send("Apply the changes")

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from dashboard_apps import create
+from dashboard_apps import create, first_deploy_fails
 from playwright.sync_api import expect
 from visitor import IMAGE_PATIENCE, MARKUP, PATIENCE, Visitor
 
@@ -120,6 +120,7 @@ def controllers_die(visitor: Visitor, controllers: list[int]) -> None:
 
 
 def sources(visitor: Visitor, folder: str) -> None:
+    first_deploy_fails(visitor, folder)
     compose_file(visitor)
     visitor.open("/new/image")
     visitor.page.get_by_text("More options").press("Enter")

@@ -283,3 +283,13 @@ fn scale_of_the_manifest_counts_until_a_deploy_has_succeeded() {
     deploy(&mut world, 128).unwrap();
     assert_eq!(settings(&world).scale, scale(64));
 }
+
+#[test]
+fn the_source_of_a_failed_deploy_is_kept_only_while_nothing_is_live() {
+    for (mut world, is_kept) in [(new_world(), true), (live_world(), false)] {
+        let before = world.state.kept_blobs::<Vec<_>>().len();
+        let Ok(Reply::Build(build)) = world.start_build(&shop()) else { panic!("no build") };
+        world.apply(CancelBuild { app: shop(), build }).unwrap();
+        assert_eq!(world.state.kept_blobs::<Vec<_>>().len(), before + usize::from(is_kept));
+    }
+}

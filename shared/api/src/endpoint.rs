@@ -116,6 +116,9 @@ generate::endpoints! {
         /// Cancels a build.
         CancelBuild: DELETE "/v1/apps/{app}/builds/{build}", OwnApp,
             cancel_build(app: &AppName, build: BuildId) => Changed;
+        /// Builds and deploys the source of a build with `can_retry` again, with the app's present variables and without a version name.
+        RetryBuild: POST "/v1/apps/{app}/builds/{build}/retry", OwnApp,
+            retry_build(app: &AppName, build: BuildId) => Build;
         /// The output of a build. With `follow`, the stream ends with the build.
         BuildLog: GET "/v1/apps/{app}/builds/{build}/log", ReadApp,
             build_log(app: &AppName, build: BuildId), query OutputQuery => Log;

@@ -176,7 +176,7 @@ mod tests {
             (json!({"after": "shop"}), "Pontoon-Next"),
             (json!({"filter": "failed"}), "FIELD=VALUE"),
             (json!({"filter": ""}), "FIELD=VALUE"),
-            (json!({"filter": "colour=red"}), "app, architecture, created_at"),
+            (json!({"filter": "colour=red"}), "app, architecture, can_retry"),
             (json!({"filter": "app.name=shop"}), "app is not an object"),
             (json!({"filter": "id=b7"}), "id is a number"),
             (json!({"filter": "state=broken"}), "one of queued, running, succeeded, failed"),

@@ -187,6 +187,9 @@ pub struct Build {
     /// In milliseconds since 1970; 0 if the controller does not say.
     #[serde(default)]
     pub created_at: u64,
+    /// Whether it is the latest try of an app's first deploy, which has failed.
+    #[serde(default)]
+    pub can_retry: bool,
     /// If it makes an existing release for hosts of another architecture: which.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub architecture: Option<Architecture>,

@@ -106,6 +106,7 @@ mod tests {
             release: Some(ReleaseNumber(2)),
             deployment: None,
             created_at: clock::unix_millis() - 600_000,
+            can_retry: false,
             architecture: None,
         };
         let other =

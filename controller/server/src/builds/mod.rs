@@ -6,6 +6,7 @@ pub(crate) mod git;
 pub(crate) mod handlers;
 pub(crate) mod promote;
 mod release_storage;
+pub(crate) mod retry;
 pub(crate) mod source;
 mod variables;
 

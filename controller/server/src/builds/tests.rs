@@ -48,6 +48,27 @@ async fn a_source_is_inspected_stored_and_built() {
 }
 
 #[tokio::test]
+async fn only_the_latest_try_of_a_failed_first_deploy_is_retried() {
+    let (api, app) = (Fixture::start().await, parsed("site"));
+    api.run(create_app("site")).await;
+    api.until_newest_level().await;
+    let (_, source) = api.upload("site", archive(&[("index.html", ""), ("pontoon.toml", "[scale]\nweb = 2")])).await;
+    let first = api.ok(TOKEN, call::start_build(&app, &from_json(json!({"source": source["digest"]})))).await.id;
+    let is_refused = async || api.run(call::retry_build(&app, first)).await.0 == 409;
+    assert!(is_refused().await, "it is still queued");
+    api.ok(TOKEN, call::cancel_build(&app, first)).await;
+    assert!(api.ok(TOKEN, call::show_build(&app, first)).await.can_retry);
+    let second = api.ok(TOKEN, call::retry_build(&app, first)).await.id;
+    assert_eq!(
+        api.state().build(second).unwrap().settings.initial_scale[&pontoon_model::ProcessName::web()].count.total(),
+        2
+    );
+    assert!(is_refused().await, "another build is queued");
+    api.ok(TOKEN, call::cancel_build(&app, second)).await;
+    assert!(is_refused().await, "a later build has failed");
+}
+
+#[tokio::test]
 async fn the_size_at_the_top_of_scale_is_for_every_process_type() {
     let api = Fixture::start().await;
     api.until_newest_level().await;

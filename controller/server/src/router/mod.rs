@@ -99,6 +99,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::RemoveJob => route(endpoint, apps::jobs::remove),
         Endpoint::RunJob => route(endpoint, apps::jobs::run),
         Endpoint::ListBuilds => route(endpoint, builds::handlers::list),
+        Endpoint::RetryBuild => route(endpoint, builds::retry::start),
         Endpoint::CancelBuild => route(endpoint, builds::handlers::cancel),
         Endpoint::BuildLog => route(endpoint, observability::logs::build),
         Endpoint::ShowDeployment => route(endpoint, builds::handlers::deployment),

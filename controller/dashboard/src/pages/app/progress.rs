@@ -14,6 +14,7 @@ use crate::pages::prelude::*;
 pub(super) fn routes() -> Routes {
     vec![
         ("/apps/{app}/builds/{build}", get(of_build).post(cancel_build)),
+        ("/apps/{app}/builds/{build}/retry", post(retry)),
         ("/apps/{app}/deployments/{deployment}", get(of_deployment).post(cancel_deployment)),
     ]
 }
@@ -72,7 +73,11 @@ async fn show(api: &Api, app: &AppName, build: Option<Build>, deployment: Option
         (deploy.steps())
         (deploy.reasons())
         @if tone == Tone::Bad && Tab::Deploy.is_open() {
-            div.actions { (ui::offer(Endpoint::ChangeEnv, Tab::Variables.of(app), "Change variables")) (ui::offer(Endpoint::StartBuild, Tab::Deploy.of(app), "New deploy")) }
+            div.actions {
+                (ui::offer(Endpoint::ChangeEnv, Tab::Variables.of(app), "Change variables"))
+                (retry_button(deploy.build.as_ref()))
+                (ui::offer(Endpoint::StartBuild, Tab::Deploy.of(app), "New deploy"))
+            }
         }
         @if let Some(beside) = &deploy.beside {
             dl.facts { (fact("It runs beside the live release at", html! { @for url in &beside.urls { div { (ui::web_link(url)) } } })) }
@@ -178,6 +183,19 @@ impl Deploy {
     }
 }
 
+fn retry_button(build: Option<&Build>) -> Markup {
+    html! {
+        @if let Some(Build { app, id, can_retry: true, .. }) = build {
+            (Form::new(Endpoint::RetryBuild, format!("/apps/{app}/builds/{}/retry", id.0), "Retry the deploy"))
+        }
+    }
+}
+
+async fn retry(form: Submitted, Path((app, id)): Numbered) -> Answer<Done> {
+    let build = form.send(call::retry_build(&app, id.parse().map_err(Failure::invalid)?)).await?;
+    done(format!("/apps/{app}/builds/{}", build.id.0), "")
+}
+
 /// The build may have ended while its page asked.
 async fn cancel_build(form: Submitted, Path((app, id)): Numbered) -> Answer<Done> {
     let build = form.send(call::show_build(&app, id.parse().map_err(Failure::invalid)?)).await?;
@@ -201,6 +219,7 @@ pub(crate) async fn latest(api: &Api, app: &AppName) -> Markup {
     );
     // A destroyed app still has a page for its data.
     let (build, deployment) = (builds.unwrap_or_default().pop(), deployments.unwrap_or_default().pop());
+    let retry = retry_button(build.as_ref());
     let build = build.filter(|build| {
         build.state != BuildState::Succeeded && deployment.as_ref().is_none_or(|one| one.id.0 < build.id.0)
     });
@@ -209,7 +228,7 @@ pub(crate) async fn latest(api: &Api, app: &AppName) -> Markup {
     let (tone, outcome) = deploy.outcome();
     html! {
         @if deploy.build.is_some() || deploy.deployment.is_some() {
-            (card("Latest deploy").action(badge(tone, outcome)).action(html! { a.button href=(deploy.path(app)) { "Details" } }).show(deploy.reasons()))
+            (card("Latest deploy").action(badge(tone, outcome)).action(retry).action(html! { a.button href=(deploy.path(app)) { "Details" } }).show(deploy.reasons()))
         }
     }
 }

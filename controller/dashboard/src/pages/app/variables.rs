@@ -14,10 +14,16 @@ pub(super) fn routes() -> Routes {
 type Variables = BTreeMap<String, String>;
 
 async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
-    let variables = api.send(call::show_env(&app)).await?;
+    let (variables, row) = try_join!(api.send(call::show_env(&app)), api.send(call::show_app(&app)))?;
+    let first_deploy = if row.live.is_none() {
+        super::progress::latest(&api, &app).await
+    } else {
+        html! {}
+    };
     let form = editor(Form::new(Endpoint::ChangeEnv, Tab::Variables.of(&app), "Apply the changes"));
     let form = form.fields([Field::switch("stage", "Do not restart now; use them with the next deploy", false)]);
     Ok(Page::of_app(&app, Tab::Variables).show(html! {
+        (first_deploy)
         div.columns { (card("Variables").show(list(&variables))) (card("Change variables").about("Nothing changes until you have reviewed it.").show(form)) }
     }))
 }
