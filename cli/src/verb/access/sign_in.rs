@@ -44,7 +44,7 @@ pub enum Verb {
 
 #[derive(Debug, Args)]
 pub struct ConnectArgs {
-    /// Issuer URL of the provider, or https://github.com
+    #[arg(help = "Issuer URL of the provider, or https://github.com")]
     url: String,
     /// Id of the client that you have registered there
     #[arg(long, value_name = "ID")]
