@@ -56,7 +56,9 @@ pub fn effects(state: &State, outage: &Outage, now: Timestamp) -> BTreeMap<AppNa
     let (mut found, mut taken) = (BTreeMap::new(), BTreeMap::new());
     // A standby only has the data of its primary.
     let is_standby = |app: &AppName| state.primary_of(app).is_some();
-    let is_used = |app: &AppName| state.releases_with_volumes(app).next().is_some() && !is_standby(app);
+    let is_used = |app: &AppName| {
+        state.releases_with_volumes(app).next().is_some() && !is_standby(app) && !state.is_former_primary(app)
+    };
     for row in state.volumes().filter(|row| is_used(&row.app)) {
         let members = state.replicated(&row.app).map(|row| Members { state, row });
         let effect = match members.filter(|members| members.voters().any(|(_, one)| !outage.hosts.contains(&one.host)))

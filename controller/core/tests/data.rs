@@ -321,6 +321,8 @@ fn a_failover_keeps_the_name_and_leaves_the_old_primary_stopped() {
     world.converge();
     assert_eq!(reached(&world), ["c"]);
     assert!(hosts_of(&world, "db").is_empty() && world.state.primary_of(&name("standby")).is_none());
+    let outage = pontoon_core::outage::Outage { hosts: [name("a")].into(), has_quorum: true };
+    assert_eq!(pontoon_core::outage::effects(&world.state, &outage, world.now).get(&name::<AppName>("db")), None);
 }
 
 #[test]
