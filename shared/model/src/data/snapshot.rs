@@ -230,8 +230,14 @@ impl fmt::Display for VolumeAction {
             Self::Destroy => f.write_str("taking a final snapshot"),
             Self::Move { to: Some(host) } => write!(f, "moving to {host}"),
             Self::Move { to: None } => f.write_str("moving to another host"),
-            Self::Restore { snapshot, from: Some(from), .. } => write!(f, "restoring snapshot {snapshot} of {from}"),
-            Self::Restore { snapshot, .. } => write!(f, "restoring snapshot {snapshot}"),
+            Self::Restore { snapshot, from, until, .. } => {
+                let of = from.as_ref().map(|from| format!(" of {from}")).unwrap_or_default();
+                write!(
+                    f,
+                    "restoring snapshot {snapshot}{of}{}",
+                    until.map_or("", |_| " and later writes from the archive")
+                )
+            }
             Self::Failover { .. } => f.write_str("failing over to the standby"),
             Self::UseReplica { .. } => f.write_str("failing over to the replica"),
             Self::Import { volume, .. } => write!(f, "importing the volume {volume}"),
