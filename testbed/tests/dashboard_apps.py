@@ -186,6 +186,9 @@ def updates(visitor: Visitor, name: str) -> None:
     visitor.until("other.example.org")
     expect(visitor.field("Domain")).to_be_focused()
     expect(visitor.field("Domain")).to_have_value("half-typed")
+    visitor.in_dialog("Remove other.example.org")
+    visitor.sees("Removed the domain", "no domain of its own")
+    expect(visitor.field("Domain")).to_have_value("half-typed")
 
 
 def session_ends(visitor: Visitor, name: str) -> None:

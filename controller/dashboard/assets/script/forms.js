@@ -23,6 +23,8 @@ function showReturned(form, fresh) {
     if (first?.matches(".refusal")) first.tabIndex = -1;
     if (first?.matches(".review")) fresh.lastElementChild.scrollIntoView({ block: "center" });
     first?.focus();
+    // After a conflict, the rest of the page shows the other change.
+    if (main.dataset.every && !isPaused) update();
 }
 
 function showResult(page) {
@@ -31,6 +33,22 @@ function showResult(page) {
     document.title = page.title;
     main.focus();
     scrollTo(0, 0);
+}
+
+// Loading the same page again would lose what is typed into its other forms.
+async function goOn(form, next) {
+    const hasOtherInput = Array.from(main.querySelectorAll(".form[data-edited]:has(.field):not(dialog *)")).some((other) => other !== form);
+    if (!hasOtherInput || next !== location.pathname) return location.assign(next);
+    // Not as a script, which gets no toast.
+    const response = await fetch(location.href, { redirect: "error", signal: AbortSignal.timeout(20_000) });
+    if (!response.ok) return location.assign(next);
+    const page = await pageOf(response);
+    form.closest("dialog")?.close();
+    form.ariaBusy = null;
+    form.removeAttribute("data-edited");
+    document.getElementById("toast")?.remove();
+    patch(main, page.getElementById("main"));
+    form.reset();
 }
 
 document.addEventListener("submit", async (event) => {
@@ -43,7 +61,7 @@ document.addEventListener("submit", async (event) => {
     // An upload takes as long as it is large; the controller ends one that stalls.
     const sending = form.enctype.startsWith("multipart/") ? { body: data } : { body: new URLSearchParams(data), signal: AbortSignal.timeout(300_000) };
     const { ok, next, page } = await ask(form.getAttribute("action"), { method: "POST", ...sending }).catch(() => ({}));
-    if (next) return location.assign(next);
+    if (next) return goOn(form, next).catch(() => location.assign(next));
     form.ariaBusy = null;
     const [fresh, refusal] = [page?.getElementById(form.getAttribute("id")), page?.querySelector(".refusal")];
     if (fresh) return showReturned(form, fresh);

@@ -9,10 +9,11 @@ const KEPT = "dialog[open], [data-edited], [aria-busy], [data-keep]";
 let isPaused = false;
 let updatedAt = new Date();
 
+const pageOf = async (response) => new DOMParser().parseFromString(await response.text(), "text/html");
+
 async function ask(url, options = { signal: AbortSignal.timeout(20_000) }) {
     const response = await fetch(url, { ...options, headers: { "Pontoon-Script": "1" } });
-    const page = new DOMParser().parseFromString(await response.text(), "text/html");
-    return { ok: response.ok, next: response.headers.get("Pontoon-Location"), page };
+    return { ok: response.ok, next: response.headers.get("Pontoon-Location"), page: await pageOf(response) };
 }
 
 function element(name, properties, ...children) {

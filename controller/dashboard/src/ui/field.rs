@@ -186,7 +186,7 @@ impl Field {
                 (self.input(&id, entered.value.unwrap_or(&self.value), entered.error.is_some()))
                 div #{ (id) "-notes" } {
                     @if let Some(error) = entered.error { p.error.refusal role="alert" { (message(error)) } }
-                    @if entered.is_outdated && self.differs_from(entered) && !saved.is_empty() { p.saved { "Saved meanwhile: " (saved) } }
+                    @if entered.is_outdated && entered.value != Some(&self.value) && !saved.is_empty() { p.saved { "Saved meanwhile: " (saved) } }
                     @if entered.value.is_some() && self.is_upload() { p.saved.unscripted { "Choose it again, if you had." } }
                     @if !self.hint.is_empty() && entered.error.is_none() { p.hint { (message(&self.hint)) } }
                 }
