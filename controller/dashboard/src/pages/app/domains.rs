@@ -89,6 +89,7 @@ pub(crate) fn certificate(certificate: &NamedCertificate) -> Markup {
     let (tone, text) = match certificate.certificate {
         CertificateState::Uploaded => (Tone::Good, "uploaded"),
         CertificateState::Ordered => (Tone::Good, "automatic"),
+        CertificateState::Waits if certificate.error.is_some() => (Tone::Bad, "order failed"),
         CertificateState::Waits => (Tone::Busy, "being ordered"),
         CertificateState::Wildcard => (Tone::Warning, "a wildcard needs an upload"),
         CertificateState::None => (Tone::Neutral, "none"),
@@ -97,7 +98,10 @@ pub(crate) fn certificate(certificate: &NamedCertificate) -> Markup {
     html! {
         (badge(if certificate.error.is_some() { Tone::Bad } else { tone }, text))
         @if let Some(ends) = certificate.ends { span.hint { " expires " (time(ends)) } }
-        @if let Some(error) = &certificate.error { p.error { (message(error)) } }
+        @if let Some(error) = &certificate.error {
+            p.error { (message(error)) }
+            @if let Some(next) = certificate.next { p.hint { "Next try: " (time(next)) } }
+        }
     }
 }
 

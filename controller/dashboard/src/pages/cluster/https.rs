@@ -42,10 +42,14 @@ async fn show(api: Api) -> Answer<Markup> {
     let names = List::new("names", &acme.names, |name| name.host.clone()).table(&["Name", "Certificate"], |name| {
         html! { th scope="row" { (name.host) } td.prose { (domains::certificate(&name.certificate)) } }
     });
+    let wildcard = format!("*.{}", status.base_domain);
+    let no_https = certificates.iter().all(|one| !one.names.contains(&wildcard)).then(|| {
+        format!("These names get no automatic certificates. For HTTPS, add a domain to the app, or upload a certificate for `{wildcard}`.")
+    });
     let has_failed = acme.error.is_some() || acme.names.iter().any(|name| name.certificate.error.is_some());
     Ok(Page::of(Section::Https).show(html! {
         div.columns {
-            (card("Base domain").action(base).show(html! { p { "Apps are reached at " code { "APP." (status.base_domain) } "." } }))
+            (card("Base domain").action(base).show(html! { p { "Apps are reached at " code { "APP." (status.base_domain) } "." } (notices(Tone::Neutral, no_https)) }))
             (address_card(dashboard.as_ref(), &status.base_domain))
         }
         (acme_card(&acme))
