@@ -1,22 +1,16 @@
-//! The repository that an app deploys from, and the previews of its pull requests.
+//! The repository that an app deploys from.
 
-use pontoon_api::git::{
-    ApprovePull, CommitDeploy, ConnectGit, GitChanged, GitConnection, GitStatus, Previews, SetPreviews,
-};
+use pontoon_api::git::{CommitDeploy, ConnectGit, GitChanged, GitStatus};
 use pontoon_api::states::CommitState;
 use pontoon_model::git::GitSource;
 
 use crate::pages::prelude::*;
-use crate::typed::required;
 
 pub(super) fn routes() -> Routes {
     vec![
         ("/apps/{app}/git", post(reconnect)),
         ("/apps/{app}/git/sync", post(sync)),
         ("/apps/{app}/git/disconnect", post(disconnect)),
-        ("/apps/{app}/git/previews", post(set_previews)),
-        ("/apps/{app}/git/previews/off", post(end_previews)),
-        ("/apps/{app}/git/approve", post(approve)),
     ]
 }
 
@@ -112,11 +106,11 @@ pub(super) fn cards(app: &AppName, status: &GitStatus) -> Markup {
     };
     html! {
         (card("Repository").action(form(Endpoint::SyncGit, "/sync", "Check now")).action(connect("Edit")).action(disconnect).show(content))
-        (preview_card(app, connection, status.previews.as_ref()))
+        (super::pull_requests::draw(app, connection, status.previews.as_ref()))
     }
 }
 
-fn commit(app: &AppName, head: Option<&CommitDeploy>) -> Markup {
+pub(super) fn commit(app: &AppName, head: Option<&CommitDeploy>) -> Markup {
     let Some(head) = head else { return html! { p { (badge(Tone::Busy, "fetching")) } } };
     html! {
         div.actions {
@@ -126,52 +120,6 @@ fn commit(app: &AppName, head: Option<&CommitDeploy>) -> Markup {
         (notices(Tone::Bad, &head.reason))
         (notices(Tone::Warning, &head.notes))
     }
-}
-
-fn preview_card(app: &AppName, connection: &GitConnection, previews: Option<&Previews>) -> Markup {
-    let (heading, defaults) = (card("Pull requests"), SetPreviews::default());
-    let on = Form::new(Endpoint::SetPreviews, format!("/apps/{app}/git/previews"), "Turn on previews").fields([
-        Field::number("limit", "Most at a time").value(defaults.limit).required(),
-        Field::text("sleep", "Sleep without requests after")
-            .value(text::seconds(defaults.sleep_after_seconds))
-            .required(),
-        Field::switch("public", "Anybody may visit them", false).hint("Otherwise only the project's members."),
-    ]);
-    let on = on.more([
-        Field::text("fork", "Database to copy for each"),
-        Field::secret("password", "Basic auth").hint("As `USER:PASSWORD`."),
-        Field::area("processes", "Processes besides web", 2).example("worker = 1"),
-        super::variables::field("Variables", 3),
-    ]);
-    let previews = match previews {
-        Some(previews) => previews,
-        None if connection.forge.is_none() => {
-            return heading.show(html! { p.hint { "With an access token, each pull request can get a preview." } });
-        }
-        None => {
-            return heading
-                .action(on.dialog("Each pull request gets an app of its own."))
-                .show(html! { p.hint { "Previews are off." } });
-        }
-    };
-    let list = List::new("pull requests", &previews.pull_requests, |pull| pull.number.to_string())
-        .or(Icon::Branch, "No pull request is open.");
-    let list = list.table(&["Number", "Commit", "Address", ""], |pull| {
-        let approve = Form::new(Endpoint::ApprovePull, format!("/apps/{app}/git/approve"), "Approve").item(pull.number);
-        html! {
-            th scope="row" { "#" (pull.number) }
-            td.prose { (commit(pull.app.as_ref().unwrap_or(app), pull.head.as_ref())) }
-            td { @if let Some(url) = &pull.url { (ui::web_link(url)) } }
-            td {
-                @if let Some(head) = pull.head.as_ref().filter(|head| head.state == CommitState::NeedsApproval) {
-                    (approve.hidden("commit", &head.commit.id).ask(format!("An outsider's commit `{}` then runs on your machines. Read it first.", head.commit.id)))
-                }
-            }
-        }
-    });
-    let off = Form::new(Endpoint::EndPreviews, format!("/apps/{app}/git/previews/off"), "Turn off previews")
-        .ask("All previews are destroyed with their data.");
-    heading.action(off).show(html! { (notices(Tone::Bad, &previews.error)) (list) })
 }
 
 async fn reconnect(form: Submitted, Path(app): Path<AppName>) -> Answer<Markup> {
@@ -185,29 +133,4 @@ async fn disconnect(form: Submitted, Path(app): Path<AppName>) -> Answer<Markup>
 async fn sync(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
     form.send(call::sync_git(&app)).await?;
     done(Tab::Deploy.of(&app), "Checking the repository")
-}
-
-async fn set_previews(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
-    let body = SetPreviews {
-        limit: form.count("limit")?,
-        sleep_after_seconds: required("sleep", form.seconds("sleep")?)?,
-        env: form.variables("env")?,
-        processes: form.lines("processes")?,
-        login: form.text("password"),
-        fork: form.optional("fork")?,
-        public: form.is_on("public"),
-    };
-    form.send(call::set_previews(&app, &body)).await?;
-    done(Tab::Deploy.of(&app), "Previews are on")
-}
-
-async fn end_previews(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
-    form.send(call::end_previews(&app)).await?;
-    done(Tab::Deploy.of(&app), "Previews are off")
-}
-
-async fn approve(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
-    form.send(call::approve_pull(&app, &ApprovePull { number: form.count("item")?, commit: form.get("commit")? }))
-        .await?;
-    done(Tab::Deploy.of(&app), "Approved the commit")
 }

@@ -8,6 +8,7 @@ mod logs;
 mod metrics;
 pub(crate) mod overview;
 pub(crate) mod progress;
+mod pull_requests;
 mod releases;
 mod scaling;
 pub(crate) mod settings;
@@ -27,6 +28,7 @@ pub(super) fn routes() -> Routes {
         deploy::routes(),
         domains::routes(),
         git::routes(),
+        pull_requests::routes(),
         jobs::routes(),
         logs::routes(),
         metrics::routes(),
