@@ -300,7 +300,7 @@ fn a_preview_gets_a_fork_of_a_service_behind_a_password() -> Result<()> {
     cluster.run(&["service", "create", "postgres", "db", "--attach", "shop"])?.ok()?;
     sql("db", "CREATE TABLE orders AS SELECT generate_series(1, 1000)")?;
     refused(scene.pontoon("git previews on --fork db", ""), "only for the project's members")?;
-    refused(scene.pontoon("git previews on --fork db --public", ""), "leave out --public")?;
+    refused(scene.pontoon("git previews on --fork db --public", ""), "do not make the previews public")?;
     let commit = scene.pull("one", "web/page")?;
     scene.pontoon("git previews on --fork db --user team", "open sesame")?;
     scene.until_status(&commit, "success", "Deployed")?;

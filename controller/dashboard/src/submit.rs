@@ -182,8 +182,11 @@ pub(crate) async fn handle(
     let Some(failure) = response.extensions_mut().remove::<Failure>() else { return Ok(response) };
     let returned = Arc::new(Returned { typed: copy_of(&input), failure, is_shown: false.into() });
     let page = draw_again(pages, origin, headers, &returned).await;
-    let page =
-        page.unwrap_or_else(|| kept(&returned.typed, has_files, message(&returned.failure.message)).into_response());
+    let why = html! {
+        @if returned.failure.status == StatusCode::CONFLICT { p { "This form may be out of date. Load its page again to see what is possible now." } }
+        (message(&returned.failure.message))
+    };
+    let page = page.unwrap_or_else(|| kept(&returned.typed, has_files, why).into_response());
     Ok((returned.failure.status, page).into_response())
 }
 

@@ -75,7 +75,7 @@ impl State {
         }
         match (&rules.fork, rules.members || rules.login.is_some()) {
             (Some(service), false) => {
-                invalid(format!("a fork of {service} would show its data to anybody; leave out --public"))
+                invalid(format!("a fork of {service} would show its data to anybody; do not make the previews public"))
             }
             (Some(service), true) => self.attachments(&app.name, service).map(drop),
             (None, _) => Ok(()),

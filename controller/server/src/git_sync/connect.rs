@@ -93,7 +93,7 @@ pub(crate) async fn connect(
     notes.push(match webhook_url {
         Some(url) => add_webhook(&sync, forge.zip(credentials.token), &url, &secret).await,
         None => {
-            "there is no webhook, as the forge has no public URL of a controller; --controller-url gives one".to_owned()
+            "there is no webhook, as the forge has no public URL of a controller; give the dashboard an address (or use --controller-url), and connect again".to_owned()
         }
     });
     notes.push(format!("the repository is polled every {poll_secs} s"));

@@ -42,9 +42,9 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         .fields([name_field(app.as_str())])
         .fields(backup);
     let effect = format!(
-        "This stops {}, and {} will no longer answer. Its releases and variables are deleted for good. Its volumes and snapshots are kept.",
+        "This stops {}{}. Its releases and variables are deleted for good. Its volumes and snapshots are kept.",
         counted(row.ready, "servo"),
-        joined(&row.domains),
+        if service.is_none() { format!(", and {} will no longer answer", joined(&row.domains)) } else { String::new() },
     );
     Ok(Page::of_app(&app, Tab::Settings).show(html! {
         (label_card(Form::new(Endpoint::ChangeLabels, format!("/apps/{app}/labels"), "Change labels"), &row.labels))
@@ -72,7 +72,9 @@ pub(crate) fn label_card(form: Form, labels: &Labels) -> Markup {
         Field::text("remove", "Remove").hint("Names, separated by spaces.").wide(),
     ]);
     let shown = html! { @if labels.is_empty() { p.hint { "It has no labels." } } @else { dl.facts { @for (name, value) in labels.iter() { (fact(name, value.as_str())) } } } };
-    card("Labels").action(form.dialog("Labels that you do not name stay as they are.")).show(shown)
+    card("Labels")
+        .action(form.content(shown.clone()).dialog("Labels that you do not name stay as they are."))
+        .show(shown)
 }
 
 pub(crate) fn label_changes(form: &Submitted) -> Answer<ChangeLabels> {

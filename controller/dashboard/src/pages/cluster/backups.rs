@@ -89,6 +89,14 @@ async fn save(form: Submitted) -> Answer<Markup> {
         every_s: required("interval", form.seconds("interval")?)?,
         bundles: form.is_on("bundles"),
     };
+    if body.url.starts_with("s3://")
+        && let Some(missing) = ["access_key", "secret_key"].into_iter().find(|key| form.text(key).is_none())
+    {
+        return Err(Failure::of_field(
+            missing,
+            "A bucket needs both keys. Enter this one, also if it has not changed.",
+        ));
+    }
     let set = form.send(call::set_backups(&body)).await?;
     let versioned = if set.versioned {
         " The bucket keeps deleted files, so give it a lifecycle rule for noncurrent versions."

@@ -60,7 +60,8 @@ pub(crate) async fn set(
     };
     let silent = |_| Err(format!("{url} did not respond within {} s; check the endpoint", CHECK_TIMEOUT.as_secs()));
     let checked = tokio::time::timeout(CHECK_TIMEOUT, target.check()).await.unwrap_or_else(silent);
-    let deleted = checked.map_err(|why| ApiError::conflict(format!("{why}. Nothing was changed")))?;
+    let deleted =
+        checked.map_err(|why| ApiError::conflict(format!("{}. Nothing was changed", why.trim_end_matches('.'))))?;
     // One passphrase for all backups, so that people need to keep only one.
     let known = api.feed.look(|state| state.backups().map(|row| row.target.passphrase.clone()));
     let passphrase = match known {
