@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use pontoon_api::network::Network;
 use pontoon_api::outages::Outage;
+use pontoon_api::problems::Problem;
 use pontoon_api::services::Service;
 use pontoon_api::states::{ControllerRole, HostState, NetworkWay};
 use pontoon_api::{Balancer, Controller, Host, Servo};
@@ -28,9 +29,11 @@ struct Map {
     services: Vec<Service>,
     network: Network,
     outages: Option<Arc<Checked>>,
+    /// Their servos may be ready all the same, as a primary without its standbys is.
+    failing: BTreeSet<AppName>,
 }
 
-pub(super) async fn draw(api: &Api) -> Answer<Markup> {
+pub(super) async fn draw(api: &Api, problems: &[Problem]) -> Answer<Markup> {
     let (hosts, controllers, balancers, servos, services, network, outages) = try_join!(
         api.send(call::list_hosts()),
         api.send(call::list_controllers()),
@@ -40,7 +43,9 @@ pub(super) async fn draw(api: &Api) -> Answer<Markup> {
         api.send(call::show_network()),
         api.outages(),
     )?;
-    let map = Map { hosts, controllers, balancers, servos, services, network, outages };
+    let failing =
+        problems.iter().filter(|one| one.severity.tone() == Tone::Bad).filter_map(|one| one.app.clone()).collect();
+    let map = Map { hosts, controllers, balancers, servos, services, network, outages, failing };
     let sites = map.hosts.iter().map(|one| &one.site).chain(map.controllers.iter().map(|one| &one.site));
     let sites = Vec::from_iter(BTreeSet::from_iter(sites.chain(map.balancers.iter().map(|one| &one.site))));
     Ok(html! {
@@ -153,7 +158,8 @@ impl Map {
         let mut apps = Vec::from_iter(
             of_kind.filter_map(|(_, all)| Some((*all.iter().max_by_key(|servo| servo.state.tone())?, all.len()))),
         );
-        apps.sort_by_key(|(worst, _)| worst.state.tone() != Tone::Bad);
+        let tone = |servo: &Servo| if self.failing.contains(&servo.app) { Tone::Bad } else { servo.state.tone() };
+        apps.sort_by_key(|(worst, _)| tone(worst) != Tone::Bad);
         let (title, tab) = if are_databases { ("Databases", Tab::Data) } else { ("Apps", Tab::Overview) };
         html! {
             @if !apps.is_empty() {
@@ -164,8 +170,8 @@ impl Map {
                             @let replication = services.get(&worst.app).and_then(|service| service.replication.as_ref());
                             @let members = replication.iter().flat_map(|all| &all.members).filter(|member| member.site.as_ref() == Some(site));
                             li {
-                                a.(worst.state.tone().class()) href=(tab.of(&worst.app)) {
-                                    (worst.state.tone().icon()) (worst.app) span.hidden { " " (worst.state) }
+                                a.(tone(worst).class()) href=(tab.of(&worst.app)) {
+                                    (tone(worst).icon()) (worst.app) span.hidden { " " @if self.failing.contains(&worst.app) { "has a critical problem" } @else { (worst.state) } }
                                     @if replication.is_some() { span.hint { (joined(members.map(|member| &member.role))) } }
                                     @else if *count > 1 { span.hint { "×" (count) } }
                                 }

@@ -15,7 +15,7 @@ pub(super) fn routes() -> Routes {
 async fn show(api: Api) -> Answer<Markup> {
     let status = api.send(call::show_status()).await?;
     let (steps, content) = match may(Endpoint::ShowOutages) {
-        true => try_join!(checklist::draw(&api, &status), map::draw(&api))?,
+        true => try_join!(checklist::draw(&api, &status), map::draw(&api, &status.problem_details))?,
         false => (html! {}, card("Your apps").show(super::app::list(&api.send(call::list_apps()).await?))),
     };
     let problems = &status.problem_details;
