@@ -36,6 +36,8 @@ def main() -> None:
             "sources": lambda: cluster.sources(visitor, folder),
             "first-day": lambda: data.first_day(visitor, folder),
             "service": lambda: data.service(visitor, folder),
+            "standby": lambda: data.add_standby(visitor),
+            "lost-host": lambda: data.lost_host(visitor),
         }[journey]()
         browser.close()
     assert not problems, problems

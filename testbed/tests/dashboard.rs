@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use pontoon_testbed::{Cluster, Options, app, http, skip};
+use pontoon_testbed::{Cluster, Options, app, http, skip, until};
 
 /// A link that signs one browser in.
 fn link(cluster: &Cluster) -> Result<String> {
@@ -20,15 +21,13 @@ fn driver() -> Result<PathBuf> {
     Ok(String::from_utf8(output.stdout)?.trim().into())
 }
 
+fn driver_or_skip(what: &str) -> Option<PathBuf> {
+    driver().map_err(|why| skip::browser_or_skip(what, Err(why))).ok()
+}
+
 /// Runs journeys of `dashboard.py` in one new cluster.
 fn visit(options: Options, journeys: &[&str]) -> Result<()> {
-    let python = match driver() {
-        Ok(python) => python,
-        Err(why) => {
-            skip::browser_or_skip("the dashboard in a browser", Err(why));
-            return Ok(());
-        }
-    };
+    let Some(python) = driver_or_skip("the dashboard in a browser") else { return Ok(()) };
     let (mut cluster, folder) = (Cluster::start(options)?, tempfile::tempdir()?);
     if journeys == ["sources"] {
         cluster.configure_controllers("source_networks = [\"127.0.0.1\"]")?;
@@ -37,17 +36,20 @@ fn visit(options: Options, journeys: &[&str]) -> Result<()> {
     let web = r#"web: [ -z "$BROKEN" ] || { echo "broken: $BROKEN"; exit 3; }; sleep ${SLOW:-0}; printf 'greeting: \033[32m%s\n' "$GREETING"; exec perl server.pl"#;
     std::fs::write(source.join("Procfile"), web)?;
     std::fs::write(source.join("pontoon.toml"), "[env]\nGREETING = { required = true }")?;
-    for journey in journeys {
-        let mut visit = Command::new(&python);
-        visit
-            .arg("-B")
-            .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/dashboard.py"))
-            .current_dir(folder.path());
-        visit.arg(link(&cluster)?).arg(python.with_file_name("../axe.min.js")).arg(&source).arg(journey);
-        let output =
-            visit.args(cluster.controllers.iter().filter_map(|one| one.pid()).map(|pid| pid.to_string())).output()?;
-        ensure!(output.status.success(), "{journey}: {}", String::from_utf8_lossy(&output.stderr));
-    }
+    journeys.iter().try_for_each(|journey| run(&python, &cluster, &source, journey))
+}
+
+/// The journey's files go beside `source`.
+fn run(python: &Path, cluster: &Cluster, source: &Path, journey: &str) -> Result<()> {
+    let mut visit = Command::new(python);
+    visit
+        .arg("-B")
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/dashboard.py"))
+        .current_dir(source.with_file_name(""));
+    visit.arg(link(cluster)?).arg(python.with_file_name("../axe.min.js")).arg(source).arg(journey);
+    let output =
+        visit.args(cluster.controllers.iter().filter_map(|one| one.pid()).map(|pid| pid.to_string())).output()?;
+    ensure!(output.status.success(), "{journey}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }
 
@@ -81,19 +83,45 @@ fn a_service_is_created_restored_and_destroyed_in_a_browser() -> Result<()> {
 }
 
 #[test]
+fn databases_of_a_lost_host_come_back_in_a_browser_with_their_last_writes() -> Result<()> {
+    let what = "recovery in a browser";
+    let Some(python) = driver_or_skip(what).filter(|_| skip::root_or_skip(what)) else { return Ok(()) };
+    let (mut cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
+    let source = folder.path().join("none");
+    let sql = |cluster: &Cluster, name, query| cluster.run(&["service", "connect", name, "--", "-Atc", query])?.ok();
+    let host = cluster.json(&["hosts"])?[0]["name"].as_str().context("a host")?.to_owned();
+    for name in ["single", "paired"] {
+        cluster.run(&["service", "create", "postgres", name, "--host", &host])?.ok()?;
+        cluster.run(&["service", "backup", name])?.ok()?;
+        sql(&cluster, name, "CREATE TABLE kept AS SELECT 42")?;
+    }
+    let written = pontoon_kit::clock::unix_millis();
+    run(&python, &cluster, &source, "standby")?;
+    until("the write to be archived", Duration::from_secs(120), || {
+        sql(&cluster, "single", "INSERT INTO kept VALUES (1)")?;
+        let ranges = cluster.json(&["volume", "show", "--app", "single"])?["restorable"].take();
+        ensure!(
+            ranges.as_array().into_iter().flatten().any(|range| range["until"].as_u64() > Some(written)),
+            "{ranges}"
+        );
+        Ok(())
+    })?;
+    crate::services::lose_host_of(&mut cluster, "single")?;
+    run(&python, &cluster, &source, "lost-host")?;
+    for name in ["single", "paired-standby"] {
+        ensure!(sql(&cluster, name, "SELECT * FROM kept")?.contains("42"), "{name}");
+    }
+    Ok(())
+}
+
+#[test]
 fn each_kind_of_source_is_deployed_in_a_browser() -> Result<()> {
     visit_as_root("sources")
 }
 
 #[test]
 fn a_team_signs_in_with_a_browser_at_the_dashboards_address() -> Result<()> {
-    let python = match driver() {
-        Ok(python) => python,
-        Err(why) => {
-            skip::browser_or_skip("accounts in a browser", Err(why));
-            return Ok(());
-        }
-    };
+    let Some(python) = driver_or_skip("accounts in a browser") else { return Ok(()) };
     if !skip::acme_or_skip("accounts in a browser") {
         return Ok(());
     }

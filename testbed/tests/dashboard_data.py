@@ -85,7 +85,7 @@ def dumps_and_points_in_time(visitor: Visitor) -> None:
     visitor.is_refused("Time (UTC)", "2001-01-01T00:00:01", "No backup has this time")
     visitor.send("Review", {"Time (UTC)": before})
     visitor.send("Restore")
-    fill_copy(visitor)
+    fill_copy(visitor, cancels_once=True)
     sql(visitor, "copy", count, f"{ROWS} rows")
     visitor.open("/apps/db/data")
     visitor.in_dialog("Import", {"Replace all its data, if it is not empty": "on", "Or a dump": "db.dump"})
@@ -93,11 +93,16 @@ def dumps_and_points_in_time(visitor: Visitor) -> None:
     sql(visitor, "db", count, f"{ROWS} rows")
 
 
-def fill_copy(visitor: Visitor) -> None:
+def fill_copy(visitor: Visitor, cancels_once: bool = False) -> None:
     visitor.until("This replaces all data", IMAGE_PATIENCE)
     visitor.send("Copy the data")
+    if cancels_once:
+        visitor.in_dialog("Cancel the task")
+        visitor.sees("The data was not copied")
+        visitor.in_dialog("Copy again")
     visitor.until("finished restoring", IMAGE_PATIENCE)
     visitor.until("State ready")
+    assert "was not copied" not in visitor.text()
 
 
 def service(visitor: Visitor, folder: str) -> None:
@@ -128,3 +133,25 @@ def service(visitor: Visitor, folder: str) -> None:
     visitor.open("/apps/cache/settings")
     visitor.in_dialog("Destroy cache", {"Type cache to confirm": "cache"})
     visitor.until("the service was destroyed")
+
+
+def add_standby(visitor: Visitor) -> None:
+    visitor.open("/apps/paired/data")
+    visitor.in_dialog("Add a standby")
+    visitor.until("Promote paired-standby", IMAGE_PATIENCE)
+
+
+def lost_host(visitor: Visitor) -> None:
+    """Follows only what the home page offers."""
+    for database, button, outcome in [
+        ("paired", "Promote paired-standby", "Its standby has taken over"),
+        ("single", "Restore the latest backup", "finished restoring"),
+    ]:
+        visitor.open("/")
+        problem = visitor.page.locator("#problems li", has_text=f"{database}: its volumes")
+        visitor.open(problem.get_by_role("link", name="Recover").get_attribute("href"))
+        assert "Take a snapshot" not in visitor.text()
+        visitor.check()
+        visitor.in_dialog(button)
+        visitor.until(outcome, IMAGE_PATIENCE)
+    visitor.until("State ready")

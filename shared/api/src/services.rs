@@ -53,6 +53,9 @@ pub struct Service {
     pub supports: BTreeSet<Capability>,
     pub standby: Option<AppName>,
     pub standby_of: Option<AppName>,
+    /// Whether its standby has taken over, and it has stayed stopped with its old data.
+    #[serde(default)]
+    pub replaced: bool,
     pub last_backup: Option<Timestamp>,
     /// `None` for a single server.
     pub replication: Option<Replication>,

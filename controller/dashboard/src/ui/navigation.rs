@@ -42,7 +42,7 @@ places!(Section {
     Overview: "/", "Overview", Map, ShowStatus, "home sites status problems";
     Apps: "/apps", "Apps", App, ListApps, "";
     Projects: "/projects", "Projects", Folder, ListProjects, "compose members quota";
-    Data: "/data", "Databases", Database, ListServices, "volumes services postgres";
+    Data: "/data", "Databases", Database, ListServices, "volumes services postgres standby replicas";
     Templates: "/templates", "Templates", Grid, SearchTemplates, "gallery catalogue";
     Machines: "/hosts", "Machines", Machine, ListHosts, "hosts controllers balancers network join";
     Pools: "/pools", "Pools", Cloud, ListPools, "cloud ec2 hetzner digitalocean";

@@ -64,6 +64,7 @@ fn service(state: &State, name: &AppName, usage: &[ReportedUsage]) -> Option<Ser
         supports,
         standby: state.standby_of(name).cloned(),
         standby_of: state.primary_of(name).cloned(),
+        replaced: state.is_former_primary(name),
         last_backup: last_snapshot(state, name),
         replication: replication::describe::replication(state, name, usage),
     })

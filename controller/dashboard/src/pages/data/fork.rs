@@ -3,7 +3,8 @@
 
 use pontoon_api::ChangeLabels;
 use pontoon_api::services::{CreateService, Service};
-use pontoon_model::{Timestamp, VolumeAction};
+use pontoon_api::volumes::AppData;
+use pontoon_model::{EndedTask, RecoveryTarget, Timestamp, VolumeAction};
 
 use super::action;
 use super::restore::{load, source};
@@ -18,8 +19,12 @@ pub(super) fn routes() -> Routes {
     ]
 }
 
-/// `ORIGINAL`, or `ORIGINAL@UNIX_MILLISECONDS`.
 const LABEL: &str = "fork.pending";
+
+/// `at` is in Unix milliseconds.
+fn label_value(original: &AppName, at: Option<u64>) -> String {
+    at.map_or_else(|| original.to_string(), |at| format!("{original}@{at}"))
+}
 
 pub(super) fn form(app: &AppName) -> Markup {
     let form = action(Endpoint::CreateService, app, "fork", "Fork").subject(app).fields([Field::text(
@@ -44,7 +49,7 @@ async fn fork(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
 pub(super) async fn create(form: &Submitted, original: &AppName, at: Option<u64>) -> Answer<Done> {
     let copy = CreateService { like: Some(original.clone()), ..CreateService::named(form.get("name")?) };
     form.send(call::create_service(&copy)).await.about("name")?;
-    let wanted = at.map_or_else(|| original.to_string(), |at| format!("{original}@{at}"));
+    let wanted = label_value(original, at);
     let label = ChangeLabels { set: [(LABEL.into(), wanted.into())].into_iter().collect(), unset: Vec::new() };
     form.send(call::change_labels(&copy.name, &label))
         .await
@@ -86,6 +91,26 @@ pub(super) async fn second_step(api: &Api, copy: Option<&Service>) -> Answer<Opt
         heading
             .show(html! { (notices(Tone::Warning, ["This fork does not have the original's data yet."])) (content) }),
     ))
+}
+
+/// The label is gone once the copying has begun, but a task that has failed says what was wanted.
+pub(super) fn failed_copy(data: &AppData) -> Markup {
+    let is_restore = |action: &VolumeAction| matches!(action, VolumeAction::Restore { .. });
+    let is_running = data.task.as_ref().is_some_and(|task| is_restore(&task.action));
+    // The tasks of a destroyed database stay with its name.
+    let is_own = |task: &&EndedTask| data.volumes.iter().any(|volume| volume.created_at <= task.at);
+    let last = data.ended.iter().filter(is_own).rfind(|task| is_restore(&task.action)).filter(|_| !is_running);
+    let Some(EndedTask { action: VolumeAction::Restore { from: Some(from), until, .. }, error: Some(why), .. }) = last
+    else {
+        return html! {};
+    };
+    let at = if let Some(RecoveryTarget::Time(at)) = until { Some(at.0) } else { None };
+    let when = at.map_or_else(|| "its latest backup".to_owned(), |at| format!("{} UTC", text::utc(at)));
+    let again =
+        action(Endpoint::StartVolumeTask, &data.app, "fill", "Copy again").hidden("item", label_value(from, at));
+    card("The data was not copied")
+        .action(again.ask(format!("This replaces all data in {} with that of {from} as of {when}.", data.app)))
+        .show(notices(Tone::Bad, [format!("{} did not get the data of {from}: {why}", data.app)]))
 }
 
 async fn fill(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {

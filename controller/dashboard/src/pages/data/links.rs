@@ -32,7 +32,7 @@ fn detach_form(app: &AppName, name: &str) -> Markup {
 
 pub(super) async fn draw(api: &Api, app: &AppName, services: &[Service]) -> Answer<Markup> {
     if let Some(service) = services.iter().find(|service| service.name == *app) {
-        return of_service(api, service, services).await;
+        return if service.replaced { Ok(html! {}) } else { of_service(api, service, services).await };
     }
     // A destroyed app and a compose project have data, but no links.
     let Some(row) = api.send(call::show_app(app)).await.if_allowed()? else { return Ok(html! {}) };

@@ -2,12 +2,15 @@
 
 mod fork;
 mod links;
+mod recovery;
 mod restore;
 pub(crate) mod service;
 mod transfer;
 mod volumes;
 
+use pontoon_api::problems::ProblemKind;
 use pontoon_api::services::Service;
+use pontoon_model::VolumeAction;
 
 use super::app::progress;
 use super::home::problems;
@@ -15,8 +18,17 @@ use crate::pages::prelude::*;
 
 pub(super) fn routes() -> Routes {
     let own = vec![("/data", get(list)), ("/apps/{app}/data", get(show))];
-    [own, fork::routes(), links::routes(), restore::routes(), service::routes(), transfer::routes(), volumes::routes()]
-        .concat()
+    [
+        own,
+        fork::routes(),
+        links::routes(),
+        recovery::routes(),
+        restore::routes(),
+        service::routes(),
+        transfer::routes(),
+        volumes::routes(),
+    ]
+    .concat()
 }
 
 async fn list(api: Api) -> Answer<Markup> {
@@ -64,20 +76,32 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
     let (data, services, status) =
         try_join!(api.send(call::show_data(&app)), api.send(call::list_services()), api.send(call::show_status()))?;
     let hosts = api.send(call::list_hosts()).await.if_allowed()?.unwrap_or_default();
-    let own = services.iter().find(|service| service.name == app);
+    let named = |name: Option<&AppName>| services.iter().find(|service| Some(&service.name) == name);
+    let own = named(Some(&app));
+    let (standby, primary) =
+        own.map_or((None, None), |own| (named(own.standby.as_ref()), named(own.standby_of.as_ref())));
+    let problems = status
+        .problem_details
+        .iter()
+        .filter(|problem| problem.app.as_ref().is_some_and(|of| [&app, &data.app].contains(&of)));
+    let is_lost = problems.clone().any(|problem| problem.kind == ProblemKind::VolumeHostLost);
     let (latest, links) = (progress::latest(&api, &app).await, links::draw(&api, &app, &services).await?);
     let fork = fork::second_step(&api, own).await?;
     let is_changing = own
         .is_some_and(|own| own.state.tone() == Tone::Busy || own.replication.as_ref().is_some_and(|all| !all.settled));
     Ok(Page::of_app(&app, Tab::Data).busy(data.task.is_some() || is_changing || fork.is_some()).show(html! {
-        (problems::draw(status.problem_details.iter().filter(|problem| problem.app.as_ref() == Some(&app))))
+        @if is_lost && primary.is_none() && data.task.as_ref().is_none_or(|task| task.action == VolumeAction::Snapshot) {
+            (recovery::draw(&data, own, standby, &hosts))
+        }
+        (problems::draw(problems))
+        (fork::failed_copy(&data))
         @if let Some(fork) = &fork { (fork) }
         (volumes::task(&data))
         (latest)
-        @if let Some(own) = own { (service::draw(own, &data)) }
+        @if let Some(own) = own { (service::draw(own, primary, &data)) }
         (links)
-        (restore::draw(&data, own))
+        (restore::draw(&data, own, is_lost))
         @if let Some(own) = own { (transfer::dumps(own)) }
-        (volumes::draw(&data, &hosts, own.is_some()))
+        (volumes::draw(&data, &hosts, own.is_some(), is_lost))
     }))
 }

@@ -19,10 +19,19 @@ pub(super) fn routes() -> Routes {
     ]
 }
 
-const REPLACES: &str = "It stops, and restarts without what was written since. Its current files are set aside.";
+fn effect(service: Option<&Service>) -> String {
+    let standby = service.and_then(|service| service.standby.as_ref());
+    let standby = standby.map(|name| {
+        format!(" Its standby {name} cannot follow the restored data; destroy it afterwards, and add another.")
+    });
+    format!(
+        "It stops, and restarts without what was written since. Its current files are set aside.{}",
+        standby.unwrap_or_default()
+    )
+}
 
-pub(super) fn draw(data: &AppData, service: Option<&Service>) -> Markup {
-    let app = &data.app;
+pub(super) fn draw(data: &AppData, service: Option<&Service>, is_lost: bool) -> Markup {
+    let (app, effect) = (&data.app, effect(service));
     let list =
         List::new("snapshots", data.snapshots.iter().rev(), |one| format!("{} {}", one.number, text::utc(one.at.0)));
     let list = list.or(Icon::Archive, "There are no snapshots yet.").table(&["Number", "Taken", "Size", "Where", "Content", ""], |one| {
@@ -36,12 +45,12 @@ pub(super) fn draw(data: &AppData, service: Option<&Service>) -> Markup {
             td {
                 div.actions {
                     @if one.added.is_some() { (ui::offer(Endpoint::ListSnapshotFiles, format!("/apps/{app}/data/files?snapshot={}", one.number), "Files")) }
-                    (restore.ask(format!("{app} goes back to {} UTC. {REPLACES}", text::utc(one.at.0))))
+                    (restore.ask(format!("{app} goes back to {} UTC. {effect}", text::utc(one.at.0))))
                 }
             }
         }
     });
-    let take = html! { @if !data.volumes.is_empty() { (action(Endpoint::StartVolumeTask, app, "snapshot", "Take a snapshot")) } };
+    let take = html! { @if !data.volumes.is_empty() && !is_lost { (action(Endpoint::StartVolumeTask, app, "snapshot", "Take a snapshot")) } };
     html! {
         @if let Some(service) = service.filter(|_| !data.restorable.is_empty()) { (timeline(data, service)) }
         @if !data.volumes.is_empty() || !data.snapshots.is_empty() { (card("Snapshots").action(take).show(list)) }
@@ -134,6 +143,6 @@ async fn to_time(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
         form.confirm(html! { p { (copy) " gets the data of " (when) ". " (app) " stays as it is." } })?;
         return super::fork::create(&form, &app, Some(at)).await;
     }
-    form.confirm(notices(Tone::Warning, [format!("{app} goes back to {when}. {REPLACES}")]))?;
+    form.confirm(notices(Tone::Warning, [format!("{app} goes back to {when}. {}", effect(Some(&service)))]))?;
     start(&form, &app, VolumeAction::Restore { snapshot, to: None, until, from: None }).await
 }

@@ -38,6 +38,7 @@ pub(crate) fn replicas_of(kind: &str) -> u32 {
 
 pub(super) fn copies(service: &Service, data: Option<&AppData>) -> Markup {
     match (&service.replication, &service.standby, &service.standby_of) {
+        _ if service.replaced => badge(Tone::Neutral, "replaced by its standby"),
         (Some(Replication { survives: Survives::Site, .. }), ..) => badge(Tone::Good, "survives a site"),
         (Some(Replication { survives: Survives::Host, .. }), ..) => badge(Tone::Warning, "survives only a host"),
         (Some(_), ..) => badge(Tone::Warning, "no failover now"),
@@ -48,8 +49,15 @@ pub(super) fn copies(service: &Service, data: Option<&AppData>) -> Markup {
     }
 }
 
-pub(super) fn draw(service: &Service, data: &AppData) -> Markup {
+/// Only a standby has a `primary`.
+pub(super) fn draw(service: &Service, primary: Option<&Service>, data: &AppData) -> Markup {
     let content = html! {
+        @if service.replaced {
+            (ui::notice(Tone::Good, html! {
+                "Its standby has taken over, with all attached apps; see " a href="/data" { "Databases" } ". "
+                (service.name) " stays stopped with its old data, until you destroy it under Settings."
+            }))
+        }
         dl.facts {
             (fact("Kind", kind_name(&service.kind)))
             (fact("State", service.state.badge()))
@@ -59,10 +67,19 @@ pub(super) fn draw(service: &Service, data: &AppData) -> Markup {
         }
         @if let Some(replication) = &service.replication { (members(&service.name, replication)) }
     };
-    card("Database").action(actions(service, data)).show(content)
+    card("Database").action(actions(service, primary, data)).show(content)
 }
 
-fn actions(service: &Service, data: &AppData) -> Markup {
+/// What it promises is sent with it, so a primary that dies while the dialog is open has it refused.
+pub(super) fn promote_form(primary: &Service, standby: &AppName) -> Markup {
+    let is_lossless = primary.is_running() && primary.kind == ServiceSettings::POSTGRES;
+    let loss = if is_lossless { "No write is lost." } else { "Writes that have not arrived there are lost." };
+    // This task needs the role that a forced failover does.
+    let form = action(Endpoint::ForceFailover, &primary.name, "promote", "Promote").subject(standby);
+    form.hidden("lossless", is_lossless).ask(format!("{} stops, and its apps use {standby}. {loss}", primary.name))
+}
+
+fn actions(service: &Service, primary: Option<&Service>, data: &AppData) -> Markup {
     let name = &service.name;
     let replicas = |count: u32, verb| action(Endpoint::SetReplicas, name, "replicas", verb).hidden("replicas", count);
     let failover = Field::select(
@@ -78,17 +95,14 @@ fn actions(service: &Service, data: &AppData) -> Markup {
             (super::fork::form(name))
             (action(Endpoint::UpdateService, name, "update", "Update").subject(name).dialog("It gets the newest minor version and restarts, which ends its connections."))
         }
-        @if let Some(primary) = &service.standby_of {
-            // This task needs the role that a forced failover does.
-            (action(Endpoint::ForceFailover, primary, "promote", "Promote").subject(name).ask(format!(
-                "{primary} stops, and its apps use this standby. A running PostgreSQL primary hands over every write first; otherwise writes that have not arrived here are lost."
-            )))
+        @if service.standby_of.is_some() {
+            @if let Some(primary) = primary.filter(|_| service.is_running()) { (promote_form(primary, name)) }
         } @else if service.replication.is_some() || data.replica.is_some() {
             (replicas(1, "Stop replicating").ask("Its other copies are removed, so it no longer survives the loss of its host. It may restart."))
         } @else if service.standby.is_none() && service.is_running() {
             (replicas(wanted, "Replicate").subject(name).fields((wanted == 2).then_some(failover)).dialog(format!("It gets {wanted} copies in different sites, and may restart once.")))
-            @if service.supports_standby && wanted == 2 {
-                (action(Endpoint::CreateService, name, "standby", "Add a standby").dialog("A second database follows this one, and you can promote it."))
+            @if service.supports_standby {
+                (action(Endpoint::CreateService, name, "standby", "Add a standby").dialog("A second database follows this one, so two hosts are enough. It only takes over when you promote it."))
             }
         }
     }
@@ -151,7 +165,7 @@ async fn add_standby(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> 
 }
 
 async fn promote_standby(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
-    super::volumes::start(&form, &app, VolumeAction::Failover { lossless: false }).await
+    super::volumes::start(&form, &app, VolumeAction::Failover { lossless: form.is_on("lossless") }).await
 }
 
 async fn force(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {

@@ -3,7 +3,7 @@
 use pontoon_api::Host;
 use pontoon_api::states::HostState;
 use pontoon_api::volumes::{AppData, Prune, Replica};
-use pontoon_model::{Takeover, VolumeAction};
+use pontoon_model::{HostName, Takeover, VolumeAction};
 
 use super::action;
 use crate::pages::prelude::*;
@@ -48,7 +48,7 @@ pub(super) fn task(data: &AppData) -> Markup {
     html! { @if !rows.0.is_empty() { (card("Tasks").show(html! { ul.rows { (rows) } })) } }
 }
 
-pub(super) fn draw(data: &AppData, hosts: &[Host], is_database: bool) -> Markup {
+pub(super) fn draw(data: &AppData, hosts: &[Host], is_database: bool, is_lost: bool) -> Markup {
     let app = &data.app;
     let others = hosts
         .iter()
@@ -67,27 +67,45 @@ pub(super) fn draw(data: &AppData, hosts: &[Host], is_database: bool) -> Markup 
             td {
                 div.actions {
                     @if !volume.in_use { (remove.ask("Its files are set aside, and the next volume of this name is empty.")) }
-                    @else if !is_database { (super::transfer::import_form(app, &volume.name)) }
+                    @else if !is_database && !is_lost { (super::transfer::import_form(app, &volume.name)) }
                 }
             }
         }
     });
-    let moving = html! { @if !data.volumes.is_empty() { (moving.dialog("They are copied while the app runs. It is stopped for the last changes.")) } };
+    let moving = html! { @if !data.volumes.is_empty() && !is_lost { (moving.dialog("They are copied while the app runs. It is stopped for the last changes.")) } };
+    // For a lost host, it is at the top of the page.
+    let failover = (!is_lost).then(|| failover_form(data, hosts)).flatten().unwrap_or_default();
     html! {
         @if !is_database || !data.volumes.is_empty() {
-            (card("Volumes").action(moving).show(html! { (list) @if let Some(copy) = &data.replica { (replica(app, copy)) } }))
+            (card("Volumes").action(moving).show(html! { (list) @if let Some(copy) = &data.replica { (replica(copy, &failover)) } }))
         }
         @if !data.leftovers.is_empty() { (leftovers(data)) }
     }
 }
 
-fn replica(app: &AppName, replica: &Replica) -> Markup {
+/// Not everybody may list the hosts.
+pub(super) fn may_be_up(hosts: &[Host], name: &HostName) -> bool {
+    !hosts.iter().any(|host| host.name == *name && matches!(host.state, HostState::Suspect | HostState::Lost))
+}
+
+/// If there is a replica that could take over.
+pub(super) fn failover_form(data: &AppData, hosts: &[Host]) -> Option<Markup> {
+    let replica = data.replica.as_ref().filter(|one| one.host.as_ref().is_some_and(|host| may_be_up(hosts, host)))?;
+    let synced = text::utc(replica.synced_at?.0);
     let effect = match replica.source_up {
-        true => "The app restarts there, and loses no write.",
-        false => {
-            "The app loses what it wrote since the replica was updated. Make sure that the host of the volumes is off, or both may write."
-        }
+        true => "The app restarts there, and loses no write.".to_owned(),
+        false => format!(
+            "The app loses what it wrote after {synced} UTC. Make sure that the host of the volumes is off, or both may write."
+        ),
     };
+    Some(
+        action(Endpoint::StartVolumeTask, &data.app, "failover", "Fail over")
+            .hidden("forced", !replica.source_up)
+            .ask(effect),
+    )
+}
+
+fn replica(replica: &Replica, failover: &Markup) -> Markup {
     html! {
         div.heading {
             dl.facts {
@@ -95,7 +113,7 @@ fn replica(app: &AppName, replica: &Replica) -> Markup {
                 (fact("Updated", time_or(replica.synced_at.map(|at| at.0), "not yet")))
                 (fact("Failover", replica.failover.to_string()))
             }
-            @if replica.synced_at.is_some() { (action(Endpoint::StartVolumeTask, app, "failover", "Fail over").hidden("forced", !replica.source_up).ask(effect)) }
+            (failover)
         }
         (notices(Tone::Bad, &replica.error))
     }
@@ -108,7 +126,7 @@ fn leftovers(data: &AppData) -> Markup {
     card("Set aside")
         .action(
             action(Endpoint::PruneVolumes, &data.app, "prune", "Delete these files")
-                .ask("This cannot be undone. Snapshots are kept."),
+                .ask("All listed folders are deleted for good. After a failover or a restore, they may be the only copy of the writes that it left out. Snapshots are kept."),
         )
         .show(list)
 }

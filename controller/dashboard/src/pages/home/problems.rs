@@ -5,7 +5,10 @@ use pontoon_api::problems::{Problem, ProblemKind};
 use crate::pages::prelude::*;
 
 pub(crate) fn draw<'a>(problems: impl IntoIterator<Item = &'a Problem>) -> Markup {
+    let problems = Vec::from_iter(problems);
     let row = |problem: &&Problem| {
+        // Nothing else helps an app whose volumes are lost.
+        let cause = problems.iter().find(|other| other.kind == ProblemKind::VolumeHostLost && other.app == problem.app);
         html! {
             li {
                 (problem.severity.badge())
@@ -13,11 +16,11 @@ pub(crate) fn draw<'a>(problems: impl IntoIterator<Item = &'a Problem>) -> Marku
                     p { (message(&problem.message)) }
                     p.hint { @if let Some(step) = &problem.next_step { (message(step)) " · " } "began " (time(problem.since)) }
                 }
-                (remedy(problem))
+                (remedy(cause.unwrap_or(problem)))
             }
         }
     };
-    card("Problems").show(List::new("problems", problems, ToString::to_string).items("rows", row))
+    card("Problems").show(List::new("problems", problems.iter().copied(), ToString::to_string).items("rows", row))
 }
 
 fn remedy(problem: &Problem) -> Markup {
@@ -46,7 +49,7 @@ fn remedy(problem: &Problem) -> Markup {
         AppServosMissing | ProcessServosMissing | AppServerErrors => of_app(Tab::Logs, "Read the logs"),
         AppSlow | AppWaiting => of_app(Tab::Scaling, "Check the scale"),
         GitSyncFailing | GitDeployFailed => of_app(Tab::Deploy, "Check the repository"),
-        VolumeHostLost => of_app(Tab::Data, "Fail over or restore"),
+        VolumeHostLost => of_app(Tab::Data, "Recover"),
         VolumeFull | VolumeBlocksDrain | ReplicaBehind | ReplicaUnusable | WritesLost => {
             of_app(Tab::Data, "Open the volumes")
         }
