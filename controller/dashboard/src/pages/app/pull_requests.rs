@@ -41,7 +41,8 @@ fn settings(app: &AppName, now: Option<&Previews>) -> Markup {
     let form = Form::new(Endpoint::SetPreviews, format!("/apps/{app}/git/previews"), verb).fields([
         Field::number("limit", "Most at a time").value(now.map_or(defaults.limit, |now| now.limit)).required(),
         Field::text("sleep", "Sleep without requests after").value(text::seconds(sleep)).required(),
-        Field::switch("public", "Anybody may visit them", is_public).hint("Otherwise only the project's members."),
+        Field::switch("public", "Anybody may visit them", is_public)
+            .hint("Otherwise only the project's members, or with basic auth those who know it."),
     ]);
     let form = form.more([
         Field::text("fork", "Database to copy for each").maybe(now.and_then(|now| now.fork.as_ref())),
@@ -51,11 +52,16 @@ fn settings(app: &AppName, now: Option<&Previews>) -> Markup {
             .maybe(now.map(|now| text::as_lines(&now.processes))),
         super::variables::field("Variables", 3).hint("As in `.env`. Enter them each time you save."),
     ]);
-    form.dialog("Each pull request gets an app of its own.")
+    match now {
+        Some(_) => form.ask("Existing previews are destroyed with their data, and made anew."),
+        None => form.dialog("Each pull request gets an app of its own."),
+    }
 }
 
 fn row(app: &AppName, connection: &GitConnection, pull: &PullRequest) -> Markup {
-    let approve = Form::new(Endpoint::ApprovePull, format!("/apps/{app}/git/approve"), "Approve").item(pull.number);
+    let approve = Form::new(Endpoint::ApprovePull, format!("/apps/{app}/git/approve"), "Approve")
+        .hidden("item", pull.number)
+        .subject(format!("pull request {}", pull.number));
     html! {
         li data-key=(pull.number) {
             strong {
