@@ -11,6 +11,7 @@ def every_day(visitor: Visitor, folder: str, name: str) -> None:
     preview_and_rollback(visitor, folder, name)
     if visitor.has_script:
         updates(visitor, name)
+        two_forms(visitor, name)
     session_ends(visitor, name)
     visitor.open(f"/apps/{name}/settings")
     visitor.in_dialog(f"Destroy {name}", {f"Type {name} to confirm": "other"})
@@ -186,9 +187,23 @@ def updates(visitor: Visitor, name: str) -> None:
     visitor.until("other.example.org")
     expect(visitor.field("Domain")).to_be_focused()
     expect(visitor.field("Domain")).to_have_value("half-typed")
-    visitor.in_dialog("Remove other.example.org")
-    visitor.sees("Removed the domain", "no domain of its own")
-    expect(visitor.field("Domain")).to_have_value("half-typed")
+
+
+def two_forms(visitor: Visitor, name: str) -> None:
+    """One is sent while the other has input."""
+    visitor.open(f"/apps/{name}/traffic")
+    visitor.fill("Requests per second and client", "77")
+    visitor.in_dialog("Turn on maintenance mode")
+    visitor.send("Turn off maintenance mode")
+    visitor.send("Save the settings")
+    visitor.sees("Saved the traffic settings")
+    expect(visitor.field("Requests per second and client")).to_have_value("77")
+    visitor.press("link", "Scaling")
+    visitor.fill("At most", "6")
+    visitor.send("Scale web", {"Memory per servo": "200M"})
+    expect(visitor.field("At most")).to_have_value("6")
+    visitor.press("link", "See the outcome")
+    visitor.until("Deployed")
 
 
 def session_ends(visitor: Visitor, name: str) -> None:

@@ -35,10 +35,23 @@ function showResult(page) {
     scrollTo(0, 0);
 }
 
-// Loading the same page again would lose what is typed into its other forms.
+// Forms may share a revision. A change that has left a form's values alone is no conflict for it.
+function renewRevision(form, fresh) {
+    const [old, next] = [form, fresh].map((one) => one?.querySelector("[name^=_revision]"));
+    if (old && next && form.elements._shown.value === fresh.elements._shown.value && !form.querySelector(".review")) old.value = next.value;
+}
+
+function offerOutcome(href) {
+    const offer = Object.assign(notice("neutral", "Your change was sent. This page stays, as it has other input. ", element("a", { href }, "See the outcome")), { id: "sent", tabIndex: -1 });
+    offer.toggleAttribute("data-keep", true);
+    document.getElementById("heading").after(offer);
+    offer.focus();
+}
+
+// Leaving the page would lose what is typed into its other forms.
 async function goOn(form, next) {
-    const hasOtherInput = Array.from(main.querySelectorAll(".form[data-edited]:has(.field):not(dialog *)")).some((other) => other !== form);
-    if (!hasOtherInput || next !== location.pathname) return location.assign(next);
+    const others = Array.from(main.querySelectorAll(".form[data-edited]:has(.field):not(dialog *)")).filter((other) => other !== form);
+    if (!others.length) return location.assign(next);
     // Not as a script, which gets no toast.
     const response = await fetch(location.href, { redirect: "error", signal: AbortSignal.timeout(20_000) });
     if (!response.ok) return location.assign(next);
@@ -46,9 +59,11 @@ async function goOn(form, next) {
     form.closest("dialog")?.close();
     form.ariaBusy = null;
     form.removeAttribute("data-edited");
-    document.getElementById("toast")?.remove();
+    main.querySelectorAll("#toast, #sent").forEach((old) => old.remove());
     patch(main, page.getElementById("main"));
     form.reset();
+    for (const other of others) renewRevision(other, page.getElementById(other.getAttribute("id")));
+    if (next !== location.pathname) offerOutcome(next);
 }
 
 document.addEventListener("submit", async (event) => {
