@@ -106,11 +106,17 @@ fn databases_of_a_lost_host_come_back_in_a_browser_with_their_last_writes() -> R
         );
         Ok(())
     })?;
+    cluster.run(&["service", "create", "valkey", "bare", "--host", &host])?.ok()?;
     crate::services::lose_host_of(&mut cluster, "single")?;
     run(&python, &cluster, &source, "lost-host")?;
     for name in ["single", "paired-standby"] {
         ensure!(sql(&cluster, name, "SELECT * FROM kept")?.contains("42"), "{name}");
     }
+    ensure!(
+        cluster.json(&["volume", "show", "--app", "bare"])?["volumes"][0]["host"]
+            .as_str()
+            .is_some_and(|now| now != host)
+    );
     Ok(())
 }
 

@@ -145,6 +145,7 @@ def lost_host(visitor: Visitor) -> None:
     """Follows only what the home page offers."""
     for database, button, outcome in [
         ("paired", "Promote paired-standby", "Its standby has taken over"),
+        ("bare", "Give up the volume data", "State ready"),
         ("single", "Restore the latest backup", "finished restoring"),
     ]:
         visitor.open("/")

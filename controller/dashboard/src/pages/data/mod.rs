@@ -100,7 +100,7 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         (latest)
         @if let Some(own) = own { (service::draw(own, primary, &data)) }
         (links)
-        (restore::draw(&data, own, is_lost))
+        (restore::draw(&data, own, &hosts, is_lost))
         @if let Some(own) = own { (transfer::dumps(own)) }
         (volumes::draw(&data, &hosts, own.is_some(), is_lost))
     }))

@@ -3,13 +3,21 @@
 use pontoon_api::Host;
 use pontoon_api::services::Service;
 use pontoon_api::volumes::AppData;
-use pontoon_model::{Place, RecoveryTarget, Timestamp, VolumeAction};
+use pontoon_model::{Place, RecoveryTarget, Timestamp, VolumeAction, VolumeSnapshot};
 
 use super::{action, service, volumes};
 use crate::pages::prelude::*;
 
 pub(super) fn routes() -> Routes {
     vec![("/apps/{app}/data/recover", post(restore))]
+}
+
+/// Whether a snapshot has survived the loss of the volumes' host.
+pub(super) fn is_left(data: &AppData, snapshot: &VolumeSnapshot, hosts: &[Host]) -> bool {
+    match &snapshot.location.place {
+        Place::Host(host) => data.volumes.iter().all(|volume| volume.host != *host) && volumes::may_be_up(hosts, host),
+        Place::Storage(_) => true,
+    }
 }
 
 /// `standby` is that of `own`.
@@ -19,10 +27,7 @@ pub(super) fn draw(data: &AppData, own: Option<&Service>, standby: Option<&Servi
         let effect = format!("It starts on another host, without what was written after {} UTC.", text::utc(at.0));
         (effect.clone(), form.hidden("item", snapshot).hidden("wal", has_wal).ask(effect))
     };
-    let snapshots = data.snapshots.iter().filter(|one| match &one.location.place {
-        Place::Host(host) => data.volumes.iter().all(|volume| volume.host != *host) && volumes::may_be_up(hosts, host),
-        Place::Storage(_) => true,
-    });
+    let snapshots = data.snapshots.iter().filter(|one| is_left(data, one, hosts));
     let ranges = data.restorable.iter().filter(|range| snapshots.clone().any(|one| one.number == range.snapshot));
     let (about, button) = if let Some((own, standby)) = own.zip(standby.filter(|one| one.is_running())) {
         (
@@ -34,15 +39,28 @@ pub(super) fn draw(data: &AppData, own: Option<&Service>, standby: Option<&Servi
     } else if let Some(range) = data.best(ranges.clone().filter(|range| range.is_open)) {
         restore(range.snapshot, true, range.until)
     } else if ranges.count() > 0 {
-        ("Its archive was interrupted. Choose a point in time or a snapshot below.".to_owned(), html! {})
+        (
+            "Its archive was interrupted.".to_owned(),
+            ui::offer(Endpoint::StartVolumeTask, "#restore-to-a-point-in-time", "Choose a time or a snapshot"),
+        )
     } else if let Some(newest) = snapshots.max_by_key(|one| (one.unverified.is_none(), one.number)) {
         restore(newest.number, false, newest.at)
     } else {
-        ("No other machine that is up has a copy.".to_owned(), html! {})
+        let remove = |name| {
+            let form = action(Endpoint::RemoveVolume, &data.app, "remove", "Give up the volume").item(name);
+            form.ask("Once all its volumes are given up, it starts on another host without any data. The old files are set aside, in case their host returns.")
+        };
+        let buttons =
+            html! { @for volume in data.volumes.iter().filter(|volume| volume.in_use) { (remove(&volume.name)) } };
+        ("No other machine that is up has a copy, so it can only start again empty.".to_owned(), buttons)
     };
+    let forbidden = button
+        .0
+        .is_empty()
+        .then_some("Your role does not allow that. Ask an admin of its project, since other ways lose more.");
     card("Recover")
         .about("If the host returns with its disk, nothing is lost. If it will not:")
-        .show(html! { p { (about) } div.actions { (button) } })
+        .show(html! { p { (about) } div.actions { (button) } (notices(Tone::Warning, forbidden)) })
 }
 
 async fn restore(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {

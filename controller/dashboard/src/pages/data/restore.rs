@@ -30,7 +30,7 @@ fn effect(service: Option<&Service>) -> String {
     )
 }
 
-pub(super) fn draw(data: &AppData, service: Option<&Service>, is_lost: bool) -> Markup {
+pub(super) fn draw(data: &AppData, service: Option<&Service>, hosts: &[pontoon_api::Host], is_lost: bool) -> Markup {
     let (app, effect) = (&data.app, effect(service));
     let list =
         List::new("snapshots", data.snapshots.iter().rev(), |one| format!("{} {}", one.number, text::utc(one.at.0)));
@@ -43,14 +43,19 @@ pub(super) fn draw(data: &AppData, service: Option<&Service>, is_lost: bool) -> 
             td { (one.location.place) }
             td.prose { @if one.unverified.is_some() { (badge(Tone::Bad, "may not restore")) " " } (one.describe()) }
             td {
-                div.actions {
-                    @if one.added.is_some() { (ui::offer(Endpoint::ListSnapshotFiles, format!("/apps/{app}/data/files?snapshot={}", one.number), "Files")) }
-                    (restore.ask(format!("{app} goes back to {} UTC. {effect}", text::utc(one.at.0))))
+                @if is_lost && !super::recovery::is_left(data, one, hosts) {
+                    (badge(Tone::Bad, "its host is down"))
+                } @else {
+                    div.actions {
+                        @if one.added.is_some() { (ui::offer(Endpoint::ListSnapshotFiles, format!("/apps/{app}/data/files?snapshot={}", one.number), "Files")) }
+                        (restore.ask(format!("{app} goes back to {} UTC. {effect}", text::utc(one.at.0))))
+                    }
                 }
             }
         }
     });
-    let take = html! { @if !data.volumes.is_empty() && !is_lost { (action(Endpoint::StartVolumeTask, app, "snapshot", "Take a snapshot")) } };
+    let can_take = !data.volumes.is_empty() && !is_lost && service.is_none_or(|service| !service.replaced);
+    let take = html! { @if can_take { (action(Endpoint::StartVolumeTask, app, "snapshot", "Take a snapshot")) } };
     html! {
         @if let Some(service) = service.filter(|_| !data.restorable.is_empty()) { (timeline(data, service)) }
         @if !data.volumes.is_empty() || !data.snapshots.is_empty() { (card("Snapshots").action(take).show(list)) }
