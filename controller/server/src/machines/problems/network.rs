@@ -38,7 +38,8 @@ pub(crate) fn cut_off_voters<'a>(
     fails: impl Fn(&Controller) -> bool,
 ) -> Option<Vec<&'a str>> {
     let left = || controllers.iter().filter(|row| row.reachable && !fails(row));
-    let voters: Vec<_> = left().filter(|row| is_voter(row)).map(|row| row.name.as_str()).collect();
+    let mut voters: Vec<_> = left().filter(|row| is_voter(row)).map(|row| row.name.as_str()).collect();
+    voters.sort_unstable();
     let relays: Vec<_> = left().map(|row| row.name.as_str()).collect();
     let half = controllers.iter().filter(|row| is_voter(row)).count() / 2;
     (voters.len() > half && graph.most_connected(&voters, &relays) <= half).then_some(voters)
