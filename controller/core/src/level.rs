@@ -83,3 +83,6 @@ pub const ACCOUNTS: u32 = 5;
 
 /// Changes that are refused if somebody else came first.
 pub const REVISIONS: u32 = 5;
+
+/// From this level on each cluster has its own place in a backup target, and checks what is stored there.
+pub const BACKUP_WRITERS: u32 = 6;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_model::{
-    AppName, DeploymentId, Host, HostName, HostState, MemoryBytes, Place, ProcessName, Repository, Size,
+    AppName, DeploymentId, Host, HostName, HostState, Location, MemoryBytes, Place, ProcessName, Repository, Size,
     SnapshotSchedule, Takeover, Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
 };
 
@@ -130,6 +130,29 @@ pub fn snapshot_place(state: &State, row: &VolumesRow) -> Place {
 pub fn open_repository<'a>(state: &'a State, app: &AppName, place: &Place) -> Option<&'a Repository> {
     let is_open = |one: &&Repository| one.location.place == *place && !one.damaged && one.epoch == state.epoch();
     state.copies_of(app)?.repositories.iter().rfind(is_open)
+}
+
+/// What to do about files that the cluster no longer needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Disposal {
+    Delete,
+    /// Their place no longer belongs to the cluster, and keeps them.
+    Forget,
+    /// Their host is down, or the cluster that this one was restored from may need them.
+    Wait,
+}
+
+pub fn disposal(state: &State, Location { place, path }: &Location) -> Disposal {
+    match place {
+        Place::Host(name) => match state.host(name).filter(|host| !host.is_shut_out()) {
+            None => Disposal::Forget,
+            Some(host) if host.state == HostState::Up => Disposal::Delete,
+            Some(_) => Disposal::Wait,
+        },
+        Place::Storage(url) if state.backups().is_none_or(|row| row.target.url != *url) => Disposal::Forget,
+        Place::Storage(_) if state.backup_writer().may_delete(path) => Disposal::Delete,
+        Place::Storage(_) => Disposal::Wait,
+    }
 }
 
 /// Whether the host can work with repositories and updates. Agents of earlier versions report no instance.

@@ -441,6 +441,7 @@ fn commands() -> Vec<Command> {
             .into(),
         SetJob { app: name("web"), name: "tidy".into(), job: Some(nightly()) }.into(),
         IfUnchanged { revision: Digest::of(b"null") }.into(),
+        TakeOverBackups {}.into(),
         #[cfg(feature = "next-level")]
         NextLevelProbe { app, note: "n".into() }.into(),
     ]
@@ -771,7 +772,7 @@ fn chunk() -> ChunkHeader {
 fn archived_copies(at: Timestamp) -> Copies {
     let base =
         BaseBackup { finished_at: at, wal: Some(WalStart { history: 3, chunk: 1 }), reason: BaseReason::NewHistory };
-    let series = vec![ChunkSeries { id: 4, place: Place::Host(name("a")), start: 1, end: 9 }];
+    let series = vec![ChunkSeries { id: 4, place: Place::Host(name("a")), start: 1, end: 9, writer: String::new() }];
     let history = WalHistory {
         id: 3,
         began_at: at,
@@ -1356,8 +1357,14 @@ fn golden_bytes_of_a_state_at_each_level() {
     let timing = stamped(IdempotencyKey::born(1, 4), SetTiming { heartbeat_ms: 250 }.into());
     let domain = AddDomain { app: name("web"), domain: domain() };
     let domain = stamped(IdempotencyKey::born(1, 5), domain.into());
-    let next =
-        [vec![raise(2), label], vec![raise(3), adopt, timing, domain], vec![raise(4)], vec![raise(5)], Vec::new()];
+    let next = [
+        vec![raise(2), label],
+        vec![raise(3), adopt, timing, domain],
+        vec![raise(4)],
+        vec![raise(5)],
+        vec![raise(6)],
+        Vec::new(),
+    ];
     let mut text = String::new();
     for (level, commands) in (1..).zip(next) {
         assert_eq!(state.feature_level(), level);

@@ -2,6 +2,7 @@
 
 mod accounts;
 mod archive;
+mod backups;
 mod base_images;
 mod certificates;
 mod common;

@@ -63,4 +63,17 @@ pub struct Backups {
     /// Why the latest state cannot be stored between these backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latest_error: Option<String>,
+    /// The folder in the target to which this cluster writes, if it was restored.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub folder: String,
+    /// Whether it deletes nothing that it has inherited from the cluster that it was restored from.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub protects_predecessor: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct TakeOver {
+    /// Proceed although another cluster has just written to the target.
+    pub force: bool,
 }

@@ -51,7 +51,7 @@ pub use data::archive::{
     ArchivePosition, BaseBackup, BaseReason, ChunkHeader, ChunkSeries, RecoveryTarget, RestorableRange, WalArchive,
     WalHistory, WalStart,
 };
-pub use data::backups::{BackupProgress, BackupTarget, BackupsRow, StoredBackup};
+pub use data::backups::{BackupProgress, BackupTarget, BackupWriter, BackupsRow, StoredBackup};
 pub use data::replica::{Failover, Replica, Takeover};
 pub use data::replication::{
     Member, MemberOrders, MemberReport, MemberState, ReplicationRow, Stage, Standing, Term, WalPosition,
@@ -99,7 +99,7 @@ pub use {access::token, apps::side_release, base::labels, machines::epoch};
 kinds!(Model);
 
 /// The newest feature level that this version of Pontoon can read and write (docs/decisions/0006).
-pub const NEWEST_LEVEL: u32 = if cfg!(feature = "next-level") { 6 } else { 5 };
+pub const NEWEST_LEVEL: u32 = if cfg!(feature = "next-level") { 7 } else { 6 };
 
 /// The version of Pontoon that is reported to machines and users. Builds for the upgrade test get a suffix.
 pub const VERSION: &str =

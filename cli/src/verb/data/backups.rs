@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use pontoon_api::backups::{Backups, SetBackups};
+use pontoon_api::backups::{Backups, SetBackups, TakeOver};
 use pontoon_api::call;
 use pontoon_api::volumes::AppData;
 use pontoon_model::{AppName, MemoryBytes, Place, StoredBackup};
@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::args::{Format, parse_duration};
 use crate::aws::{AccessArgs, session_token};
+use crate::confirm::YesArg;
 use crate::output::{self, age, exactly, pairs, short, table};
 use crate::session::Session;
 
@@ -27,6 +28,14 @@ pub enum Verb {
     List,
     /// Make a backup now
     Now(NowArgs),
+    /// Declare that the cluster that this one was restored from is gone, so that its old snapshots may be deleted
+    TakeOver {
+        /// Proceed even if another cluster has written to the target in the last 12 minutes
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        yes: YesArg,
+    },
     /// Turn scheduled backups off; existing backups are kept
     Off {
         /// Proceed even if the target holds volume snapshots, which can then no longer be restored
@@ -74,6 +83,15 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             let stored = make(session, args.timeout).await?;
             output::print(format, &stored, |stored| {
                 format!("stored and verified {} ({})", stored.name, MemoryBytes(stored.size))
+            })?;
+        }
+        Verb::TakeOver { force, yes } => {
+            let effect = "declares that every other cluster that wrote to the backup target is gone, and lets this one delete the \
+                snapshots and WAL that it has inherited";
+            yes.confirm(&"take-over", effect)?;
+            let changed = client.send(call::take_over_backups(&TakeOver { force })).await?;
+            output::print(format, &changed, |_| {
+                "this cluster has taken over; `pontoon restore` now chooses it".to_owned()
             })?;
         }
         Verb::Off { force } => {
@@ -175,6 +193,7 @@ fn summary(row: &Backups) -> String {
     let failed = row.failed_at.zip(row.error.as_ref());
     let lines = [
         ("target", Some(row.url.clone())),
+        ("folder", (!row.folder.is_empty()).then(|| format!("{}, since this cluster was restored", row.folder))),
         ("endpoint", row.endpoint.clone()),
         ("region", row.region.clone()),
         ("access key", row.access_key.clone()),

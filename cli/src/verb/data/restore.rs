@@ -29,6 +29,9 @@ pub struct RestoreArgs {
     /// Backup file, or - for standard input; a folder or s3://BUCKET/FOLDER restores its latest state
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// Whose backups to restore, if copies of the cluster have written to the target too: original, or restored-NUMBER
+    #[arg(long, value_name = "NAME")]
+    writer: Option<String>,
     /// Name of the controller [default: this machine's host name]
     #[arg(long)]
     name: Option<String>,
@@ -51,6 +54,13 @@ pub fn run(args: &RestoreArgs, format: Format) -> anyhow::Result<()> {
     let folder = folder_of(args.data_dir.as_deref(), Role::Controller)?;
     let ip = advertised_ip(args.listen.advertise.as_ref(), own_address())?;
     let own = Member { id: new_id(), name, grpc: SocketAddr::new(ip, args.listen.grpc_port) };
+    let names_target = args.file.to_str().is_some_and(|url| url.starts_with("s3://") && !url.ends_with(SUFFIX));
+    if args.writer.is_some() && !names_target && !args.file.is_dir() {
+        return Err(Usage(
+            "--writer chooses among the backups in a folder or bucket; leave it out for a single backup".into(),
+        )
+        .into());
+    }
     // Open the file before asking for the passphrase.
     // Reads a store's answers as long as the backup is read.
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
@@ -62,7 +72,8 @@ pub fn run(args: &RestoreArgs, format: Format) -> anyhow::Result<()> {
         }
         Box::new(io::stdin().lock())
     } else if let Some(url) = args.file.to_str().filter(|url| url.starts_with("s3://") || args.file.is_dir()) {
-        let Found { folder, name, is_latest } = runtime.block_on(find_in_store(url, &args.access))?;
+        let Found { folder, name, is_latest } =
+            runtime.block_on(find_in_store(url, args.writer.as_deref(), &args.access))?;
         output::note(&format!("restoring {name}{}", if is_latest { ", the latest state" } else { "" }));
         latest = is_latest.then(|| folder.clone());
         Box::new(runtime.block_on(folder.read(&name)).map_err(anyhow::Error::msg)?)
@@ -92,7 +103,7 @@ pub fn run(args: &RestoreArgs, format: Format) -> anyhow::Result<()> {
 }
 
 /// The backup that `url` names, or the newest of that folder.
-async fn find_in_store(url: &str, access: &AccessArgs) -> anyhow::Result<Found> {
+async fn find_in_store(url: &str, writer: Option<&str>, access: &AccessArgs) -> anyhow::Result<Found> {
     let (folder, name) = match url.rsplit_once('/').filter(|(_, name)| name.ends_with(SUFFIX)) {
         Some((folder, name)) => (folder.to_owned(), Some(name.to_owned())),
         None if url.starts_with("s3://") => (url.to_owned(), None),
@@ -104,7 +115,7 @@ async fn find_in_store(url: &str, access: &AccessArgs) -> anyhow::Result<Found> 
     let target = Target::open(&folder, &access).map_err(anyhow::Error::msg)?;
     match name {
         Some(name) => Ok(Found { folder: target, name, is_latest: false }),
-        None => target.newest().await.map_err(anyhow::Error::msg),
+        None => target.find(writer).await.map_err(anyhow::Error::msg),
     }
 }
 
@@ -121,7 +132,7 @@ fn login(listen: &ListenArgs, ip: IpAddr, ca: &Path) -> String {
 }
 
 fn summary(config: &Path, own: &Member, restored: &Restored, login: &str) -> String {
-    let Restored { manifest, bundles, missing, former, epoch, apps, with_data } = restored;
+    let Restored { manifest, bundles, missing, former, epoch, apps, with_data, has_target } = restored;
     let files = match missing {
         0 => format!("{} here", counted(*bundles, "bundle")),
         _ => format!(
@@ -149,10 +160,17 @@ fn summary(config: &Path, own: &Member, restored: &Restored, login: &str) -> Str
             counted(*with_data as u64, "app")
         ),
     };
+    let backups = match has_target {
+        true => {
+            "\n\nIt writes its backups to a folder of its own, and deletes nothing of the former cluster. If that is gone for good, \
+                 and this is no drill, run\n\n    pontoon backups take-over"
+        }
+        false => "",
+    };
     format!(
         "restored cluster {} at index {} with {apps} apps, on controller {} at {} (epoch {epoch})\n\n  \
          {files}\n  {others}\n  the former controllers no longer belong to the cluster: their certificates are revoked\n\n\
-         start it with\n\n    {}\n\nand then log in with an existing token:\n\n    {login}{data}",
+         start it with\n\n    {}\n\nand then log in with an existing token:\n\n    {login}{data}{backups}",
         manifest.cluster,
         manifest.index,
         own.name,

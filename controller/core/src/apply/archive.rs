@@ -15,7 +15,8 @@ impl State {
             ArchiveStep::Begin { server, after, position } => self.open_history(app, *server, *after, *position)?,
             ArchiveStep::BeginSeries { history, place } => {
                 let (start, place) = (self.open_or_reject(app, |open| open.id == *history)?.next_chunk, place.clone());
-                self.change_open(app, |open| open.series.push(ChunkSeries { id, place, start, end: start }));
+                let writer = self.backup_writer().folder.clone();
+                self.change_open(app, |open| open.series.push(ChunkSeries { id, place, start, end: start, writer }));
             }
             ArchiveStep::Append { series, chunk } => self.append_chunk(app, *series, chunk)?,
             ArchiveStep::Idle { history, at } => {

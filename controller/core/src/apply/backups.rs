@@ -36,6 +36,12 @@ impl State {
         Ok(Reply::Done)
     }
 
+    pub(super) fn take_over_backups(&mut self) -> Outcome {
+        self.backups().ok_or_else(no_target)?;
+        self.header.backup_writer.took_over_at = Some(self.header.time);
+        Ok(Reply::Done)
+    }
+
     pub(super) fn note_latest_backup(&mut self, command: &NoteLatestBackup) -> Outcome {
         let row = self.backups.as_deref().cloned().ok_or_else(no_target)?;
         self.backups = Some(BackupsRow { latest_error: command.error.clone(), ..row }.into());

@@ -139,6 +139,7 @@ impl State {
             Command::AskBackup(AskBackup {}) => self.ask_backup(),
             Command::NoteBackup(command) => self.note_backup(command),
             Command::NoteLatestBackup(command) => self.note_latest_backup(command),
+            Command::TakeOverBackups(_) => self.take_over_backups(),
             Command::PutLogDrain(command) => self.put_log_drain(command),
             Command::RemoveLogDrain(command) => self.remove_log_drain(command),
             Command::NoteLogDrain(command) => self.note_log_drain(command),
@@ -272,6 +273,9 @@ impl State {
         let now = self.header.feature_level;
         if to != now + 1 || to > level::NEWEST {
             return Err(Rejected::conflict(format!("the feature level is {now} and cannot be raised to {to}")));
+        }
+        if to == level::BACKUP_WRITERS {
+            self.header.backup_writer.since = self.header.time;
         }
         self.put_feature_level(to);
         Ok(Reply::Done)

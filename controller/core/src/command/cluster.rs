@@ -64,9 +64,14 @@ pub struct NoteLatestBackup {
     pub error: Option<String>,
 }
 
+/// Records that all other clusters that wrote to the backup target are gone, so that what this one has inherited may be deleted.
+#[wire(kind = 254, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TakeOverBackups {}
+
 /// Stands in for a command of a later Pontoon version; exists only in test builds.
 #[cfg(feature = "next-level")]
-#[wire(kind = 290, level = 6)]
+#[wire(kind = 290, level = 7)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NextLevelProbe {
     pub app: pontoon_model::AppName,

@@ -209,6 +209,7 @@ commands! {
     AddToProject,
     SetJob,
     IfUnchanged,
+    TakeOverBackups,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

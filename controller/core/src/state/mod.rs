@@ -24,10 +24,10 @@ use imbl::{OrdMap, OrdSet};
 use pontoon_model::accounts::{Email, SignInSettings, User};
 use pontoon_model::git::GitRow;
 use pontoon_model::{
-    ApiToken, App, AppName, AutoscaleRow, BackupsRow, Balancer, BalancerName, Build, BuildId, ChosenTiming, Controller,
-    ControllerId, CopiesRow, Deployment, DeploymentId, Digest, DnsFailoverRow, Host, HostName, JobsRow, LinksRow,
-    LogDrainsRow, PoolRow, Project, ProjectName, Release, ReleaseNumber, ReplicationRow, RouteVersion, Servo, ServoId,
-    TemplateSources, Timestamp, TokenId, UndoRow, VolumesRow, WebhooksRow, wire,
+    ApiToken, App, AppName, AutoscaleRow, BackupWriter, BackupsRow, Balancer, BalancerName, Build, BuildId,
+    ChosenTiming, Controller, ControllerId, CopiesRow, Deployment, DeploymentId, Digest, DnsFailoverRow, Host,
+    HostName, JobsRow, LinksRow, LogDrainsRow, PoolRow, Project, ProjectName, Release, ReleaseNumber, ReplicationRow,
+    RouteVersion, Servo, ServoId, TemplateSources, Timestamp, TokenId, UndoRow, VolumesRow, WebhooksRow, wire,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -111,6 +111,8 @@ pub(crate) struct Header {
     pub feature_level: u32,
     /// Index of the newest entry with a forgotten answer. Only set in snapshots: see `State::to_records`.
     pub answers_forgotten_upto: u64,
+    #[since(6)]
+    pub backup_writer: BackupWriter,
 }
 
 impl Default for Header {
@@ -123,6 +125,7 @@ impl Default for Header {
             settings: Settings::default(),
             feature_level: level::FIRST,
             answers_forgotten_upto: 0,
+            backup_writer: BackupWriter::default(),
         }
     }
 }

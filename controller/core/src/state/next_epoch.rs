@@ -10,9 +10,13 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use pontoon_model::epoch::{beginning_of, epoch_of};
 use pontoon_model::wire::Wire;
-use pontoon_model::{EdgeStamp, Host, Machine, MachineRole, RevokedKey, RouteVersion, Timestamp};
+use pontoon_model::{
+    BackupProgress, BackupWriter, BackupsRow, EdgeStamp, Host, Machine, MachineRole, RevokedKey, RouteVersion,
+    Timestamp,
+};
 
 use super::State;
+use crate::level;
 
 /// New ids start at the multiple of this after the next one. A cluster assigns fewer ids between two backups, and the numbers
 /// stay readable.
@@ -68,7 +72,18 @@ impl State {
                 trust.machines.insert((own.role, own.name.clone()), own.into());
             }
         });
+        self.become_new_writer(now);
         self.rebuild_indexes();
         self
+    }
+
+    /// The former cluster may still use the backup target. The only controller of the new one runs this version, so the level can rise.
+    fn become_new_writer(&mut self, now: Timestamp) {
+        self.header.feature_level = self.header.feature_level.max(level::BACKUP_WRITERS);
+        self.header.backup_writer = BackupWriter::restored(now);
+        if let Some(row) = &self.backups {
+            let progress = BackupProgress { since: self.header.time, ..BackupProgress::default() };
+            self.backups = Some(Arc::new(BackupsRow { target: row.target.clone(), progress, latest_error: None }));
+        }
     }
 }

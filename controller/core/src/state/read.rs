@@ -239,6 +239,10 @@ impl State {
         self.backups.as_ref()
     }
 
+    pub fn backup_writer(&self) -> &pontoon_model::BackupWriter {
+        &self.header.backup_writer
+    }
+
     /// The webhooks with the notices for them; `None` if there are none.
     pub fn webhooks(&self) -> Option<&Arc<WebhooksRow>> {
         self.webhooks.as_ref()

@@ -47,7 +47,7 @@ pub struct App {
     pub jobs: BTreeMap<String, (crate::Job, Timestamp)>,
     /// Stands in for a field of a later Pontoon version; exists only in test builds.
     #[cfg(feature = "next-level")]
-    #[since(6)]
+    #[since(7)]
     pub note: String,
 }
 

@@ -46,6 +46,7 @@ pub struct WalHistory {
 
 /// Consecutive chunks that one leader has stored in one place. Its id is part of their names, so that a former leader cannot overwrite
 /// the chunks of a later one.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChunkSeries {
     /// Raft index of its beginning.
@@ -54,6 +55,9 @@ pub struct ChunkSeries {
     pub start: u64,
     /// Exclusive. An interrupted upload may have left a chunk with this number.
     pub end: u64,
+    /// The [`crate::BackupWriter::folder`] of the cluster that stored it.
+    #[since(6)]
+    pub writer: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

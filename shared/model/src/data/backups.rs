@@ -38,6 +38,37 @@ impl BackupTarget {
     }
 }
 
+/// A cluster as a writer to backup targets. A restored cluster is a new one, since its predecessor may still run
+/// (docs/decisions/0048).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupWriter {
+    /// When the cluster reached feature level 6, or was restored. It tells writers apart.
+    pub since: Timestamp,
+    /// Where it writes in the target. Empty, for the target itself, unless the cluster was restored.
+    pub folder: String,
+    /// When an admin last said that all other writers are gone.
+    pub took_over_at: Option<Timestamp>,
+}
+
+impl BackupWriter {
+    /// How the folders of restored clusters begin.
+    pub const RESTORED: &str = "restored-";
+
+    pub fn restored(now: Timestamp) -> Self {
+        Self { since: now, folder: format!("{}{}", Self::RESTORED, now.0), took_over_at: None }
+    }
+
+    /// Whether the files that it has inherited may still be in use by the cluster that it was restored from.
+    pub fn protects_predecessor(&self) -> bool {
+        !self.folder.is_empty() && self.took_over_at.is_none()
+    }
+
+    /// `path` is relative to the target.
+    pub fn may_delete(&self, path: &str) -> bool {
+        !self.protects_predecessor() || path.split('/').next() == Some(self.folder.as_str())
+    }
+}
+
 /// A backup that was stored, read back and found whole.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StoredBackup {

@@ -1,13 +1,18 @@
 //! The cluster's scheduled backups.
 
-use pontoon_api::backups::{Backups, SetBackups};
+use pontoon_api::backups::{Backups, SetBackups, TakeOver};
 use pontoon_model::MemoryBytes;
 
 use crate::pages::prelude::*;
 use crate::typed::required;
 
 pub(super) fn routes() -> Routes {
-    vec![("/backups", get(show).post(save)), ("/backups/stored", get(stored).post(make)), ("/backups/off", post(end))]
+    vec![
+        ("/backups", get(show).post(save)),
+        ("/backups/stored", get(stored).post(make)),
+        ("/backups/off", post(end)),
+        ("/backups/take-over", post(take_over)),
+    ]
 }
 
 async fn show(api: Api) -> Answer<Markup> {
@@ -45,6 +50,9 @@ fn state(backups: &Backups) -> Markup {
     let actions = html! {
         (Form::new(Endpoint::MakeBackup, "/backups/stored", "Back up now"))
         a.button href="/backups/stored" { "All backups" }
+        @if backups.protects_predecessor {
+            (Form::new(Endpoint::TakeOverBackups, "/backups/take-over", "Take over").subject("backups").ask("Only if the cluster that this one was restored from is gone for good. Its old snapshots and WAL are then deleted as they expire."))
+        }
         (Form::new(Endpoint::EndBackups, "/backups/off", "Turn off").subject("backups").ask("No more are made. The stored ones stay, and open only with the passphrase that you have kept."))
     };
     let state = match &backups.error {
@@ -115,4 +123,9 @@ async fn make(form: Submitted) -> Answer<Done> {
 async fn end(form: Submitted) -> Answer<Done> {
     form.send(call::end_backups()).await?;
     done("/backups", "Backups are off")
+}
+
+async fn take_over(form: Submitted) -> Answer<Done> {
+    form.send(call::take_over_backups(&TakeOver::default())).await?;
+    done("/backups", "This cluster has taken over the backups")
 }

@@ -5,10 +5,11 @@ use std::time::Duration;
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::Changed;
-use pontoon_api::backups::{Backups, BackupsSet, SetBackups};
+use pontoon_api::backups::{Backups, BackupsSet, SetBackups, TakeOver};
 use pontoon_core::{State, command};
 use pontoon_model::{BackupTarget, BackupsRow, SecretPlace, StoredBackup};
 
+use super::writers::SILENCE;
 use super::{Access, Deleted, Target};
 use crate::rest::Api;
 use crate::rest::change::Applied;
@@ -38,6 +39,8 @@ pub(crate) async fn show(Snapshot(state): Snapshot) -> Json<Option<Backups>> {
             failed_at: progress.trouble.as_ref().map(|trouble| trouble.at.0),
             error: progress.trouble.map(|trouble| trouble.error),
             latest_error,
+            folder: state.backup_writer().folder.clone(),
+            protects_predecessor: state.backup_writer().protects_predecessor(),
         }
     };
     Json(state.backups().map(to_response))
@@ -58,16 +61,18 @@ pub(crate) async fn set(
         Some(secret) => Some(api.text_to_seal(&WithToken { secret, token: access.session_token.clone() }).await?),
         None => None,
     };
-    let silent = |_| Err(format!("{url} did not respond within {} s; check the endpoint", CHECK_TIMEOUT.as_secs()));
-    let checked = tokio::time::timeout(CHECK_TIMEOUT, target.check()).await.unwrap_or_else(silent);
-    let deleted =
-        checked.map_err(|why| ApiError::conflict(format!("{}. Nothing was changed", why.trim_end_matches('.'))))?;
+    let deleted = in_time(&url, target.check()).await?;
     // One passphrase for all backups, so that people need to keep only one.
     let known = api.feed.look(|state| state.backups().map(|row| row.target.passphrase.clone()));
     let passphrase = match known {
         Some(known) => api.sealing.open_one(&SecretPlace::Backups, &known)?,
         None => format!("{:032x}", rand::random::<u128>()),
     };
+    let state = api.feed.snapshot();
+    if let Some(founding) = state.trust().founding() {
+        let checking = target.check_place_is_free(&founding.cluster, state.backup_writer(), passphrase.clone().into());
+        in_time(&url, checking).await?;
+    }
     let set = |state: &State| {
         let seal = |value: &str| api.sealing.seal(state.trust(), &SecretPlace::Backups, value);
         let target = BackupTarget {
@@ -91,6 +96,47 @@ pub(crate) async fn set(
     Ok(Applied { index, body: BackupsSet { passphrase, versioned: deleted == Deleted::Hidden } })
 }
 
+/// Waits for a check of the target that comes before a change.
+async fn in_time<T>(url: &str, check: impl Future<Output = Result<T, String>>) -> ApiResult<T> {
+    let silent = |_| Err(format!("{url} did not respond within {} s; check the endpoint", CHECK_TIMEOUT.as_secs()));
+    let checked = tokio::time::timeout(CHECK_TIMEOUT, check).await.unwrap_or_else(silent);
+    checked.map_err(|why| ApiError::conflict(format!("{}. Nothing was changed", why.trim_end_matches('.'))))
+}
+
+pub(crate) async fn take_over(
+    Context(api): Context<Api>,
+    key: Key,
+    Snapshot(state): Snapshot,
+    Json(TakeOver { force }): Json<TakeOver>,
+) -> ApiResult<Applied<Changed>> {
+    let (Some(row), Some(founding)) = (state.backups(), state.trust().founding()) else {
+        return Err(ApiError::conflict("scheduled backups are off, so there is nothing to take over"));
+    };
+    let target = Target::of(&row.target, &api.sealing)?.map_err(ApiError::conflict)?;
+    let now = api.feed.now();
+    let others = in_time(&row.target.url, target.recent_writers(&founding.cluster, state.backup_writer(), now)).await?;
+    if !force && let Some(other) = others.iter().max_by_key(|other| other.wrote_at) {
+        return Err(ApiError::conflict(format!(
+            "another cluster ({}) wrote to the backup target {} s ago, and may still run. Try again when it has been silent for {} \
+             minutes, or add --force if you know that it is gone. Nothing was changed",
+            other.name(),
+            now.since(other.wrote_at).as_secs(),
+            SILENCE.as_secs() / 60
+        )));
+    }
+    let applied = api.change(key, command::TakeOverBackups {}).await?;
+    let state = state_at(&api.feed, applied.index).await?;
+    let marking = target.mark(&founding.cluster, state.backup_writer(), api.feed.now());
+    let marked =
+        tokio::time::timeout(CHECK_TIMEOUT, marking).await.unwrap_or_else(|_| Err("it did not respond".into()));
+    marked.map_err(|why| {
+        ApiError::conflict(format!(
+            "the cluster has taken over, but could not note that in the target, and tries again: {why}"
+        ))
+    })?;
+    Ok(applied)
+}
+
 pub(crate) async fn end(Context(api): Context<Api>, key: Key) -> ApiResult<Applied<Changed>> {
     api.change(key, command::SetBackups { target: None }).await
 }
@@ -110,5 +156,6 @@ pub(crate) async fn stored(
         return Ok(paging.page(Vec::new()));
     };
     let target = Target::of(&row.target, &api.sealing)?.map_err(ApiError::conflict)?;
+    let target = target.place_of(&state.backup_writer().folder);
     target.list(Some(&founding.cluster)).await.map(|all| paging.page(all)).map_err(ApiError::conflict)
 }

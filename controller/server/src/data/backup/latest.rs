@@ -103,7 +103,7 @@ impl LatestKeeper {
         let (maker, at) = (&self.0, self.0.feed.now());
         let (target, passphrase) = Target::with_passphrase(&row.target, &maker.sealing)?;
         let source = Source::new(state.clone(), &maker.sealing, None, PATIENCE).map_err(|error| with_causes(&error))?;
-        let latest = folder(&target, &source.cluster);
+        let latest = folder(&target.place_of(&state.backup_writer().folder), &source.cluster);
         let bundles = Arc::new(Bundles::list(&latest, passphrase.clone()).await?);
         let wanted = if row.target.bundles { state.kept_blobs() } else { BTreeSet::new() };
         for digest in wanted.difference(&bundles.stored) {

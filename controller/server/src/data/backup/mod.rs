@@ -11,6 +11,7 @@ mod restore;
 mod target;
 pub(crate) mod task;
 mod write;
+mod writers;
 
 #[cfg(test)]
 mod tests;

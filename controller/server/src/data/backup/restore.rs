@@ -36,6 +36,8 @@ pub struct Restored {
     pub apps: usize,
     /// How many of them have volumes.
     pub with_data: usize,
+    /// Whether it has a backup target.
+    pub has_target: bool,
     /// Bundles that were restored.
     pub bundles: u64,
     /// Bundles that the state refers to but the backup lacks.
@@ -131,7 +133,8 @@ fn fill(
     let state = state.into_next_epoch(Some(own), Timestamp(clock::unix_millis()));
     seed(&folder.join("data"), std::slice::from_ref(&place.own), &state)?;
     let missing = listed.iter().filter(|listed| !store.path(&listed.digest).exists()).count() as u64;
-    Ok(Restored { manifest, epoch: state.epoch(), apps: state.apps().count(), bundles, missing, former, with_data })
+    let (epoch, apps, has_target) = (state.epoch(), state.apps().count(), state.backups().is_some());
+    Ok(Restored { manifest, epoch, apps, bundles, missing, former, with_data, has_target })
 }
 
 /// Creates a key and a certificate for the restored controller in `tls`.

@@ -125,6 +125,18 @@ impl Target {
         Self { folder: self.path(name), url, depth: self.depth + 1, ..self.clone() }
     }
 
+    /// Where the cluster with this [`pontoon_model::BackupWriter::folder`] writes.
+    pub(super) fn place_of(&self, writer: &str) -> Self {
+        if writer.is_empty() { self.clone() } else { self.below(writer) }
+    }
+
+    /// The names of the folders in this one.
+    pub(super) async fn folders(&self) -> Result<Vec<String>, String> {
+        let listed = self.store.list_with_delimiter(Some(&self.folder)).await;
+        let folders = listed.map_err(|error| self.explain(&error))?.common_prefixes;
+        Ok(folders.iter().filter_map(|folder| Some(folder.filename()?.to_owned())).collect())
+    }
+
     /// Names and sizes, without those in other folders.
     pub(super) async fn files(&self) -> Result<Vec<(String, u64)>, String> {
         let listed = self.store.list_with_delimiter(Some(&self.folder)).await;
@@ -143,29 +155,29 @@ impl Target {
         Ok(found)
     }
 
-    /// The newest backup of the one cluster that has backups there.
-    pub async fn newest(&self) -> Result<Found, String> {
-        let all = self.list(None).await?;
-        let newest = all.last().ok_or_else(|| format!("there is no backup in {}", self.url))?;
-        let clusters: BTreeSet<&str> = all.iter().filter_map(|backup| Some(parse_name(&backup.name)?.0)).collect();
-        let [cluster] = Vec::from_iter(&clusters)[..] else {
-            let clusters = clusters.into_iter().collect::<Vec<_>>().join(", ");
-            return Err(format!(
-                "{} has backups of several clusters ({clusters}); name one backup, for example {}/{}",
-                self.url,
-                self.url.trim_end_matches('/'),
-                newest.name
-            ));
-        };
-        self.newest_since(cluster, newest.clone()).await
-    }
-
-    async fn newest_since(&self, cluster: &str, scheduled: StoredBackup) -> Result<Found, String> {
+    /// The newest backup of `cluster` there, which may be its latest state.
+    pub(super) async fn newest(&self, cluster: &str) -> Result<Option<Found>, String> {
+        let Some(scheduled) = self.list(Some(cluster)).await?.pop() else { return Ok(None) };
         let folder = latest::folder(self, cluster);
-        Ok(match folder.list(Some(cluster)).await?.pop().filter(|latest| latest.at > scheduled.at) {
+        Ok(Some(match folder.list(Some(cluster)).await?.pop().filter(|latest| latest.at > scheduled.at) {
             Some(latest) => Found { folder, name: latest.name, is_latest: true },
             None => Found { folder: self.clone(), name: scheduled.name, is_latest: false },
-        })
+        }))
+    }
+
+    /// Stores a small file as it is.
+    pub(super) async fn put(&self, name: &str, content: Bytes) -> Result<(), String> {
+        self.store.put(&self.path(name), content.into()).await.map_err(|error| self.explain(&error))?;
+        self.sync(name).await.map_err(|error| format!("{} cannot be used: {error}", self.url))
+    }
+
+    /// What [`Self::put`] has stored; `None` if there is no such file.
+    pub(super) async fn get(&self, name: &str) -> Result<Option<Bytes>, String> {
+        match async { self.store.get(&self.path(name)).await?.bytes().await }.await {
+            Ok(content) => Ok(Some(content)),
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(error) => Err(self.explain(&error)),
+        }
     }
 
     /// Stores a backup under the name that it gets for `at`, encrypted.
@@ -348,7 +360,7 @@ fn name_of(cluster: &str, at: Timestamp) -> String {
 }
 
 /// The cluster and time in a backup's name.
-fn parse_name(name: &str) -> Option<(&str, Timestamp)> {
+pub(super) fn parse_name(name: &str) -> Option<(&str, Timestamp)> {
     let (cluster, time) = name.strip_suffix(SUFFIX)?.rsplit_once('-')?;
     let (day, of_day) = time.split_once('T').filter(|(day, _)| day.len() == 8 && day.is_ascii())?;
     let of_day = of_day.strip_suffix('Z').filter(|text| text.len() == 6 && text.is_ascii())?;

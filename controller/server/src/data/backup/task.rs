@@ -66,6 +66,7 @@ impl BackupMaker {
     async fn make(&self, row: &BackupsRow) -> Result<StoredBackup, String> {
         let (target, passphrase) = Target::with_passphrase(&row.target, &self.sealing)?;
         let (state, at) = (self.feed.snapshot(), self.feed.now());
+        let target = target.place_of(&state.backup_writer().folder);
         let bundles = row.target.bundles.then(|| (self.store.clone(), self.fetcher.clone()));
         let source = Source::new(state, &self.sealing, bundles, PATIENCE).map_err(|error| with_causes(&error))?;
         let cluster = source.cluster.clone();

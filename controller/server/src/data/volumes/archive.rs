@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use pontoon_core::command::{AdvanceWalArchive, ArchiveStep};
+use pontoon_core::volumes::{Disposal, disposal};
 use pontoon_core::{State, archive};
 use pontoon_kit::next_tick;
 use pontoon_model::{AppName, ArchivePosition, ChunkHeader, ChunkSeries, Place, Servo, Timestamp, WalHistory};
@@ -15,7 +16,7 @@ use pontoon_proto::Transfer;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::task::{DELETE_BACKOFF, POLL, is_ours};
+use super::task::{DELETE_BACKOFF, POLL};
 use super::{Copier, chunks, shortened};
 
 /// At most a minute of writes may be lost, also if one round fails.
@@ -174,7 +175,8 @@ impl Copier {
             None => {
                 let id =
                     self.advance(app, ArchiveStep::BeginSeries { history: history.id, place: place.clone() }).await?;
-                ChunkSeries { id: *own.insert(id), place, start: number, end: number }
+                let writer = state.backup_writer().folder.clone();
+                ChunkSeries { id: *own.insert(id), place, start: number, end: number, writer }
             }
         };
         let (location, chunk) =
@@ -200,10 +202,10 @@ impl Copier {
         series: &ChunkSeries,
         chunks: Range<u64>,
     ) -> io::Result<()> {
-        let before = match is_ours(state, &series.place) {
-            None => return Ok(()),
-            Some(false) => chunks.end,
-            Some(true) => {
+        let before = match disposal(state, &chunks::location(state, app, series, chunks.start)) {
+            Disposal::Wait => return Ok(()),
+            Disposal::Forget => chunks.end,
+            Disposal::Delete => {
                 let batch = chunks.start..chunks.end.min(chunks.start + DELETE_BATCH);
                 let delete = |number| async move { self.delete(&chunks::location(state, app, series, number)).await };
                 stream::iter(batch.clone()).map(Ok).try_for_each_concurrent(DELETED_AT_ONCE, delete).await?;

@@ -12,7 +12,7 @@ use tokio_util::io::{ReaderStream, StreamReader};
 use zstd::stream::raw::{Decoder, Operation};
 
 use super::Copier;
-use super::streams::{Data, storage_folder};
+use super::streams::{Data, storage_folder_of};
 
 /// RFC 8878, section 3.1.2.
 const SKIPPABLE_FRAME: u32 = 0x184D_2A50;
@@ -24,7 +24,9 @@ const BUFFER: usize = 64 * 1024;
 pub(super) fn location(state: &State, app: &AppName, series: &ChunkSeries, number: u64) -> Location {
     let path = match series.place {
         Place::Host(_) => format!("{app}/{}.{}.{number}", Location::WAL, series.id),
-        Place::Storage(_) => format!("{}/wal/{}-{number:010}.zst.age", storage_folder(state, app), series.id),
+        Place::Storage(_) => {
+            format!("{}/wal/{}-{number:010}.zst.age", storage_folder_of(state, &series.writer, app), series.id)
+        }
     };
     Location { place: series.place.clone(), path }
 }

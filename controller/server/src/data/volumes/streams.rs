@@ -87,9 +87,16 @@ impl Copier {
     }
 }
 
-/// The folder of an app in the backup target.
+/// The folder in the backup target to which this cluster writes the copies of an app.
 pub(super) fn storage_folder(state: &State, app: &AppName) -> String {
-    format!("{}-volumes/{app}", state.trust().founding().map(|founding| founding.cluster.as_str()).unwrap_or_default())
+    storage_folder_of(state, &state.backup_writer().folder, app)
+}
+
+/// The same for the cluster with the folder `writer`, which may be a predecessor.
+pub(super) fn storage_folder_of(state: &State, writer: &str, app: &AppName) -> String {
+    let cluster = state.trust().founding().map(|founding| founding.cluster.as_str()).unwrap_or_default();
+    let separator = if writer.is_empty() { "" } else { "/" };
+    format!("{writer}{separator}{cluster}-volumes/{app}")
 }
 
 /// Sends `data` to a host, and waits until the host has it on its disk. After an error in `data`, the host keeps nothing.

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pontoon_core::command::ForgetLeftover;
+use pontoon_core::volumes::Disposal;
 use pontoon_core::{State, volumes};
 use pontoon_kit::next_tick;
-use pontoon_model::{AppName, HostState, Location, Place};
+use pontoon_model::{AppName, Location};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -76,9 +77,12 @@ async fn delete_leftovers(copier: &Copier) {
         due.retain(|forget| failed.iter().all(|(location, _)| *location != forget.location));
         for forget in due {
             let location = forget.location.clone();
-            let Some(is_ours) = is_ours(&state, &location.place) else { continue };
+            let disposal = volumes::disposal(&state, &location);
+            if disposal == Disposal::Wait {
+                continue;
+            }
             let deleting = async {
-                if is_ours {
+                if disposal == Disposal::Delete {
                     copier.delete(&location).await?;
                 }
                 copier.commit(forget).await
@@ -88,16 +92,5 @@ async fn delete_leftovers(copier: &Copier) {
                 failed.push((location, Instant::now()));
             }
         }
-    }
-}
-
-/// A place that no longer belongs to the cluster keeps its files. `None` for a host that is down.
-pub(super) fn is_ours(state: &State, place: &Place) -> Option<bool> {
-    match place {
-        Place::Host(name) => match state.host(name).filter(|host| !host.is_shut_out()) {
-            Some(host) if host.state != HostState::Up => None,
-            host => Some(host.is_some()),
-        },
-        Place::Storage(url) => Some(state.backups().is_some_and(|row| row.target.url == *url)),
     }
 }

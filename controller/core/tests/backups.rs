@@ -1,0 +1,45 @@
+//! What a cluster may do in a backup target, and what it knows of the files there.
+
+use pontoon_core::command::*;
+use pontoon_core::volumes::{Disposal, disposal};
+use pontoon_core::{State, level};
+use pontoon_model::*;
+
+use crate::common::World;
+
+pub const URL: &str = "s3://backups/home";
+
+pub fn set_target(world: &mut World) {
+    let (url, passphrase) = (URL.to_owned(), "secret".into());
+    let (endpoint, region, access_key, secret_key) = (None, None, None, None);
+    let target =
+        BackupTarget { url, endpoint, region, access_key, secret_key, passphrase, every_s: 86_400, bundles: false };
+    world.apply(SetBackups { target: Some(target) }).unwrap();
+}
+
+fn of_file(state: &State, path: &str) -> Disposal {
+    disposal(state, &Location { place: Place::Storage(URL.into()), path: path.into() })
+}
+
+#[test]
+fn a_restored_cluster_deletes_nothing_of_its_predecessor_until_it_takes_over() {
+    // The backup is of a released version.
+    let mut world = World::new();
+    (2..level::BACKUP_WRITERS).for_each(|to| drop(world.apply(RaiseFeatureLevel { to })));
+    set_target(&mut world);
+    let stored = StoredBackup { name: "home.backup".into(), at: world.now, size: 1 };
+    world.apply(NoteBackup { stored: Some(stored), trouble: None }).unwrap();
+    let inherited = "home-volumes/db/base";
+    assert_eq!(of_file(&world.state, inherited), Disposal::Delete);
+
+    let restored = world.state.clone().into_next_epoch(None, world.now);
+    world.restart_from(State::from_records(restored.to_records().map(Result::unwrap)).unwrap());
+    let own = format!("{}/{inherited}", world.state.backup_writer().folder);
+    assert_eq!([inherited, &own].map(|path| of_file(&world.state, path)), [Disposal::Wait, Disposal::Delete]);
+    assert!(world.state.backups().unwrap().is_due(world.now), "its own folder has no backup yet");
+
+    world.apply(TakeOverBackups {}).unwrap();
+    assert_eq!(of_file(&world.state, inherited), Disposal::Delete);
+    let copy = world.state.clone().into_next_epoch(None, Timestamp(world.now.0 + 1));
+    assert_eq!([inherited, &own].map(|path| of_file(&copy, path)), [Disposal::Wait; 2]);
+}
