@@ -117,6 +117,7 @@ fn main() {
                 ("measure", "Measure", Unary, "MeasureRequest", "MeasuredReply"),
                 ("connected", "Connected", Unary, "ConnectedRequest", "ConnectedReply"),
                 ("network", "Network", Unary, "network::NetworkRequest", "network::NetworkReply"),
+                ("probe_target", "ProbeTarget", Unary, "backups::ProbeRequest", "backups::ProbeReply"),
                 ("edge_progress", "EdgeProgress", Unary, "EdgeProgressRequest", "EdgeProgress"),
                 ("sealing_keys", "SealingKeys", Unary, "SealingKeysRequest", "SealingKeysReply"),
                 ("has_blob", "HasBlob", Unary, "BlobRequest", "BlobPresence"),

@@ -17,6 +17,7 @@ use pontoon_core::command::{ChangeEnv, ChangeLabels, CreateApp, DestroyApp};
 use pontoon_core::{Command, KeyedCommand, RejectedKind, Reply};
 use pontoon_kit::{Authority, Credentials, Role, rpc, tls};
 use pontoon_model::{AppName, ControllerId, IdempotencyKey, Secret};
+use pontoon_proto::backups::{ProbeReply, ProbeRequest};
 use pontoon_proto::network::{NetworkReply, NetworkRequest};
 use pontoon_proto::services::peers_server::{self, PeersServer};
 use pontoon_proto::services::raft_client::RaftClient;
@@ -107,6 +108,9 @@ impl peers_server::Peers for PeersStub {
         Ok(Response::new(self.timing.now().into()))
     }
     async fn connected(&self, _: Request<ConnectedRequest>) -> Result<Response<ConnectedReply>, Status> {
+        not_here()
+    }
+    async fn probe_target(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
         not_here()
     }
     async fn network(&self, _: Request<NetworkRequest>) -> Result<Response<NetworkReply>, Status> {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_util::{Stream, StreamExt};
 use pontoon_kit::{CancellationToken, Role, rpc};
 use pontoon_model::{ControllerId, ControllerName};
+use pontoon_proto::backups::{ProbeReply, ProbeRequest};
 use pontoon_proto::legacy::RELEASE_STORAGE;
 use pontoon_proto::network::{NetworkReply, NetworkRequest};
 use pontoon_proto::services::peers_server::Peers as PeersRpc;
@@ -27,6 +28,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::access::admin_token::add_admin_token;
 use crate::audit::{AuditLog, Span};
 use crate::blobs::{BlobStore, parts, receive};
+use crate::data::backup::probe;
 use crate::history::History;
 use crate::leader::LeaderMemory;
 use crate::machines::admission::{Admission, Requester};
@@ -139,6 +141,11 @@ impl PeersRpc for PeersService {
     async fn network(&self, request: Request<NetworkRequest>) -> RpcResult<NetworkReply> {
         self.check_sender(&request, request.get_ref().from)?;
         Ok(Response::new(self.network.reply(self.connected.released_balancers())))
+    }
+
+    async fn probe_target(&self, request: Request<ProbeRequest>) -> RpcResult<ProbeReply> {
+        self.check_sender(&request, request.get_ref().from)?;
+        Ok(Response::new(probe::answer(request.into_inner()).await))
     }
 
     async fn edge_progress(&self, request: Request<EdgeProgressRequest>) -> RpcResult<EdgeProgress> {

@@ -591,6 +591,22 @@ fn copies_of_volumes(text: &mut String) {
         .for_each(|one| message(text, "RepositoryMessage", one));
 }
 
+fn backups(text: &mut String) {
+    let some = |text: &str| Some(text.to_owned());
+    let request = crate::backups::ProbeRequest {
+        from: ControllerId(1),
+        url: "s3://b".into(),
+        endpoint: some("https://s3.example.org"),
+        region: some("r"),
+        access_key: some("a"),
+        secret_key: Some("s".into()),
+        session_token: Some("t".into()),
+        file: "f".into(),
+    };
+    message(text, "ProbeRequest", &request);
+    message(text, "ProbeReply", &crate::backups::ProbeReply { error: some("why") });
+}
+
 fn network(text: &mut String) {
     use crate::network::*;
 
@@ -637,5 +653,6 @@ fn golden_bytes_of_every_message() {
     level_5(&mut text);
     copies_of_volumes(&mut text);
     network(&mut text);
+    backups(&mut text);
     expect_file!["../tests/golden/messages.txt"].assert_eq(&text);
 }

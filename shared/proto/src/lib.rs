@@ -4,6 +4,7 @@
 //! that their bytes do not change.
 
 pub mod agents;
+pub mod backups;
 pub mod balancers;
 pub mod blobs;
 pub mod busy;

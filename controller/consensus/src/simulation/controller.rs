@@ -11,6 +11,7 @@ use openraft::storage::RaftLogStorage;
 use openraft::vote::RaftLeaderId;
 use openraft::{RaftLogReader, ServerState};
 use pontoon_kit::{Authority, Credentials, Role};
+use pontoon_proto::backups::{ProbeReply, ProbeRequest};
 use pontoon_proto::network::{NetworkReply, NetworkRequest};
 use pontoon_proto::services::peers_server::{self, PeersServer};
 use pontoon_proto::services::raft_server::RaftServer;
@@ -314,6 +315,9 @@ impl peers_server::Peers for PeersStub {
         Ok(Response::new(self.2.now().into()))
     }
     async fn connected(&self, _: Request<ConnectedRequest>) -> Result<Response<ConnectedReply>, Status> {
+        not_here()
+    }
+    async fn probe_target(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
         not_here()
     }
     async fn network(&self, _: Request<NetworkRequest>) -> Result<Response<NetworkReply>, Status> {

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use pontoon_api::call;
 use pontoon_kit::{Authority, Credentials, Identity, Role, rpc};
 use pontoon_model::{ControllerId, HostName, MachineRole, ServoId};
+use pontoon_proto::backups::ProbeRequest;
 use pontoon_proto::network::NetworkRequest;
 use pontoon_proto::services::agents_client::AgentsClient;
 use pontoon_proto::services::balancers_client::BalancersClient;
@@ -57,6 +58,7 @@ const MATRIX: &[(&str, &[&str], MayCall)] = &[
             "Tunnel",
             "EdgeProgress",
             "Network",
+            "ProbeTarget",
             "SealingKeys",
             "Usage",
             "Scaling",
@@ -263,6 +265,12 @@ async fn as_another(cluster: &Cluster, path: &str) -> Option<Result<(), Status>>
         }
         "/pontoon.Peers/Scaling" => {
             peers.scaling(ScalingRequest { from, app: "shop".parse().unwrap() }).await.map(drop)
+        }
+        "/pontoon.Peers/ProbeTarget" => {
+            let (url, file) = (String::new(), String::new());
+            let (endpoint, region, access_key, secret_key, session_token) = (None, None, None, None, None);
+            let request = ProbeRequest { from, url, endpoint, region, access_key, secret_key, session_token, file };
+            peers.probe_target(request).await.map(drop)
         }
         "/pontoon.Peers/Network" => peers.network(NetworkRequest { from }).await.map(drop),
         "/pontoon.Peers/Usage" => peers.usage(UsageRequest { from }).await.map(drop),

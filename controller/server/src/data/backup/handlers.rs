@@ -10,7 +10,7 @@ use pontoon_core::{State, command};
 use pontoon_model::{BackupTarget, BackupsRow, SecretPlace, StoredBackup};
 
 use super::writers::SILENCE;
-use super::{Access, Deleted, Target};
+use super::{Access, Deleted, Target, probe};
 use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
@@ -61,7 +61,12 @@ pub(crate) async fn set(
         Some(secret) => Some(api.text_to_seal(&WithToken { secret, token: access.session_token.clone() }).await?),
         None => None,
     };
-    let deleted = in_time(&url, target.check()).await?;
+    let checking = async {
+        let deleted = target.check().await?;
+        let errors = probe::ask(api.consensus.id(), &api.consensus.peers().others(), &url, &access).await?;
+        probe::describe(&errors).map_or(Ok(deleted), Err)
+    };
+    let deleted = in_time(&url, checking).await?;
     // One passphrase for all backups, so that people need to keep only one.
     let known = api.feed.look(|state| state.backups().map(|row| row.target.passphrase.clone()));
     let passphrase = match known {

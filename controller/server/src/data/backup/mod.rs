@@ -5,6 +5,7 @@ mod bucket;
 pub(crate) mod download;
 pub(crate) mod handlers;
 pub(crate) mod latest;
+pub(crate) mod probe;
 pub(crate) mod problems;
 mod repository;
 mod restore;

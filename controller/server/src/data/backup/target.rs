@@ -68,13 +68,16 @@ impl Target {
 
     /// The one of the cluster's settings.
     pub(crate) fn of(target: &BackupTarget, sealing: &SealingKeys) -> Result<Result<Self, String>, SealError> {
+        Ok(Self::open(&target.url, &Self::access(target, sealing)?))
+    }
+
+    pub(super) fn access(target: &BackupTarget, sealing: &SealingKeys) -> Result<Access, SealError> {
         let secret_key =
             target.secret_key.as_ref().map(|key| sealing.open_one(&SecretPlace::Backups, key)).transpose()?;
         let (endpoint, region) = (target.endpoint.clone(), target.region.clone());
         let (secret_key, session_token) =
             secret_key.map(WithToken::from_text).map_or((None, None), |key| (Some(key.secret), key.token));
-        let access = Access { endpoint, region, access_key: target.access_key.clone(), secret_key, session_token };
-        Ok(Self::open(&target.url, &access))
+        Ok(Access { endpoint, region, access_key: target.access_key.clone(), secret_key, session_token })
     }
 
     /// Does not connect yet, but a folder must exist: it may be a disk that is not mounted.
