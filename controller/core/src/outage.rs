@@ -135,7 +135,7 @@ fn newest_copy(after: &State, row: &VolumesRow) -> Option<DataCopy> {
         Place::Storage(_) => volumes::is_apart(after, row, place),
     };
     let copies = after.copies_of(&row.app)?;
-    let snapshot = copies.snapshots.iter().rfind(|one| is_there(&one.location.place) && one.unverified.is_none())?;
+    let snapshot = copies.snapshots.iter().rfind(|one| is_there(&one.location.place) && one.is_intact())?;
     let archived = copies.restorable().find(|range| range.snapshot == snapshot.number);
     let has_its_wal = is_there(&crate::archive::chunk_place(after, row));
     Some(

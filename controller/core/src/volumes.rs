@@ -61,7 +61,11 @@ fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> 
     let (app, copies) = (&row.app, state.copies_of(&row.app));
     let every = Duration::from_secs(schedule(state, app).every_secs.into());
     let next_snapshot = match copies.and_then(|copies| copies.snapshots.last()) {
-        Some(last) if is_snapshot_misplaced(state, row, last) && has_settled(state, app, now) => last.at,
+        Some(last)
+            if (last.loss.is_some() || is_snapshot_misplaced(state, row, last)) && has_settled(state, app, now) =>
+        {
+            last.at
+        }
         Some(last) => last.at.plus(every),
         None => row.volumes.values().map(|volume| volume.created_at).min()?.plus(every.min(FIRST_SNAPSHOT)),
     };

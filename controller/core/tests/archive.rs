@@ -7,6 +7,7 @@ use pontoon_core::command::*;
 use pontoon_core::{Outcome, RejectedKind, archive, level, volumes};
 use pontoon_model::*;
 
+use crate::backups;
 use crate::common::{World, refused};
 
 fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
@@ -98,6 +99,7 @@ fn finish_base(world: &mut World) {
         dump_of,
         unverified: None,
         base: Some(base),
+        loss: None,
         added: None,
     };
     step(world, TaskStep::Stored(snapshot.into()));
@@ -295,4 +297,33 @@ fn chunks_stay_on_their_host_and_its_loss_brings_a_new_base_backup() {
     world.tick(Duration::from_secs(9));
     world.converge();
     assert_eq!((place(&world), due(&world)), (Place::Host(name("c")), Some(VolumeAction::Snapshot)));
+}
+
+#[test]
+fn what_is_missing_from_the_target_is_not_restorable_and_is_replaced() {
+    let mut world = world();
+    backups::set_target(&mut world);
+    begin_series(&mut world, "c");
+    start(&mut world, "db", VolumeAction::Snapshot).unwrap();
+    finish_base(&mut world);
+    append(&mut world, 5);
+    let whole = copies(&world).restorable().next().unwrap();
+    let note = |world: &mut World, loss| {
+        let (url, losses) = (backups::URL.into(), [(name("db"), [(1, loss)].into())].into());
+        world.apply(NoteTargetCheck { url, files_at: Some(world.now), findings: Default::default(), losses }).unwrap();
+        copies(world).restorable().next()
+    };
+    let restore = |until| VolumeAction::Restore { snapshot: 1, to: None, until, from: None };
+
+    let hole = whole.from.plus(Duration::from_secs(2));
+    assert_eq!(
+        note(&mut world, Some(Loss::WalAfter(hole))),
+        Some(RestorableRange { until: hole, is_open: false, ..whole })
+    );
+    let beyond = restore(Some(RecoveryTarget::Time(whole.until)));
+    refused(start(&mut world, "db", beyond), RejectedKind::Conflict, "ends before that time");
+    assert_eq!(note(&mut world, Some(Loss::Files)), None);
+    refused(start(&mut world, "db", restore(None)), RejectedKind::Conflict, "missing from the backup target");
+    assert_eq!(volumes::next_task(&world.state, world.now).map(|task| task.action), Some(VolumeAction::Snapshot));
+    assert_eq!(note(&mut world, None), Some(whole), "its drive is mounted again");
 }

@@ -69,6 +69,7 @@ fn snapshot(world: &mut World, unverified: Option<&str>) -> Outcome {
                 unverified,
                 base: None,
                 added: None,
+                loss: None,
             }
             .into(),
         ),

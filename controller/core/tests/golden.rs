@@ -442,6 +442,15 @@ fn commands() -> Vec<Command> {
         SetJob { app: name("web"), name: "tidy".into(), job: Some(nightly()) }.into(),
         IfUnchanged { revision: Digest::of(b"null") }.into(),
         TakeOverBackups {}.into(),
+        AskTargetCheck {}.into(),
+        NoteTargetCheck {
+            url: "s3://b".into(),
+            files_at: Some(Timestamp(5)),
+            findings: target_findings(),
+            losses: [(name("db"), [(1, None), (2, Some(Loss::Files)), (3, Some(Loss::WalAfter(Timestamp(4))))].into())]
+                .into(),
+        }
+        .into(),
         #[cfg(feature = "next-level")]
         NextLevelProbe { app, note: "n".into() }.into(),
     ]
@@ -702,6 +711,7 @@ fn snapshot() -> VolumeSnapshot {
         unverified: Some("why".into()),
         base: None,
         added: None,
+        loss: None,
     }
 }
 
@@ -794,6 +804,15 @@ fn archived_copies(at: Timestamp) -> Copies {
 fn log_drain() -> LogDrain {
     let (url, app) = ("syslog://logs.example.org:601".into(), Some(name("web")));
     LogDrain { url, app, requests: true, upto: Timestamp(5), dropped: 7, trouble: Some(trouble()) }
+}
+
+fn target_findings() -> TargetFindings {
+    TargetFindings {
+        error: Some("why".into()),
+        unshared: [(name("b"), "why".into())].into(),
+        other_writers: ["restored-5".into()].into(),
+        missing_backup: Some("a.backup".into()),
+    }
 }
 
 fn stored_backup() -> StoredBackup {
@@ -1235,9 +1254,15 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "UndoRow", &UndoRow { deployment: DeploymentId(6), app: name("web"), undo });
     row(&mut text, "ReplicationRow", &replication(at));
     row(&mut text, "LogDrainsRow", &LogDrainsRow { drains: [("logs".into(), log_drain())].into() });
-    let backups = BackupsRow { target: backup_target(), progress, latest_error: None };
+    let backups = BackupsRow::new(backup_target(), progress);
     row(&mut text, "BackupsRow", &backups);
-    row(&mut text, "BackupsRow.latest_error", &BackupsRow { latest_error: Some("why".into()), ..backups });
+    row(&mut text, "BackupsRow.latest_error", &BackupsRow { latest_error: Some("why".into()), ..backups.clone() });
+    let check = TargetCheck { asked: Some(Timestamp(4)), files_at: Some(Timestamp(5)), findings: target_findings() };
+    row(&mut text, "BackupsRow.check", &BackupsRow { check, ..backups });
+    let mut copies = archived_copies(Timestamp(5));
+    copies.snapshots[0].loss = Some(Loss::Files);
+    copies.archive.histories[0].series[0].writer = "restored-5".into();
+    row(&mut text, "CopiesRow of level 6", &CopiesRow { app: name("db"), copies });
     row(&mut text, "WebhooksRow", &WebhooksRow { hooks, notices: vec![notice], told });
     row(&mut text, "OpenPortsRow", &OpenPortsRow { host: name("a"), why: "why".into() });
     row(&mut text, "EdgeStamp", &EdgeStamp { version: RouteVersion(7) });

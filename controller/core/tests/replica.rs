@@ -259,6 +259,7 @@ fn snapshot(world: &mut World) -> Location {
         unverified,
         base,
         added,
+        loss: None,
     };
     step(world, TaskStep::Stored(made.into())).map(|_| location).unwrap()
 }

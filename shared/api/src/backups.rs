@@ -69,6 +69,15 @@ pub struct Backups {
     /// Whether it deletes nothing that it has inherited from the cluster that it was restored from.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub protects_predecessor: bool,
+    /// When someone last asked for a check of the target, in Unix milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check_asked: Option<u64>,
+    /// When the last check of the stored files began, in Unix milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checked_at: Option<u64>,
+    /// What the checks have found wrong, in sentences.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -413,6 +413,9 @@ generate::endpoints! {
         /// Starts a backup now. `GET /v1/backups` shows how it went.
         MakeBackup: POST "/v1/backups/stored", Admin,
             make_backup() => Changed;
+        /// Starts a check of the backup target and the files there. `GET /v1/backups` shows what it has found.
+        CheckBackups: POST "/v1/backups/check", Admin,
+            check_backups() => Changed;
         /// Declares that all other clusters that wrote to the backup target are gone, such as the one that this one was restored from.
         TakeOverBackups: POST "/v1/backups/take-over", Admin,
             take_over_backups(), body backups::TakeOver => Changed;

@@ -97,7 +97,7 @@ impl AppData {
     /// The newest of `ranges`, preferably of a base backup that has passed its test.
     pub fn best<'a>(&self, ranges: impl Iterator<Item = &'a RestorableRange>) -> Option<&'a RestorableRange> {
         let is_verified =
-            |number| self.snapshots.iter().any(|snapshot| snapshot.number == number && snapshot.unverified.is_none());
+            |number| self.snapshots.iter().any(|snapshot| snapshot.number == number && snapshot.is_intact());
         ranges.max_by_key(|range| (is_verified(range.snapshot), range.snapshot))
     }
 }

@@ -51,15 +51,17 @@ pub use data::archive::{
     ArchivePosition, BaseBackup, BaseReason, ChunkHeader, ChunkSeries, RecoveryTarget, RestorableRange, WalArchive,
     WalHistory, WalStart,
 };
-pub use data::backups::{BackupProgress, BackupTarget, BackupWriter, BackupsRow, StoredBackup};
+pub use data::backups::{
+    BackupProgress, BackupTarget, BackupWriter, BackupsRow, StoredBackup, TargetCheck, TargetFindings,
+};
 pub use data::replica::{Failover, Replica, Takeover};
 pub use data::replication::{
     Member, MemberOrders, MemberReport, MemberState, ReplicationRow, Stage, Standing, Term, WalPosition,
 };
 pub use data::service::{Capability, ServiceSettings};
 pub use data::snapshot::{
-    Copies, CopiesRow, EndedTask, FileType, Leftover, Location, Place, Repository, SnapshotFile, SnapshotSchedule,
-    VolumeAction, VolumeSnapshot, VolumeTask,
+    Copies, CopiesRow, EndedTask, FileType, Leftover, Location, Loss, Place, Repository, SnapshotFile,
+    SnapshotSchedule, VolumeAction, VolumeSnapshot, VolumeTask,
 };
 pub use data::volume::{Volume, VolumeSettings, VolumesRow};
 pub use machines::assignment::{Assignment, BuildSpec, ServoSpec, VolumeMount};

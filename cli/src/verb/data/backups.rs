@@ -28,6 +28,8 @@ pub enum Verb {
     List,
     /// Make a backup now
     Now(NowArgs),
+    /// Check now that all controllers see the target, and that no backup, snapshot or WAL is missing there
+    Check(NowArgs),
     /// Declare that the cluster that this one was restored from is gone, so that its old snapshots may be deleted
     TakeOver {
         /// Proceed even if another cluster has written to the target in the last 12 minutes
@@ -66,7 +68,7 @@ pub struct SetArgs {
 
 #[derive(Debug, Args)]
 pub struct NowArgs {
-    /// How long to wait for the backup to finish
+    /// How long to wait for the result
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "30m")]
     pub timeout: Duration,
 }
@@ -84,6 +86,13 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             output::print(format, &stored, |stored| {
                 format!("stored and verified {} ({})", stored.name, MemoryBytes(stored.size))
             })?;
+        }
+        Verb::Check(args) => {
+            let row = check(session, args.timeout).await?;
+            if !row.findings.is_empty() {
+                bail!("the check of {} has found problems:\n  {}", row.url, row.findings.join("\n  "));
+            }
+            output::print(format, &row, |row| format!("nothing is missing from {}", row.url))?;
         }
         Verb::TakeOver { force, yes } => {
             let effect = "declares that every other cluster that wrote to the backup target is gone, and lets this one delete the \
@@ -184,6 +193,22 @@ async fn make(session: &Session, timeout: Duration) -> anyhow::Result<StoredBack
     }
 }
 
+/// Asks for a check of the target, and waits for it.
+async fn check(session: &Session, timeout: Duration) -> anyhow::Result<Backups> {
+    session.client.send(call::check_backups()).await?;
+    let deadline = Instant::now() + timeout;
+    loop {
+        let Some(row) = session.client.send(call::show_backups()).await? else { bail!("{}", none()) };
+        if row.checked_at.is_some() && row.checked_at >= row.check_asked {
+            return Ok(row);
+        }
+        if Instant::now() > deadline {
+            bail!("the check did not finish within {}; `pontoon backups show` shows its result later", short(timeout));
+        }
+        sleep(CHECK_EVERY).await;
+    }
+}
+
 fn none() -> String {
     "scheduled backups are off; `pontoon backups set` turns them on".to_owned()
 }
@@ -202,8 +227,10 @@ fn summary(row: &Backups) -> String {
         ("last", Some(row.last.as_ref().map_or("none yet".to_owned(), last))),
         ("failed", failed.map(|(at, error)| format!("{} ago: {error}", age(at)))),
         ("latest state", row.latest_error.as_ref().map(|error| format!("cannot be stored: {error}"))),
+        ("checked", row.checked_at.map(|at| format!("{} ago", age(at)))),
     ];
-    pairs(lines.into_iter().filter_map(|(name, value)| Some((name, value?))))
+    let findings = row.findings.iter().map(|finding| ("problem", finding.clone()));
+    pairs(lines.into_iter().filter_map(|(name, value)| Some((name, value?))).chain(findings))
 }
 
 fn list(all: &[StoredBackup]) -> String {

@@ -2,7 +2,7 @@
 
 use pontoon_model::{BackupProgress, BackupsRow};
 
-use crate::command::{NoteBackup, NoteLatestBackup, SetBackups};
+use crate::command::{NoteBackup, NoteLatestBackup, NoteTargetCheck, SetBackups};
 use crate::{Outcome, Rejected, Reply, State};
 
 impl State {
@@ -16,7 +16,7 @@ impl State {
         let known = self.backups.as_ref().filter(|row| row.target.url == target.url);
         let last = known.and_then(|row| row.progress.last.clone());
         let progress = BackupProgress { since: self.header.time, asked: None, last, trouble: None };
-        self.backups = Some(BackupsRow { target: target.clone(), progress, latest_error: None }.into());
+        self.backups = Some(BackupsRow::new(target.clone(), progress).into());
         Ok(Reply::Done)
     }
 
@@ -39,6 +39,35 @@ impl State {
     pub(super) fn take_over_backups(&mut self) -> Outcome {
         self.backups().ok_or_else(no_target)?;
         self.header.backup_writer.took_over_at = Some(self.header.time);
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn ask_target_check(&mut self) -> Outcome {
+        let mut row = self.backups.as_deref().cloned().ok_or_else(no_target)?;
+        row.check.asked = Some(self.header.time);
+        self.backups = Some(row.into());
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn note_target_check(&mut self, command: &NoteTargetCheck) -> Outcome {
+        let NoteTargetCheck { url, files_at, findings, losses } = command;
+        let mut row = self.backups.as_deref().cloned().ok_or_else(no_target)?;
+        if row.target.url != *url {
+            return Err(Rejected::conflict("the backup target has changed during its check"));
+        }
+        if row.progress.last.as_ref().is_some_and(|last| findings.missing_backup.as_ref() == Some(&last.name)) {
+            row.progress.asked = Some(self.header.time);
+        }
+        row.check.files_at = files_at.or(row.check.files_at);
+        row.check.findings = findings.clone();
+        self.backups = Some(row.into());
+        for (app, losses) in losses {
+            self.change_copies(app, |copies| {
+                for snapshot in &mut copies.snapshots {
+                    snapshot.loss = losses.get(&snapshot.number).copied().unwrap_or(snapshot.loss);
+                }
+            });
+        }
         Ok(Reply::Done)
     }
 

@@ -140,6 +140,8 @@ impl State {
             Command::NoteBackup(command) => self.note_backup(command),
             Command::NoteLatestBackup(command) => self.note_latest_backup(command),
             Command::TakeOverBackups(_) => self.take_over_backups(),
+            Command::AskTargetCheck(_) => self.ask_target_check(),
+            Command::NoteTargetCheck(command) => self.note_target_check(command),
             Command::PutLogDrain(command) => self.put_log_drain(command),
             Command::RemoveLogDrain(command) => self.remove_log_drain(command),
             Command::NoteLogDrain(command) => self.note_log_drain(command),
@@ -349,6 +351,7 @@ fn needs_deduplication(command: &Command) -> bool {
             | Command::Announce(_)
             | Command::NoteBackup(_)
             | Command::NoteLatestBackup(_)
+            | Command::NoteTargetCheck(_)
             | Command::ChangePool(_)
             | Command::ReportMetric(_)
             | Command::ScaleByRules(_)

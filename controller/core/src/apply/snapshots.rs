@@ -96,7 +96,7 @@ fn retained(snapshots: &[VolumeSnapshot], keep: usize) -> BTreeSet<u32> {
     let oldest = regular.clone().nth(keep.saturating_sub(1)).map_or(0, |snapshot| snapshot.number);
     let first_bases = newest.clone().filter(|snapshot| !is_regular(snapshot) && snapshot.number > oldest);
     // Dumps that could not be restored never push out the last good one.
-    let is_verified = |snapshot: &&VolumeSnapshot| snapshot.unverified.is_none();
+    let is_verified = |snapshot: &&VolumeSnapshot| snapshot.is_intact();
     let verified = [newest.clone().find(is_verified), regular.clone().find(is_verified)];
     let kept = regular.take(keep).chain(first_bases.take(keep)).chain(verified.into_iter().flatten());
     kept.map(|snapshot| snapshot.number).collect()
@@ -107,7 +107,7 @@ fn retained(snapshots: &[VolumeSnapshot], keep: usize) -> BTreeSet<u32> {
 fn thinned(snapshots: &[VolumeSnapshot], days: u32, now: Timestamp) -> Vec<u32> {
     let mut periods = BTreeSet::new();
     let is_first = |snapshot: &&VolumeSnapshot| {
-        let is_damaged = snapshot.unverified.is_some();
+        let is_damaged = !snapshot.is_intact();
         let age = now.0.saturating_sub(snapshot.at.0);
         let period = PERIODS.iter().find(|(oldest, _)| age < *oldest).filter(|_| age < u64::from(days) * DAY);
         // It also stands for the shorter periods that it is in.

@@ -213,6 +213,12 @@ impl State {
                 "{source} has no snapshot {number}; `pontoon volume show --app {source}` lists them"
             ))
         })?;
+        if snapshot.is_missing() {
+            return Err(Rejected::conflict(format!(
+                "snapshot {number} of {source} is missing from the backup target; choose another, or run `pontoon backups check` if its \
+                 files are back"
+            )));
+        }
         if source != app {
             let apps = self.apps_of_owner(app);
             apps.iter().try_for_each(|app| self.app_or_reject(app).map(drop))?;

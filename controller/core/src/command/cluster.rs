@@ -1,6 +1,8 @@
 //! Commands for the cluster as a whole.
 
-use pontoon_model::{BackupTarget, StoredBackup, Trouble, wire};
+use std::collections::BTreeMap;
+
+use pontoon_model::{AppName, BackupTarget, Loss, StoredBackup, TargetFindings, Timestamp, Trouble, wire};
 use serde::{Deserialize, Serialize};
 
 use crate::plan::Op;
@@ -68,6 +70,23 @@ pub struct NoteLatestBackup {
 #[wire(kind = 254, level = 6)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TakeOverBackups {}
+
+/// Asks for a check of the backup target at once.
+#[wire(kind = 255, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskTargetCheck {}
+
+/// Records a check of the backup target. Refused unless that still has this URL.
+#[wire(kind = 256, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteTargetCheck {
+    pub url: String,
+    /// When it began, if it was to include the stored files.
+    pub files_at: Option<Timestamp>,
+    pub findings: TargetFindings,
+    /// What has changed for snapshots, by their numbers. `None` for one that is whole again.
+    pub losses: BTreeMap<AppName, BTreeMap<u32, Option<Loss>>>,
+}
 
 /// Stands in for a command of a later Pontoon version; exists only in test builds.
 #[cfg(feature = "next-level")]

@@ -210,6 +210,8 @@ commands! {
     SetJob,
     IfUnchanged,
     TakeOverBackups,
+    AskTargetCheck,
+    NoteTargetCheck,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

@@ -83,7 +83,7 @@ impl State {
         self.header.backup_writer = BackupWriter::restored(now);
         if let Some(row) = &self.backups {
             let progress = BackupProgress { since: self.header.time, ..BackupProgress::default() };
-            self.backups = Some(Arc::new(BackupsRow { target: row.target.clone(), progress, latest_error: None }));
+            self.backups = Some(Arc::new(BackupsRow::new(row.target.clone(), progress)));
         }
     }
 }

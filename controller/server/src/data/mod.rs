@@ -17,6 +17,7 @@ use crate::rest::Api;
 use crate::sessions::Tunnels;
 use backup::latest::LatestKeeper;
 use backup::task::BackupMaker;
+use backup::watch::TargetWatcher;
 use volumes::Copier;
 
 pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, tunnels: Tunnels) {
@@ -30,5 +31,7 @@ pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, tunnels: Tunnels)
     };
     runner.add(LatestKeeper(maker.clone()));
     runner.add(maker);
-    runner.add(Copier { tunnels, ..Copier::of(api) });
+    let copier = Copier { tunnels, ..Copier::of(api) };
+    runner.add(TargetWatcher(copier.clone()));
+    runner.add(copier);
 }

@@ -268,6 +268,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::EndBackups => route(endpoint, backup::handlers::end),
         Endpoint::ListStoredBackups => route(endpoint, backup::handlers::stored),
         Endpoint::MakeBackup => route(endpoint, backup::handlers::make),
+        Endpoint::CheckBackups => route(endpoint, backup::handlers::check),
         Endpoint::TakeOverBackups => route(endpoint, backup::handlers::take_over),
     }
 }

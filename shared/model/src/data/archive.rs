@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Copies, Place, Timestamp, VolumeSnapshot, wire};
+use crate::{Copies, Loss, Place, Timestamp, VolumeSnapshot, wire};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WalArchive {
@@ -132,8 +132,13 @@ impl Copies {
     pub fn restorable(&self) -> impl Iterator<Item = RestorableRange> {
         self.snapshots.iter().filter_map(|snapshot| {
             let (base, history) = (snapshot.base?, self.archive.history(snapshot.wal()?.history)?);
-            let (from, is_open) = (base.finished_at, history.is_open);
-            Some(RestorableRange { snapshot: snapshot.number, from, until: history.until.max(from), is_open })
+            let (until, is_open) = match snapshot.loss {
+                None => (history.until, history.is_open),
+                Some(Loss::WalAfter(time)) => (time, false),
+                Some(Loss::Files) => return None,
+            };
+            let from = base.finished_at;
+            Some(RestorableRange { snapshot: snapshot.number, from, until: until.max(from), is_open })
         })
     }
 

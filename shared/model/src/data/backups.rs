@@ -1,11 +1,12 @@
 //! The cluster's own backups: where they are stored, how often, and how the last one went.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Secret, Timestamp, Trouble, wire};
+use crate::{ControllerName, Secret, Timestamp, Trouble, wire};
 
 /// Where the cluster stores its backups, and how often it makes one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,6 +90,40 @@ pub struct BackupsRow {
     /// Why the latest state cannot be stored between the scheduled backups.
     #[since(5)]
     pub latest_error: Option<String>,
+    #[since(6)]
+    pub check: TargetCheck,
+}
+
+/// The leader's checks of the backup target.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TargetCheck {
+    /// When someone last asked for a check at once.
+    pub asked: Option<Timestamp>,
+    /// When the last check of the stored files began.
+    pub files_at: Option<Timestamp>,
+    pub findings: TargetFindings,
+}
+
+impl TargetCheck {
+    const FILES_EVERY: Duration = Duration::from_secs(24 * 3600);
+
+    /// Whether the stored files should be checked now.
+    pub fn is_due(&self, now: Timestamp) -> bool {
+        self.files_at.is_none_or(|at| self.asked > Some(at) || now.since(at) >= Self::FILES_EVERY)
+    }
+}
+
+/// What is wrong with the backup target. Missing snapshots and WAL are noted in [`crate::VolumeSnapshot::loss`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TargetFindings {
+    /// Why the leader could not finish the check.
+    pub error: Option<String>,
+    /// The controllers that cannot use the target as the leader does, and why.
+    pub unshared: BTreeMap<ControllerName, String>,
+    /// The [`BackupWriter::folder`] of each other cluster that writes there.
+    pub other_writers: BTreeSet<String>,
+    /// The name of a backup of the cluster that has disappeared.
+    pub missing_backup: Option<String>,
 }
 
 /// How backups went.
@@ -111,6 +146,10 @@ const FIRST_PAUSE: Duration = Duration::from_secs(60);
 const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
 
 impl BackupsRow {
+    pub fn new(target: BackupTarget, progress: BackupProgress) -> Self {
+        Self { target, progress, latest_error: None, check: TargetCheck::default() }
+    }
+
     /// Whether a backup should be made now.
     pub fn is_due(&self, now: Timestamp) -> bool {
         let BackupProgress { asked, last, trouble, .. } = &self.progress;
@@ -147,8 +186,7 @@ mod tests {
             bundles: false,
         };
         let at = |hours: u64| Timestamp(hours * 3_600_000);
-        let mut row =
-            BackupsRow { target, progress: BackupProgress { since: at(0), ..Default::default() }, latest_error: None };
+        let mut row = BackupsRow::new(target, BackupProgress { since: at(0), ..Default::default() });
         assert!(row.is_due(at(0)), "the first one comes at once");
         assert_eq!((row.is_late(at(25)), row.is_late(at(26))), (None, Some(Duration::from_secs(26 * 3600))));
 

@@ -106,6 +106,18 @@ pub struct VolumeSnapshot {
     /// Set if it is incremental: how many bytes it has added to the restic repository at `location`.
     #[since(5)]
     pub added: Option<u64>,
+    /// What the last check did not find in the backup target.
+    #[since(6)]
+    pub loss: Option<Loss>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Loss {
+    /// The snapshot itself.
+    Files,
+    /// Some of the WAL that continues a base backup, which can therefore only be restored up to this time.
+    WalAfter(Timestamp),
 }
 
 /// Where the incremental snapshots of an app share their chunks (docs/decisions/0039).
@@ -145,8 +157,20 @@ impl VolumeSnapshot {
         self.base.map_or(BaseReason::Regular, |base| base.reason)
     }
 
+    pub fn is_missing(&self) -> bool {
+        self.loss == Some(Loss::Files)
+    }
+
+    /// Whether nothing speaks against restoring it.
+    pub fn is_intact(&self) -> bool {
+        self.unverified.is_none() && !self.is_missing()
+    }
+
     /// What it is, for people.
     pub fn describe(&self) -> String {
+        if self.is_missing() {
+            return "missing from the backup target".to_owned();
+        }
         let format = if self.base.is_some() { "base backup" } else { "dump" };
         match (&self.dump_of, &self.unverified) {
             (None, None) => "files".to_owned(),

@@ -76,7 +76,9 @@ impl Source {
     pub(crate) fn snapshot(data: &AppData, number: Option<u32>) -> anyhow::Result<Self> {
         let app = &data.app;
         let meant = data.snapshots.iter().filter(|snapshot| number.is_none_or(|number| number == snapshot.number));
-        let chosen = meant.max_by_key(|snapshot| (snapshot.reason() != BaseReason::NewService, snapshot.number));
+        let chosen = meant.max_by_key(|snapshot| {
+            (!snapshot.is_missing(), snapshot.reason() != BaseReason::NewService, snapshot.number)
+        });
         let chosen =
             chosen.with_context(|| format!("{app} has no such snapshot; see `pontoon volume show --app {app}`"))?;
         let later = data.restorable.iter().find(|range| range.snapshot == chosen.number && range.until > range.from);

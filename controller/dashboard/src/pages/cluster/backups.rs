@@ -11,6 +11,7 @@ pub(super) fn routes() -> Routes {
         ("/backups", get(show).post(save)),
         ("/backups/stored", get(stored).post(make)),
         ("/backups/off", post(end)),
+        ("/backups/check", post(check)),
         ("/backups/take-over", post(take_over)),
     ]
 }
@@ -35,7 +36,7 @@ async fn show(api: Api) -> Answer<Markup> {
     ]);
     let page = Page::of(Section::Backups)
         .about("Encrypted copies of the cluster's state. Snapshots of databases and volumes go to the same place.");
-    Ok(page.busy(backups.is_some_and(is_running)).show(html! {
+    Ok(page.busy(backups.is_some_and(|now| is_running(now) || now.check_asked > now.checked_at)).show(html! {
         @if let Some(backups) = backups { (state(backups)) } @else { (notices(Tone::Warning, ["Backups are off."])) }
         (card("Settings").show(form))
     }))
@@ -49,6 +50,7 @@ fn is_running(backups: &Backups) -> bool {
 fn state(backups: &Backups) -> Markup {
     let actions = html! {
         (Form::new(Endpoint::MakeBackup, "/backups/stored", "Back up now"))
+        (Form::new(Endpoint::CheckBackups, "/backups/check", "Check the target"))
         a.button href="/backups/stored" { "All backups" }
         @if backups.protects_predecessor {
             (Form::new(Endpoint::TakeOverBackups, "/backups/take-over", "Take over").subject("backups").ask("Only if the cluster that this one was restored from is gone for good. Its old snapshots and WAL are then deleted as they expire."))
@@ -66,8 +68,9 @@ fn state(backups: &Backups) -> Markup {
             (fact("Last success", time_or(backups.last.as_ref().map(|last| last.at.0), "never")))
             (fact("Size", or_dash(backups.last.as_ref().map(|last| MemoryBytes(last.size)))))
             (fact("Where", &backups.url))
+            (fact("Files checked", time_or(backups.checked_at, "not yet")))
         }
-        (notices(Tone::Bad, backups.error.iter().chain(&backups.latest_error)))
+        (notices(Tone::Bad, backups.error.iter().chain(&backups.latest_error).chain(&backups.findings)))
     })
 }
 
@@ -123,6 +126,11 @@ async fn make(form: Submitted) -> Answer<Done> {
 async fn end(form: Submitted) -> Answer<Done> {
     form.send(call::end_backups()).await?;
     done("/backups", "Backups are off")
+}
+
+async fn check(form: Submitted) -> Answer<Done> {
+    form.send(call::check_backups()).await?;
+    done("/backups", "The check is starting")
 }
 
 async fn take_over(form: Submitted) -> Answer<Done> {

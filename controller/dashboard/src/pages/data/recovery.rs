@@ -43,7 +43,7 @@ pub(super) fn draw(data: &AppData, own: Option<&Service>, standby: Option<&Servi
             "Its archive was interrupted.".to_owned(),
             ui::offer(Endpoint::StartVolumeTask, "#restore-to-a-point-in-time", "Choose a time or a snapshot"),
         )
-    } else if let Some(newest) = snapshots.max_by_key(|one| (one.unverified.is_none(), one.number)) {
+    } else if let Some(newest) = snapshots.max_by_key(|one| (one.is_intact(), one.number)) {
         restore(newest.number, false, newest.at)
     } else {
         let remove = |name| {

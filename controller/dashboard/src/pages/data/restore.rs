@@ -41,7 +41,7 @@ pub(super) fn draw(data: &AppData, service: Option<&Service>, hosts: &[pontoon_a
             td { (time(one.at.0)) }
             td { (MemoryBytes(one.size)) }
             td { (one.location.place) }
-            td.prose { @if one.unverified.is_some() { (badge(Tone::Bad, "may not restore")) " " } (one.describe()) }
+            td.prose { @if !one.is_intact() { (badge(Tone::Bad, "may not restore")) " " } (one.describe()) }
             td {
                 @if is_lost && !super::recovery::is_left(data, one, hosts) {
                     (badge(Tone::Bad, "its host is down"))

@@ -10,7 +10,8 @@ use pontoon_core::{State, command};
 use pontoon_model::{BackupTarget, BackupsRow, SecretPlace, StoredBackup};
 
 use super::writers::SILENCE;
-use super::{Access, Deleted, Target, probe};
+use super::{Access, Deleted, Target, probe, problems};
+use crate::data::volumes::problems::snapshot_missing;
 use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
@@ -26,7 +27,9 @@ const EVERY: std::ops::RangeInclusive<Duration> = Duration::from_secs(900)..=Dur
 
 pub(crate) async fn show(Snapshot(state): Snapshot) -> Json<Option<Backups>> {
     let to_response = |row: &std::sync::Arc<BackupsRow>| {
-        let BackupsRow { target, progress, latest_error } = BackupsRow::clone(row);
+        let BackupsRow { target, progress, latest_error, check } = BackupsRow::clone(row);
+        let of_apps = state.copies().filter_map(|row| snapshot_missing(&state, &row.app));
+        let findings = problems::of_check(&state, row).into_iter().chain(of_apps);
         Backups {
             url: target.url,
             endpoint: target.endpoint,
@@ -41,6 +44,9 @@ pub(crate) async fn show(Snapshot(state): Snapshot) -> Json<Option<Backups>> {
             latest_error,
             folder: state.backup_writer().folder.clone(),
             protects_predecessor: state.backup_writer().protects_predecessor(),
+            check_asked: check.asked.map(|at| at.0),
+            checked_at: check.files_at.map(|at| at.0),
+            findings: findings.map(|problem| problem.message).collect(),
         }
     };
     Json(state.backups().map(to_response))
@@ -149,6 +155,11 @@ pub(crate) async fn end(Context(api): Context<Api>, key: Key) -> ApiResult<Appli
 /// Asks the leader for a backup at once. `GET /v1/backups` tells how it went.
 pub(crate) async fn make(Context(api): Context<Api>, key: Key) -> ApiResult<Applied<Changed>> {
     api.change(key, command::AskBackup {}).await
+}
+
+/// Asks the leader to check the target at once. `GET /v1/backups` tells what it has found.
+pub(crate) async fn check(Context(api): Context<Api>, key: Key) -> ApiResult<Applied<Changed>> {
+    api.change(key, command::AskTargetCheck {}).await
 }
 
 /// The backups that are there, oldest first.

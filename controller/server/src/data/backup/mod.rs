@@ -11,6 +11,7 @@ mod repository;
 mod restore;
 mod target;
 pub(crate) mod task;
+pub(crate) mod watch;
 mod write;
 mod writers;
 

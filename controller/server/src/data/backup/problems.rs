@@ -1,13 +1,69 @@
-//! Problems of scheduled backups.
+//! Problems of scheduled backups and their target.
 
-use pontoon_api::problems::Severity::Warning;
+use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::State;
 use pontoon_model::{BackupsRow, Timestamp};
 
-pub(crate) fn all(state: &State, now: Timestamp) -> Option<Problem> {
-    let row = state.backups()?;
-    overdue_backup(row, now).or_else(|| stale_latest(row))
+use super::probe;
+use super::writers::name_of_writer;
+
+pub(crate) fn all(state: &State, now: Timestamp) -> Vec<Problem> {
+    let Some(row) = state.backups() else { return Vec::new() };
+    let overdue = overdue_backup(row, now).or_else(|| stale_latest(row));
+    let mut problems = of_check(state, row);
+    problems.extend(overdue.into_iter().chain(not_taken_over(state, row)));
+    problems
+}
+
+/// What the last check of the target has found.
+pub(super) fn of_check(state: &State, row: &BackupsRow) -> Vec<Problem> {
+    [unusable(row), second_writer(state, row), missing_backup(row)].into_iter().flatten().collect()
+}
+
+fn unusable(row: &BackupsRow) -> Option<Problem> {
+    let findings = &row.check.findings;
+    let (severity, what) = match (probe::describe(&findings.unshared), &findings.error) {
+        (_, Some(error)) => (Warning, format!("the backup target cannot be checked: {error}")),
+        (Some(what), None) => (Critical, what),
+        (None, None) => return None,
+    };
+    let problem = Problem::new(severity, Kind::BackupTargetUnusable, Problem::CLUSTER, what);
+    Some(problem.next_step("`pontoon backups check` checks it again"))
+}
+
+fn second_writer(state: &State, row: &BackupsRow) -> Option<Problem> {
+    let (own, others) = (state.backup_writer(), &row.check.findings.other_writers);
+    let problem = |severity, what: String| Problem::new(severity, Kind::BackupSecondWriter, Problem::CLUSTER, what);
+    if others.contains(&own.folder) {
+        let what =
+            "another cluster writes to the same place in the backup target, and each deletes backups of the other";
+        return Some(
+            problem(Critical, what.into()).next_step("stop it, or give it another target with `pontoon backups set`"),
+        );
+    }
+    let names: Vec<&str> = others.iter().map(|folder| name_of_writer(folder)).collect();
+    let what = format!("another cluster writes to the backup target too ({}), in a place of its own", names.join(", "));
+    (!names.is_empty())
+        .then(|| problem(Warning, what).next_step("stop the one that was restored for a drill, or has been replaced"))
+}
+
+fn missing_backup(row: &BackupsRow) -> Option<Problem> {
+    let what =
+        format!("the backup {} has disappeared from the backup target", row.check.findings.missing_backup.as_ref()?);
+    let problem = Problem::new(Warning, Kind::BackupMissing, Problem::CLUSTER, what);
+    Some(problem.next_step(
+        "check that its drive is mounted and that nothing else deletes there, then run `pontoon backups check`",
+    ))
+}
+
+fn not_taken_over(state: &State, row: &BackupsRow) -> Option<Problem> {
+    if !state.backup_writer().protects_predecessor() || !row.check.findings.other_writers.is_empty() {
+        return None;
+    }
+    let what = "this cluster was restored, and deletes none of the former cluster's snapshots in the backup target";
+    let problem = Problem::new(Warning, Kind::BackupsNotTakenOver, Problem::CLUSTER, what);
+    Some(problem.next_step("if that cluster is gone for good, run `pontoon backups take-over`"))
 }
 
 fn stale_latest(row: &BackupsRow) -> Option<Problem> {

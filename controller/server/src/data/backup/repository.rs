@@ -64,6 +64,16 @@ impl Target {
         }
     }
 
+    /// The paths of all files below a folder, relative to the target.
+    pub(crate) async fn paths_below(&self, folder: &str) -> Result<Vec<String>, String> {
+        let prefix = self.path(folder);
+        let relative = |found: object_store::ObjectMeta| {
+            let parts = found.location.prefix_match(&prefix).into_iter().flatten();
+            parts.fold(folder.to_owned(), |path, part| format!("{path}/{}", part.as_ref()))
+        };
+        self.store.list(Some(&prefix)).map_ok(relative).try_collect().await.map_err(|error| self.explain(&error))
+    }
+
     pub(crate) async fn remove_folder(&self, folder: &str) -> Result<(), String> {
         let found =
             self.store.list(Some(&self.path(folder))).map_ok(|found| found.location).try_collect::<Vec<_>>().await;

@@ -15,8 +15,6 @@ use super::{Found, Target};
 pub(super) const MARK_EVERY: Duration = Duration::from_secs(5 * 60);
 /// A cluster that has written nothing for this long counts as stopped. It has missed two markers.
 pub(super) const SILENCE: Duration = Duration::from_secs(12 * 60);
-/// What people call the writer whose place is the target itself.
-const ORIGINAL: &str = "original";
 
 /// The content of the file `CLUSTER.writer-SINCE`, as JSON.
 #[derive(Serialize, Deserialize)]
@@ -37,12 +35,17 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn name(&self) -> &str {
-        if self.folder.is_empty() { ORIGINAL } else { &self.folder }
+        name_of_writer(&self.folder)
     }
 
     fn is(&self, own: &BackupWriter) -> bool {
         self.folder == own.folder && self.since.is_none_or(|since| since == own.since)
     }
+}
+
+/// What people call the writer with this folder.
+pub(super) fn name_of_writer(folder: &str) -> &str {
+    if folder.is_empty() { "original" } else { folder }
 }
 
 fn marker_prefix(cluster: &str) -> String {

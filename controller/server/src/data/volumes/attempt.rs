@@ -96,6 +96,7 @@ impl Attempt<'_> {
             unverified: None,
             base: None,
             added: None,
+            loss: None,
         };
         if let Some((server, start)) = base {
             snapshot.base = Some(self.copier.finish_base(server, start).await?);

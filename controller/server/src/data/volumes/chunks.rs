@@ -89,6 +89,10 @@ impl Progress {
 }
 
 impl Copier {
+    pub(super) async fn chunk_header(&self, location: &Location) -> io::Result<ChunkHeader> {
+        Ok(split(self.open(location).await?).await?.0)
+    }
+
     /// The content of the chunks from number `first` on, until one has every commit from before `time`.
     pub(super) fn read_chunks(
         &self,

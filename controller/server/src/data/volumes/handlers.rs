@@ -63,7 +63,10 @@ pub(crate) fn last_snapshot(state: &State, app: &AppName) -> Option<Timestamp> {
 
 fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData {
     let copies = state.copies_of(app).cloned().unwrap_or_default();
-    let restorable = copies.restorable().collect();
+    // Times are given in whole seconds. Without the WAL after it, a base backup can only be restored as it is.
+    let has_loss = |number| copies.snapshot(number).is_some_and(|snapshot| snapshot.loss.is_some());
+    let restorable =
+        copies.restorable().filter(|range| !has_loss(range.snapshot) || range.until.0 >= range.from.0 + 1000).collect();
     let Copies { snapshots, leftovers, task, ended, archive, .. } = copies;
     let task =
         task.map(|VolumeTask { id, action, started_at, halted, .. }| RunningTask { id, action, started_at, halted });

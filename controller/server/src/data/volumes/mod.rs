@@ -7,6 +7,7 @@ mod chunks;
 mod failover;
 pub(crate) mod files;
 pub(crate) mod handlers;
+mod losses;
 mod owner;
 pub(crate) mod problems;
 mod recovery;

@@ -7,7 +7,7 @@ use pontoon_api::volumes::Volume;
 use pontoon_core::{State, replica, volumes};
 use pontoon_kit::clock;
 use pontoon_model::{
-    App, AppName, Failover, HostState, Location, Replica, Takeover, Timestamp, VolumeAction, VolumesRow,
+    App, AppName, Failover, HostState, Location, Loss, Replica, Takeover, Timestamp, VolumeAction, VolumesRow,
 };
 
 use crate::data::services;
@@ -27,6 +27,7 @@ pub(crate) fn all(state: &State, app: &App, reported: &[Volume], now: Timestamp)
     let others = [
         snapshot_failed(state, owner),
         snapshot_damaged(state, owner),
+        snapshot_missing(state, owner),
         replica_behind(state, owner, now),
         replica_unusable(state, row, now),
         writes_lost(state, owner),
@@ -117,6 +118,28 @@ fn snapshot_damaged(state: &State, app: &AppName) -> Option<Problem> {
     Some(
         problem.next_step(format!("check the disk of {}; new snapshots go to a new repository", newest.location.place)),
     )
+}
+
+/// Until enough newer ones are whole.
+pub(crate) fn snapshot_missing(state: &State, app: &AppName) -> Option<Problem> {
+    let snapshots = &state.copies_of(app)?.snapshots;
+    let mut recent = snapshots.iter().rev().take(volumes::schedule(state, app).keep as usize + 1);
+    let newest = recent.find(|snapshot| snapshot.loss.is_some())?;
+    let what = match newest.loss? {
+        Loss::Files => {
+            let missing = snapshots.iter().filter(|snapshot| snapshot.is_missing());
+            let numbers: Vec<String> = missing.map(|snapshot| snapshot.number.to_string()).collect();
+            format!("the backup target has lost snapshot {}", numbers.join(" and snapshot "))
+        }
+        Loss::WalAfter(time) => format!(
+            "WAL is missing from the backup target, so snapshot {} can only be restored up to {}",
+            newest.number,
+            clock::rfc3339(time.0 / 1000)
+        ),
+    };
+    let severity = if snapshots.last() == Some(newest) { Critical } else { Warning };
+    let step = "check that its drive is mounted and that nothing else deletes there, then run `pontoon backups check`";
+    Some(Problem::of_app(severity, Kind::SnapshotMissing, app, what).next_step(step))
 }
 
 fn replica_behind(state: &State, app: &AppName, now: Timestamp) -> Option<Problem> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use pontoon_core::archive;
 use pontoon_model::{
-    AppName, BaseBackup, BaseReason, Copies, RecoveryTarget, Servo, Timestamp, VolumeSnapshot, WalStart,
+    AppName, BaseBackup, BaseReason, Copies, Loss, RecoveryTarget, Servo, Timestamp, VolumeSnapshot, WalStart,
 };
 use tokio::time::timeout;
 
@@ -75,7 +75,14 @@ impl Copier {
         let history = state.copies_of(app).and_then(|copies| copies.archive.history(start.history)).ok_or_else(gone)?;
         let time_text = time.map(|time| jiff::Timestamp::from_millisecond(time.0.cast_signed())).transpose();
         let time_text = time_text.map_err(io::Error::other)?.map(|time| time.strftime("%F %T%.3f+00").to_string());
-        let chunks = self.read_chunks(&state, app, history, start.chunk, time)?;
+        let chunks = match base.loss {
+            // Not even the first chunk may be there.
+            Some(Loss::WalAfter(end)) if base.base.is_some_and(|base| end <= base.finished_at) => {
+                stream::empty().boxed()
+            }
+            Some(Loss::WalAfter(end)) => self.read_chunks(&state, app, history, start.chunk, time.or(Some(end)))?,
+            _ => self.read_chunks(&state, app, history, start.chunk, time)?,
+        };
         let (copier, base) = (self.clone(), base.clone());
         // Opened last, because a transfer that stalls is ended.
         let base = stream::once(async move { copier.read(&base).await });

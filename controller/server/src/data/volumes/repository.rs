@@ -182,6 +182,7 @@ impl Attempt<'_> {
                 unverified: None,
                 base: None,
                 added: Some(added),
+                loss: None,
             })))),
             Some(RepositoryMessage::Damaged { why }) => Ok(Err(why)),
             _ => Err(io::Error::other(format!("{} has not said what it has stored", row.host))),

@@ -1,0 +1,97 @@
+//! Checks that the backup target still is what the state says: shared by all controllers, written by this cluster alone, and complete
+//! (docs/decisions/0048).
+
+use std::time::Duration;
+
+use pontoon_core::command::NoteTargetCheck;
+use pontoon_core::{State, level};
+use pontoon_kit::next_tick;
+use pontoon_model::{BackupsRow, TargetFindings};
+use tokio::time::{Instant, timeout};
+
+use super::task::CHECK_EVERY;
+use super::writers::MARK_EVERY;
+use super::{Target, probe};
+use crate::causes::with_causes;
+use crate::data::volumes::Copier;
+use crate::leader::{LeaderTask, Term};
+
+/// A week of WAL is 30 pages of a bucket's listing for each database.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+/// While the target cannot be used, so that the problem ends soon after its cause.
+const RETRY: Duration = Duration::from_secs(30);
+
+pub(crate) struct TargetWatcher(pub(crate) Copier);
+
+impl LeaderTask for TargetWatcher {
+    const NAME: &'static str = "the check of the backup target";
+
+    async fn lead(&mut self, _: &Term) {
+        let mut due = Instant::now();
+        loop {
+            next_tick(CHECK_EVERY).await;
+            let state = self.0.feed.snapshot();
+            let (Some(row), Some(founding)) = (state.backups(), state.trust().founding()) else { continue };
+            let is_due = Instant::now() >= due || row.check.is_due(self.0.feed.now());
+            if !is_due || state.feature_level() < level::BACKUP_WRITERS {
+                continue;
+            }
+            let note = self.round(&state, row, &founding.cluster).await;
+            due = Instant::now() + if is_usable(&note.findings) { MARK_EVERY } else { RETRY };
+            let is_news = note.files_at.is_some() || note.findings != row.check.findings;
+            if is_news && let Err(error) = self.0.commit(note).await {
+                tracing::debug!(%error, "could not record a check of the backup target");
+            }
+        }
+    }
+}
+
+fn is_usable(findings: &TargetFindings) -> bool {
+    findings.error.is_none() && findings.unshared.is_empty()
+}
+
+impl TargetWatcher {
+    async fn round(&self, state: &State, row: &BackupsRow, cluster: &str) -> NoteTargetCheck {
+        let now = self.0.feed.now();
+        let mut note = NoteTargetCheck {
+            url: row.target.url.clone(),
+            files_at: row.check.is_due(now).then_some(now),
+            findings: row.check.findings.clone(),
+            losses: Default::default(),
+        };
+        let checked = timeout(ROUND_TIMEOUT, self.check(state, row, cluster, &mut note)).await;
+        note.findings.error = checked.unwrap_or_else(|_| Err(format!("{} does not respond", row.target.url))).err();
+        note
+    }
+
+    /// After an error, `note` keeps the earlier findings for what was not checked.
+    async fn check(
+        &self,
+        state: &State,
+        row: &BackupsRow,
+        cluster: &str,
+        note: &mut NoteTargetCheck,
+    ) -> Result<(), String> {
+        let (copier, url, own, now) = (&self.0, &row.target.url, state.backup_writer(), self.0.feed.now());
+        let access = Target::access(&row.target, &copier.sealing).map_err(|error| with_causes(&error))?;
+        let target = Target::open(url, &access)?;
+        target.mark(cluster, own, now).await?;
+        note.findings.unshared = probe::ask(copier.own, &copier.peers.others(), url, &access).await?;
+
+        // What a lost predecessor wrote last is recent, too.
+        let alone_since = own.took_over_at.unwrap_or(own.since);
+        let others = target.recent_writers(cluster, own, now).await?.into_iter();
+        note.findings.other_writers = others.filter(|one| one.wrote_at > alone_since).map(|one| one.folder).collect();
+
+        let stored = target.place_of(&own.folder).list(Some(cluster)).await?;
+        let last = row.progress.last.as_ref().map(|last| &last.name);
+        let missing = last.filter(|name| stored.iter().all(|backup| backup.name != **name));
+        let has_recovered = !is_usable(&row.check.findings) && note.findings.unshared.is_empty();
+        if note.files_at.is_some() || missing.is_some() || has_recovered {
+            note.losses = copier.changed_losses(state, &target, url).await?;
+            note.findings.missing_backup = missing.cloned();
+            note.files_at = Some(now);
+        }
+        Ok(())
+    }
+}
