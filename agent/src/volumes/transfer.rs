@@ -99,11 +99,11 @@ impl Volumes {
             Transfer::UseRepository { password, job } => restic::work(self, &password, job, pipe)?,
             Transfer::StoreRepository { folder } => restic::serve(&self.path(&folder)?, &self.root, pipe)?,
             Transfer::SendUpdate(update) => self.send_update(&update, &mut out)?,
-            Transfer::ReceiveUpdate { folders, id, from, bytes } => {
-                self.receive_update(&folders, id, &from, bytes, pipe)?
+            Transfer::ReceiveUpdate { folders, id, from, bytes, seal } => {
+                self.receive_update(&folders, id, &from, bytes, seal, pipe)?
             }
-            Transfer::Seal { folders } => {
-                Receiver::seal(self.paths(&folders)?, || pipe.send(TunnelPart::Data(Bytes::new())))?;
+            Transfer::Seal { folders, number } => {
+                Receiver::seal(self.paths(&folders)?, number, || pipe.send(TunnelPart::Data(Bytes::new())))?;
             }
             Transfer::Import { folder, to_servo_user, outside_links } => {
                 let import = Import { owner: to_servo_user.then_some(UID), outside_links };
@@ -221,10 +221,11 @@ impl Volumes {
         id: u64,
         from: &HostName,
         bytes: u64,
+        seal: Option<u64>,
         pipe: &mut Pipe,
     ) -> io::Result<()> {
         let receiver = Receiver::open(self.paths(folders)?, from)?;
-        let state = receiver.state()?;
+        let state = receiver.state(seal)?;
         pipe.send(TunnelPart::Data(wire::encode(&state).map_err(io::Error::other)?.into()))?;
         match state {
             CopyState::Empty => receiver.receive_first(id, bytes, pipe),

@@ -540,9 +540,11 @@ fn copies_of_volumes(text: &mut String) {
     let transfers = jobs.map(|job| Transfer::UseRepository { password: "p".into(), job }).into_iter().chain([
         Transfer::StoreRepository { folder: folder() },
         Transfer::SendUpdate(update.into()),
-        Transfer::ReceiveUpdate { folders: folders(), id: 2, from: name("a"), bytes: 9 },
-        Transfer::Seal { folders: folders() },
+        Transfer::ReceiveUpdate { folders: folders(), id: 2, from: name("a"), bytes: 9, seal: None },
+        Transfer::Seal { folders: folders(), number: None },
         Transfer::Import { folder: folder(), to_servo_user: true, outside_links: true },
+        Transfer::ReceiveUpdate { folders: folders(), id: 2, from: name("a"), bytes: 9, seal: Some(4) },
+        Transfer::Seal { folders: folders(), number: Some(4) },
     ]);
     let leases = [Purpose::GrantLeases { app: app() }, Purpose::AskLease { from: name("b"), folders: folders() }];
     for purpose in transfers.map(Purpose::Transfer).chain(leases) {

@@ -87,6 +87,7 @@ pub enum Purpose {
 
 /// Folders are relative to the agent's `volumes/`, and maps have the folder for each volume. Streams are compressed with zstd. The agent
 /// never writes into a volume that an app has used.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Transfer {
@@ -135,11 +136,17 @@ pub enum Transfer {
         id: u64,
         from: HostName,
         bytes: u64,
+        /// A sealed copy takes the update only if this is the number of its newest seal.
+        #[since(6)]
+        seal: Option<u64>,
     },
     /// Makes a copy ready for use: it has a whole update, and neither takes another nor grants a lease. Sends empty data as soon as
     /// the latter holds.
     Seal {
         folders: Folders,
+        /// Lets the caller still send updates, until somebody seals the copy with a higher number.
+        #[since(6)]
+        number: Option<u64>,
     },
     /// Receives a user's tar archive, which may be compressed.
     Import {

@@ -9,7 +9,11 @@ use super::*;
 use crate::volumes::update::Receiver;
 
 async fn receiver(replica: &Host, id: u64) -> (Tunnel, CopyState) {
-    let receive = Transfer::ReceiveUpdate { folders: folders(2), id, from: "a".parse().unwrap(), bytes: 0 };
+    receiver_with_seal(replica, id, None).await
+}
+
+async fn receiver_with_seal(replica: &Host, id: u64, seal: Option<u64>) -> (Tunnel, CopyState) {
+    let receive = Transfer::ReceiveUpdate { folders: folders(2), id, from: "a".parse().unwrap(), bytes: 0, seal };
     let mut tunnel = replica.open(receive).await.unwrap();
     let state = wire::decode(&tunnel.receiver.data().await.unwrap().unwrap()).unwrap();
     (tunnel, state)
@@ -52,7 +56,7 @@ async fn an_update_that_is_cut_off_changes_nothing() {
     let (source, replica) = (Host::with("head -c 300000 /dev/urandom >one"), Host::new());
     let first = changes(&source, None, 1).await;
     assert!(feed(receiver(&replica, 1).await.0, &first[..first.len() / 2]).await.is_err());
-    assert!(replica.output(Transfer::Seal { folders: folders(3) }).await.is_err());
+    assert!(replica.output(Transfer::Seal { folders: folders(3), number: None }).await.is_err());
     assert_eq!(receiver(&replica, 1).await.1, CopyState::Empty);
     update(&source, &replica, 2).await;
 
@@ -83,7 +87,7 @@ async fn random_changes_arrive_also_if_the_agent_dies_while_it_applies_them() {
             let part = &journal[..rand::RngExt::random_range(&mut random, 0..=2 * journal.len()).min(journal.len())];
             fs::write(&path, zstd::encode_all(part, 1).unwrap()).unwrap();
             let roots = replica.volumes.paths(&folders(2)).unwrap();
-            let _ = Receiver::open(roots, &"a".parse().unwrap()).unwrap().state();
+            let _ = Receiver::open(roots, &"a".parse().unwrap()).unwrap().state(None);
 
             fs::write(&path, zstd::encode_all(&journal[..], 1).unwrap()).unwrap();
             assert_eq!(receiver(&replica, 99).await.1, CopyState::Has { update: id + 1 });
@@ -111,7 +115,7 @@ async fn a_sealed_copy_takes_no_update_and_grants_no_lease() {
     assert!(!is_granted("a").await);
     update(&source, &replica, 1).await;
     assert!(is_granted("a").await && !is_granted("other").await);
-    replica.output(Transfer::Seal { folders: folders(2) }).await.unwrap();
+    replica.output(Transfer::Seal { folders: folders(2), number: None }).await.unwrap();
     assert!(!is_granted("a").await);
     assert!(matches!(receiver(&replica, 2).await.1, CopyState::Unusable { .. }));
 
@@ -119,4 +123,25 @@ async fn a_sealed_copy_takes_no_update_and_grants_no_lease() {
     fs::remove_dir_all(state_folder(&replica)).unwrap();
     assert!(matches!(receiver(&replica, 2).await.1, CopyState::Unusable { .. }));
     assert_eq!(listing(&replica.volume(2)), listing(&source.volume(1)));
+}
+
+#[tokio::test]
+async fn only_the_holder_of_the_newest_seal_can_still_update_a_copy() {
+    let (source, replica) = (Host::with("echo 1 >one"), Host::new());
+    let seal =
+        async |number| replica.output(Transfer::Seal { folders: folders(2), number: Some(number) }).await.unwrap();
+    let is_refused = async |seal| matches!(receiver_with_seal(&replica, 3, seal).await.1, CopyState::Unusable { .. });
+    update(&source, &replica, 1).await;
+    source.sh("echo 2 >two");
+    seal(20).await;
+    // A former leader's request may arrive late.
+    seal(10).await;
+    assert!(is_refused(None).await && is_refused(Some(10)).await);
+
+    let (tunnel, state) = receiver_with_seal(&replica, 2, Some(20)).await;
+    assert_eq!(state, CopyState::Has { update: 1 });
+    feed(tunnel, &changes(&source, Some(1), 2).await).await.unwrap();
+    assert_eq!(listing(&replica.volume(2)), listing(&source.volume(1)));
+    seal(21).await;
+    assert!(is_refused(Some(20)).await);
 }

@@ -22,6 +22,8 @@ use crate::volumes::tree::Tree;
 const SOURCE: &str = "source";
 /// The copy may be in use.
 const SEALED: &str = "sealed";
+/// Followed by the number of a seal. Only the holder of the highest knows that the copy is not in use yet.
+const SEAL: &str = "seal.";
 /// A journal that is being received.
 const INCOMING: &str = "incoming";
 /// Followed by the id of an update that may be applied in part.
@@ -53,14 +55,16 @@ impl Receiver {
         self.folder.join(name).exists()
     }
 
+    /// The highest one, if there are several.
     fn id_after(&self, prefix: &str) -> io::Result<Option<u64>> {
         let names = fs::read_dir(&self.folder)?.map(|found| Ok(found?.file_name())).collect::<io::Result<Vec<_>>>()?;
-        Ok(names.iter().find_map(|name| name.to_str()?.strip_prefix(prefix)?.parse().ok()))
+        Ok(names.iter().filter_map(|name| name.to_str()?.strip_prefix(prefix)?.parse().ok()).max())
     }
 
     /// Finishes an update that was interrupted.
-    pub(in crate::volumes) fn state(&self) -> io::Result<CopyState> {
-        if self.has(SEALED) || !self.has(SOURCE) {
+    pub(in crate::volumes) fn state(&self, seal: Option<u64>) -> io::Result<CopyState> {
+        let holds_seal = seal.is_some() && seal == self.id_after(SEAL)?;
+        if (self.has(SEALED) && !holds_seal) || !self.has(SOURCE) {
             return Ok(CopyState::Unusable { why: "a failover may have used it".into() });
         }
         self.settle()
@@ -155,11 +159,18 @@ impl Receiver {
     }
 
     /// Calls `fenced` once the copy grants no more leases, and returns when it has a whole update.
-    pub(in crate::volumes) fn seal(roots: Roots, fenced: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    pub(in crate::volumes) fn seal(
+        roots: Roots,
+        number: Option<u64>,
+        fenced: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<()> {
         let (folder, gone) = (folder::state_of(&roots)?, || io::Error::other("it has no whole copy of the volumes"));
         folder.join(SOURCE).exists().then_some(()).ok_or_else(gone)?;
         // An empty file needs no room on the disk.
         File::create(folder.join(SEALED))?;
+        if let Some(number) = number {
+            File::create(folder.join(format!("{SEAL}{number}")))?;
+        }
         file::sync_folder(&folder)?;
         fenced()?;
         matches!(Self::lock(roots)?.settle()?, CopyState::Has { .. }).then_some(()).ok_or_else(gone)
