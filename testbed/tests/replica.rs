@@ -55,6 +55,25 @@ fn the_app_leaves_a_site_that_is_killed_or_cut_off_and_never_runs_twice() -> Res
 }
 
 #[test]
+fn a_short_cut_loses_no_write() -> Result<()> {
+    in_lab(Options::default(), |journal| {
+        let (lab, (own, replica)) = (&journal.lab, journal.sites()?);
+        lab.move_leader(replica)?;
+        lab.cut_off(own)?;
+        until("a failover to begin", PATIENCE, || {
+            let data = journal.data()?;
+            ensure!(data.task.as_ref().is_some_and(|task| task.halted), "{data:?}");
+            Ok(())
+        })?;
+        lab.heal()?;
+        journal.until_left(own)?;
+        let (lost, status) = (journal.check()?, lab.run(&["status"])?.stdout);
+        ensure!(lost.is_zero() && !status.contains("lacks what it wrote"), "lost the writes of {lost:?}: {status}");
+        Ok(())
+    })
+}
+
+#[test]
 fn the_lease_ends_without_the_agent_and_a_flapping_link_never_gives_two_writers() -> Result<()> {
     in_lab(Options::default(), |journal| {
         let lab = &journal.lab;

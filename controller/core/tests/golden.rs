@@ -975,6 +975,7 @@ fn commands_with_later_fields() -> Vec<Command> {
             scheduled: true,
         }
         .into(),
+        AdvanceVolumeTask { app: app(), attempt: 3, step: TaskStep::CaughtUp }.into(),
     ]
 }
 

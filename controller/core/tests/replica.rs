@@ -158,6 +158,24 @@ fn a_person_fails_over_and_the_newer_files_are_kept() {
 }
 
 #[test]
+fn a_host_that_returns_during_a_failover_hands_over_its_last_writes() {
+    let mut world = replicated(Failover::Auto);
+    lose(&mut world, "a");
+    start(&mut world, use_replica(Takeover::Automatic)).unwrap();
+    refused(step(&mut world, TaskStep::CaughtUp), RejectedKind::Conflict, "still use its volumes");
+    step(&mut world, TaskStep::Halt).unwrap();
+    world.silent.clear();
+    pass(&mut world, Duration::from_secs(3));
+    step(&mut world, TaskStep::CaughtUp).unwrap();
+    finish(&mut world).unwrap();
+    let leftover = copies(&world).leftovers.remove(0);
+    assert!(
+        host(&world) == name("c") && leftover.has_writes_after.is_none() && leftover.delete_at.is_some(),
+        "{leftover:?}"
+    );
+}
+
+#[test]
 fn without_its_host_a_snapshot_points_to_the_replica() {
     let mut world = replicated(Failover::Manual);
     let old = host(&world);

@@ -271,6 +271,14 @@ impl State {
             TaskStep::Promoted => self.fail_over(app, &task)?,
             TaskStep::Fail(why) => self.end_volume_task(app, Some(why.clone())),
             TaskStep::Create(repository) => self.create_repository(app, repository)?,
+            TaskStep::CaughtUp => {
+                self.check_halted(app, &task)?;
+                self.change_task(app, |task| {
+                    if let VolumeAction::UseReplica { synced_at, .. } = &mut task.action {
+                        *synced_at = None;
+                    }
+                });
+            }
         }
         Ok(Reply::Done)
     }

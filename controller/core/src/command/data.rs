@@ -73,6 +73,8 @@ pub enum TaskStep {
     Fail(String),
     /// Adds the repository that the next snapshots go to.
     Create(Box<Repository>),
+    /// The host that a failover leaves has returned, and the replica now has all its writes. From feature level 6 on.
+    CaughtUp,
 }
 
 /// Records why a repository gets no more snapshots. A snapshot has found that, or something that read one.

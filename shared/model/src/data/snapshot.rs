@@ -229,7 +229,7 @@ pub enum VolumeAction {
     UseReplica {
         #[serde(default)]
         how: Takeover,
-        /// The cluster sets this unless it is planned: later writes are lost.
+        /// The cluster sets this unless it has the last changes of the old host: later writes are lost.
         #[serde(default)]
         synced_at: Option<Timestamp>,
     },

@@ -129,15 +129,12 @@ impl Copier {
 
     /// Archives all that `server` has committed. If there is nothing new, the state learns that only if it lags by `max_lag`.
     pub(super) async fn archive(&self, server: &Servo, max_lag: Duration) -> io::Result<()> {
-        let (own, mut feed) = (self.own_series.of(&server.app), self.feed.clone());
+        let own = self.own_series.of(&server.app);
         let round = async { self.round(server, &mut *own.lock().await, max_lag).await };
         // A tunnel to a lost host may take long to fail.
-        let replaced = async {
-            let mut state = feed.snapshot();
-            while state.running_server_of(&server.app).is_some_and(|running| running.id == server.id) {
-                state = feed.changed().await;
-            }
-        };
+        let is_replaced =
+            |state: &State| state.running_server_of(&server.app).is_none_or(|running| running.id != server.id);
+        let replaced = self.until(|state| is_replaced(state).then_some(()));
         tokio::select! {
             result = timeout(CHUNK_TIMEOUT, round) => result?,
             () = replaced => Err(io::Error::other("the server has stopped")),

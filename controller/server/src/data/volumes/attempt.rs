@@ -132,7 +132,14 @@ impl Attempt<'_> {
         let folders = self.reserve(to, &names).await?;
         if volumes::has_updates(state, &row.host) && volumes::has_updates(state, to) {
             return self
-                .hand_over(Copy { row, host: to, generation: self.number, exists: false, is_replica: false })
+                .hand_over(Copy {
+                    row,
+                    host: to,
+                    generation: self.number,
+                    exists: false,
+                    is_replica: false,
+                    seal: None,
+                })
                 .await;
         }
         let bytes = self.copier.size_of(row).await;
@@ -223,17 +230,7 @@ impl Attempt<'_> {
     }
 
     async fn until<T>(&self, what: &str, limit: Duration, check: impl Fn(&State) -> Option<T>) -> io::Result<T> {
-        let mut feed = self.copier.feed.clone();
-        let waiting = async {
-            let mut state = feed.snapshot();
-            loop {
-                if let Some(found) = check(&state) {
-                    return found;
-                }
-                state = feed.changed().await;
-            }
-        };
-        timeout(limit, waiting)
+        timeout(limit, self.copier.until(check))
             .await
             .map_err(|_| io::Error::other(format!("{what} took more than {} minutes", limit.as_secs() / 60)))
     }

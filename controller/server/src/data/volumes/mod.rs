@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use pontoon_consensus::{Peers, Proposer, Reads, StateFeed};
 use pontoon_core::command::TaskStep;
-use pontoon_core::{Command, Reply};
+use pontoon_core::{Command, Reply, State};
 use pontoon_model::{AppName, ControllerId, Servo, VolumeTask, VolumesRow};
 use tokio::time::{sleep, timeout};
 
@@ -83,6 +83,18 @@ impl Copier {
                 return;
             }
             sleep(RETRY).await;
+        }
+    }
+
+    /// Waits for a state in which `check` finds something.
+    async fn until<T>(&self, check: impl Fn(&State) -> Option<T>) -> T {
+        let mut feed = self.feed.clone();
+        let mut state = feed.snapshot();
+        loop {
+            if let Some(found) = check(&state) {
+                return found;
+            }
+            state = feed.changed().await;
         }
     }
 

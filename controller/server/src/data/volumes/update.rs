@@ -4,16 +4,17 @@ use std::io;
 use std::time::Duration;
 
 use pontoon_core::command::TaskStep;
-use pontoon_core::{State, replica};
-use pontoon_model::{HostName, Replica, Takeover, VolumesRow, wire};
+use pontoon_core::{State, level, replica};
+use pontoon_model::{HostName, HostState, Replica, Takeover, VolumesRow, wire};
 use pontoon_proto::tunnels::STALL_TIMEOUT;
 use pontoon_proto::volumes::{CopyState, Folders, Grantor, Reading, Update};
 use pontoon_proto::{Transfer, Tunnel};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::Copier;
 use super::attempt::Attempt;
 use super::streams::send;
+use super::task::POLL;
+use super::{ATTEMPTS, Copier, RETRY};
 
 /// A move stops its app once a pass has been this quick, or after this many.
 const QUICK_PASS: Duration = Duration::from_secs(5);
@@ -29,6 +30,8 @@ pub(super) struct Copy<'a> {
     /// Whether it must have an earlier update.
     pub(super) exists: bool,
     pub(super) is_replica: bool,
+    /// The number with which it was sealed, if it is to take updates all the same.
+    pub(super) seal: Option<u64>,
 }
 
 impl<'a> Copy<'a> {
@@ -39,6 +42,7 @@ impl<'a> Copy<'a> {
             generation: replica.generation,
             exists: replica.synced_at.is_some(),
             is_replica: true,
+            seal: None,
         }
     }
 
@@ -53,7 +57,8 @@ impl Copier {
     pub(super) async fn update(&self, copy: &Copy<'_>, reading: Reading) -> io::Result<Result<(), String>> {
         let (row, id) = (copy.row, rand::random());
         let bytes = if copy.exists { 0 } else { self.size_of(row).await };
-        let receive = Transfer::ReceiveUpdate { folders: copy.folders(), id, from: row.host.clone(), bytes };
+        let receive =
+            Transfer::ReceiveUpdate { folders: copy.folders(), id, from: row.host.clone(), bytes, seal: copy.seal };
         let mut sink = self.tunnels.open(copy.host, receive).await?;
         let state = timeout(STALL_TIMEOUT, sink.receiver.data()).await??.unwrap_or_default();
         let base = match wire::decode(&state).map_err(io::Error::other)? {
@@ -72,7 +77,8 @@ impl Copier {
 
     /// Returns once the copy grants no more leases. The tunnel ends when the copy can be used.
     async fn seal(&self, copy: &Copy<'_>) -> io::Result<Tunnel> {
-        let mut tunnel = self.tunnels.open(copy.host, Transfer::Seal { folders: copy.folders() }).await?;
+        let mut tunnel =
+            self.tunnels.open(copy.host, Transfer::Seal { folders: copy.folders(), number: copy.seal }).await?;
         timeout(STALL_TIMEOUT, tunnel.receiver.data()).await??;
         Ok(tunnel)
     }
@@ -111,17 +117,47 @@ impl Attempt<'_> {
         if how == Takeover::Planned {
             return self.hand_over(copy).await;
         }
+        // Attempts count up, and each has two numbers: one under which it may send the last changes, and one that ends that.
+        let seal = (state.feature_level() >= level::CAREFUL_FAILOVER).then_some(2 * self.number);
+        let copy = Copy { seal, ..copy };
         let sealing = self.copier.seal(&copy).await?;
-        let lease = async {
-            sleep(if replica.fenced || how == Takeover::Automatic {
-                Replica::LEASE + LEASE_MARGIN
-            } else {
-                Duration::ZERO
-            })
-            .await;
-            Ok(())
-        };
-        tokio::try_join!(until_ended(sealing), self.halt(), lease)?;
+        let is_leased = replica.fenced || how == Takeover::Automatic;
+        let lease_end = Instant::now() + if is_leased { Replica::LEASE + LEASE_MARGIN } else { Duration::ZERO };
+        tokio::try_join!(until_ended(sealing), self.halt())?;
+        // Whoever forces a failover from a host that is up does not want its last changes.
+        let wants_changes = how == Takeover::Automatic || !state.host_is(&row.host, HostState::Up);
+        if let Some(seal) = seal.filter(|_| wants_changes) {
+            if self.catch_up_replica(&copy, lease_end).await {
+                self.step(TaskStep::CaughtUp).await?;
+            }
+            until_ended(self.copier.seal(&Copy { seal: Some(seal + 1), ..copy }).await?).await?;
+        }
+        sleep_until(lease_end).await;
         Ok(TaskStep::Copied(row.volumes.keys().cloned().collect()))
+    }
+
+    /// Copies the last changes if the host of the volumes returns before `deadline`. It may have returned without its disk, so a failure
+    /// does not end the failover.
+    async fn catch_up_replica(&self, copy: &Copy<'_>, deadline: Instant) -> bool {
+        let (app, host) = (self.app, &copy.row.host);
+        for _ in 0..ATTEMPTS {
+            while !self.copier.feed.look(|state| state.host_is(host, HostState::Up)) {
+                if Instant::now() >= deadline {
+                    return false;
+                }
+                sleep(POLL).await;
+            }
+            let why = tokio::select! {
+                updated = self.copier.update(copy, Reading::Stopped) => match updated {
+                    Ok(Ok(())) => return true,
+                    Ok(Err(why)) => why,
+                    Err(error) => error.to_string(),
+                },
+                () = self.copier.until(|state| state.host_is(host, HostState::Lost).then_some(())) => "it is lost again".to_owned(),
+            };
+            tracing::warn!(%app, %host, why, "cannot copy the last changes of a host that has returned during a failover");
+            sleep(RETRY).await;
+        }
+        false
     }
 }
