@@ -56,6 +56,22 @@ fn fails_over(state: &State, row: &VolumesRow, now: Timestamp) -> bool {
         && replica::usable(state, &row.app, Takeover::Automatic, now).is_ok()
 }
 
+/// A lost host without which the running task cannot end. The task would keep a failover or a restore waiting.
+pub fn missing_host<'a>(state: &'a State, app: &AppName) -> Option<&'a HostName> {
+    let source = state.volumes_of(app).map(|row| &row.host);
+    let replica = replica::current(state, app).map(|replica| &replica.host);
+    let needed = match &state.volume_task(app)?.action {
+        VolumeAction::Snapshot | VolumeAction::Destroy | VolumeAction::Import { .. } => [source, None],
+        VolumeAction::Move { to } => [source, to.as_ref()],
+        VolumeAction::Restore { to, .. } => [None, to.as_ref()],
+        VolumeAction::UseReplica { how: Takeover::Planned, .. } => [source, replica],
+        VolumeAction::UseReplica { .. } => [None, replica],
+        // Its standby may already be promoted.
+        VolumeAction::Failover { .. } => [None, None],
+    };
+    needed.into_iter().flatten().find(|host| state.host(host).is_none_or(|host| host.state == HostState::Lost))
+}
+
 /// A move off a drained host, or a scheduled snapshot.
 fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> {
     let (app, copies) = (&row.app, state.copies_of(&row.app));

@@ -283,6 +283,35 @@ fn snapshot(world: &mut World) -> Location {
 }
 
 #[test]
+fn a_failover_without_its_replica_does_not_block_a_restore() {
+    for has_found_replica in [false, true] {
+        let mut world = replicated(Failover::Auto);
+        snapshot(&mut world);
+        lose(&mut world, "a");
+        start(&mut world, use_replica(Takeover::Automatic)).unwrap();
+        assert_eq!(volumes::missing_host(&world.state, &app()), None);
+        if has_found_replica {
+            step(&mut world, TaskStep::Halt).unwrap();
+            refused(start(&mut world, VolumeAction::restore(1, None)), RejectedKind::Conflict, "busy failing over");
+            lose(&mut world, "c");
+            assert_eq!(volumes::missing_host(&world.state, &app()), Some(&name("c")));
+        } else {
+            start(&mut world, VolumeAction::restore(1, None)).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_move_ends_when_either_of_its_hosts_is_lost() {
+    for lost in ["a", "b"] {
+        let mut world = replicated(Failover::Auto);
+        start(&mut world, VolumeAction::Move { to: Some(name("b")) }).unwrap();
+        lose(&mut world, lost);
+        assert_eq!(volumes::missing_host(&world.state, &app()), Some(&name(lost)));
+    }
+}
+
+#[test]
 fn hourly_snapshots_share_a_repository_and_thin_out_by_age() {
     let mut world = replicated(Failover::Manual);
     let first = snapshot(&mut world);

@@ -11,7 +11,7 @@ use pontoon_model::{
 
 use super::deploys::nothing_live;
 use crate::command::{AdvanceVolumeTask, BeginImport, StartVolumeTask, TaskStep};
-use crate::level::LOSSLESS_FAILOVER;
+use crate::level::{CAREFUL_FAILOVER, LOSSLESS_FAILOVER};
 use crate::placement::{self, RunsOn, Want};
 use crate::{Outcome, Rejected, Reply, State, archive, groups, replica, volumes};
 
@@ -27,12 +27,7 @@ impl State {
         &mut self,
         StartVolumeTask { app, action, scheduled }: &StartVolumeTask,
     ) -> Outcome {
-        let is_urgent = matches!(action, VolumeAction::UseReplica { how, .. } if *how != Takeover::Planned);
-        let gives_way = |task: &VolumeTask| match is_urgent {
-            true => task.action == VolumeAction::Snapshot,
-            false => task.scheduled && !scheduled,
-        };
-        if let Some(task) = self.volume_task(app).filter(|task| !gives_way(task)) {
+        if let Some(task) = self.volume_task(app).filter(|task| !self.gives_way(task, action, *scheduled)) {
             return Err(busy(app, task));
         }
         let (id, started_at, action) = (self.header.index, self.header.time, self.checked_action(app, action)?);
@@ -41,6 +36,19 @@ impl State {
         let task = VolumeTask { id, started_at, action, attempt: id, halted: false, scratch, loader: None, scheduled };
         self.change_copies(app, |copies| (copies.task, copies.archive.first_base_task) = (Some(task), None));
         Ok(Reply::Done)
+    }
+
+    fn gives_way(&self, task: &VolumeTask, action: &VolumeAction, scheduled: bool) -> bool {
+        match (&task.action, action) {
+            (_, VolumeAction::UseReplica { how, .. }) if *how != Takeover::Planned => {
+                task.action == VolumeAction::Snapshot
+            }
+            // Until it has halted the app, it has not found its replica. After the loss of all sites there is none.
+            (VolumeAction::UseReplica { how: Takeover::Automatic, .. }, VolumeAction::Restore { .. }) => {
+                !task.halted && self.header.feature_level >= CAREFUL_FAILOVER
+            }
+            _ => task.scheduled && !scheduled,
+        }
     }
 
     /// A scheduled snapshot does not count.

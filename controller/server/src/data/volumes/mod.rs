@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use pontoon_consensus::{Peers, Proposer, Reads, StateFeed};
 use pontoon_core::command::TaskStep;
-use pontoon_core::{Command, Reply, State};
+use pontoon_core::{Command, Reply, State, volumes};
 use pontoon_model::{AppName, ControllerId, Servo, VolumeTask, VolumesRow};
 use tokio::time::{sleep, timeout};
 
@@ -75,7 +75,14 @@ impl Copier {
         tracing::info!(%app, "{}", task.action);
         let mut attempt = Attempt { copier: &self, app: &app, number: task.attempt };
         for left in (0..ATTEMPTS).rev() {
-            let Err(error) = attempt.run(&task.action).await else { return };
+            // A tunnel to a lost host may take long to fail.
+            let ended = tokio::select! {
+                ended = attempt.run(&task.action) => ended,
+                host = self.until(|state| volumes::missing_host(state, &app).cloned()) => {
+                    Err(io::Error::other(format!("{host} is lost")))
+                }
+            };
+            let Err(error) = ended else { return };
             tracing::warn!(%app, %error, "{} failed", task.action);
             if left == 0 || error.kind() != io::ErrorKind::ConnectionAborted {
                 // If this fails, too, the task was cancelled or will start over.
