@@ -156,7 +156,9 @@ fn volumes_are_watched_moved_and_restored() -> Result<()> {
     let refused = volume(&cluster, &["restore", "1", "--yes"])?.failed(1)?;
     ensure!(refused.contains("is damaged") && refused.contains("unchanged"), "{refused}");
 
-    volume(&cluster, &["prune", "--snapshots", "--yes"])?.ok()?;
+    let pruned = volume(&cluster, &["prune", "--snapshots", "--yes"])?;
+    ensure!(pruned.stderr.contains("SET ASIDE") && pruned.stderr.contains("diary/kept"), "{pruned:?}");
+    pruned.ok()?;
     until("only the volume and its state to be left", PATIENCE, || {
         let left: Vec<_> = on_hosts("diary").iter().flat_map(fs::read_dir).flatten().collect();
         ensure!(left.len() == 2, "{left:?}");

@@ -149,9 +149,41 @@ async fn prune(session: &Session, app: &AppName, snapshots: bool, yes: &YesArg) 
         bail!("{app} has nothing to prune; see `pontoon volume show --app {app}`");
     }
     let what = format!("{} and {} of {app}", counted(folders, "unused folder"), counted(copies, "snapshot"));
+    if folders > 0 {
+        output::note(&leftovers(&data.leftovers));
+    }
     yes.confirm(app, &format!("permanently deletes {what}"))?;
+    // A failover may have set more aside while the question was open.
+    let now = session.client.send(call::show_data(app)).await?.leftovers;
+    let is_named = |new: &Leftover| data.leftovers.iter().any(|named| named.location == new.location);
+    if now.iter().any(|leftover| leftover.delete_at.is_none() && !is_named(leftover)) {
+        bail!(
+            "more files of {app} were set aside meanwhile, and nothing was deleted; run the command again to see them"
+        );
+    }
     let changed = session.client.send(call::prune_volumes(app, &Prune { snapshots })).await?;
-    Ok(output::print(session.format, &changed, |_| format!("deleting {what}"))?)
+    output::print(session.format, &changed, |_| format!("deleting {what}"))?;
+    // Only those who may read the whole cluster are told.
+    if let Ok(Some(backups)) = session.client.send(call::show_backups()).await
+        && backups.protects_predecessor
+    {
+        output::note(
+            "note: files of the cluster that this one was restored from stay in the backup target until `pontoon backups take-over`",
+        );
+    }
+    Ok(())
+}
+
+fn leftovers(all: &[Leftover]) -> String {
+    let row = |Leftover { location, since, why, delete_at, has_writes_after }: &Leftover| {
+        let deleted = if delete_at.is_some() { "automatically" } else { "by `pontoon volume prune`" };
+        let why = match has_writes_after {
+            Some(time) => format!("{why}; only it has the writes after {}", ranges::utc(*time)),
+            None => why.clone(),
+        };
+        [location.path.clone(), location.place.to_string(), ago(Some(*since)), why, deleted.to_owned()]
+    };
+    table(["SET ASIDE", "WHERE", "WHEN", "WHY", "DELETED"], all.iter().map(row))
 }
 
 pub(super) fn ago(at: Option<Timestamp>) -> String {
@@ -184,10 +216,6 @@ pub(super) fn show(data: &AppData) -> String {
             snapshot.describe(),
         ]
     };
-    let leftover = |Leftover { location, since, why, delete_at, .. }: &Leftover| {
-        let deleted = if delete_at.is_some() { "automatically" } else { "by `pontoon volume prune`" };
-        [location.path.clone(), location.place.to_string(), ago(Some(*since)), why.clone(), deleted.to_owned()]
-    };
     let mut parts =
         vec![if data.volumes.is_empty() { format!("{} has no volumes", data.app) } else { list(&data.volumes) }];
     parts.extend(replica::summary(data));
@@ -196,7 +224,7 @@ pub(super) fn show(data: &AppData) -> String {
     }
     parts.extend(ranges::show(data));
     if !data.leftovers.is_empty() {
-        parts.push(table(["SET ASIDE", "WHERE", "WHEN", "WHY", "DELETED"], data.leftovers.iter().map(leftover)));
+        parts.push(leftovers(&data.leftovers));
     }
     parts.extend(data.task.as_ref().map(|task| format!("{} for {}", task.action, age(task.started_at.0))));
     parts.extend(

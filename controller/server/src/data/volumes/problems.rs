@@ -6,9 +6,7 @@ use pontoon_api::states::ServiceState;
 use pontoon_api::volumes::Volume;
 use pontoon_core::{State, replica, volumes};
 use pontoon_kit::clock;
-use pontoon_model::{
-    App, AppName, Failover, HostState, Location, Loss, Replica, Takeover, Timestamp, VolumeAction, VolumesRow,
-};
+use pontoon_model::{App, AppName, Failover, HostState, Leftover, Loss, Replica, Takeover, Timestamp, VolumeAction, VolumesRow};
 
 use crate::data::services;
 
@@ -30,7 +28,7 @@ pub(crate) fn all(state: &State, app: &App, reported: &[Volume], now: Timestamp)
         snapshot_missing(state, owner),
         replica_behind(state, owner, now),
         replica_unusable(state, row, now),
-        writes_lost(state, owner),
+        state.copies_of(owner).and_then(|copies| writes_lost(&copies.leftovers, owner)),
         no_remote_snapshot(state, row),
         test_restore_failed(state, owner),
         archive_failing(state, owner),
@@ -174,15 +172,23 @@ fn replica_unusable(state: &State, VolumesRow { app, host, .. }: &VolumesRow, no
 }
 
 /// Until somebody has pruned the files that have them.
-fn writes_lost(state: &State, app: &AppName) -> Option<Problem> {
-    let kept = state.copies_of(app)?.leftovers.iter().filter(|leftover| leftover.delete_at.is_none());
-    let (leftover, after) = kept.filter_map(|leftover| Some((leftover, leftover.has_writes_after?))).next_back()?;
-    let [from, to] = [after, leftover.since].map(|time| clock::rfc3339(time.0 / 1000));
-    let message = format!("it failed over to its replica, and lacks what it wrote between {from} and {to}");
-    let Location { place, path } = &leftover.location;
-    Some(Problem::of_app(Warning, Kind::WritesLost, app, message).next_step(format!(
-        "{place} has the newer files in volumes/{path}; copy what you need, and run `pontoon volume prune --app {app}`"
-    )))
+fn writes_lost(leftovers: &[Leftover], app: &AppName) -> Option<Problem> {
+    let kept = leftovers.iter().filter(|leftover| leftover.delete_at.is_none());
+    let (mut times, mut folders) = (Vec::new(), Vec::new());
+    for leftover in kept {
+        let Some(after) = leftover.has_writes_after else { continue };
+        let [from, to] = [after, leftover.since].map(|time| clock::rfc3339(time.0 / 1000));
+        times.push(format!("between {from} and {to}"));
+        folders.push(format!("{} has the newer files in volumes/{}", leftover.location.place, leftover.location.path));
+    }
+    // Each volume of a failover has the same times.
+    times.dedup();
+    if times.is_empty() {
+        return None;
+    }
+    let message = format!("it failed over to its replica, and lacks what it wrote {}", times.join(", and "));
+    let step = format!("{}; copy what you need, and run `pontoon volume prune --app {app}`", folders.join(", "));
+    Some(Problem::of_app(Warning, Kind::WritesLost, app, message).next_step(step))
 }
 
 fn no_remote_snapshot(state: &State, row: &VolumesRow) -> Option<Problem> {
@@ -229,4 +235,24 @@ fn service_not_ready(state: &State, app: &AppName) -> Option<Problem> {
         Problem::of_app(Critical, Kind::ServiceNotReady, app, format!("the service is not ready ({word})"))
             .next_step(format!("see `pontoon logs --app {app}`"))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use pontoon_model::Location;
+
+    use super::*;
+
+    #[test]
+    fn the_files_of_every_failover_are_named_before_a_prune_is_advised() {
+        let leftover = |number: u64| Leftover {
+            location: Location::on(&"east".parse().unwrap(), format!("shop/data.{number}")),
+            since: Timestamp(number * 60_000),
+            why: "it failed over".into(),
+            delete_at: None,
+            has_writes_after: Some(Timestamp(number * 60_000 - 30_000)),
+        };
+        let problem = format!("{:?}", writes_lost(&[leftover(1), leftover(2)], &"shop".parse().unwrap()).unwrap());
+        assert!(problem.contains("volumes/shop/data.1") && problem.contains("volumes/shop/data.2"), "{problem}");
+    }
 }
