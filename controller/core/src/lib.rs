@@ -24,6 +24,7 @@ pub mod observed;
 pub mod outage;
 pub mod placement;
 pub mod plan;
+pub mod recovery;
 pub mod replica;
 pub mod replication;
 pub mod revision;

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pontoon_model::{
-    App, AppName, Failover, HostName, HostState, Member, MemoryBytes, Place, ProcessName, Servo, Stage, Takeover,
-    Timestamp, VolumesRow,
+    App, AppName, Failover, HostName, HostState, Member, MemoryBytes, ProcessName, Servo, Stage, Takeover, Timestamp,
+    VolumesRow,
 };
 
 use crate::plan::{self, Op, rollout};
+use crate::recovery::{DataCopy, newest_copy};
 use crate::replication::Members;
 use crate::{State, placement, replica, volumes};
 
@@ -35,15 +36,6 @@ pub enum Effect {
     ElectsPrimary,
     /// A replicated service takes no writes until members return.
     LosesMembers { left: usize },
-}
-
-/// The newest copy of an app's data that is left.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum DataCopy {
-    Standby(AppName),
-    Replica(Timestamp),
-    Archive(Timestamp),
-    Snapshot(Timestamp),
 }
 
 /// By app, or by group for its volumes. Those that go on as they are have no entry.
@@ -118,31 +110,6 @@ fn of_volumes(
     }
     *taken = needed;
     Effect::FailsOver { to, synced_at: replica.synced_at.unwrap_or_default() }
-}
-
-fn newest_copy(after: &State, row: &VolumesRow) -> Option<DataCopy> {
-    let is_left = |host: &HostName| after.host(host).is_some_and(|host| host.state != HostState::Lost);
-    let standby = after.standby_of(&row.app).filter(|app| after.volumes_of(app).is_some_and(|own| is_left(&own.host)));
-    if let Some(standby) = standby {
-        return Some(DataCopy::Standby(standby.clone()));
-    }
-    let replica = replica::current(after, &row.app).filter(|replica| is_left(&replica.host));
-    if let Some(synced_at) = replica.and_then(|replica| replica.synced_at) {
-        return Some(DataCopy::Replica(synced_at));
-    }
-    let is_there = |place: &Place| match place {
-        Place::Host(host) => is_left(host),
-        Place::Storage(_) => volumes::is_apart(after, row, place),
-    };
-    let copies = after.copies_of(&row.app)?;
-    let snapshot = copies.snapshots.iter().rfind(|one| is_there(&one.location.place) && one.is_intact())?;
-    let archived = copies.restorable().find(|range| range.snapshot == snapshot.number);
-    let has_its_wal = is_there(&crate::archive::chunk_place(after, row));
-    Some(
-        archived
-            .filter(|_| has_its_wal)
-            .map_or(DataCopy::Snapshot(snapshot.at), |range| DataCopy::Archive(range.until)),
-    )
 }
 
 /// The worst of its process types.

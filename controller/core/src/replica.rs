@@ -9,7 +9,7 @@ use pontoon_model::{
 };
 
 use crate::command::ReplicaStep;
-use crate::{Rejected, State, volumes};
+use crate::{Rejected, State, recovery, volumes};
 
 /// A replica whose host is down for this long is replaced, if there is another host for it.
 const REPLACED_AFTER: Duration = Duration::from_secs(30 * 60);
@@ -116,7 +116,8 @@ pub fn due<'a>(state: &'a State, app: &AppName, now: Timestamp) -> Option<&'a Re
 pub fn usable<'a>(state: &'a State, app: &AppName, how: Takeover, now: Timestamp) -> Result<&'a Replica, Rejected> {
     let (Some(replica), Some(row)) = (current(state, app), state.volumes_of(app)) else {
         return Err(Rejected::conflict(format!(
-            "{app} has no replica of its volumes; `pontoon volume restore --app {app}` restores a snapshot"
+            "{app} has no replica of its volumes; {}",
+            recovery::advice(state, app)
         )));
     };
     let refused = |why: String| Err(Rejected::conflict(why));

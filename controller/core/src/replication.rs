@@ -10,7 +10,7 @@ use pontoon_model::{
     Secret, SecretPlace, ServiceSettings, Servo, ServoStatus, SiteName, Stage, Standing, WalPosition,
 };
 
-use crate::{Rejected, State, placement, volumes};
+use crate::{Rejected, State, placement, recovery, volumes};
 
 /// A replicated service in a state.
 #[derive(Clone, Copy)]
@@ -158,7 +158,8 @@ impl<'a> Members<'a> {
         let best = left.max_by_key(|(id, member)| (self.position(member), *id == self.row.term.primary));
         best.map(|(id, _)| id).ok_or_else(|| {
             Rejected::conflict(format!(
-                "no member of {app} is running with its data; wait for one, or run `pontoon service restore {app}`"
+                "no member of {app} can run; `pontoon service show {app}` says why. If their data is lost, {}",
+                recovery::advice(self.state, app)
             ))
         })
     }

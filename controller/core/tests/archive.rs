@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use pontoon_core::command::*;
-use pontoon_core::{Outcome, RejectedKind, archive, level, volumes};
+use pontoon_core::{Outcome, RejectedKind, archive, level, recovery, volumes};
 use pontoon_model::*;
 
 use crate::backups;
@@ -326,4 +326,19 @@ fn what_is_missing_from_the_target_is_not_restorable_and_is_replaced() {
     refused(start(&mut world, "db", restore(None)), RejectedKind::Conflict, "missing from the backup target");
     assert_eq!(volumes::next_task(&world.state, world.now).map(|task| task.action), Some(VolumeAction::Snapshot));
     assert_eq!(note(&mut world, None), Some(whole), "its drive is mounted again");
+}
+
+#[test]
+fn advice_names_the_archive_and_not_only_its_base_backup() {
+    let mut world = world();
+    begin_series(&mut world, "c");
+    start(&mut world, "db", VolumeAction::Snapshot).unwrap();
+    finish_base(&mut world);
+    append(&mut world, 2);
+    let latest = "`pontoon service restore db --latest`";
+    assert!(recovery::advice(&world.state, &name("db")).contains(latest));
+    crate::replica::lose(&mut world, "a");
+    refused(start(&mut world, "db", VolumeAction::Snapshot), RejectedKind::Conflict, latest);
+    let failover = VolumeAction::UseReplica { how: Takeover::Forced, synced_at: None };
+    refused(start(&mut world, "db", failover), RejectedKind::Conflict, latest);
 }

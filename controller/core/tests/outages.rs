@@ -1,7 +1,8 @@
 //! What an outage is said to do, and that it then does that.
 
 use pontoon_core::command::*;
-use pontoon_core::outage::{self, DataCopy, Effect, Outage};
+use pontoon_core::outage::{self, Effect, Outage};
+use pontoon_core::recovery::DataCopy;
 use pontoon_core::volumes;
 use pontoon_model::*;
 

@@ -302,6 +302,22 @@ fn a_failover_without_its_replica_does_not_block_a_restore() {
 }
 
 #[test]
+fn advice_passes_over_a_replica_that_is_older_or_has_failed() {
+    let advice = |world: &World| pontoon_core::recovery::advice(&world.state, &app());
+    let mut world = replicated(Failover::Manual);
+    pass(&mut world, MINUTE);
+    snapshot(&mut world);
+    assert!(advice(&world).contains("volume restore"));
+    pass(&mut world, MINUTE);
+    advance(&mut world);
+    lose(&mut world, "a");
+    assert!(advice(&world).contains("volume failover"));
+    start(&mut world, use_replica(Takeover::Forced)).unwrap();
+    step(&mut world, TaskStep::Fail("it has no whole copy of the volumes".into())).unwrap();
+    assert!(advice(&world).contains("volume restore"));
+}
+
+#[test]
 fn a_move_ends_when_either_of_its_hosts_is_lost() {
     for lost in ["a", "b"] {
         let mut world = replicated(Failover::Auto);

@@ -156,7 +156,7 @@ fn summary(config: &Path, own: &Member, restored: &Restored, login: &str) -> Str
         0 => String::new(),
         _ => format!(
             "\n\nIf the hosts are lost too, add new ones, and restore the data of {}, which `pontoon volume list` shows:\n\n    \
-             pontoon volume restore --app APP\n    pontoon service restore SERVICE    # for PostgreSQL, add --latest",
+             pontoon volume restore --app APP\n    pontoon service restore SERVICE --latest    # without --latest for other kinds than PostgreSQL",
             counted(*with_data as u64, "app")
         ),
     };

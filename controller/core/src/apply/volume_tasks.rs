@@ -13,7 +13,7 @@ use super::deploys::nothing_live;
 use crate::command::{AdvanceVolumeTask, BeginImport, StartVolumeTask, TaskStep};
 use crate::level::{CAREFUL_FAILOVER, LOSSLESS_FAILOVER};
 use crate::placement::{self, RunsOn, Want};
-use crate::{Outcome, Rejected, Reply, State, archive, groups, replica, volumes};
+use crate::{Outcome, Rejected, Reply, State, archive, groups, recovery, replica, volumes};
 
 /// How long the old host keeps volumes that have moved: long enough to notice that something is wrong.
 const KEPT_AFTER_MOVE: Duration = Duration::from_secs(24 * 3600);
@@ -200,11 +200,7 @@ impl State {
         let why = match self.host(&row.host).filter(|host| host.state == HostState::Up) {
             Some(host) if host.facts.privileged => return Ok(row),
             Some(_) => "whose agent cannot copy them; upgrade it, and run it as root".to_owned(),
-            None => {
-                let has_replica = replica::usable(self, app, Takeover::Forced, self.header.time).is_ok();
-                let command = if has_replica { "failover" } else { "restore" };
-                format!("which is down; wait for it, or run `pontoon volume {command} --app {app}`")
-            }
+            None => format!("which is down; if it does not return, {}", recovery::advice(self, app)),
         };
         Err(Rejected::conflict(format!("the volumes of {app} are on {}, {why}", row.host)))
     }

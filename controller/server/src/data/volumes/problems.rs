@@ -4,7 +4,7 @@ use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_api::states::ServiceState;
 use pontoon_api::volumes::Volume;
-use pontoon_core::{State, replica, volumes};
+use pontoon_core::{State, recovery, replica, volumes};
 use pontoon_kit::clock;
 use pontoon_model::{App, AppName, Failover, HostState, Leftover, Loss, Replica, Takeover, Timestamp, VolumeAction, VolumesRow};
 
@@ -20,7 +20,7 @@ pub(crate) fn all(state: &State, app: &App, reported: &[Volume], now: Timestamp)
     let Some(row) = state.volumes_of(owner).filter(|_| *first == app.name) else { return Vec::new() };
     let full = reported.iter().filter(|volume| volume.app == *owner).map(full);
     // A replicated service depends on no single host, and has problems of its own.
-    let single = [host_lost(state, app, row, now), blocks_drain(state, row), service_not_ready(state, owner)];
+    let single = [host_lost(state, app, row), blocks_drain(state, row), service_not_ready(state, owner)];
     let single = single.into_iter().filter(|_| state.replicated(owner).is_none());
     let others = [
         snapshot_failed(state, owner),
@@ -46,27 +46,14 @@ fn full(volume: &Volume) -> Option<Problem> {
     })
 }
 
-fn host_lost(state: &State, row: &App, VolumesRow { app, host, .. }: &VolumesRow, now: Timestamp) -> Option<Problem> {
+fn host_lost(state: &State, row: &App, volumes: &VolumesRow) -> Option<Problem> {
+    let VolumesRow { app, host, .. } = volumes;
     let release = state.live_release(&row.name)?;
     let is_wanted = release.processes.keys().any(|process| row.scale_of(process).count.total() > 0);
     (is_wanted && !release.settings.volumes.is_empty() && state.host_is(host, HostState::Lost)).then_some(())?;
-    let archived = state.copies_of(app).and_then(|copies| copies.restorable().last()).filter(|range| range.is_open);
-    let replica = replica::usable(state, app, Takeover::Forced, now).ok().and_then(|replica| replica.synced_at);
-    let next = match (state.standby_of(app), state.copies_of(app).and_then(|copies| copies.snapshots.last())) {
-        (Some(standby), _) => format!("`pontoon service promote {standby}` switches to its standby"),
-        (None, _) if replica.is_some() => format!(
-            "`pontoon volume failover --app {app}` continues on its replica of {}",
-            clock::rfc3339(replica.unwrap_or_default().0 / 1000)
-        ),
-        (None, _) if archived.is_some() => {
-            format!("`pontoon service restore {app} --latest` restores its last archived state on another host")
-        }
-        (None, Some(snapshot)) => format!(
-            "`pontoon volume restore --app {app}` restores the snapshot of {} on another host",
-            clock::rfc3339(snapshot.at.0 / 1000)
-        ),
-        (None, None) => "there is no snapshot to restore".to_owned(),
-    };
+    let time = recovery::newest_copy(state, volumes).and_then(|copy| copy.time());
+    let time = time.map(|at| format!(", of {}", clock::rfc3339(at.0 / 1000))).unwrap_or_default();
+    let next = format!("{}{time}", recovery::advice(state, app));
     let problem =
         Problem::of_app(Critical, Kind::VolumeHostLost, app, format!("its volumes are on {host}, which is lost"));
     Some(problem.next_step(match state.volume_task(app).map(|task| &task.action) {

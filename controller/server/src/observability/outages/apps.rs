@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use pontoon_api::outages::Gap;
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::states::GapKind;
-use pontoon_core::outage::{DataCopy, Effect};
+use pontoon_core::outage::Effect;
+use pontoon_core::recovery::DataCopy;
 use pontoon_core::{State, replica};
 use pontoon_model::{AppName, Failover, ProcessName, ServiceSettings, Timestamp};
 
@@ -76,10 +77,7 @@ fn lost_since(effect: &Effect) -> Option<Timestamp> {
     match effect {
         Effect::FailsOver { synced_at, .. } => Some(*synced_at),
         Effect::LosesVolumes { copy: None, .. } => Some(Timestamp(0)),
-        Effect::LosesVolumes {
-            copy: Some(DataCopy::Replica(at) | DataCopy::Archive(at) | DataCopy::Snapshot(at)),
-            ..
-        } => Some(*at),
+        Effect::LosesVolumes { copy: Some(copy), .. } => copy.time(),
         _ => None,
     }
 }
@@ -94,17 +92,9 @@ fn loss(since: Timestamp, now: Timestamp) -> String {
 }
 
 fn recovery(state: &State, app: &AppName, copy: Option<&DataCopy>, now: Timestamp) -> String {
-    let (command, loss) = match copy {
-        None => return "is down and loses all its data, of which no copy is left".into(),
-        Some(DataCopy::Standby(standby)) => (format!("service promote {standby}"), "may lose its last commits".into()),
-        Some(DataCopy::Replica(at)) => (format!("volume failover --app {app}"), loss(*at, now)),
-        Some(DataCopy::Archive(at)) => (format!("service restore {app} --latest"), loss(*at, now)),
-        Some(DataCopy::Snapshot(at)) if state.service(app).is_some() => {
-            (format!("service restore {app}"), loss(*at, now))
-        }
-        Some(DataCopy::Snapshot(at)) => (format!("volume restore --app {app}"), loss(*at, now)),
-    };
-    format!("is down until `pontoon {command}`, and {loss}")
+    let Some(copy) = copy else { return "is down and loses all its data, of which no copy is left".into() };
+    let loss = copy.time().map_or_else(|| "may lose its last commits".into(), |at| loss(at, now));
+    format!("is down until `{}`, and {loss}", copy.command(state, app))
 }
 
 /// What would make it fail over by itself.
