@@ -1,8 +1,15 @@
 //! The way back after an app's volumes are lost. All advice comes from here, so that it names the copy that loses least.
 
-use pontoon_model::{AppName, HostName, HostState, Place, Timestamp, VolumeAction, VolumeSnapshot, VolumesRow};
+use std::time::Duration;
+
+use pontoon_model::{
+    AppName, HostName, HostState, Place, Replica, Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
+};
 
 use crate::{State, archive, replica, volumes};
+
+/// The time between two chunks of WAL, and between two copies of the latest state, which lists them.
+const ARCHIVE_LAG: Duration = Duration::from_secs(60);
 
 /// A copy of an app's data, with the time up to which it has every write.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,6 +27,21 @@ impl DataCopy {
             Self::Standby(_) => None,
             Self::Replica(at) | Self::Archive(at) | Self::Snapshot(at) => Some(*at),
         }
+    }
+
+    /// The longest time whose writes a failure of the volumes' host can cost, as long as copies are made as they are now.
+    pub fn most_lost(&self, state: &State, app: &AppName, now: Timestamp) -> Option<Duration> {
+        let age = now.since(self.time()?);
+        Some(match (self, replica::current(state, app)) {
+            (Self::Replica(_), Some(replica)) => {
+                // An update counts once it has ended, and `took_secs` is rounded down.
+                let oldest = replica.interval() + Duration::from_secs(u64::from(replica.took_secs) + 2);
+                // A host that is cut off accepts writes until its lease ends.
+                age.max(oldest) + if replica.fenced { Replica::LEASE } else { Duration::ZERO }
+            }
+            (Self::Archive(_), _) => age.max(ARCHIVE_LAG),
+            _ => age.max(Duration::from_secs(volumes::schedule(state, app).every_secs.into())),
+        })
     }
 
     /// What continues the app on this copy.

@@ -206,7 +206,8 @@ fn snapshots_follow_their_schedule_go_to_another_site_and_keep_a_good_one() {
 
 #[test]
 fn an_outage_counts_on_the_newest_good_snapshot_that_it_leaves() {
-    use pontoon_core::outage::{DataCopy, Effect};
+    use pontoon_core::outage::Effect;
+    use pontoon_core::recovery::DataCopy;
     let mut world = world();
     let (host, good) = (world.state.volumes_of(&name("db")).unwrap().host.clone(), world.now);
     for unverified in [None, Some("bad")] {

@@ -76,3 +76,15 @@ fn a_replica_takes_over_only_if_it_is_left_and_has_room_and_a_quorum() {
     lose(&mut world, "a");
     assert_eq!(volumes::next_task(&world.state, world.now), None);
 }
+
+#[test]
+fn a_predicted_loss_is_the_worst_case_and_not_the_age_of_the_copy() {
+    let most_lost = |failover, copy: fn(Timestamp) -> DataCopy, age: u64| {
+        let world = replicated(failover);
+        let now = world.now.plus(std::time::Duration::from_secs(age));
+        copy(world.now).most_lost(&world.state, &name("notes"), now).unwrap().as_secs()
+    };
+    assert_eq!([4, 100].map(|age| most_lost(Failover::Auto, DataCopy::Replica, age)), [82, 120]);
+    assert_eq!(most_lost(Failover::Manual, DataCopy::Replica, 4), 62);
+    assert_eq!(most_lost(Failover::Manual, DataCopy::Snapshot, 4), 24 * 3600);
+}

@@ -40,7 +40,10 @@ pub(super) fn gap_of(
             (GapKind::Servos, Critical, format!("is down, without a {process} servo{}", because(why)), next_step)
         }
         Effect::FailsOver { to, synced_at } => {
-            let what = format!("fails over to {to} in about 35 s, and {}", loss(*synced_at, now));
+            let what = format!(
+                "fails over to {to} in about 35 s, and {}",
+                loss(state, app, &DataCopy::Replica(*synced_at), now)
+            );
             (GapKind::Data, Warning, what, None)
         }
         Effect::LosesVolumes { copy, why } => {
@@ -82,19 +85,20 @@ fn lost_since(effect: &Effect) -> Option<Timestamp> {
     }
 }
 
-fn loss(since: Timestamp, now: Timestamp) -> String {
-    let time = match now.since(since).as_secs() {
+/// The worst case: the failure may come just before the copy is renewed.
+fn loss(state: &State, app: &AppName, copy: &DataCopy, now: Timestamp) -> String {
+    let Some(most) = copy.most_lost(state, app, now) else { return "may lose its last commits".into() };
+    let time = match most.as_secs() {
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ ..7_200 => format!("{} minutes", seconds.div_ceil(60)),
         seconds => format!("{} hours", seconds.div_ceil(3_600)),
     };
-    format!("loses the writes of the last {time}")
+    format!("loses the writes of up to {time}")
 }
 
 fn recovery(state: &State, app: &AppName, copy: Option<&DataCopy>, now: Timestamp) -> String {
     let Some(copy) = copy else { return "is down and loses all its data, of which no copy is left".into() };
-    let loss = copy.time().map_or_else(|| "may lose its last commits".into(), |at| loss(at, now));
-    format!("is down until `{}`, and {loss}", copy.command(state, app))
+    format!("is down until `{}`, and {}", copy.command(state, app), loss(state, app, copy, now))
 }
 
 /// What would make it fail over by itself.
