@@ -189,6 +189,33 @@ fn a_database_is_restored_to_a_time_forked_and_brought_back_after_destroy() -> R
 }
 
 #[test]
+fn a_restore_succeeds_only_with_a_database_that_works() -> Result<()> {
+    if !skip::root_or_skip("point-in-time recovery") {
+        return Ok(());
+    }
+    let cluster = Cluster::start(Options::docker())?;
+    service(&cluster, &["create", "postgres", "db"])?;
+    until_restorable(&cluster, 0)?;
+    sql(&cluster, "db", "CREATE TABLE ledger AS SELECT generate_series(1, 1000) AS sent")?;
+    sql(&cluster, "db", "ALTER SYSTEM SET work_mem = '7MB'")?;
+    sql(&cluster, "db", "ALTER SYSTEM SET shared_preload_libraries = 'not_installed'")?;
+    let next_second = || {
+        let second = unix_millis().div_ceil(1000);
+        let has_passed = || if unix_millis() > second * 1000 { Ok(rfc3339(second)) } else { anyhow::bail!("not yet") };
+        until("the next second", PATIENCE, has_passed)
+    };
+    let before = next_second()?;
+    service(&cluster, &["connect", "db", "--", "-d", "postgres", "-c", "DROP DATABASE app WITH (FORCE)"])?;
+    refused(&cluster, &["--at", &next_second()?], "had been dropped by then")?;
+
+    service(&cluster, &["restore", "db", "--at", &before, "--yes"])?;
+    ensure!(rows(&cluster, "db")?.len() == 1000 && sql(&cluster, "db", "SHOW work_mem")? == "7MB");
+    let log = cluster.run(&["logs", "--app", "db"])?.ok()?;
+    ensure!(log.contains("left out the setting shared_preload_libraries"), "{log}");
+    Ok(())
+}
+
+#[test]
 fn a_lost_host_costs_less_than_a_minute_and_a_lost_target_leaves_a_gap() -> Result<()> {
     if !skip::root_or_skip("point-in-time recovery") || !skip::python_tools_or_skip("WAL in S3") {
         return Ok(());

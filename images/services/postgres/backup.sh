@@ -145,35 +145,74 @@ unpack() {
     rm -f "$PGDATA/standby.signal"
 }
 
-# TIMELINE TIME: starts the server, and waits until it has replayed the WAL. The options win over the user's settings, and keep the copy
-# from acting as the original would, for example as a subscriber.
+# The WAL up to the caller's `end` as pg_waldump prints it, with commits and the ends of base backups. That program reads one timeline,
+# so each segment is linked under the first, from the newest timeline that has it.
+records() {
+    local file start first
+    read -r start first < <(sed -n -E 's/^START WAL LOCATION: (.*) \(file .{8}(.*)\)/\1 \2/p' "$PGDATA/backup_label")
+    ((end > (16#${start%/*} << 32) + 16#${start#*/})) || return 0
+    mkdir /tmp/wal
+    for file in "$wal"/????????????????????????; do
+        # An earlier one may lack its header, from which pg_waldump would read the size of segments.
+        [[ ${file: -16} < $first ]] || ln --symbolic --force "$file" "/tmp/wal/00000001${file: -16}"
+    done
+    TZ=UTC pg_waldump --path /tmp/wal --start "$start" --end "$(printf %X/%X $((end >> 32)) $((end % (1 << 32))))" \
+        --rmgr Transaction --rmgr XLOG | grep -E " desc: (COMMIT|BACKUP_END $start)" || ((PIPESTATUS[0] == 0))
+}
+
+# TIME: prints the option that ends a replay with the last commit up to that time. Given the time, PostgreSQL would go on until the next
+# commit, and DROP DATABASE has done its work by then.
+target_at() {
+    # shellcheck disable=SC2016 # for awk
+    records | awk -v limit="$(date --utc --date "$1" '+%F %T.%6N')" '
+        is_past { next }
+        / desc: BACKUP_END / { is_consistent = 1; next }
+        match($0, /[0-9]+-[0-9]+-[0-9]+ [0-9:.]+/) && substr($0, RSTART, RLENGTH) > limit { is_past = 1; next }
+        is_consistent && match($0, / lsn: [0-9A-F\/]+/) { last = substr($0, RSTART + 6, RLENGTH - 6) }
+        END { print last ? "recovery_target_lsn=" last : is_past && !is_consistent ? "" : "recovery_target=immediate" }'
+}
+
+# TIMELINE [OPTION]: starts the server, and waits until it has replayed the WAL. The options keep the copy from acting as the original
+# would, for example as a subscriber.
 replay() {
     touch "$PGDATA/recovery.signal"
     postgres -c listen_addresses= -c port=5432 -c unix_socket_directories=/tmp -c ssl=off -c fsync=off -c hot_standby=off \
         -c archive_mode=off -c synchronous_standby_names= -c max_worker_processes=0 -c max_logical_replication_workers=0 \
         -c logging_collector=off -c log_destination=stderr -c log_min_messages=warning -c lc_messages=C \
-        -c restore_command=false -c recovery_target_action=promote -c recovery_target_timeline="$1" \
-        -c recovery_target_time="$2" >$log 2>&1 &
+        -c restore_command=false -c recovery_target_action=promote -c recovery_target_timeline="$1" ${2:+"--$2"} >$log 2>&1 &
     until pg_isready --quiet; do
         kill -0 $! 2>/dev/null || return 1
         sleep 0.2
     done
 }
 
+# Fails unless the app could use what was restored.
+check_databases() {
+    local name next='restore an earlier time or backup'
+    local usable="NOT datistemplate AND datname <> 'postgres' AND datconnlimit <> -2"
+    [ "$(sql -c "SELECT datconnlimit FROM pg_database WHERE datname = 'app'")" != -2 ] ||
+        fail "the database app was being dropped at that time; $next"
+    [ "$(sql -c "SELECT count(*) FROM pg_database WHERE $usable")" != 0 ] || fail "the database app had been dropped by then; $next"
+    sql --record-separator-zero -c "SELECT datname FROM pg_database WHERE $usable AND datallowconn" | while IFS= read -r -d '' name; do
+        PGDATABASE=$name sql --output /dev/null -c 'SELECT count(*) FROM pg_catalog.pg_class' ||
+            fail "the database $name cannot be opened; $next"
+    done
+}
+
 # [TIME]: recovers what `unpack` reads, up to a time or else to the end.
 recover() {
-    local timeline=current end=0 time=${1:-}
+    local timeline=current end=0 time=${1:-} target=
     unpack "$time"
-    if ! replay "$timeline" "$time"; then
-        # PostgreSQL stops at the first commit after the target, and fails if there is none. Then the end is the target.
-        time=
-        if ! grep -q 'recovery ended before configured recovery target' $log || ! replay "$timeline" ''; then
-            fail "PostgreSQL cannot recover: $(grep -E -m 2 'FATAL|PANIC' <(grep -v 'the database system is' $log) || tail -n 2 $log)"
-        fi
+    if [ -n "$time" ]; then
+        target=$(target_at "$time") || fail "the WAL archive is damaged"
+        [ -n "$target" ] || fail "by the clock of the database's host, the base backup ended after that time; choose an earlier backup"
     fi
+    replay "$timeline" "$target" ||
+        fail "PostgreSQL cannot recover: $(grep -E -m 2 'FATAL|PANIC' <(grep -v 'the database system is' $log) || tail -n 2 $log)"
     # PostgreSQL takes a record that it cannot read for the end of the WAL.
     [ -n "$time" ] || [ "$(sql -c "SELECT pg_last_wal_replay_lsn() - '0/0' >= $end")" = t ] ||
         fail "the WAL archive is damaged: replay stopped at $(sql -c 'SELECT pg_last_wal_replay_lsn()'), before its end"
+    check_databases
     pg_ctl stop --silent
     sync --file-system /data
 }
