@@ -17,11 +17,12 @@ const ENTER_TIMEOUT: Duration = Duration::from_secs(15);
 /// In bytes. The longest answer is a configuration file.
 const MAX_ANSWER: usize = 1 << 20;
 
-/// The program must exit when a request fails. It cannot be used after an error.
+/// The program must exit when a request fails. After an error, every request fails at once.
 pub(super) struct Dialog {
     exec: Exec,
     /// The program's command that prints its argument.
     echo: &'static str,
+    has_failed: bool,
 }
 
 impl Dialog {
@@ -32,11 +33,14 @@ impl Dialog {
         echo: &'static str,
     ) -> io::Result<Self> {
         let entering = timeout(ENTER_TIMEOUT, Exec::with_input(runtime, servo, command)).await;
-        Ok(Self { exec: entering.map_err(|_| timed_out("Docker", ENTER_TIMEOUT))??, echo })
+        Ok(Self { exec: entering.map_err(|_| timed_out("Docker", ENTER_TIMEOUT))??, echo, has_failed: false })
     }
 
     /// Returns what the program has printed, without white space around it.
     pub(super) async fn ask(&mut self, request: &str, limit: Duration) -> io::Result<String> {
+        if self.has_failed {
+            return Err(ended());
+        }
         let asking = async {
             self.exec.input(format!("{request}\n{} {END}\n", self.echo).as_bytes()).await;
             let mut answer = Vec::new();
@@ -48,18 +52,22 @@ impl Dialog {
             }
             Err(io::Error::other(format!("an answer has more than {MAX_ANSWER} bytes")))
         };
-        timeout(limit, asking).await.map_err(|_| timed_out("PostgreSQL", limit))?
+        let answer = timeout(limit, asking).await.unwrap_or_else(|_| Err(timed_out("PostgreSQL", limit)));
+        self.has_failed = answer.is_err();
+        answer
     }
 
     /// Returns when the program or its container has ended.
     pub(super) async fn ended(&mut self) -> io::Error {
-        loop {
+        let error = loop {
             match self.exec.output().await {
                 Ok(Some(_)) => {}
-                Ok(None) => return ended(),
-                Err(error) => return error,
+                Ok(None) => break ended(),
+                Err(error) => break error,
             }
-        }
+        };
+        self.has_failed = true;
+        error
     }
 }
 

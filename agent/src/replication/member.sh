@@ -153,8 +153,14 @@ reserve_timeline() { # NUMBER
     done
 }
 
+# How many processes of this container the kernel has killed for lack of memory.
+memory_kills() {
+    cat /sys/fs/cgroup/memory.events /sys/fs/cgroup/memory/memory.oom_control 2>/dev/null | awk '$1 == "oom_kill" { n = $2 } END { print n + 0 }' || true
+}
+
+# Prints t if it is, and otherwise nothing or why it cannot connect.
 is_expected() { # PRIMARY SLOT
-    psql -XAtc "SELECT NOT pg_is_in_recovery() FROM pg_replication_slots WHERE slot_name = '$2'" "$1" 2>/dev/null || true
+    psql -XAtc "SELECT NOT pg_is_in_recovery() FROM pg_replication_slots WHERE slot_name = '$2'" "$1" 2>&1 || true
 }
 
 copy() { # PRIMARY SLOT

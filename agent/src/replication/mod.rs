@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_kit::Backoff;
-use pontoon_model::{AppName, MemberId, MemberOrders, MemberReport, MemberState, ServoId, Stage};
+use pontoon_model::{AppName, MemberId, MemberNotes, MemberOrders, MemberReport, MemberState, ServoId, Stage};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -34,6 +34,8 @@ const STEADY: Duration = Duration::from_millis(500);
 const RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
 /// How often the agents of the other members are tried.
 const PROBE_EVERY: Duration = Duration::from_secs(10);
+/// For how long it is reported that a member ran out of memory.
+const MEMORY_NOTED: Duration = Duration::from_secs(3600);
 
 pub(crate) type Reports = BTreeMap<ServoId, MemberReport>;
 /// As in [`pontoon_proto::HostUsage`].
@@ -57,7 +59,7 @@ impl Host {
             for (servo, (app, orders)) in members {
                 let (known, _) = running.entry(servo).or_insert_with(|| {
                     let (sender, receiver) = watch::channel(orders.clone());
-                    let outputs = Outputs { host: self.clone(), servo, epoch: 0 };
+                    let outputs = Outputs { host: self.clone(), servo, epoch: 0, ran_out_of_memory_at: None };
                     (sender, AbortOnDropHandle::new(tokio::spawn(run_member(outputs, app, receiver))))
                 });
                 if known.borrow().term.epoch != orders.term.epoch {
@@ -79,6 +81,7 @@ struct Outputs {
     servo: ServoId,
     /// The newest one that is stored with its data.
     epoch: u64,
+    ran_out_of_memory_at: Option<Instant>,
 }
 
 impl Outputs {
@@ -91,13 +94,27 @@ impl Outputs {
                 return false;
             }
             let unreachable = old.as_ref().map(|old| old.unreachable.clone()).unwrap_or_else(BTreeSet::new);
-            let report = MemberReport { epoch: self.epoch, state, unreachable };
+            let mut notes = old.as_ref().map(|old| old.notes.clone()).unwrap_or_default();
+            if old.as_ref().is_some_and(|old| old.state != state) {
+                notes.cannot_connect = None;
+            }
+            let report = MemberReport { epoch: self.epoch, state, unreachable, notes };
             let is_new = old.as_ref() != Some(&report);
             if is_new {
                 tracing::info!(servo = %self.servo, epoch = self.epoch, state = ?report.state, "the state of a member has changed");
             }
             all.insert(self.servo, report);
             is_new
+        });
+    }
+
+    /// Does nothing before the first report.
+    fn note(&self, change: impl FnOnce(&mut MemberNotes)) {
+        self.host.reports.send_if_modified(|all| {
+            let Some(report) = all.get_mut(&self.servo) else { return false };
+            let old = report.notes.clone();
+            change(&mut report.notes);
+            report.notes != old
         });
     }
 
@@ -149,10 +166,17 @@ async fn run_member(mut outputs: Outputs, app: AppName, mut orders: watch::Recei
     let (mut backoff, mut has_run) = (Backoff::new(RETRY.0, RETRY.1), false);
     loop {
         let state = match Server::attach(Arc::clone(&outputs.host.runtime), outputs.servo).await {
-            Ok(server) => {
+            Ok(mut server) => {
                 has_run = true;
-                let Err(error) = drive(server, &mut outputs, &mut orders, &mut backoff).await;
-                MemberState::Down { why: error.to_string() }
+                let Err(error) = drive(&mut server, &mut outputs, &mut orders, &mut backoff).await;
+                outputs.close();
+                if server.ran_out_of_memory().await {
+                    outputs.ran_out_of_memory_at = Some(Instant::now());
+                    outputs.note(|notes| notes.ran_out_of_memory = true);
+                    MemberState::Down { why: "PostgreSQL was killed, because it ran out of memory".into() }
+                } else {
+                    MemberState::Down { why: error.to_string() }
+                }
             }
             // Its container is being created. For a primary that is reason enough to elect another.
             Err(_) if !has_run && !leads(&orders.borrow()) => MemberState::Starting,
@@ -168,7 +192,7 @@ async fn run_member(mut outputs: Outputs, app: AppName, mut orders: watch::Recei
 
 /// Takes steps until one fails.
 async fn drive(
-    mut server: Server,
+    server: &mut Server,
     outputs: &mut Outputs,
     feed: &mut watch::Receiver<MemberOrders>,
     backoff: &mut Backoff,
@@ -183,7 +207,10 @@ async fn drive(
             (outputs.epoch, role) = (orders.term.epoch, Role::Unknown);
         }
         server.set_password(&orders.password).await?;
-        let mut step = Step { server: &mut server, outputs, orders: &orders };
+        if outputs.ran_out_of_memory_at.take_if(|at| at.elapsed() > MEMORY_NOTED).is_some() {
+            outputs.note(|notes| notes.ran_out_of_memory = false);
+        }
+        let mut step = Step { server, outputs, orders: &orders };
         let pause;
         (role, pause) = step.take(role).await?;
         if matches!(role, Role::Following(_) | Role::Leading(_)) {

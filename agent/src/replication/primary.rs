@@ -8,7 +8,7 @@ use pontoon_model::{MemberId, MemberState, ServiceSettings, Stage};
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
-use super::server::{Data, SYNCHRONOUS, Shutdown, Status, VOTER, exited, slot};
+use super::server::{Data, SYNCHRONOUS, Shutdown, Status, VOTER, slot};
 use super::{QUICK, Role, STEADY, Step, broken, down};
 
 /// It has replayed its WAL before, so a promotion only writes a few files.
@@ -112,7 +112,7 @@ impl Step<'_> {
                 self.outputs.report(MemberState::Starting);
                 Ok((Role::Unknown, 10 * QUICK))
             }
-            _ => Err(exited()),
+            _ => Err(self.server.exited().await),
         }
     }
 

@@ -4,7 +4,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_model::{MemberId, MemberOrders, ReplicationRow, ServiceSettings, ServoId, WalPosition};
+use futures_util::StreamExt;
+use pontoon_kit::clock;
+use pontoon_model::{MemberId, MemberOrders, ReplicationRow, ServiceSettings, ServoId, Timestamp, WalPosition};
 use serde::de::DeserializeOwned;
 
 use super::dialog::Dialog;
@@ -16,6 +18,10 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// For a copy or a rewind. A broken connection ends them much sooner.
 const COPY_TIMEOUT: Duration = Duration::from_secs(48 * 3600);
+/// For finding out why it has failed. A failover waits for that.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(500);
+/// How much of its log is searched for that.
+const LOG_LINES: u32 = 20;
 
 /// The `application_name` of the standbys that a commit waits for.
 pub(super) const VOTER: &str = "pontoon_voter";
@@ -36,6 +42,9 @@ pub(super) struct Server {
     psql: Option<Dialog>,
     /// The one that the shell has.
     password: Option<String>,
+    /// How many processes of the container had been killed for lack of memory when the agent attached to it.
+    memory_kills: u64,
+    attached_at: Timestamp,
 }
 
 /// What is in a member's volume.
@@ -73,7 +82,26 @@ impl Server {
     pub(super) async fn attach(runtime: Arc<dyn Runtime>, servo: ServoId) -> io::Result<Self> {
         let mut shell = Dialog::open(&*runtime, servo, "exec bash", "echo").await?;
         shell.ask(concat!(include_str!("member.sh"), "\nattach"), ANSWER_TIMEOUT).await?;
-        Ok(Self { runtime, servo, shell, psql: None, password: None })
+        let memory_kills = number(&shell.ask("memory_kills", ANSWER_TIMEOUT).await?)?;
+        let attached_at = Timestamp(clock::unix_millis());
+        Ok(Self { runtime, servo, shell, psql: None, password: None, memory_kills, attached_at })
+    }
+
+    /// Whether the kernel has killed one of its processes since the agent attached to it. No, if that cannot be found out.
+    pub(super) async fn ran_out_of_memory(&mut self) -> bool {
+        let kills = self.call_within(&["memory_kills"], DIAGNOSIS_TIMEOUT).await;
+        kills.and_then(|kills| number::<u64>(&kills)).is_ok_and(|kills| kills > self.memory_kills)
+    }
+
+    /// The error for a server that has exited, with the reason in its log.
+    pub(super) async fn exited(&mut self) -> io::Error {
+        let log = self.runtime.logs(self.servo, Some(LOG_LINES), Some(self.attached_at), false);
+        let lines = tokio::time::timeout(DIAGNOSIS_TIMEOUT, log.collect::<Vec<_>>()).await.unwrap_or_default();
+        let lines = crate::lines::last(lines.into_iter().flatten());
+        match lines.iter().rev().find_map(|line| fatal_error(line)) {
+            Some(why) => io::Error::other(format!("PostgreSQL has exited: {why}")),
+            None => io::Error::other("PostgreSQL has exited; its log says why"),
+        }
     }
 
     pub(super) async fn ended(&mut self) -> io::Error {
@@ -108,7 +136,7 @@ impl Server {
                 }
                 // Somebody may have ended all sessions, which is no reason for a failover.
                 Err(error) if !is_new && error.kind() != io::ErrorKind::TimedOut => {}
-                Err(_) if self.status().await? == Status::Stopped => return Err(exited()),
+                Err(_) if self.status().await? == Status::Stopped => return Err(self.exited().await),
                 Err(error) => return Err(error),
             }
         }
@@ -204,9 +232,14 @@ impl Server {
         self.call(&["reserve_timeline", &timeline.to_string()]).await.map(drop)
     }
 
-    /// Whether the primary is promoted, and lets this member in.
-    pub(super) async fn is_expected(&mut self, orders: &MemberOrders) -> io::Result<bool> {
-        Ok(self.call(&["is_expected", &primary(orders), &slot(orders.member)]).await? == "t")
+    /// Whether the primary is promoted, and lets this member in. The inner error says why it cannot be asked.
+    pub(super) async fn is_expected(&mut self, orders: &MemberOrders) -> io::Result<Result<bool, String>> {
+        let answer = self.call(&["is_expected", &primary(orders), &slot(orders.member)]).await?;
+        Ok(match answer.lines().last() {
+            None | Some("f") => Ok(false),
+            Some("t") => Ok(true),
+            Some(_) => Err(connection_error(&answer)),
+        })
     }
 
     pub(super) async fn copy(&mut self, orders: &MemberOrders) -> io::Result<()> {
@@ -223,7 +256,7 @@ impl Server {
         let failure = self.call_within(&["rewind", &primary(orders)], COPY_TIMEOUT).await?;
         match failure.is_empty() {
             true => Ok(Rewound::Done),
-            false if self.is_expected(orders).await? => Ok(Rewound::Failed(failure)),
+            false if self.is_expected(orders).await? == Ok(true) => Ok(Rewound::Failed(failure)),
             false => Err(io::Error::other(format!("the primary went away during a rewind: {failure}"))),
         }
     }
@@ -255,8 +288,20 @@ fn primary(orders: &MemberOrders) -> String {
     format!("host={host} port={port} user={} dbname=postgres sslmode=disable", ServiceSettings::REPLICATION_ROLE)
 }
 
-pub(super) fn exited() -> io::Error {
-    io::Error::other("PostgreSQL has exited; its log says why")
+/// The message of a log line that says why the server has ended, and not only a session.
+fn fatal_error(line: &str) -> Option<&str> {
+    let (_, message) = line.split_once("FATAL:").or_else(|| line.split_once("PANIC:"))?;
+    let of_sessions =
+        ["the database system is", "terminating", "connection to client", "could not connect to the primary"];
+    let message = message.trim();
+    (!of_sessions.iter().any(|start| message.starts_with(start))).then_some(message)
+}
+
+/// The reason in psql's error, without the address, which is only the agent's.
+fn connection_error(printed: &str) -> String {
+    let first = printed.lines().next().unwrap_or_default();
+    let reason = first.split_once(" failed: ").map_or(first, |(_, reason)| reason);
+    reason.trim_start_matches("FATAL:").trim().to_owned()
 }
 
 fn number<T: std::str::FromStr>(text: &str) -> io::Result<T> {
@@ -265,4 +310,25 @@ fn number<T: std::str::FromStr>(text: &str) -> io::Result<T> {
 
 fn unexpected(answer: &str) -> io::Error {
     io::Error::other(format!("unexpected answer from its container: {answer:?}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reason_is_taken_from_what_postgresql_prints() {
+        let line = |rest: &str| format!("2026-12-29 08:00:00.000 UTC [41] {rest}");
+        let full = line(r#"PANIC:  could not write to file "pg_wal/xlogtemp.41": No space left on device"#);
+        assert_eq!(
+            fatal_error(&full),
+            Some(r#"could not write to file "pg_wal/xlogtemp.41": No space left on device"#)
+        );
+        for other in ["FATAL:  the database system is starting up", "LOG:  database system is shut down"] {
+            assert_eq!(fatal_error(&line(other)), None);
+        }
+        let refused = "psql: error: connection to server at \"server.internal\" (127.0.0.2), port 10002 failed: FATAL:  sorry, too \
+            many clients already";
+        assert_eq!(connection_error(refused), "sorry, too many clients already");
+    }
 }

@@ -8,7 +8,7 @@ use pontoon_model::{MemberState, Stage, WalPosition};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::server::{Data, Rewound, Shutdown, Status, exited};
+use super::server::{Data, Rewound, Shutdown, Status};
 use super::{QUICK, Role, STEADY, Step, broken, down};
 
 /// How long replay must have stood still if it ends before the received WAL does, in the middle of a record: three of its retries.
@@ -95,6 +95,12 @@ impl Step<'_> {
         self.orders.term.stage != Stage::Electing && self.orders.standbys.contains(&self.orders.member)
     }
 
+    async fn is_expected(&mut self) -> io::Result<bool> {
+        let answer = self.server.is_expected(self.orders).await?;
+        self.outputs.note(|notes| notes.cannot_connect = answer.clone().err());
+        Ok(answer == Ok(true))
+    }
+
     pub(super) async fn begin_detaching(&mut self) -> io::Result<(Role, Duration)> {
         self.outputs.close();
         if self.orders.standalone {
@@ -133,7 +139,7 @@ impl Step<'_> {
 
     async fn copy(&mut self) -> io::Result<(Role, Duration)> {
         self.outputs.report(MemberState::Copying);
-        if !self.has_primary() || !self.server.is_expected(self.orders).await? {
+        if !self.has_primary() || !self.is_expected().await? {
             return Ok((Role::Unknown, STEADY));
         }
         self.server.copy(self.orders).await?;
@@ -143,7 +149,7 @@ impl Step<'_> {
     /// Whether a server that was started accepts connections.
     async fn has_started(&mut self) -> io::Result<bool> {
         match self.server.status().await? {
-            Status::Stopped => Err(exited()),
+            Status::Stopped => Err(self.server.exited().await),
             status => Ok(status == Status::Ready),
         }
     }
@@ -216,7 +222,7 @@ impl Step<'_> {
             )));
         }
         // Until the rewind begins, it can take part in another election.
-        if !self.server.is_expected(self.orders).await? {
+        if !self.is_expected().await? {
             return Ok((Role::Detached(detached), STEADY));
         }
         self.outputs.report(MemberState::Rewinding);
@@ -316,7 +322,7 @@ impl Step<'_> {
 
     /// The primary may have removed WAL that it needs, or it may be on a timeline whose promotion was interrupted.
     async fn check_stuck(&mut self, mut following: Following) -> io::Result<(Role, Duration)> {
-        let answers = self.server.is_expected(self.orders).await?;
+        let answers = self.is_expected().await?;
         following.stuck_since = answers.then(|| following.stuck_since.unwrap_or_else(Instant::now));
         match following.stuck_since.is_some_and(|since| since.elapsed() > STUCK) {
             false => Ok((Role::Following(following), 4 * STEADY)),

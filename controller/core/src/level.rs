@@ -90,3 +90,6 @@ pub const BACKUP_WRITERS: u32 = 6;
 /// From this level on a failover takes the last changes of a host that returns meanwhile, and gives way to a restore until it has reached
 /// the replica.
 pub const CAREFUL_FAILOVER: u32 = 6;
+
+/// From this level on the reports of members have notes.
+pub const MEMBER_NOTES: u32 = 6;

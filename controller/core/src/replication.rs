@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pontoon_model::{
-    AppName, Host, HostName, HostState, Member, MemberId, MemberOrders, MemberState, MemoryBytes, ReplicationRow,
-    Secret, SecretPlace, ServiceSettings, Servo, ServoStatus, SiteName, Stage, Standing, WalPosition,
+    AppName, Host, HostName, HostState, Member, MemberId, MemberNotes, MemberOrders, MemberState, MemoryBytes,
+    ReplicationRow, Secret, SecretPlace, ServiceSettings, Servo, ServoStatus, SiteName, Stage, Standing, WalPosition,
 };
 
 use crate::{Rejected, State, placement, recovery, volumes};
@@ -74,6 +74,11 @@ impl<'a> Members<'a> {
     /// What it has reported in this epoch, if it is present.
     pub fn state_of(self, member: &'a Member) -> Option<&'a MemberState> {
         self.row.state_of(member).filter(|_| self.is_present(member))
+    }
+
+    /// The members that have reported, each with its notes.
+    pub fn notes(self) -> impl Iterator<Item = (&'a Member, &'a MemberNotes)> {
+        self.row.members.values().filter_map(|member| Some((member, &member.report.as_ref()?.notes)))
     }
 
     /// Whatever the epoch: it never recovers.

@@ -639,7 +639,16 @@ fn pool_settings() -> PoolSettings {
 }
 
 fn member_report(state: MemberState) -> MemberReport {
-    MemberReport { epoch: 7, state, unreachable: [name("b")].into() }
+    MemberReport { epoch: 7, state, unreachable: [name("b")].into(), notes: Default::default() }
+}
+
+fn member_notes() -> MemberNotes {
+    MemberNotes {
+        cannot_connect: Some("why".into()),
+        ran_out_of_memory: true,
+        ignored_settings: [("ssl_cert_file".into(), "why".into())].into(),
+        has_asynchronous_commits: true,
+    }
 }
 
 fn member_reports() -> BTreeMap<ServoId, MemberReport> {
@@ -976,6 +985,13 @@ fn commands_with_later_fields() -> Vec<Command> {
         }
         .into(),
         AdvanceVolumeTask { app: app(), attempt: 3, step: TaskStep::CaughtUp }.into(),
+        ReportMembers {
+            host: name("a"),
+            incarnation: Incarnation(1),
+            reports: [(ServoId(3), MemberReport { notes: member_notes(), ..member_report(MemberState::Starting) })]
+                .into(),
+        }
+        .into(),
     ]
 }
 

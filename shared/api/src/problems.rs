@@ -90,6 +90,7 @@ pub enum ProblemKind {
     MembersShareSite,
     StandbyBehind,
     MembersUnreachable,
+    MemberOutOfMemory,
     BackupOverdue,
     BackupTargetUnusable,
     BackupSecondWriter,

@@ -40,7 +40,7 @@ pub struct Member {
     pub servo: Option<ServoId>,
     pub role: MemberRole,
     pub state: MemberState,
-    /// Why it is down or broken.
+    /// Why it is down or broken, or cannot connect to the primary.
     pub reason: Option<String>,
     /// The WAL that a connected standby has yet to replay, as measured within the last ten seconds.
     pub lag_bytes: Option<u64>,

@@ -56,7 +56,7 @@ pub use data::backups::{
 };
 pub use data::replica::{Failover, Replica, Takeover};
 pub use data::replication::{
-    Member, MemberOrders, MemberReport, MemberState, ReplicationRow, Stage, Standing, Term, WalPosition,
+    Member, MemberNotes, MemberOrders, MemberReport, MemberState, ReplicationRow, Stage, Standing, Term, WalPosition,
 };
 pub use data::service::{Capability, ServiceSettings};
 pub use data::snapshot::{

@@ -59,7 +59,7 @@ impl DockerRuntime {
                         Some((next.map_err(|why| RuntimeError::Enter { servo, why }), output))
                     },
                 );
-                Ok(Entered { input, output: frames.boxed() })
+                Ok(Entered { input, output: frames.fuse().boxed() })
             }
             StartExecResults::Detached => Err(failed("Docker has not attached to it".into())),
         }

@@ -211,8 +211,12 @@ impl Cluster {
                 (disk.epoch, running.role) = (running.orders.term.epoch, Role::Unknown);
             }
             if let Some(state) = self.next_state(id, &mut running) {
-                running.report =
-                    Some(MemberReport { epoch: running.orders.term.epoch, state, unreachable: BTreeSet::new() });
+                running.report = Some(MemberReport {
+                    epoch: running.orders.term.epoch,
+                    state,
+                    unreachable: BTreeSet::new(),
+                    notes: Default::default(),
+                });
             }
             self.running.insert(id, running);
         }

@@ -11,6 +11,10 @@ pub(super) type Reports = BTreeMap<ServoId, MemberReport>;
 /// The command for those reports that the state does not have.
 pub(super) fn update(state: &State, hello: &AgentHello, reports: &Reports) -> Option<Command> {
     let mut reports = reports.clone();
+    if state.feature_level() < pontoon_core::level::MEMBER_NOTES {
+        // The command would wait for the level, and so would an election.
+        reports.values_mut().for_each(|report| report.notes = Default::default());
+    }
     reports.retain(|servo, report| {
         state.member_on(&hello.host, *servo).is_some_and(|(row, id)| row.members[&id].report.as_ref() != Some(report))
     });

@@ -107,6 +107,7 @@ pub struct MemberOrders {
     pub password: String,
 }
 
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberReport {
     /// The newest one that it has stored.
@@ -114,6 +115,21 @@ pub struct MemberReport {
     pub state: MemberState,
     /// The hosts of other members that its agent cannot reach directly.
     pub unreachable: BTreeSet<HostName>,
+    #[since(6)]
+    pub notes: MemberNotes,
+}
+
+/// What people should know about a member. No decision depends on it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberNotes {
+    /// Why it cannot connect to the primary, while it waits for that.
+    pub cannot_connect: Option<String>,
+    /// Whether the kernel has killed one of its processes for lack of memory, within the last hour.
+    pub ran_out_of_memory: bool,
+    /// The settings with which it would not have started, each with PostgreSQL's reason.
+    pub ignored_settings: BTreeMap<String, String>,
+    /// Of the primary: whether a database or a role has turned `synchronous_commit` off.
+    pub has_asynchronous_commits: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

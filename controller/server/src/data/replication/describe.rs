@@ -74,5 +74,7 @@ fn state_of(members: Members<'_>, member: &model::Member) -> (MemberState, Optio
             Some(Reported::Starting | Reported::Down { .. } | Reported::Broken { .. }) | None => MemberState::Starting,
         },
     };
-    (state, None)
+    let cannot_connect = member.report.as_ref().and_then(|report| report.notes.cannot_connect.as_ref());
+    let is_waiting = matches!(state, MemberState::Detached | MemberState::Copying | MemberState::Connecting);
+    (state, cannot_connect.filter(|_| is_waiting).map(|why| format!("it cannot connect to the primary: {why}")))
 }

@@ -17,7 +17,7 @@ pub(crate) fn all(state: &State, app: &AppName) -> Vec<Problem> {
     let Some(row) = state.replicated(app).filter(is_running) else { return Vec::new() };
     let members = Members { state, row };
     let worst = not_serving(members).or_else(|| no_failover(members)).or_else(|| shared_site(members));
-    [worst, behind(members), unreachable(members)].into_iter().flatten().collect()
+    [worst, behind(members), unreachable(members), out_of_memory(members)].into_iter().flatten().collect()
 }
 
 /// For example `m2 on pi is lost`, for each member that is not well.
@@ -63,8 +63,9 @@ fn no_failover(members: Members<'_>) -> Option<Problem> {
             app,
             format!("it could not fail over now: {}", causes.join(", ")),
         );
-        problem
-            .next_step(format!("see `pontoon service show {app}`; a member that stays away for 30 minutes is replaced"))
+        let is_one_away = members.all().any(|(_, member)| member.away_since.is_some());
+        let replaced = if is_one_away { "; a member that stays away for 30 minutes is replaced" } else { "" };
+        problem.next_step(format!("see `pontoon service show {app}`{replaced}"))
     })
 }
 
@@ -111,4 +112,14 @@ fn unreachable(members: Members<'_>) -> Option<Problem> {
         let ports: Vec<String> = ports.into_iter().collect();
         Problem::of_app(Warning, Kind::MembersUnreachable, &members.row.app, message).next_step(ports.join(", and "))
     })
+}
+
+fn out_of_memory(members: Members<'_>) -> Option<Problem> {
+    let app = &members.row.app;
+    let killed = members.notes().filter(|(_, notes)| notes.ran_out_of_memory);
+    let hosts: Vec<&str> = killed.map(|(member, _)| member.host.as_str()).collect();
+    let message =
+        format!("PostgreSQL was killed on {} within the last hour, because it ran out of memory", hosts.join(" and "));
+    let step = format!("give it more with `pontoon scale --memory SIZE --app {app}`, or lower work_mem");
+    (!hosts.is_empty()).then(|| Problem::of_app(Warning, Kind::MemberOutOfMemory, app, message).next_step(step))
 }
