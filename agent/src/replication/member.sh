@@ -10,6 +10,10 @@ unset PGPASSWORD
 readonly trigger=/tmp/member.fifo
 readonly auto=$PGDATA/postgresql.auto.conf
 readonly segment_bytes=$((16 << 20))
+# Such a connection can run queries, and does not count against max_connections.
+readonly walsender=replication=database
+# For pg_rewind, which needs ordinary connections: one for each standby, and one to spare.
+readonly reserved_connections=3
 
 attach() {
     [ -n "${PONTOON_MEMBER:-}" ] || return 0
@@ -76,7 +80,7 @@ write_settings() { # BASE64
 
 fetch_settings() { # PRIMARY
     local text
-    text=$(psql -XAtc "SELECT encode(pg_read_binary_file('postgresql.auto.conf'), 'base64') WHERE NOT pg_is_in_recovery()" "$1" 2>/dev/null) || return 0
+    text=$(psql -XAtc "SELECT encode(pg_read_binary_file('postgresql.auto.conf'), 'base64') WHERE NOT pg_is_in_recovery()" "$1 $walsender" 2>/dev/null) || return 0
     [ -z "$text" ] || write_settings "$text"
 }
 
@@ -94,7 +98,7 @@ limits() {
 }
 
 start() { # SYNCHRONOUS_STANDBY_NAMES
-    local file level
+    local file level reserved
     # The newest timeline must not be one that reserve_timeline has skipped.
     for file in $(find $PGDATA/pg_wal -maxdepth 1 -name '*.history' | sort -r); do
         [ ! -s "$file" ] || break
@@ -103,12 +107,13 @@ start() { # SYNCHRONOUS_STANDBY_NAMES
     [ "$(without_ours <$auto)" = "$(<$auto)" ] || replace_settings <$auto
     touch $PGDATA/standby.signal
     rm -f $PGDATA/postmaster.pid /{tmp,data}/.s.PGSQL.* /tmp/member.pid
-    level=$(postgres -C wal_level)
+    level=$(postgres -C wal_level) reserved=$(postgres -C reserved_connections)
     {
         limits
         # Options win over ALTER SYSTEM. After a crash, commits that no standby has would be visible, so the agent restarts it.
         printf '%s\n' "--synchronous_standby_names=$1" --synchronous_commit=on --fsync=on --full_page_writes=on \
             "--wal_level=${level/minimal/replica}" --hot_standby=on --restart_after_crash=off --port=5432 '--listen_addresses=*' \
+            "--reserved_connections=$((reserved > reserved_connections ? reserved : reserved_connections))" \
             --wal_keep_size=512MB --wal_sender_timeout=30s --wal_receiver_timeout=30s
     } >/tmp/member.options
     echo >$trigger
@@ -160,7 +165,7 @@ memory_kills() {
 
 # Prints t if it is, and otherwise nothing or why it cannot connect.
 is_expected() { # PRIMARY SLOT
-    psql -XAtc "SELECT NOT pg_is_in_recovery() FROM pg_replication_slots WHERE slot_name = '$2'" "$1" 2>&1 || true
+    psql -XAtc "SELECT NOT pg_is_in_recovery() FROM pg_replication_slots WHERE slot_name = '$2'" "$1 $walsender" 2>&1 || true
 }
 
 copy() { # PRIMARY SLOT
