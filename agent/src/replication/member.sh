@@ -85,20 +85,21 @@ fetch_settings() { # PRIMARY
 }
 
 # A standby does not start with less of these than its primary had.
-limits() {
+limits() { # OPTION...
     local control pair name theirs own
     control=$(LC_ALL=C pg_controldata)
     for pair in max_connections max_worker_processes max_wal_senders max_prepared_transactions:max_prepared_xacts \
         max_locks_per_transaction:max_locks_per_xact; do
         name=${pair%:*}
         [[ $control =~ ${pair#*:}\ setting:\ +([0-9]+) ]]
-        theirs=${BASH_REMATCH[1]} own=$(postgres -C "$name")
+        theirs=${BASH_REMATCH[1]} own=$(postgres -C "$name" "$@")
         [ "$own" -ge "$theirs" ] || echo "--$name=$theirs"
     done
 }
 
+# Prints the settings that it starts without, as `unusable_settings` does. They stay in their file, since that is the primary's.
 start() { # SYNCHRONOUS_STANDBY_NAMES
-    local file level reserved
+    local file level reserved slots unusable name options
     # The newest timeline must not be one that reserve_timeline has skipped.
     for file in $(find $PGDATA/pg_wal -maxdepth 1 -name '*.history' | sort -r); do
         [ ! -s "$file" ] || break
@@ -107,15 +108,17 @@ start() { # SYNCHRONOUS_STANDBY_NAMES
     [ "$(without_ours <$auto)" = "$(<$auto)" ] || replace_settings <$auto
     touch $PGDATA/standby.signal
     rm -f $PGDATA/postmaster.pid /{tmp,data}/.s.PGSQL.* /tmp/member.pid
-    level=$(postgres -C wal_level) reserved=$(postgres -C reserved_connections)
-    {
-        limits
-        # Options win over ALTER SYSTEM. After a crash, commits that no standby has would be visible, so the agent restarts it.
-        printf '%s\n' "--synchronous_standby_names=$1" --synchronous_commit=on --fsync=on --full_page_writes=on \
-            "--wal_level=${level/minimal/replica}" --hot_standby=on --restart_after_crash=off --port=5432 '--listen_addresses=*' \
-            "--reserved_connections=$((reserved > reserved_connections ? reserved : reserved_connections))" \
-            --wal_keep_size=512MB --wal_sender_timeout=30s --wal_receiver_timeout=30s
-    } >/tmp/member.options
+    level=$(postgres -C wal_level) reserved=$(postgres -C reserved_connections) slots=$(postgres -C max_replication_slots)
+    # Options win over ALTER SYSTEM. After a crash, commits that no standby has would be visible, so the agent restarts it.
+    options=("--synchronous_standby_names=$1" --synchronous_commit=on --fsync=on --full_page_writes=on
+        "--wal_level=${level/minimal/replica}" --hot_standby=on --restart_after_crash=off --port=5432 '--listen_addresses=*'
+        '--unix_socket_directories=/tmp, /data' "--max_replication_slots=$((slots > 10 ? slots : 10))"
+        "--reserved_connections=$((reserved > reserved_connections ? reserved : reserved_connections))"
+        --wal_keep_size=512MB --wal_sender_timeout=30s --wal_receiver_timeout=30s)
+    unusable=$(unusable_settings "${options[@]}")
+    while read -r name _ && [ -n "$name" ]; do options+=("--$name=$(default_of "$name")"); done <<<"$unusable"
+    { printf '%s\n' "${options[@]}" && limits "${options[@]}"; } >/tmp/member.options
+    echo "$unusable"
     echo >$trigger
     until [ -s /tmp/member.pid ]; do sleep 0.01; done
 }

@@ -1,5 +1,6 @@
 //! The PostgreSQL server of a member: SQL through psql, and everything else through the functions of `member.sh`.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,8 @@ use crate::runtime::Runtime;
 
 /// A server that takes longer for a trivial query counts as down.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+/// If the settings do not work, each is tried by itself.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// For a checkpoint, which writes all changed pages.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// For a copy or a rewind. A broken connection ends them much sooner.
@@ -32,7 +35,7 @@ const OTHER: &str = "pontoon_joining";
 const PSQL: &str = "PGOPTIONS='-c synchronous_commit=local -c statement_timeout=0 -c lock_timeout=0 -c idle_session_timeout=0 \
     -c transaction_timeout=0 -c default_transaction_read_only=off -c default_transaction_isolation=read\\ committed \
     -c log_statement=none -c log_min_duration_statement=-1 -c log_min_error_statement=panic -c client_min_messages=error \
-    -c standard_conforming_strings=on -c search_path=pg_catalog' \
+    -c standard_conforming_strings=on -c search_path=pg_catalog -c session_preload_libraries= -c local_preload_libraries=' \
     exec psql -XqAt -v ON_ERROR_STOP=1 'host=/tmp user=postgres dbname=postgres application_name=pontoon'";
 
 pub(super) struct Server {
@@ -81,7 +84,16 @@ pub(super) enum Rewound {
 impl Server {
     pub(super) async fn attach(runtime: Arc<dyn Runtime>, servo: ServoId) -> io::Result<Self> {
         let mut shell = Dialog::open(&*runtime, servo, "exec bash", "echo").await?;
-        shell.ask(concat!(include_str!("member.sh"), "\nattach"), ANSWER_TIMEOUT).await?;
+        shell
+            .ask(
+                concat!(
+                    include_str!("../../../images/services/postgres/settings.sh"),
+                    include_str!("member.sh"),
+                    "\nattach"
+                ),
+                ANSWER_TIMEOUT,
+            )
+            .await?;
         let memory_kills = number(&shell.ask("memory_kills", ANSWER_TIMEOUT).await?)?;
         let attached_at = Timestamp(clock::unix_millis());
         Ok(Self { runtime, servo, shell, psql: None, password: None, memory_kills, attached_at })
@@ -187,9 +199,12 @@ impl Server {
         }
     }
 
-    /// Starts it as a standby, with the settings that were last given to [`Server::configure`].
-    pub(super) async fn start(&mut self) -> io::Result<()> {
-        self.call(&["start", SYNCHRONOUS]).await.map(drop)
+    /// Starts it as a standby, with the settings that were last given to [`Server::configure`]. Returns those of ALTER SYSTEM that it
+    /// has to do without, each with the reason.
+    pub(super) async fn start(&mut self) -> io::Result<BTreeMap<String, String>> {
+        let printed = self.call_within(&["start", SYNCHRONOUS], START_TIMEOUT).await?;
+        let ignored = printed.lines().map(|line| line.split_once(' ').unwrap_or((line, "")));
+        Ok(ignored.map(|(name, why)| (name.to_owned(), why.to_owned())).collect())
     }
 
     pub(super) async fn stop(&mut self, how: Shutdown) -> io::Result<()> {

@@ -95,6 +95,12 @@ impl Step<'_> {
         self.orders.term.stage != Stage::Electing && self.orders.standbys.contains(&self.orders.member)
     }
 
+    async fn start(&mut self) -> io::Result<()> {
+        let ignored = self.server.start().await?;
+        self.outputs.note(|notes| notes.ignored_settings = ignored);
+        Ok(())
+    }
+
     async fn is_expected(&mut self) -> io::Result<bool> {
         let answer = self.server.is_expected(self.orders).await?;
         self.outputs.note(|notes| notes.cannot_connect = answer.clone().err());
@@ -132,7 +138,7 @@ impl Step<'_> {
             if self.has_primary() {
                 self.server.fetch_settings(self.orders).await?;
             }
-            self.server.start().await?;
+            self.start().await?;
         }
         Ok((Role::Detaching(Detaching { began: Instant::now(), is_ready, waiting: None, must_rewind }), Duration::ZERO))
     }
@@ -235,7 +241,7 @@ impl Step<'_> {
     async fn start_following(&mut self, was_rewound: bool) -> io::Result<(Role, Duration)> {
         self.outputs.report(MemberState::Starting);
         self.server.replicate(Some(self.orders)).await?;
-        self.server.start().await?;
+        self.start().await?;
         Ok((Role::Following(self.following(false, was_rewound)), 5 * QUICK))
     }
 

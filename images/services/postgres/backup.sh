@@ -2,12 +2,15 @@
 # Base backups and the WAL archive (docs/decisions/0038). A position in the WAL is a timeline and a number of bytes, both decimal.
 # shellcheck source=postgres.sh source-path=SCRIPTDIR
 . ./postgres.sh
+# shellcheck source=settings.sh source-path=SCRIPTDIR
+. ./settings.sh
 
 readonly segment_bytes=$((16 << 20)) slot=pontoon_archive wal=$PGDATA/pg_wal log=/tmp/recovery.log
 # ALTER SYSTEM writes no WAL, so every chunk has this file.
 readonly settings=$PGDATA/postgresql.auto.conf
 # The user's settings must not end these sessions.
 export PGOPTIONS='-c statement_timeout=0 -c transaction_timeout=0 -c idle_session_timeout=0 -c default_transaction_read_only=off'
+PGOPTIONS+=" $no_libraries"
 
 # Writes a tar archive with all WAL that it needs. pg_basebackup reads that WAL last, so a slot holds it until then.
 base() {
@@ -145,6 +148,16 @@ unpack() {
     rm -f "$PGDATA/standby.signal"
 }
 
+# A restore must not fail on the setting that has stopped the original. The server names what is missing at its next start.
+leave_out_unusable_settings() {
+    local name reason
+    # shellcheck disable=SC2119 # no options
+    while read -r name reason && [ -n "$name" ]; do
+        sed -i -E "s/^[[:space:]]*$name\\b/# &/" "$settings"
+        echo "the restore left out the setting $name: $reason" >>/data/left-out
+    done <<<"$(unusable_settings)"
+}
+
 # The WAL up to the caller's `end` as pg_waldump prints it, with commits and the ends of base backups. That program reads one timeline,
 # so each segment is linked under the first, from the newest timeline that has it.
 records() {
@@ -203,6 +216,7 @@ check_databases() {
 recover() {
     local timeline=current end=0 time=${1:-} target=
     unpack "$time"
+    leave_out_unusable_settings
     if [ -n "$time" ]; then
         target=$(target_at "$time") || fail "the WAL archive is damaged"
         [ -n "$target" ] || fail "by the clock of the database's host, the base backup ended after that time; choose an earlier backup"

@@ -8,8 +8,11 @@ export PATH=/usr/lib/postgresql/17/bin:$PATH PGDATA=/data/postgres PGHOST=/tmp P
 export SERVICE_REPLICATION_PASSWORD=${SERVICE_REPLICATION_PASSWORD:-$SERVICE_PASSWORD}
 # The local socket needs no password, and only replication connects to other servers.
 export PGPASSWORD=$SERVICE_REPLICATION_PASSWORD PGCTLTIMEOUT=900
+# A library that is missing would refuse every session, also the one that could repair that. Only a superuser may set these.
+readonly no_libraries='-c session_preload_libraries= -c local_preload_libraries='
 
-sql() { psql --no-psqlrc --quiet --no-align --tuples-only --set ON_ERROR_STOP=1 "$@"; }
+# As the superuser, on this server.
+sql() { PGOPTIONS="$no_libraries ${PGOPTIONS:-}" psql --no-psqlrc --quiet --no-align --tuples-only --set ON_ERROR_STOP=1 "$@"; }
 
 # Runs short statements in a database, whatever settings the app has given that.
 in_database() { # NAME ARGUMENT...

@@ -7,7 +7,7 @@ initialize() {
     rm -rf "$PGDATA.new"
     if [ -n "${PONTOON_PRIMARY:-}" ]; then
         local primary=(--host "$PONTOON_PRIMARY" --username pontoon_replication)
-        sql "${primary[@]}" -c "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = 'standby'"
+        psql --no-psqlrc --quiet "${primary[@]}" -c "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = 'standby'"
         pg_basebackup "${primary[@]}" --pgdata "$PGDATA.new" --checkpoint fast --create-slot --slot standby --write-recovery-conf
     else
         initdb --pgdata "$PGDATA.new" --username postgres --auth trust --data-checksums --no-instructions
@@ -41,14 +41,15 @@ set_up_accounts() {
 
 # PostgreSQL keeps some connections free for superusers.
 connect() {
-    local facts status=0
+    local facts status=0 repair=
     export PSQL_HISTORY=/tmp/history
     facts=$(sql -c "SELECT datallowconn, pg_is_in_recovery() FROM pg_database WHERE datname = 'app'") || exit
     if [[ $facts != t* ]]; then
         echo "the database app is missing or closed, so this is the database postgres" >&2
         exec psql --set ON_ERROR_STOP=1 "$@"
     fi
-    PGOPTIONS='-c role=none' psql --dbname app --set ON_ERROR_STOP=1 "$@" || status=$?
+    psql --no-psqlrc --dbname app -c '' 2>/dev/null || repair=$no_libraries
+    PGOPTIONS="$repair -c role=none" psql --dbname app --set ON_ERROR_STOP=1 "$@" || status=$?
     [ "$facts" = 't|t' ] || in_database app -c 'SET synchronous_commit = local' --file hand-over.sql </dev/null ||
         echo "the app can use what you have created, but does not own all of it yet; the next session tries again" >&2
     exit $status
@@ -62,6 +63,7 @@ case $1 in
         # What a member has left.
         [ ! -e /data/epoch ] || rm -rf "$PGDATA"/{standby.signal,pg_replslot/pontoon_m*} /data/{incomplete,epoch}
         [ -d "$PGDATA" ] || initialize
+        [ ! -e /data/left-out ] || { cat /data/left-out >&2 && rm /data/left-out; }
         # After a crash, the process ids in these may belong to other programs.
         rm -f "$PGDATA/postmaster.pid" /tmp/.s.PGSQL.*
         if [ ! -e "$PGDATA/standby.signal" ]; then

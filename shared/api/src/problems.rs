@@ -91,6 +91,7 @@ pub enum ProblemKind {
     StandbyBehind,
     MembersUnreachable,
     MemberOutOfMemory,
+    SettingIgnored,
     BackupOverdue,
     BackupTargetUnusable,
     BackupSecondWriter,

@@ -110,6 +110,7 @@ impl Recipe {
                 "postgres.sh",
                 "member.sh",
                 "backup.sh",
+                "settings.sh",
                 "accounts.sql",
                 "database.sql",
                 "hand-over.sql",

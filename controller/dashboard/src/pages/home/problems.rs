@@ -47,19 +47,22 @@ fn remedy(problem: &Problem) -> Markup {
             ui::offer(Endpoint::ListBalancers, "/hosts#balancers", "Open the balancers")
         }
         AppServosMissing | ProcessServosMissing | AppServerErrors => of_app(Tab::Logs, "Read the logs"),
-        AppSlow | AppWaiting => of_app(Tab::Scaling, "Check the scale"),
+        AppSlow | AppWaiting | MemberOutOfMemory => of_app(Tab::Scaling, "Check the scale"),
         GitSyncFailing | GitDeployFailed => of_app(Tab::Deploy, "Check the repository"),
         VolumeHostLost => of_app(Tab::Data, "Recover"),
         VolumeFull | VolumeBlocksDrain | ReplicaBehind | ReplicaUnusable | WritesLost => {
             of_app(Tab::Data, "Open the volumes")
         }
-        SnapshotFailed | SnapshotDamaged | TestRestoreFailed | WalArchiveFailing | WalArchiveGap => {
+        SnapshotFailed | SnapshotDamaged | SnapshotMissing | TestRestoreFailed | WalArchiveFailing | WalArchiveGap => {
             of_app(Tab::Data, "Open the snapshots")
         }
-        ServiceNotReady | FailoverImpossible | StandbyBehind | MembersUnreachable => {
+        ServiceNotReady | FailoverImpossible | StandbyBehind | MembersUnreachable | SettingIgnored => {
             of_app(Tab::Data, "Open the database")
         }
         BackupOverdue | NoRemoteSnapshot => ui::offer(Endpoint::SetBackups, "/backups", "Set up backups"),
+        BackupTargetUnusable | BackupSecondWriter | BackupMissing | BackupsNotTakenOver => {
+            ui::offer(Endpoint::ShowBackups, "/backups", "Open the backups")
+        }
         CertificateExpiring => ui::offer(Endpoint::RetryOrders, "/https", "Renew it"),
         LogDrainFailing => ui::offer(Endpoint::ListLogDrains, "/log-drains", "Check the drain"),
         WebhookFailing => ui::offer(Endpoint::ListWebhooks, "/alerts", "Check the alert"),

@@ -1,6 +1,6 @@
 //! Problems of replicated services.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
@@ -17,7 +17,10 @@ pub(crate) fn all(state: &State, app: &AppName) -> Vec<Problem> {
     let Some(row) = state.replicated(app).filter(is_running) else { return Vec::new() };
     let members = Members { state, row };
     let worst = not_serving(members).or_else(|| no_failover(members)).or_else(|| shared_site(members));
-    [worst, behind(members), unreachable(members), out_of_memory(members)].into_iter().flatten().collect()
+    [worst, behind(members), unreachable(members), out_of_memory(members), ignored_settings(members)]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// For example `m2 on pi is lost`, for each member that is not well.
@@ -122,4 +125,15 @@ fn out_of_memory(members: Members<'_>) -> Option<Problem> {
         format!("PostgreSQL was killed on {} within the last hour, because it ran out of memory", hosts.join(" and "));
     let step = format!("give it more with `pontoon scale --memory SIZE --app {app}`, or lower work_mem");
     (!hosts.is_empty()).then(|| Problem::of_app(Warning, Kind::MemberOutOfMemory, app, message).next_step(step))
+}
+
+fn ignored_settings(members: Members<'_>) -> Option<Problem> {
+    let app = &members.row.app;
+    let all: BTreeMap<_, _> = members.notes().flat_map(|(_, notes)| &notes.ignored_settings).collect();
+    let first = all.keys().next()?;
+    let settings: Vec<String> = all.iter().map(|(name, why)| format!("{name} ({why})")).collect();
+    let message = format!("it runs without settings with which PostgreSQL does not start: {}", settings.join(", "));
+    Some(Problem::of_app(Warning, Kind::SettingIgnored, app, message).next_step(format!(
+        "correct them with `pontoon service connect {app}`, for example by ALTER SYSTEM RESET {first}, and run `pontoon restart --app {app}`"
+    )))
 }
