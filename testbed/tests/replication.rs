@@ -8,7 +8,7 @@ use pontoon_testbed::lab::Leader::{Elsewhere, InThatSite};
 use pontoon_testbed::lab::Target::{Primary, Standby};
 use pontoon_testbed::lab::ledger::Job;
 use pontoon_testbed::lab::{Database, Fault, Options, Outcome, Role, Site};
-use pontoon_testbed::skip;
+use pontoon_testbed::{skip, until};
 
 /// Well below a failover, and loose enough for a busy machine. `benches` measures the real pauses.
 const SHORT_PAUSE: Duration = Duration::from_secs(7);
@@ -190,6 +190,74 @@ fn a_single_server_is_converted_under_load_and_back() -> Result<()> {
         let loss = database.ledger.loss()?;
         ensure!(loss.is_empty(), "{loss:?}");
         Ok(())
+    })
+}
+
+#[test]
+fn the_service_survives_its_users_and_says_what_they_did() -> Result<()> {
+    replicated(|database| {
+        let lab = &database.lab;
+        let sql = |statement: &str| lab.ok(&["service", "connect", Database::NAME, "--", "-c", statement]);
+        let until_said = |command: &[&str], part: &str| {
+            until(part, PATIENCE, || {
+                let said = lab.run(command)?.stdout;
+                ensure!(said.contains(part), "{said}");
+                Ok(())
+            })
+        };
+        let status = lab.run(&["status"])?.stdout;
+        ensure!(!status.contains("discarded WAL") && !status.contains("snapshot failed"), "{status}");
+
+        sql("ALTER DATABASE app SET synchronous_commit = off")?;
+        until_said(&["status", "--sites"], "loses the commits of its last seconds")?;
+        sql("ALTER DATABASE app RESET synchronous_commit")?;
+
+        sql("ALTER SYSTEM SET shared_preload_libraries = not_installed")?;
+        let has_setting = "grep -qs not_installed $(find /var/lib/pontoon -name postgresql.auto.conf)";
+        for site in Site::THREE {
+            until("the setting to spread", PATIENCE, || lab.machines.on(site, has_setting))?;
+        }
+        Site::THREE.into_iter().try_for_each(|site| lab.kill_servos(site, Database::NAME))?;
+        until_said(&["status"], "does not start: shared_preload_libraries (could not access file")?;
+        database.until_healthy()?;
+
+        ensure!(sql("SET work_mem = '4GB'; SELECT count(*) FROM generate_series(1, 100000000)").is_err());
+        until_said(&["status"], "because it ran out of memory")?;
+        database.until_healthy()?;
+        database.check()
+    })
+}
+
+#[test]
+fn a_former_primary_rejoins_although_the_app_holds_all_connections() -> Result<()> {
+    replicated(|database| {
+        let (lab, old) = (&database.lab, database.until_healthy()?.primary()?);
+        lab.move_leader(old.others()[0])?;
+        lab.cut_off(old)?;
+        let new = until("a failover", PATIENCE, || {
+            let replication = database.replication()?;
+            ensure!(replication.serving && replication.primary()? != old, "{replication:?}");
+            replication.primary()
+        })?;
+        // Sessions that wait for their input take little memory. Each one that is refused tries again.
+        let session = "until sleep 600 | /usr/lib/postgresql/17/bin/psql -h /tmp -U app app; do sleep 10; done";
+        let container = "$(docker ps --quiet --filter name=db.server)";
+        let hold = format!("for n in $(seq 100); do ({session}) & done; wait");
+        lab.machines.on(new, &format!("docker exec --detach {container} sh -c '{hold}'"))?;
+        let as_role = "/usr/lib/postgresql/17/bin/psql -h /tmp -U app app -c ''";
+        until("a full pool", PATIENCE, || {
+            ensure!(
+                lab.machines.on(new, &format!("docker exec {container} {as_role}")).is_err(),
+                "the app still connects"
+            );
+            Ok(())
+        })?;
+        lab.heal()?;
+        until("the former primary to rejoin", 2 * PATIENCE, || {
+            let replication = database.replication()?;
+            ensure!(replication.settled, "{replication:?}");
+            Ok(())
+        })
     })
 }
 

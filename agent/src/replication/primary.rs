@@ -24,6 +24,8 @@ const STATUS: &str = r"SELECT pg_is_in_recovery() AS in_recovery, current_settin
     CASE WHEN pg_is_in_recovery() THEN 0 ELSE pg_current_wal_flush_lsn() - '0/0' END AS flushed,
     CASE WHEN pg_is_in_recovery() THEN 0 ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int END AS timeline,
     md5(pg_read_binary_file('postgresql.auto.conf')) AS settings,
+    EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) setting
+        WHERE setting ~* '^synchronous_commit=(off|local|false|no|0)$') AS is_asynchronous,
     (SELECT coalesce(json_object_agg(substr(slot_name, 10), (SELECT row_to_json(standby) FROM (
         SELECT application_name AS name, coalesce(flush_lsn - '0/0', 0) AS flushed, replay_lsn - '0/0' AS replayed
         FROM pg_stat_replication WHERE pid = active_pid) standby)), '{}')
@@ -42,6 +44,8 @@ struct Primary {
     timeline: u32,
     /// A hash of what was set with ALTER SYSTEM.
     settings: String,
+    /// Whether a database or a role has turned `synchronous_commit` off.
+    is_asynchronous: bool,
     /// `None` for a member that is not connected.
     slots: BTreeMap<MemberId, Option<Standby>>,
 }
@@ -169,6 +173,7 @@ impl Step<'_> {
             self.server.execute(STORE_SETTINGS).await?;
             leading.settings.clone_from(&status.settings);
         }
+        self.outputs.note(|notes| notes.has_asynchronous_commits = status.is_asynchronous);
         let lag = |(id, standby): (&MemberId, &Option<Standby>)| {
             Some((*id, status.flushed.saturating_sub(standby.as_ref()?.replayed?)))
         };
@@ -272,7 +277,15 @@ mod tests {
             (MemberId(id), Some(Standby { name: (*name).into(), flushed: *flushed, replayed: None }))
         };
         let (synchronous, slots) = (SYNCHRONOUS.into(), (1..).zip(standbys).map(standby).collect());
-        Primary { in_recovery: false, synchronous, flushed, timeline: 2, settings: String::new(), slots }
+        Primary {
+            in_recovery: false,
+            synchronous,
+            flushed,
+            timeline: 2,
+            settings: String::new(),
+            is_asynchronous: false,
+            slots,
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -50,8 +50,15 @@ pub(super) fn gap_of(
             let what = format!("{}{}", recovery(state, app, copy.as_ref(), now), because(why));
             (GapKind::Data, Critical, what, Some(protection(state, app, failure)))
         }
+        Effect::ElectsPrimary if has_asynchronous_commits(state, app) => {
+            let what = "pauses until a standby has taken over, and loses the commits of its last seconds, since a database or a role \
+                has turned synchronous_commit off";
+            let step = format!("find it with \\drds in `pontoon service connect {app}`, and reset it");
+            (GapKind::Data, Warning, what.into(), Some(step))
+        }
         Effect::ElectsPrimary => {
-            (GapKind::Data, Warning, "pauses until a standby has taken over, and loses no commit".into(), None)
+            let what = "pauses until a standby has taken over, and loses no commit, except in sessions that turn synchronous_commit off";
+            (GapKind::Data, Warning, what.into(), None)
         }
         Effect::LosesMembers { left } => {
             let what = format!("takes no writes until members return; healthy members left: {left}");
@@ -62,6 +69,11 @@ pub(super) fn gap_of(
     };
     let message = format!("{app} {what}{}", if severity == Critical { dependents(state, app) } else { String::new() });
     Gap { next_step, loses_writes_since: lost_since(effect).map(|at| at.0), ..gap(kind, severity, app, message) }
+}
+
+fn has_asynchronous_commits(state: &State, app: &AppName) -> bool {
+    let report = state.replicated(app).and_then(|row| row.primary()?.report.as_ref());
+    report.is_some_and(|report| report.notes.has_asynchronous_commits)
 }
 
 /// Other process types than `web` may have to be the only one, and the services of a group need its host.
