@@ -4,13 +4,17 @@ use std::ops::Range;
 use std::time::Duration;
 
 use pontoon_model::{
-    AppName, Capability, ChunkSeries, Copies, HostState, Place, Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
+    AppName, Capability, ChunkSeries, Copies, HostState, MemberState, Place, Stage, Timestamp, VolumeAction,
+    VolumeSnapshot, VolumesRow,
 };
 
+use crate::replication::Members;
 use crate::{State, volumes};
 
 /// A new service or a restored one is often restarted or backed up at once.
 const FIRST_BASE_AFTER: Duration = Duration::from_secs(15);
+/// The same for a service that is getting its members, which ends with a switchover.
+const FIRST_BASE_OF_MEMBERS_AFTER: Duration = Duration::from_secs(60);
 
 /// Whether the dumps of the app are base backups.
 pub fn has_base_backups(state: &State, app: &AppName) -> bool {
@@ -30,9 +34,32 @@ pub fn is_first_base_due(state: &State, app: &AppName, now: Timestamp) -> bool {
     let failures = || copies.failures(&VolumeAction::Snapshot).filter(|task| task.id > history.id);
     let due = match failures().next() {
         Some(last) => last.at.plus(Duration::from_secs(10 << failures().count().min(8))),
+        None if is_getting_members(state, app) => history.began_at.plus(FIRST_BASE_OF_MEMBERS_AFTER),
         None => history.began_at.plus(FIRST_BASE_AFTER),
     };
-    now >= due && copies.task.is_none() && copies.archive.error.is_none() && volumes::has_settled(state, app, now)
+    let is_free = copies.task.is_none() && copies.archive.error.is_none() && !is_between_primaries(state, app);
+    now >= due && is_free && volumes::has_settled(state, app, now)
+}
+
+fn is_getting_members(state: &State, app: &AppName) -> bool {
+    state.replication_of(app).is_some_and(|row| row.primary().is_none_or(|primary| primary.standalone))
+}
+
+/// Whether a backup would fail, because no primary is serving or that is about to stop.
+pub(crate) fn is_between_primaries(state: &State, app: &AppName) -> bool {
+    state
+        .replicated(app)
+        .is_some_and(|row| row.term.stage == Stage::HandingOver || !Members { state, row }.is_serving())
+}
+
+/// When the last standby began to stream, if the archive has not got that far. A new standby has WAL only from its copy on, so as the
+/// primary it could not continue the archive.
+pub fn lags_behind_members(state: &State, app: &AppName) -> Option<Timestamp> {
+    let archive = &state.copies_of(app)?.archive;
+    let open = archive.open().filter(|_| archive.error.is_none())?;
+    let members = Members { state, row: state.replicated(app)? };
+    let streaming = members.standbys().filter(|(_, member)| members.state_of(member) == Some(&MemberState::Streaming));
+    streaming.map(|(_, member)| member.reported_at).max().filter(|since| *since > open.until)
 }
 
 /// Whether the next snapshot is left to [`is_first_base_due`].

@@ -91,7 +91,8 @@ fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> 
         && !every.is_zero()
         && now >= next_snapshot
         && state.primary_of(app).is_none()
-        && !archive::awaits_first_base(state, app);
+        && !archive::awaits_first_base(state, app)
+        && !archive::is_between_primaries(state, app);
     let wanted =
         [(state.is_left(&row.host), VolumeAction::Move { to: None }), (needs_snapshot, VolumeAction::Snapshot)];
     wanted.into_iter().filter(|(is_wanted, _)| *is_wanted).map(|(_, action)| action).find(|action| {

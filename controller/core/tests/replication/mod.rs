@@ -256,3 +256,26 @@ fn a_link_writes_to_the_primary_and_reads_from_the_nearest_standby() {
     let state = &cluster.world.state;
     assert!(state.replications().next().is_none() && state.copies_of(&name("db")).unwrap().leftovers.len() == 3);
 }
+
+#[test]
+fn the_first_switchover_waits_for_the_archive_and_for_a_running_backup() {
+    let (mut cluster, app) = (Cluster::new(&THREE_SITES), name::<AppName>("db"));
+    let server = cluster.world.state.server_of(&app).unwrap().id;
+    let position = ArchivePosition { system: 1, timeline: 1, lsn: 0 };
+    let begin = ArchiveStep::Begin { server, after: None, position };
+    cluster.world.apply(AdvanceWalArchive { app: app.clone(), step: begin }).unwrap();
+    let history = cluster.world.state.index();
+    let switchovers = |cluster: &mut Cluster| {
+        cluster.run(20);
+        count(cluster, |change| matches!(change, Change::HandOver { .. }))
+    };
+    assert_eq!(switchovers(&mut cluster), 0, "only the first server has the WAL from before the copies");
+
+    cluster.world.apply(StartVolumeTask::new(app.clone(), VolumeAction::Snapshot)).unwrap();
+    let attempt = cluster.world.state.index();
+    let archived = ArchiveStep::Idle { history, at: cluster.world.now };
+    cluster.world.apply(AdvanceWalArchive { app: app.clone(), step: archived }).unwrap();
+    assert_eq!(switchovers(&mut cluster), 0);
+    cluster.world.apply(AdvanceVolumeTask { app, attempt, step: TaskStep::Fail("it has ended".into()) }).unwrap();
+    assert_eq!(switchovers(&mut cluster), 1);
+}

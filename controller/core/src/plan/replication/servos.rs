@@ -5,15 +5,19 @@ use std::time::Duration;
 
 use pontoon_model::{
     App, Capability, Deployment, DeploymentId, HostState, Member, MemberId, MemberState, Phase, Servo, Stage, Standing,
+    VolumeAction,
 };
 
 use super::{Draft, Op, ReplicationChange as Change, decide, has_passed};
 use crate::plan::rollout;
 use crate::replication::Members;
-use crate::{State, placement};
+use crate::{State, archive, placement};
 
 /// How long a deployment waits for a member that is away or does not start.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// How long a switchover waits for the WAL archive, and for a backup that is being taken.
+const ARCHIVE_PATIENCE: Duration = Duration::from_secs(60);
+const BACKUP_PATIENCE: Duration = Duration::from_secs(5 * 60);
 
 pub(super) fn step(draft: &mut Draft<'_>, members: Members<'_>, app: &App) {
     let deployment = under_way(members.state, app);
@@ -24,7 +28,9 @@ pub(super) fn step(draft: &mut Draft<'_>, members: Members<'_>, app: &App) {
         return;
     }
     if let Some(why) = why_hand_over(draft, members) {
-        decide(draft, members, Change::HandOver { why });
+        if !waits_for_backups(draft, members) {
+            decide(draft, members, Change::HandOver { why });
+        }
     } else if let Some(deployment) = deployment {
         let is_done = |(_, member): (_, _)| is_current(members, member) && members.is_well(member);
         if members.all().all(|member| is_done(member) || is_resting(members, member)) {
@@ -139,6 +145,20 @@ fn why_hand_over(draft: &mut Draft<'_>, members: Members<'_>) -> Option<String> 
     }
     let is_last = !is_current(members, primary) && well.clone().all(|(_, member)| is_current(members, member));
     (is_last && has_successors).then(|| format!("a switchover, to restart the member on {host}"))
+}
+
+/// A switchover would fail a running backup, and the new primary may lack WAL that is not archived yet. A full disk cannot wait.
+fn waits_for_backups(draft: &mut Draft<'_>, members: Members<'_>) -> bool {
+    let app = &members.row.app;
+    if members.row.primary().and_then(|primary| members.host(primary)).is_some_and(|host| host.is_low_on_disk()) {
+        return false;
+    }
+    let backup = members.state.volume_task(app).filter(|task| task.action == VolumeAction::Snapshot);
+    if backup.is_some_and(|task| !has_passed(draft, task.started_at, BACKUP_PATIENCE)) {
+        draft.explain_wait(app, "its switchover waits for a backup to finish".to_owned());
+        return true;
+    }
+    archive::lags_behind_members(members.state, app).is_some_and(|since| !has_passed(draft, since, ARCHIVE_PATIENCE))
 }
 
 /// Fails a deployment that cannot go on. The members then return to the live release, in the same way.

@@ -98,12 +98,15 @@ impl Copier {
                 continue;
             };
             // A new primary has no slot that holds its WAL yet.
-            if known.replace(server.id) == Some(server.id) && Instant::now() < due {
+            let is_known = known.replace(server.id) == Some(server.id);
+            // A switchover waits for that.
+            let is_awaited = failing_since.is_none() && archive::lags_behind_members(&state, &app).is_some();
+            if is_known && !is_awaited && Instant::now() < due {
                 continue;
             }
             let started = Instant::now();
             let round = match archive::is_wanted(&state, &app) {
-                true => self.archive(server, IDLE_INTERVAL).await,
+                true => self.archive(server, if is_awaited { Duration::ZERO } else { IDLE_INTERVAL }).await,
                 false => self.stop_archiving(&state, server).await,
             };
             let Err(error) = round else {
