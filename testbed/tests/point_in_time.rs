@@ -197,6 +197,13 @@ fn a_restore_succeeds_only_with_a_database_that_works() -> Result<()> {
     service(&cluster, &["create", "postgres", "db"])?;
     until_restorable(&cluster, 0)?;
     sql(&cluster, "db", "CREATE TABLE ledger AS SELECT generate_series(1, 1000) AS sent")?;
+    sql(
+        &cluster,
+        "db",
+        "CREATE EXTENSION pg_trgm; CREATE INDEX similar_text ON ledger USING gin ((sent::text) gin_trgm_ops)",
+    )?;
+    let index_file = || sql(&cluster, "db", "SELECT pg_relation_filenode('similar_text')");
+    let first_file = index_file()?;
     sql(&cluster, "db", "ALTER SYSTEM SET work_mem = '7MB'")?;
     sql(&cluster, "db", "ALTER SYSTEM SET shared_preload_libraries = 'not_installed'")?;
     let next_second = || {
@@ -212,6 +219,11 @@ fn a_restore_succeeds_only_with_a_database_that_works() -> Result<()> {
     ensure!(rows(&cluster, "db")?.len() == 1000 && sql(&cluster, "db", "SHOW work_mem")? == "7MB");
     let log = cluster.run(&["logs", "--app", "db"])?.ok()?;
     ensure!(log.contains("left out the setting shared_preload_libraries"), "{log}");
+
+    ensure!(index_file()? == first_file);
+    cluster.run(&["exec", "--app", "db", "echo riscv64 >/data/postgres/pontoon_architecture"])?.ok()?;
+    cluster.run(&["restart", "--app", "db"])?.ok()?;
+    ensure!(index_file()? != first_file, "files from another architecture get new trigram indexes");
     Ok(())
 }
 

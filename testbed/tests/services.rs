@@ -237,6 +237,8 @@ fn a_standby_that_misses_the_end_of_the_wal_or_no_longer_follows_is_not_promoted
         ("database.sql", include_str!("../../images/services/postgres/database.sql")),
         ("hand-over.sql", include_str!("../../images/services/postgres/hand-over.sql")),
         ("backup.sh", include_str!("../../images/services/postgres/backup.sh")),
+        ("settings.sh", include_str!("../../images/services/postgres/settings.sh")),
+        ("reindex.sql", include_str!("../../images/services/postgres/reindex.sql")),
         ("common.sh", include_str!("../../images/services/common.sh")),
     ];
     let source = app::write(folder.path(), "abrupt", &files)?.to_string_lossy().into_owned();

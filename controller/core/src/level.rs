@@ -93,3 +93,6 @@ pub const CAREFUL_FAILOVER: u32 = 6;
 
 /// From this level on the reports of members have notes.
 pub const MEMBER_NOTES: u32 = 6;
+
+/// From this level on PostgreSQL's files stay on their architecture, unless a person names a host.
+pub(crate) const DATA_ARCHITECTURE: u32 = 6;

@@ -71,6 +71,7 @@ pub fn new_host(state: &State, row: &VolumesRow) -> Result<HostName, Rejected> {
     if hosts.is_empty() {
         return Err(Rejected::conflict("no host in another site is up, has room, and runs this version of Pontoon"));
     }
+    let hosts = volumes::of_architecture(hosts, volumes::data_architecture(state, &row.app), &row.app)?;
     let replicas = |host: &Host| {
         state.copies().filter(|row| row.copies.replica.as_ref().is_some_and(|one| one.host == host.name)).count()
     };

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_model::{
-    AppName, DeploymentId, Host, HostName, HostState, Location, MemoryBytes, Place, ProcessName, Repository, Size,
-    SnapshotSchedule, Takeover, Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
+    AppName, Architecture, DeploymentId, Host, HostName, HostState, Location, MemoryBytes, Place, ProcessName, Release,
+    Repository, ServiceSettings, Size, SnapshotSchedule, Takeover, Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
 };
 
 use crate::command::StartVolumeTask;
@@ -185,10 +185,53 @@ pub(crate) fn takes_snapshots(state: &State, host: &Host) -> bool {
     host.state == HostState::Up && !host.is_left() && !host.is_low_on_disk() && unfit_for_data(state, host).is_none()
 }
 
+/// The architecture that the app's volumes were written on, if they have PostgreSQL's files. Before version 18, its trigram indexes miss
+/// rows after going between x86 and ARM.
+pub fn data_architecture<'a>(state: &'a State, app: &AppName) -> Option<&'a Architecture> {
+    let is_postgres = |release: &Release| {
+        release.settings.service.as_ref().is_some_and(|service| service.kind == ServiceSettings::POSTGRES)
+            // As in the images that compose files use.
+            || release.settings.volumes.values().any(|volume| volume.path.contains("/postgresql"))
+    };
+    let has_postgres = state.releases_with_volumes(app).any(|release| is_postgres(release));
+    if !has_postgres || state.feature_level() < level::DATA_ARCHITECTURE {
+        return None;
+    }
+    state.host(&state.volumes_of(app)?.host)?.facts.architecture.as_ref()
+}
+
+/// Leaves the hosts that have `architecture`, if there is one; at least one.
+pub(crate) fn of_architecture<'a>(
+    mut hosts: Vec<&'a Arc<Host>>,
+    architecture: Option<&Architecture>,
+    app: &AppName,
+) -> Result<Vec<&'a Arc<Host>>, Rejected> {
+    let Some(architecture) = architecture else { return Ok(hosts) };
+    hosts.retain(|host| host.facts.architecture.as_ref() == Some(architecture));
+    if hosts.is_empty() {
+        return Err(Rejected::conflict(format!(
+            "the PostgreSQL files of {app} were written on {architecture}, and no host of that architecture can take them; add one. \
+             A move or a restore can also go to another with --to HOST, after which some indexes must be rebuilt"
+        )));
+    }
+    Ok(hosts)
+}
+
 /// Another host with room for all servos of the app: `wanted`, or the best one, preferably in the same site.
 pub fn new_host(state: &State, app: &AppName, wanted: Option<&HostName>) -> Result<HostName, Rejected> {
+    new_host_for(state, app, wanted, data_architecture(state, app))
+}
+
+/// Like [`new_host`], for data of this architecture. That does not limit `wanted`.
+pub(crate) fn new_host_for(
+    state: &State,
+    app: &AppName,
+    wanted: Option<&HostName>,
+    architecture: Option<&Architecture>,
+) -> Result<HostName, Rejected> {
     let current = state.volumes_of(app).and_then(|row| state.host(&row.host));
     let hosts = hosts_for(state, app, total_memory(state, app), wanted, current.map(|host| &host.name))?;
+    let hosts = of_architecture(hosts, architecture.filter(|_| wanted.is_none()), app)?;
     let is_far = |host: &Host| current.is_some_and(|current| current.site != host.site);
     Ok(best(state, hosts, is_far))
 }
@@ -197,6 +240,7 @@ pub fn new_host(state: &State, app: &AppName, wanted: Option<&HostName>) -> Resu
 pub fn standby_host(state: &State, primary: &AppName, wanted: Option<&HostName>) -> Result<HostName, Rejected> {
     let current = state.volumes_of(primary).and_then(|row| state.host(&row.host));
     let hosts = hosts_for(state, primary, total_memory(state, primary), wanted, current.map(|host| &host.name))?;
+    let hosts = of_architecture(hosts, data_architecture(state, primary), primary)?;
     Ok(best(state, hosts, |host| current.is_some_and(|current| current.site == host.site)))
 }
 

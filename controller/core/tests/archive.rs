@@ -100,6 +100,7 @@ fn finish_base(world: &mut World) {
         unverified: None,
         base: Some(base),
         loss: None,
+        architecture: None,
         added: None,
     };
     step(world, TaskStep::Stored(snapshot.into()));
@@ -341,4 +342,25 @@ fn advice_names_the_archive_and_not_only_its_base_backup() {
     refused(start(&mut world, "db", VolumeAction::Snapshot), RejectedKind::Conflict, latest);
     let failover = VolumeAction::UseReplica { how: Takeover::Forced, synced_at: None };
     refused(start(&mut world, "db", failover), RejectedKind::Conflict, latest);
+}
+
+#[test]
+fn the_files_of_postgresql_keep_to_their_architecture_unless_a_host_is_named() {
+    let mut world = world();
+    start(&mut world, "db", VolumeAction::Snapshot).unwrap();
+    finish_base(&mut world);
+    assert_eq!(copies(&world).snapshots[0].architecture, Some(name("amd64")));
+    let becomes_arm = |world: &mut World, host: &str| {
+        let incarnation = world.state.host(&name(host)).unwrap().incarnation;
+        let facts = HostFacts { architecture: Some(name("arm64")), privileged: true, ..HostFacts::default() };
+        world.apply(DescribeHost { host: name(host), incarnation, facts }).unwrap();
+    };
+    let checked = |world: &World, action| world.state.checked_action(&name("db"), &action);
+    // The volumes now count as written on ARM, and the snapshot still as written on x86.
+    becomes_arm(&mut world, "a");
+    assert!(checked(&world, VolumeAction::Move { to: None }).unwrap_err().message.contains("were written on arm64"));
+    assert!(checked(&world, VolumeAction::Move { to: Some(name("b")) }).is_ok());
+    let restore = checked(&world, VolumeAction::restore(1, None)).unwrap();
+    assert!(matches!(&restore, VolumeAction::Restore { to: Some(host), .. } if *host != name("a")), "{restore:?}");
+    assert!(checked(&world, VolumeAction::restore(1, Some(name("a")))).is_ok());
 }

@@ -70,6 +70,7 @@ fn snapshot(world: &mut World, unverified: Option<&str>) -> Outcome {
                 base: None,
                 added: None,
                 loss: None,
+                architecture: None,
             }
             .into(),
         ),

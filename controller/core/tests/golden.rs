@@ -721,6 +721,7 @@ fn snapshot() -> VolumeSnapshot {
         base: None,
         added: None,
         loss: None,
+        architecture: None,
     }
 }
 
@@ -1278,6 +1279,7 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "BackupsRow.check", &BackupsRow { check, ..backups });
     let mut copies = archived_copies(Timestamp(5));
     copies.snapshots[0].loss = Some(Loss::Files);
+    copies.snapshots[0].architecture = Some("arm64".parse().unwrap());
     copies.archive.histories[0].series[0].writer = "restored-5".into();
     row(&mut text, "CopiesRow of level 6", &CopiesRow { app: name("db"), copies });
     row(&mut text, "WebhooksRow", &WebhooksRow { hooks, notices: vec![notice], told });

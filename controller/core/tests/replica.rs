@@ -278,6 +278,7 @@ fn snapshot(world: &mut World) -> Location {
         base,
         added,
         loss: None,
+        architecture: None,
     };
     step(world, TaskStep::Stored(made.into())).map(|_| location).unwrap()
 }

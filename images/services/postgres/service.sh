@@ -39,6 +39,19 @@ set_up_accounts() {
     echo "$mark" >/data/account
 }
 
+# Before version 18, a trigram index depends on whether `char` is signed, which differs between x86 and ARM.
+reindex_if_moved() {
+    local name mark=$PGDATA/pontoon_architecture
+    if [ -s "$mark" ] && [ "$(<"$mark")" != "$(uname -m)" ]; then
+        echo "these files come from $(<"$mark"); rebuilding their trigram indexes" >&2
+        start_privately -c statement_timeout=0 -c transaction_timeout=0
+        sql --record-separator-zero -c 'SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2' |
+            while IFS= read -r -d '' name; do PGDATABASE=$name sql --file reindex.sql; done
+        pg_ctl stop --silent
+    fi
+    uname -m | replace_file "$mark"
+}
+
 # PostgreSQL keeps some connections free for superusers.
 connect() {
     local facts status=0 repair=
@@ -59,7 +72,11 @@ case $1 in
     serve)
         lock_volume
         configure
-        [ -z "${PONTOON_MEMBER:-}" ] || exec bash member.sh
+        if [ -n "${PONTOON_MEMBER:-}" ]; then
+            # All members have the architecture of the first server, which may be of an earlier version.
+            [ ! -d "$PGDATA" ] || uname -m | replace_file "$PGDATA/pontoon_architecture" || true
+            exec bash member.sh
+        fi
         # What a member has left.
         [ ! -e /data/epoch ] || rm -rf "$PGDATA"/{standby.signal,pg_replslot/pontoon_m*} /data/{incomplete,epoch}
         [ -d "$PGDATA" ] || initialize
@@ -68,6 +85,7 @@ case $1 in
         rm -f "$PGDATA/postmaster.pid" /tmp/.s.PGSQL.*
         if [ ! -e "$PGDATA/standby.signal" ]; then
             set_up_accounts
+            reindex_if_moved
         elif [ -n "${PONTOON_PRIMARY:-}" ]; then
             # A standby of an earlier version has the app's password in its settings.
             exec postgres -c primary_conninfo="host=$PONTOON_PRIMARY user=pontoon_replication"

@@ -1,8 +1,8 @@
 //! Volumes: folders of apps that outlive their servos.
 
 use pontoon_model::{
-    AppName, EndedTask, Failover, HostName, Leftover, Location, MemoryBytes, RestorableRange, Timestamp, VolumeAction,
-    VolumeSnapshot,
+    AppName, Architecture, EndedTask, Failover, HostName, Leftover, Location, MemoryBytes, RestorableRange, Timestamp,
+    VolumeAction, VolumeSnapshot,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -52,6 +52,9 @@ pub struct AppData {
     /// Set with `replicas = 2`.
     #[serde(default)]
     pub replica: Option<Replica>,
+    /// Set if the volumes have PostgreSQL's files, some of whose indexes only work on the architecture that wrote them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub architecture: Option<Architecture>,
 }
 
 /// The copy of an app's volumes in another site.

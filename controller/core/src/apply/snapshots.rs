@@ -23,9 +23,16 @@ impl State {
             let _ = self.ask_backup();
         }
         let (base, mut kept) = (snapshot.base.map(|base| self.described_base(app, base)), BTreeSet::new());
+        let has_files = snapshot.dump_of.is_none() || base.is_some();
+        let architecture = volumes::data_architecture(self, app).filter(|_| has_files).cloned();
         self.change_copies(app, |copies| {
             copies.snapshots_made += 1;
-            copies.snapshots.push(VolumeSnapshot { number: copies.snapshots_made, base, ..snapshot.clone() });
+            copies.snapshots.push(VolumeSnapshot {
+                number: copies.snapshots_made,
+                base,
+                architecture,
+                ..snapshot.clone()
+            });
             kept = retained(&copies.snapshots, schedule.keep as usize);
             kept.extend(thinned(&copies.snapshots, schedule.days(), snapshot.at));
         });

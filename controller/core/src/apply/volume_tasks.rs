@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pontoon_model::{
-    AppName, Count, Desired, EndedTask, HostName, HostState, Location, ProcessName, RecoveryTarget, Scale,
-    ServiceSettings, Servo, Takeover, Volume, VolumeAction, VolumeTask, VolumesRow,
+    AppName, Architecture, Count, Desired, EndedTask, HostName, HostState, Location, ProcessName, RecoveryTarget,
+    Scale, ServiceSettings, Servo, Takeover, Volume, VolumeAction, VolumeTask, VolumesRow,
 };
 
 use super::deploys::nothing_live;
@@ -101,9 +101,14 @@ impl State {
             }
             VolumeAction::Restore { snapshot, to, until, from } => {
                 self.check_snapshot(app, from.as_ref().unwrap_or(app), *snapshot, *until)?;
+                let architecture = self.architecture_of(from.as_ref().unwrap_or(app), *snapshot);
+                let suits = |host: &HostName| {
+                    let own = self.host(host).and_then(|host| host.facts.architecture.as_ref());
+                    !self.is_left(host) && architecture.is_none_or(|wanted| own == Some(wanted))
+                };
                 let current = self.readable_volumes(app).ok().map(|row| row.host.clone());
-                let stays = current.filter(|host| to.as_ref().map_or(!self.is_left(host), |to| to == host));
-                let to = stays.map_or_else(|| volumes::new_host(self, app, to.as_ref()), Ok)?;
+                let stays = current.filter(|host| to.as_ref().map_or(suits(host), |to| to == host));
+                let to = stays.map_or_else(|| volumes::new_host_for(self, app, to.as_ref(), architecture), Ok)?;
                 return Ok(VolumeAction::Restore {
                     snapshot: *snapshot,
                     to: Some(to),
@@ -132,6 +137,13 @@ impl State {
             VolumeAction::Import { volume, generation } => drop(self.uploaded(app, volume, *generation)?),
         }
         Ok(action.clone())
+    }
+
+    /// Snapshots from before feature level 6 do not record it, and were most likely taken where the volumes are.
+    fn architecture_of(&self, app: &AppName, number: u32) -> Option<&Architecture> {
+        let snapshot = self.copies_of(app)?.snapshot(number)?;
+        let has_files = snapshot.dump_of.is_none() || snapshot.base.is_some();
+        snapshot.architecture.as_ref().or_else(|| volumes::data_architecture(self, app).filter(|_| has_files))
     }
 
     pub(super) fn begin_import(&mut self, BeginImport { app, volume }: &BeginImport) -> Outcome {

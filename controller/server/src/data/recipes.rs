@@ -114,6 +114,7 @@ impl Recipe {
                 "accounts.sql",
                 "database.sql",
                 "hand-over.sql",
+                "reindex.sql",
                 "transfer.sh",
                 "adapt-dump.pl"
             ),

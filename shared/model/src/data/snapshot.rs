@@ -8,8 +8,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AppName, BaseBackup, BaseReason, Digest, HostName, RecoveryTarget, Replica, Secret, ServoId, Takeover, Timestamp,
-    WalArchive, WalStart, wire,
+    AppName, Architecture, BaseBackup, BaseReason, Digest, HostName, RecoveryTarget, Replica, Secret, ServoId,
+    Takeover, Timestamp, WalArchive, WalStart, wire,
 };
 
 /// `[snapshots]`
@@ -109,6 +109,9 @@ pub struct VolumeSnapshot {
     /// What the last check did not find in the backup target.
     #[since(6)]
     pub loss: Option<Loss>,
+    /// Set if it has PostgreSQL's files, some of whose indexes only work on the architecture that wrote them.
+    #[since(6)]
+    pub architecture: Option<Architecture>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -98,7 +98,7 @@ async fn copy(
     host: Option<HostName>,
 ) -> anyhow::Result<()> {
     let name = &data.app;
-    let mut service = CreateService { host, ..CreateService::named(new.clone()) };
+    let mut service = CreateService { host: host.clone(), ..CreateService::named(new.clone()) };
     if exists {
         service.like = Some(name.clone());
     } else {
@@ -112,7 +112,7 @@ async fn copy(
     }
     create::create(session, &service, None).await?;
     let action =
-        VolumeAction::Restore { snapshot: source.snapshot, to: None, until: source.until, from: Some(name.clone()) };
+        VolumeAction::Restore { snapshot: source.snapshot, to: host, until: source.until, from: Some(name.clone()) };
     task::run(session, new, action).await.with_context(|| {
         format!("{new} was created, but is no copy of {name}; `pontoon service destroy {new} --no-backup` removes it")
     })?;

@@ -97,6 +97,7 @@ impl Attempt<'_> {
             base: None,
             added: None,
             loss: None,
+            architecture: None,
         };
         if let Some((server, start)) = base {
             snapshot.base = Some(self.copier.finish_base(server, start).await?);

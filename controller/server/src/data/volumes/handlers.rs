@@ -81,6 +81,7 @@ fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData {
         restorable,
         archive_error: archive.error,
         replica: super::replica::describe(state, app),
+        architecture: pontoon_core::volumes::data_architecture(state, app).cloned(),
     }
 }
 

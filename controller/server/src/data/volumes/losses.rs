@@ -123,6 +123,7 @@ mod tests {
             base: None,
             added: None,
             loss: None,
+            architecture: None,
         }
     }
 

@@ -183,6 +183,7 @@ impl Attempt<'_> {
                 base: None,
                 added: Some(added),
                 loss: None,
+                architecture: None,
             })))),
             Some(RepositoryMessage::Damaged { why }) => Ok(Err(why)),
             _ => Err(io::Error::other(format!("{} has not said what it has stored", row.host))),
