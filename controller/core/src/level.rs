@@ -96,3 +96,6 @@ pub const MEMBER_NOTES: u32 = 6;
 
 /// From this level on PostgreSQL's files stay on their architecture, unless a person names a host.
 pub(crate) const DATA_ARCHITECTURE: u32 = 6;
+
+/// From this level on a second controller votes only once there is a third, and controllers tell each other more about themselves.
+pub const ODD_VOTERS: u32 = 6;

@@ -137,6 +137,7 @@ impl Fixture {
             limits: Limits::default(),
             tcp_ports: (10_000, 10_999),
             acme_by_dns: false,
+            voter: true,
             sealing,
             shutdown: shutdown.clone(),
         });

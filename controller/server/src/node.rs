@@ -600,6 +600,7 @@ impl Parts {
             membership: self.consensus.membership(),
             consensus: self.consensus.clone(),
             data_dir: self.config.data_dir.clone(),
+            voter: self.config.voter,
             reads: self.consensus.reads(),
             leadership,
             memory: self.memory.clone(),
@@ -675,6 +676,7 @@ impl Parts {
             limits: Limits::default(),
             tcp_ports: self.config.tcp_ports,
             acme_by_dns: self.config.acme_dns_hook.is_some(),
+            voter: self.config.voter,
             sealing: self.sealing.clone(),
             shutdown: self.stopping.clone(),
         })

@@ -55,6 +55,8 @@ pub struct PeersService {
     pub consensus: Arc<Consensus>,
     /// Its free disk space is reported to the others.
     pub data_dir: PathBuf,
+    /// Whether it is configured as a voter.
+    pub voter: bool,
     /// Receives the heartbeats that the others relay while this controller leads.
     pub memory: LeaderMemory,
     pub store: BlobStore,
@@ -123,7 +125,7 @@ impl PeersRpc for PeersService {
 
     async fn inspect(&self, request: Request<InspectRequest>) -> RpcResult<Inspected> {
         self.check_sender(&request, request.get_ref().from)?;
-        let mut response = Response::new(inspect(&self.consensus, &self.store, &self.data_dir).await);
+        let mut response = Response::new(inspect(&self.consensus, &self.store, &self.data_dir, self.voter).await);
         response.metadata_mut().insert(RELEASE_STORAGE, self.store.release_storage().0.into());
         Ok(response)
     }

@@ -25,10 +25,11 @@ use pontoon_consensus::{Consensus, Link, Peer};
 /// For an answer. A slower controller is shown as unreachable: people wait for the list.
 pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// This controller's own status.
-pub(crate) async fn inspect(consensus: &Consensus, store: &BlobStore, data_dir: &Path) -> Inspected {
-    let position = consensus.position();
-    let missing = blobs::missing(store, &consensus.feed().snapshot()).await;
+/// This controller's own status. `voter` is that of its configuration.
+pub(crate) async fn inspect(consensus: &Consensus, store: &BlobStore, data_dir: &Path, voter: bool) -> Inspected {
+    let (position, state) = (consensus.position(), consensus.feed().snapshot());
+    let missing = blobs::missing(store, &state).await;
+    let is_understood = state.feature_level() >= pontoon_core::level::ODD_VOTERS;
     Inspected {
         version: pontoon_model::VERSION.to_owned(),
         feature_level: pontoon_core::level::NEWEST,
@@ -38,6 +39,7 @@ pub(crate) async fn inspect(consensus: &Consensus, store: &BlobStore, data_dir: 
         free_disk: free_disk(data_dir),
         clock: clock::unix_millis(),
         missing_blobs: missing.len() as u64,
+        wants_vote: is_understood && voter && !consensus.peers().is_voter(),
     }
 }
 

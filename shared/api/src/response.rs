@@ -382,6 +382,9 @@ pub struct Controller {
     /// Number of sources and bundles that it does not have yet.
     #[serde(default)]
     pub missing_blobs: Option<u64>,
+    /// Whether it is a learner that votes as soon as that makes at least three voters.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub wants_vote: bool,
     /// Its Raft timing.
     #[serde(default)]
     pub timing: Option<ControllerTiming>,

@@ -153,4 +153,7 @@ pub struct Inspected {
     pub clock: u64,
     /// How many sources and bundles it still lacks.
     pub missing_blobs: u64,
+    /// Whether it is a learner, but configured as a voter. Only set from feature level 6 on, when every controller can read it.
+    #[since(6)]
+    pub wants_vote: bool,
 }

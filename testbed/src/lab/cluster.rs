@@ -134,15 +134,13 @@ impl Lab {
     }
 
     fn join_others(&self) -> Result<()> {
-        for (before, site) in Site::A.others().into_iter().enumerate() {
-            self.join(site, Role::Controller)?;
-            until(&format!("controller {site} to vote"), PATIENCE, || {
-                let controllers = self.json(&["controllers"])?;
-                let voters = controllers.as_array().into_iter().flatten().filter(|one| one["role"] == "voter");
-                ensure!(voters.count() > before, "{controllers}");
-                Ok(())
-            })?;
-        }
+        Site::A.others().into_iter().try_for_each(|site| self.join(site, Role::Controller))?;
+        until("all controllers to vote", PATIENCE, || {
+            let controllers = self.json(&["controllers"])?;
+            let voters = controllers.as_array().into_iter().flatten().filter(|one| one["role"] == "voter");
+            ensure!(voters.count() == 2, "{controllers}");
+            Ok(())
+        })?;
         in_parallel(self.machines.sites(), |site| self.join(site, Role::Agent))?;
         self.until_hosts_up()
     }

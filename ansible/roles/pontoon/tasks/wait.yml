@@ -1,6 +1,7 @@
 # Nothing else is touched before the cluster has pontoon_part again: machines that are away at the same time would be missed.
 - name: Wait for it
   block:
+    # A second controller votes only once there is a third.
     - name: Wait until it votes and is not behind
       ansible.builtin.command:
         argv: "{{ pontoon_ask_itself + ['controllers', '-o', 'json'] }}"
@@ -11,7 +12,8 @@
         pontoon_seen.rc == 0
         and pontoon_seen.stdout | from_json | selectattr('role', 'eq', 'leader') | length == 1
         and pontoon_seen.stdout | from_json | selectattr('name', 'eq', pontoon_name) | selectattr('reachable')
-            | selectattr('role', 'in', ['leader', 'voter'] + ([] if pontoon_controller_voter | bool else ['learner']))
+            | selectattr('role', 'in', ['leader', 'voter'] + ([] if pontoon_controller_voter | bool
+                and pontoon_seen.stdout | from_json | length > 2 else ['learner']))
             | selectattr('lag', 'lt', pontoon_caught_up) | length == 1
       retries: "{{ pontoon_patience }}"
       delay: 1

@@ -73,7 +73,11 @@ fn with_warnings(mut text: String, controllers: &[Controller]) -> String {
 }
 
 fn role(one: &Controller) -> String {
-    if one.reachable { one.role.to_string() } else { format!("{}, unreachable", one.role) }
+    match (one.reachable, one.wants_vote) {
+        (false, _) => format!("{}, unreachable", one.role),
+        (true, true) => format!("{}, until three are up", one.role),
+        (true, false) => one.role.to_string(),
+    }
 }
 
 fn clock(one: &Controller) -> String {
@@ -117,6 +121,7 @@ mod tests {
             feature_level: Some(3),
             clock_offset_ms: Some(-2),
             missing_blobs: Some(0),
+            wants_vote: false,
             timing: Some(ControllerTiming {
                 auto: role == "voter",
                 heartbeat_ms: 100,

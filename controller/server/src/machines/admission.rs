@@ -78,25 +78,37 @@ impl Admission {
                     let follow = MembershipRequest::Join { id: *id, grpc: *grpc, voter: false, empty: *empty };
                     match members::answer(&self.queue, &requester.name, follow) {
                         // It joins as a learner first, and gets what a voter must have while it follows.
-                        MembershipReply::Done => self.check_data(known).await,
+                        MembershipReply::Done => match self.check_data(known).await {
+                            Ok(Some(learner)) if self.would_be_second_voter(&learner) => return MembershipReply::Done,
+                            checked => checked.map(drop),
+                        },
                         other => return other,
                     }
                 }
                 checked => checked,
             },
-            MembershipRequest::Promote { name } => {
-                let learner = self.consensus.peers().others().into_iter().find(|peer| peer.name() == name);
-                match learner {
-                    Some(peer) => self.check_data(Some(peer)).await,
-                    None => Ok(()),
-                }
-            }
+            MembershipRequest::Promote { name } => return self.promote(name).await,
             _ => Ok(()),
         };
         match checked {
             Ok(()) => members::answer(&self.queue, &requester.name, request),
             Err(objection) => objection.into(),
         }
+    }
+
+    /// For the leader. Repeat it until it is done.
+    pub(crate) async fn promote(&self, name: &ControllerName) -> MembershipReply {
+        let learner = self.consensus.peers().others().into_iter().find(|peer| peer.name() == name);
+        match self.check_data(learner).await {
+            Ok(_) => members::answer(&self.queue, name, MembershipRequest::Promote { name: name.clone() }),
+            Err(objection) => objection.into(),
+        }
+    }
+
+    /// Two voters stop when either fails, so it stays a learner until [`super::voters::VoterKeeper`] finds a third. An earlier version
+    /// could not say that it waits.
+    fn would_be_second_voter(&self, learner: &Inspected) -> bool {
+        learner.wants_vote && !self.consensus.peers().others().iter().any(Peer::is_voter)
     }
 
     /// Ensures that the state has a row for the requester's key. Without one, the member could not be shut out, neither
@@ -129,9 +141,9 @@ impl Admission {
     }
 
     /// Checks that a learner has every source and bundle that the state refers to now, since every voter is expected
-    /// to.
-    async fn check_data(&self, learner: Option<Peer>) -> Result<(), Objection> {
-        let Some(peer) = learner.filter(|peer| !peer.is_voter()) else { return Ok(()) };
+    /// to. Returns what it has said of itself.
+    async fn check_data(&self, learner: Option<Peer>) -> Result<Option<Inspected>, Objection> {
+        let Some(peer) = learner.filter(|peer| !peer.is_voter()) else { return Ok(None) };
         let name = peer.name();
         let now = self.feed.snapshot().index();
         // Wait until it has applied the current state, which may refer to a new bundle.
@@ -147,7 +159,7 @@ impl Admission {
         let status: Inspected = match reply.await {
             Ok(Ok(status)) => status,
             // An older version, which asks to vote only once it has them.
-            Ok(Err(status)) if Status::code(&status) == Code::Unimplemented => return Ok(()),
+            Ok(Err(status)) if Status::code(&status) == Code::Unimplemented => return Ok(None),
             Ok(Err(_)) | Err(_) => {
                 return Err(Objection::Temporary(format!(
                     "{name} does not answer or has not caught up, so it is unknown whether it has all bundles"
@@ -155,7 +167,7 @@ impl Admission {
             }
         };
         match status.missing_blobs {
-            0 => self.check_keys(&peer).await,
+            0 => self.check_keys(&peer).await.map(|()| Some(status)),
             missing => Err(Objection::Temporary(format!("{name} still has to fetch {missing} sources and bundles"))),
         }
     }

@@ -39,7 +39,7 @@ pub(crate) async fn list(Context(api): Context<Api>, Snapshot(state): Snapshot) 
 pub(crate) async fn rows(api: &Api, state: &State) -> Vec<Controller> {
     let members = api.consensus.members();
     let (mut answers, mut timings) = tokio::join!(ask_all(api), measure_all_others(api));
-    let own = inspect(&api.consensus, &api.store, &api.data_dir).await;
+    let own = inspect(&api.consensus, &api.store, &api.data_dir, api.voter).await;
     let own = PeerStatus { version: own.version.clone(), details: Some(own), clock_offset: Some(0) };
     answers.insert(api.consensus.id(), own);
     timings.insert(api.consensus.id(), api.consensus.timing().into());
@@ -68,6 +68,7 @@ pub(crate) async fn rows(api: &Api, state: &State) -> Vec<Controller> {
                 feature_level: details.map(|details| details.feature_level),
                 clock_offset_ms: answer.and_then(|answer| answer.clock_offset),
                 missing_blobs: details.map(|details| details.missing_blobs),
+                wants_vote: details.is_some_and(|details| details.wants_vote),
                 timing: timings.get(&row.id).map(|reply| timing(row.id, reply, leader.and_then(|id| timings.get(&id)))),
                 warnings: timings
                     .get(&row.id)
@@ -137,6 +138,12 @@ pub(crate) async fn remove(
     Path(name): Path<ControllerName>,
     Query(RemoveControllerQuery { force, keep_trust }): Query<RemoveControllerQuery>,
 ) -> ApiResult<Response> {
+    if let Some(successor) = successor_of_only_voter(&api, &name).await {
+        match api.members.carry_out(&MembershipRequest::Promote { name: successor }, WAIT).await {
+            Ok(()) => return Ok(in_progress(format!("the other controller votes now, and takes the place of {name}"))),
+            other => return carried_out(other),
+        }
+    }
     let members = api.consensus.members();
     if !force && members.iter().any(|member| member.name == name && votes(member)) {
         let stay: Vec<ControllerId> =
@@ -165,6 +172,14 @@ pub(crate) async fn remove(
         api.propose(key, revocation).await?;
     }
     Ok(Json(MembershipChanged { done: true, how_far: None, revoked }).into_response())
+}
+
+/// The controller that waits for a third, if `name` is the only voter.
+async fn successor_of_only_voter(api: &Api, name: &ControllerName) -> Option<ControllerName> {
+    if !api.consensus.members().iter().all(|member| votes(member) == (member.name == *name)) {
+        return None;
+    }
+    rows(api, &api.feed.snapshot()).await.into_iter().find(|row| row.wants_vote)?.name.parse().ok()
 }
 
 /// Raft would accept the removal, since the others answer through this controller until it is gone.
@@ -196,7 +211,7 @@ pub(crate) async fn transfer(
     carry_out(&api, MembershipRequest::Transfer { to }).await
 }
 
-fn votes(member: &MemberStatus) -> bool {
+pub(crate) fn votes(member: &MemberStatus) -> bool {
     member.role != "learner"
 }
 
@@ -212,7 +227,7 @@ async fn wait_for_blobs(api: &Api, these: &[ControllerId]) -> Option<String> {
             let missing = match answers.get(&member.id) {
                 Some(answer) => answer.details.as_ref().map_or(0, |details| details.missing_blobs),
                 None if member.id == api.consensus.id() => {
-                    inspect(&api.consensus, &api.store, &api.data_dir).await.missing_blobs
+                    inspect(&api.consensus, &api.store, &api.data_dir, api.voter).await.missing_blobs
                 }
                 None => continue,
             };

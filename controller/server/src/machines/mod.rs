@@ -12,13 +12,22 @@ pub(crate) mod network;
 pub(crate) mod problems;
 pub(crate) mod trust;
 pub(crate) mod upgrade;
+mod voters;
 
 use crate::config::Config;
 use crate::leader::Runner;
 use crate::rest::Api;
+use admission::Admission;
 use founding::AuthorityFounder;
+use voters::VoterKeeper;
 
 pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, config: &Config) {
+    runner.add(VoterKeeper(Admission {
+        queue: api.consensus.membership(),
+        consensus: api.consensus.clone(),
+        feed: api.feed.clone(),
+        proposer: api.proposer.clone(),
+    }));
     if let Some(config) = config.founding.clone() {
         runner.add(AuthorityFounder {
             config,

@@ -77,7 +77,9 @@ fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, repo
         true => ServoCounts::new(state, &apps, state.servos()),
         false => ServoCounts::new(state, &apps, apps.iter().flat_map(|app| state.servos_of(&app.name))),
     };
-    let mut problems = Vec::from_iter(leader.is_none().then(|| no_leader(members.len())));
+    let voters: Vec<_> =
+        members.iter().filter(|member| controllers::votes(member)).map(|member| &member.name).collect();
+    let mut problems = Vec::from_iter(leader.is_none().then(|| no_leader(&voters)));
     let now = api.feed.now();
     if caller.can_read_all() {
         let this = ThisController {

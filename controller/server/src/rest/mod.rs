@@ -136,6 +136,8 @@ pub struct ApiParts {
     pub tcp_ports: (u16, u16),
     /// Whether `acme_dns_hook` is configured.
     pub acme_by_dns: bool,
+    /// Whether this controller is configured as a voter.
+    pub voter: bool,
     /// Encrypts secrets that are set, and decrypts those that are shown.
     pub sealing: SealingKeys,
     pub shutdown: CancellationToken,

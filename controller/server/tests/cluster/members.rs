@@ -109,3 +109,61 @@ async fn a_learner_that_lacks_a_bundle_cannot_become_a_voter() {
     assert!(cluster.has_blob(node, &digest), "it has what it lacked");
     cluster.stop_all().await;
 }
+
+/// Waits until `node` lists these roles, in the order of the names. `waiting` is a learner that wants to vote.
+async fn until_roles(cluster: &Cluster, node: usize, expected: &str) {
+    until(expected, async || {
+        let listed = cluster.try_send(node, call::list_controllers()).await?;
+        let role = |row: &serde_json::Value| match (row["role"].as_str(), row["wants_vote"] == true) {
+            (Some("leader" | "voter"), _) => format!("{} votes", row["name"].as_str().unwrap()),
+            (_, true) => format!("{} waits", row["name"].as_str().unwrap()),
+            _ => row.to_string(),
+        };
+        let mut roles: Vec<String> = listed.as_array().into_iter().flatten().map(role).collect();
+        roles.sort();
+        if roles.join(", ") == expected { Ok(()) } else { Err(listed.to_string()) }
+    })
+    .await;
+}
+
+async fn at_newest_level(count: usize) -> Cluster {
+    let cluster = founded(count).await;
+    until("the newest feature level", async || {
+        let status = cluster.try_send(0, call::show_status()).await?;
+        if status["feature_level"] == pontoon_model::NEWEST_LEVEL { Ok(()) } else { Err(status.to_string()) }
+    })
+    .await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_second_controller_votes_only_together_with_a_third() {
+    let mut cluster = at_newest_level(1).await;
+    let second = cluster.join_as(true);
+    until_roles(&cluster, 0, "c0 votes, c1 waits").await;
+    // It asks to vote as soon as it has the state, and that has been answered once it has a later change.
+    for app in ["one", "two", "three"] {
+        until("a change through the second", async || cluster.try_send(second, create_app(app)).await).await;
+    }
+    cluster.stop(second).await;
+    cluster.try_send(0, create_app("alone")).await.unwrap();
+
+    cluster.launch_as(second, |config| (config.join, config.founding) = (true, None));
+    until_roles(&cluster, 0, "c0 votes, c1 waits").await;
+    cluster.join_as(true);
+    until_roles(&cluster, 0, "c0 votes, c1 votes, c2 votes").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiting_controller_takes_the_place_of_the_only_voter() {
+    let mut cluster = at_newest_level(1).await;
+    let second = cluster.join_as(true);
+    until_roles(&cluster, 0, "c0 votes, c1 waits").await;
+    until("the first to be removed", async || {
+        let query = RemoveControllerQuery { force: false, keep_trust: false };
+        let answer = cluster.try_send(second, call::remove_controller(&parsed("c0"), &query)).await?;
+        if answer["done"] == true { Ok(()) } else { Err(answer.to_string()) }
+    })
+    .await;
+    until_roles(&cluster, second, "c1 votes").await;
+}

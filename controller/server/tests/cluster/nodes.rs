@@ -118,6 +118,11 @@ impl Cluster {
 
     /// Adds a controller with a certificate that the cluster did not issue; it joins as a learner.
     pub fn join_one(&mut self) -> usize {
+        self.join_as(false)
+    }
+
+    /// Like [`Self::join_one`], with this `voter` in its configuration.
+    pub fn join_as(&mut self, voter: bool) -> usize {
         let node = self.members.len();
         let held: Vec<TcpListener> = (0..2).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
         let ports: Vec<SocketAddr> = held.iter().map(|listener| listener.local_addr().unwrap()).collect();
@@ -129,7 +134,7 @@ impl Cluster {
         let folder = self.data(node);
         self.authority.issue(Role::Controller, &name).unwrap().save(&folder.join("tls")).unwrap();
         std::fs::write(folder.join("token"), TOKEN).unwrap();
-        self.run(node, Config { join: true, voter: false, founding: None, ..self.config(node) });
+        self.run(node, Config { join: true, voter, founding: None, ..self.config(node) });
         node
     }
 

@@ -22,6 +22,8 @@ pub(super) struct Layout {
     voters: Vec<SiteName>,
     /// The site of each learner, which may be a controller that is still joining.
     learners: Vec<SiteName>,
+    /// The learner that votes once there is a third controller.
+    waiting: Option<String>,
     balancers: BTreeSet<SiteName>,
     /// Machines that `machine add` has set up as the first of their site, and so could give a controller.
     candidates: Vec<(SiteName, Destination)>,
@@ -42,6 +44,7 @@ impl Layout {
         Ok(Self {
             voters: sites(votes),
             learners: sites(|one| one.role == ControllerRole::Learner),
+            waiting: controllers.iter().find(|one| one.wants_vote).map(|one| one.name.clone()),
             candidates: client.send(call::list_hosts()).await?.iter().filter_map(candidate).collect(),
             balancers: balancers.iter().map(|balancer| balancer.site.clone()).collect(),
         })
@@ -96,9 +99,19 @@ impl Layout {
                 "To survive the loss of a site, it needs a controller in each of three sites, and balancers in two"
             }
         };
+        let two = match (self.voters.len(), &self.waiting) {
+            (1, Some(name)) => format!(
+                " Controller {name} keeps a copy of the state, and votes once there is a third: two voters would both be needed for \
+                 every change."
+            ),
+            (2, _) => {
+                " Changes now need both controllers; `pontoon controller demote NAME` makes one enough.".to_owned()
+            }
+            _ => String::new(),
+        };
         format!(
-            "The cluster has {} in {}, and balancers in {}. {verdict}.",
-            counted(self.voters.len() as u64, "controller"),
+            "The cluster has {} in {}, and balancers in {}.{two} {verdict}.",
+            counted(self.voters.len() as u64, "voting controller"),
             counted(sites.len() as u64, "site"),
             counted(self.balancers.len() as u64, "site")
         )

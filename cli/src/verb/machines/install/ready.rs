@@ -36,7 +36,7 @@ pub(super) async fn until<T>(
     }
 }
 
-/// Its controller must vote, unless it `is_learner` by its configuration.
+/// Its controller must vote, unless it `is_learner` by its configuration, or waits for a third.
 pub(super) async fn wait(
     client: &Client,
     machine: &Machine,
@@ -72,10 +72,14 @@ async fn check(client: &Client, name: &str, role: MachineRole, is_learner: bool)
     match role {
         MachineRole::Controller => {
             let all = client.send(call::list_controllers()).await?;
-            ensure!(
-                is_learner || all.iter().any(|one| one.name == name && votes(one)),
-                "controller {name} does not vote yet"
-            );
+            let own = all.iter().find(|one| one.name == name);
+            let (voters, waiting) =
+                (all.iter().filter(|one| votes(one)).count(), all.iter().filter(|one| one.wants_vote).count());
+            let is_second =
+                own.is_some_and(|own| own.wants_vote && own.missing_blobs == Some(0)) && voters + waiting == 2;
+            // The second one begins to vote together with the third.
+            let is_voter = own.is_some_and(votes) && (voters > 2 || waiting == 0);
+            ensure!(is_learner || is_second || is_voter, "controller {name} does not vote yet");
         }
         MachineRole::Agent => {
             let all = client.send(call::list_hosts()).await?;

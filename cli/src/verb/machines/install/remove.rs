@@ -113,7 +113,11 @@ async fn roles_to_remove(client: &Client, args: &RemoveArgs) -> anyhow::Result<R
         let last = format!("{name} is the last machine: add --destroy-cluster to delete the cluster with it");
         ensure!(!others.is_empty(), Usage(last));
         ensure!(
-            client.send(call::list_controllers()).await?.iter().any(|one| one.name != name && votes(one)),
+            client
+                .send(call::list_controllers())
+                .await?
+                .iter()
+                .any(|one| one.name != name && (votes(one) || one.wants_vote)),
             "{name} has the only controller: give another machine one with `pontoon machine add ADDRESS --roles controller`, or \
              remove the other machines first"
         );

@@ -46,10 +46,12 @@ pub(crate) fn how_to_fix(row: &Controller, rows: &[Controller]) -> String {
     }
 }
 
-pub(crate) fn no_leader(controllers: usize) -> Problem {
-    let message = "the cluster has no leader: apps keep running, but nothing can be changed";
-    Problem::new(Critical, Kind::NoLeader, Problem::CLUSTER, message)
-        .next_step(format!("more than half of the {controllers} controllers must run and reach each other"))
+pub(crate) fn no_leader(voters: &[&ControllerName]) -> Problem {
+    let message = "the cluster has no leader: nothing can be changed, and servos that fail are not replaced";
+    Problem::new(Critical, Kind::NoLeader, Problem::CLUSTER, message).next_step(match voters {
+        [only] => format!("controller {only}, the only voter, must run and be reachable"),
+        _ => format!("more than half of the {} controllers must run and reach each other", voters.len()),
+    })
 }
 
 pub(crate) fn all(rows: &[Controller], this: &ThisController) -> Vec<Problem> {
@@ -161,6 +163,7 @@ pub(crate) mod tests {
             feature_level: None,
             clock_offset_ms: None,
             missing_blobs: None,
+            wants_vote: false,
             timing: None,
             warnings: Vec::new(),
         }

@@ -130,8 +130,10 @@ fn quorum(rows: &[Controller], failure: &Failure<'_>) -> Option<Gap> {
     }
     let down: Vec<&str> = others().filter(|row| !row.reachable).map(|row| row.name.as_str()).collect();
     // Those that fail must be fewer than the others.
-    let missing = (2 * (all - others().count()) + 1).saturating_sub(all);
+    let waiting = rows.iter().filter(|row| row.wants_vote && !failure.hits(&row.site, &row.name)).count();
+    let missing = (2 * (all - others().count()) + 1).saturating_sub(all + waiting);
     let next_step = match missing {
+        0 if down.is_empty() => "wait until the new controllers vote".to_owned(),
         0 => format!("start {} again", down.join(" and ")),
         1 => join("a controller", "controller", failure),
         _ => join(&format!("{missing} controllers, each"), "controller", failure),
