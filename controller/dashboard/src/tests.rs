@@ -16,7 +16,7 @@ const UNUSED: [(&[Endpoint], &str); 13] = [
     (&[TailRequests], "a stream for grep; pages have the rates, errors and response times"),
     (&[NextToBalance], "one step of a loop that restarts apps for minutes, which a closed tab would cut short"),
     (
-        &[RemoveController, PromoteController, TransferLeader],
+        &[RemoveController, PromoteController, DemoteController, TransferLeader],
         "rare, and they can end the controller that serves the page; the CLI goes on at another",
     ),
     (&[CheckUpgrade, ShowCa, RotateCa, RetireCa], "steps of procedures that need a shell on the machines"),

@@ -481,6 +481,9 @@ generate::endpoints! {
         /// Makes a learner a voter. Repeat the request until it is `done`.
         PromoteController: POST "/v1/controllers/{controller}/promote", Admin,
             promote_controller(controller: &ControllerName) => Progress<MembershipChanged>;
+        /// Makes one of two voters a learner, until there is a third controller. Repeat the request until it is `done`.
+        DemoteController: POST "/v1/controllers/{controller}/demote", Admin,
+            demote_controller(controller: &ControllerName) => Progress<MembershipChanged>;
         /// Transfers leadership. Repeat the request until it is `done`.
         TransferLeader: POST "/v1/leader", Admin,
             transfer_leader(), body TransferLeader => Progress<MembershipChanged>;
@@ -738,6 +741,7 @@ impl Endpoint {
                 | GitEvent
                 | CreateService
                 | PromoteController
+                | Self::DemoteController
                 | TransferLeader
         );
         self.method() != "GET" && !ignores_it && self.needs() != Needs::Nothing

@@ -471,6 +471,7 @@ fn members(text: &mut String) {
     message(text, "MembershipRequest::Promote", &MembershipRequest::Promote { name: name("north") });
     message(text, "MembershipRequest::Remove", &MembershipRequest::Remove { name: name("north"), force: true });
     message(text, "MembershipRequest::Transfer", &MembershipRequest::Transfer { to: Some(name("north")) });
+    message(text, "MembershipRequest::Demote", &MembershipRequest::Demote { name: name("north") });
     message(text, "MembershipRequest::IsMember", &MembershipRequest::IsMember { id });
     message(text, "MembershipReply::NotLeader", &MembershipReply::NotLeader { leader: Some(ControllerId(1)) });
     message(text, "MembershipReply::Done", &MembershipReply::Done);

@@ -36,6 +36,8 @@ pub enum MembershipRequest {
         /// The caller itself.
         id: ControllerId,
     },
+    /// Makes one of two voters a learner. From feature level 6 on.
+    Demote { name: ControllerName },
 }
 
 #[wire(kind = 361, level = 1)]

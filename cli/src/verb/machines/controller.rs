@@ -67,6 +67,11 @@ pub enum MembershipVerb {
         /// Name of the controller
         name: ControllerName,
     },
+    /// Make one of two voters a learner, so that changes no longer need both; it votes again with a third
+    Demote {
+        /// Name of the controller
+        name: ControllerName,
+    },
     /// Transfer leadership to another controller
     TransferLeader {
         /// The new leader [default: the controller with the most complete log]
@@ -147,6 +152,14 @@ async fn change_membership(session: &Session, verb: MembershipVerb) -> anyhow::R
         MembershipVerb::Promote { name } => {
             let done = until_done(false, async || client.send(call::promote_controller(&name)).await).await?;
             print(session.format, &done, &format!("{name} is now a voter"))
+        }
+        MembershipVerb::Demote { name } => {
+            let done = until_done(false, async || client.send(call::demote_controller(&name)).await).await?;
+            print(
+                session.format,
+                &done,
+                &format!("{name} is now a learner, and votes again once there is a third controller"),
+            )
         }
         MembershipVerb::TransferLeader { name } => {
             let done = until_done(false, async || {

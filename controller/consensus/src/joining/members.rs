@@ -50,6 +50,7 @@ pub fn answer(queue: &MembershipQueue, name: &ControllerName, request: Membershi
             queue.ask(&Change::Join(Joining { id, name: name.clone(), grpc, voter, empty }))
         }
         MembershipRequest::Promote { name } => queue.ask(&Change::Promote { name }),
+        MembershipRequest::Demote { name } => queue.ask(&Change::Demote { name }),
         MembershipRequest::Remove { name, force } => queue.ask(&Change::Remove { name, force }),
         MembershipRequest::Transfer { to } => queue.ask(&Change::Transfer { to }),
         MembershipRequest::IsMember { id } => queue.standing(id),

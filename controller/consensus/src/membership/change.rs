@@ -53,6 +53,10 @@ pub enum Change {
     Promote {
         name: ControllerName,
     },
+    /// One of two voters becomes a learner.
+    Demote {
+        name: ControllerName,
+    },
     Remove {
         name: ControllerName,
         /// Even if the remaining voters have no living majority.
@@ -75,6 +79,7 @@ impl fmt::Display for Change {
             Self::Join(Joining { id, name, grpc, .. }) => write!(f, "{name} ({id}, {grpc}) joins as a learner"),
             Self::Move(Moved { id, name, grpc }) => write!(f, "{name} ({id}) moves to {grpc}"),
             Self::Promote { name } => write!(f, "{name} becomes a voter"),
+            Self::Demote { name } => write!(f, "{name} becomes a learner"),
             Self::Remove { name, force: true } => write!(f, "{name} is removed by force"),
             Self::Remove { name, .. } => write!(f, "{name} is removed"),
             Self::Transfer { to: Some(name) } => write!(f, "{name} becomes the leader"),
@@ -107,6 +112,23 @@ impl Change {
             Self::Promote { name } => {
                 let Some(id) = ids_of(membership, name).first().copied() else { return Some(unknown(name)) };
                 (is_uniform(membership) && votes(membership, id)).then_some(Progress::Done)
+            }
+            Self::Demote { name } => {
+                let ids = ids_of(membership, name);
+                let voters = membership.voter_ids().count();
+                if ids.is_empty() {
+                    Some(unknown(name))
+                } else if !membership.voter_ids().any(|id| ids.contains(&id)) {
+                    Some(Progress::Done)
+                } else if voters == 1 {
+                    Some(Progress::Refused(format!("{name} is the only voter, so it must stay one")))
+                } else if voters > 2 {
+                    Some(Progress::Refused(format!(
+                        "{voters} controllers vote, and only one of two can be demoted; `pontoon controller remove {name}` removes it"
+                    )))
+                } else {
+                    None
+                }
             }
             Self::Remove { name, .. } => {
                 let ids = ids_of(membership, name);
@@ -314,5 +336,9 @@ mod tests {
         assert_eq!(remove(4).check(&membership(&[&[1]], 1..=4)), None, "a learner may always go");
         assert!(refusal(&Change::Transfer { to: Some(name(4)) }, &three).contains("promote c4"));
         assert_eq!(Change::Transfer { to: Some(name(2)) }.check(&three), None);
+        let (demote, two) = (|id| Change::Demote { name: name(id) }, membership(&[&[1, 2]], 1..=3));
+        assert_eq!([demote(2).check(&two), demote(3).check(&two)], [None, Some(Progress::Done)]);
+        assert!(refusal(&demote(1), &three).contains("only one of two"));
+        assert!(refusal(&demote(1), &membership(&[&[1]], 1..=2)).contains("is the only voter"));
     }
 }

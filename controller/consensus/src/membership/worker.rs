@@ -110,6 +110,7 @@ impl Worker {
             Change::Join(joining) => self.join(joining).await,
             Change::Move(moved) => self.relocate(moved).await,
             Change::Promote { name } => self.promote(name).await,
+            Change::Demote { name } => self.demote(name).await,
             Change::Remove { name, force } => self.remove(name, *force).await,
             Change::Transfer { to } => self.transfer(to.as_ref()).await,
         }
@@ -155,6 +156,17 @@ impl Worker {
             Some(id) => self.make_voter(*id).await,
             None => Err(format!("{name} is no longer a member")),
         }
+    }
+
+    /// Like a removal, this is left to another leader if it concerns this one.
+    async fn demote(&self, name: &ControllerName) -> Result<(), String> {
+        let membership = current(&self.raft);
+        let (voting, _) = by_role(&membership, ids_of(&membership, name));
+        if voting.contains(self.raft.node_id()) {
+            self.report("it is the leader: leadership is transferred first");
+            return self.transfer(None).await;
+        }
+        self.change_retaining(ChangeMembers::RemoveVoters(voting), true).await
     }
 
     async fn make_voter(&self, id: u64) -> Result<(), String> {
@@ -265,8 +277,10 @@ impl Worker {
     async fn finish_joint(&self) -> Result<(), String> {
         let membership = current(&self.raft);
         match membership.get_joint_config().as_slice() {
-            [_, wanted] if !is_uniform(&membership) => {
-                self.change(ChangeMembers::ReplaceAllVoters(wanted.clone())).await
+            [old, wanted] if !is_uniform(&membership) => {
+                // It may have been a demotion. If it was a removal, whoever asked for that asks again.
+                let retain = (old.len(), wanted.len()) == (2, 1);
+                self.change_retaining(ChangeMembers::ReplaceAllVoters(wanted.clone()), retain).await
             }
             _ => Ok(()),
         }
@@ -274,11 +288,16 @@ impl Worker {
 
     /// Members removed by the change leave altogether; they do not become learners.
     async fn change(&self, change: ChangeMembers<u64, Peer>) -> Result<(), String> {
+        self.change_retaining(change, false).await
+    }
+
+    /// With `retain`, voters that the change removes become learners.
+    async fn change_retaining(&self, change: ChangeMembers<u64, Peer>, retain: bool) -> Result<(), String> {
         // openraft assumes that such a leader is never asked.
         if !is_member(&self.raft) {
             return Err("this controller was removed itself, and another will lead in a moment".to_owned());
         }
-        match timeout(CHANGE_TIMEOUT, self.raft.change_membership(change, false)).await {
+        match timeout(CHANGE_TIMEOUT, self.raft.change_membership(change, retain)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err(format!("the change was not committed within {} s", CHANGE_TIMEOUT.as_secs())),

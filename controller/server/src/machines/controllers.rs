@@ -204,6 +204,27 @@ pub(crate) async fn promote(Context(api): Context<Api>, Path(name): Path<Control
     carry_out(&api, MembershipRequest::Promote { name }).await
 }
 
+pub(crate) async fn demote(
+    Context(api): Context<Api>,
+    Path(name): Path<ControllerName>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Response> {
+    if state.feature_level() < pontoon_core::level::ODD_VOTERS {
+        return Err(ApiError::conflict("not all controllers can do that yet; see `pontoon upgrade --check`"));
+    }
+    let stay: Vec<ControllerId> = api
+        .consensus
+        .members()
+        .iter()
+        .filter(|member| member.name != name && votes(member))
+        .map(|member| member.id)
+        .collect();
+    if let Some(how_far) = wait_for_blobs(&api, &stay).await {
+        return Ok(in_progress(format!("before {name} stops voting, the other must have all bundles: {how_far}")));
+    }
+    carry_out(&api, MembershipRequest::Demote { name }).await
+}
+
 pub(crate) async fn transfer(
     Context(api): Context<Api>,
     Json(TransferLeader { to }): Json<TransferLeader>,

@@ -209,6 +209,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::ListControllers => route(endpoint, machines::controllers::list),
         Endpoint::RemoveController => route(endpoint, machines::controllers::remove),
         Endpoint::PromoteController => route(endpoint, machines::controllers::promote),
+        Endpoint::DemoteController => route(endpoint, machines::controllers::demote),
         Endpoint::TransferLeader => route(endpoint, machines::controllers::transfer),
         Endpoint::ListJoinTokens => route(endpoint, machines::trust::tokens),
         Endpoint::CreateJoinToken => route(endpoint, machines::trust::create_token),

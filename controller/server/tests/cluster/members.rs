@@ -167,3 +167,17 @@ async fn a_waiting_controller_takes_the_place_of_the_only_voter() {
     .await;
     until_roles(&cluster, second, "c1 votes").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_of_two_voters_is_demoted_even_if_it_leads_and_votes_again_with_a_third() {
+    let mut cluster = at_newest_level(2).await;
+    let leader = cluster.try_send(0, call::show_status()).await.unwrap()["leader"].as_str().unwrap().to_owned();
+    until("the demotion", async || {
+        let answer = cluster.try_send(0, call::demote_controller(&parsed(&leader))).await?;
+        if answer["done"] == true { Ok(()) } else { Err(answer.to_string()) }
+    })
+    .await;
+    until_roles(&cluster, 0, if leader == "c0" { "c0 waits, c1 votes" } else { "c0 votes, c1 waits" }).await;
+    cluster.join_as(true);
+    until_roles(&cluster, 0, "c0 votes, c1 votes, c2 votes").await;
+}

@@ -75,7 +75,7 @@ fn of_members(rows: &[Controller]) -> Vec<Problem> {
             problems.extend([disk_low(row), lagging(row, log_end)].into_iter().flatten());
         }
     }
-    problems.extend(even_voters(rows.iter().filter(|row| is_voter(row)).count()));
+    problems.extend(even_voters(rows));
     problems
 }
 
@@ -109,12 +109,14 @@ fn lagging(row: &Controller, log_end: Option<u64>) -> Option<Problem> {
     )
 }
 
-fn even_voters(voters: usize) -> Option<Problem> {
+fn even_voters(rows: &[Controller]) -> Option<Problem> {
+    let voters = rows.iter().filter(|row| is_voter(row)).count();
+    let follower = &rows.iter().find(|row| row.role == ControllerRole::Voter)?.name;
     let problem = |message: String| Problem::new(Warning, Kind::EvenVoters, Problem::CLUSTER, message);
     match voters {
         2 => Some(
             problem("only 2 controllers vote: if either fails, nothing can be changed".to_owned())
-                .next_step(format!("add a third with {ADD_ONE}")),
+                .next_step(format!("add a third with {ADD_ONE}, or run `pontoon controller demote {follower}`, so that only the other is needed")),
         ),
         4.. if voters.is_multiple_of(2) => Some(
             problem(format!("{voters} controllers vote, which tolerates no more failures than {} would", voters - 1))
