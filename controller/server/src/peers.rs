@@ -40,6 +40,7 @@ pub(crate) async fn inspect(consensus: &Consensus, store: &BlobStore, data_dir: 
         clock: clock::unix_millis(),
         missing_blobs: missing.len() as u64,
         wants_vote: is_understood && voter && !consensus.peers().is_voter(),
+        is_disk_full: is_understood && consensus.health().disk_full().is_some(),
     }
 }
 

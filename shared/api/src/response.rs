@@ -385,6 +385,9 @@ pub struct Controller {
     /// Whether it is a learner that votes as soon as that makes at least three voters.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub wants_vote: bool,
+    /// Whether it cannot store changes for lack of space, and so does not count for the quorum.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disk_full: bool,
     /// Its Raft timing.
     #[serde(default)]
     pub timing: Option<ControllerTiming>,

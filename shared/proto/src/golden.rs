@@ -489,9 +489,10 @@ fn members(text: &mut String) {
         clock: 7,
         missing_blobs: 8,
         wants_vote: false,
+        is_disk_full: false,
     };
     message(text, "Inspected", &inspected);
-    message(text, "Inspected of level 6", &Inspected { wants_vote: true, ..inspected });
+    message(text, "Inspected of level 6", &Inspected { wants_vote: true, is_disk_full: true, ..inspected });
     message(text, "MeasureRequest", &MeasureRequest { from: ControllerId(1) });
     let measured = MeasuredReply {
         flush_us: 1,

@@ -158,4 +158,7 @@ pub struct Inspected {
     /// Whether it is a learner, but configured as a voter. Only set from feature level 6 on, when every controller can read it.
     #[since(6)]
     pub wants_vote: bool,
+    /// Whether its log takes no entries for lack of space. Likewise only set from that level on.
+    #[since(6)]
+    pub is_disk_full: bool,
 }

@@ -122,6 +122,7 @@ mod tests {
             clock_offset_ms: Some(-2),
             missing_blobs: Some(0),
             wants_vote: false,
+            disk_full: false,
             timing: Some(ControllerTiming {
                 auto: role == "voter",
                 heartbeat_ms: 100,

@@ -69,6 +69,7 @@ pub(crate) async fn rows(api: &Api, state: &State) -> Vec<Controller> {
                 clock_offset_ms: answer.and_then(|answer| answer.clock_offset),
                 missing_blobs: details.map(|details| details.missing_blobs),
                 wants_vote: details.is_some_and(|details| details.wants_vote),
+                disk_full: details.is_some_and(|details| details.is_disk_full),
                 timing: timings.get(&row.id).map(|reply| timing(row.id, reply, leader.and_then(|id| timings.get(&id)))),
                 warnings: timings
                     .get(&row.id)

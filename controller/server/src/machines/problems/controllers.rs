@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pontoon_api::Controller;
-use pontoon_api::problems::Severity::{Critical, Warning};
+use pontoon_api::problems::Severity::{self, Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_api::states::ControllerRole;
 use pontoon_model::ControllerName;
@@ -30,10 +30,15 @@ pub(crate) fn is_voter(row: &Controller) -> bool {
     row.role == ControllerRole::Leader || row.role == ControllerRole::Voter
 }
 
-/// How many more voters are reachable than a majority needs; `None` if there is no majority.
+/// Whether it could acknowledge a change now.
+pub(crate) fn can_store(row: &Controller) -> bool {
+    row.reachable && !row.disk_full && row.lag.is_none_or(|lag| lag <= MAX_LAG)
+}
+
+/// How many more voters can store a change than a majority needs; `None` if there is no majority.
 pub(crate) fn spare_voters(rows: &[Controller]) -> Option<usize> {
     let voters = rows.iter().filter(|row| is_voter(row)).count();
-    rows.iter().filter(|row| is_voter(row) && row.reachable).count().checked_sub(voters / 2 + 1)
+    rows.iter().filter(|row| is_voter(row) && can_store(row)).count().checked_sub(voters / 2 + 1)
 }
 
 /// What to do about a controller that does not respond. Without a majority, none can be removed.
@@ -72,26 +77,38 @@ fn of_members(rows: &[Controller]) -> Vec<Problem> {
         if !row.reachable {
             problems.push(down(row, rows));
         } else if is_voter(row) {
-            problems.extend([disk_low(row), lagging(row, log_end)].into_iter().flatten());
+            problems.extend([disk_low(row, rows), lagging(row, log_end)].into_iter().flatten());
         }
     }
     problems.extend(even_voters(rows));
     problems
 }
 
-fn down(row: &Controller, rows: &[Controller]) -> Problem {
-    let (severity, consequence) = match spare_voters(rows) {
-        _ if !is_voter(row) => (Warning, "it is a learner and does not count for the quorum".to_owned()),
+/// What it means that a voter does not count.
+fn quorum_without(rows: &[Controller]) -> (Severity, String) {
+    match spare_voters(rows) {
         Some(0) => (Warning, "if one more voter fails, the cluster loses its quorum".to_owned()),
         Some(spare) => (Warning, format!("the quorum survives the failure of {spare} more")),
         None => (Critical, "the cluster has no quorum, so nothing can be changed".to_owned()),
+    }
+}
+
+fn down(row: &Controller, rows: &[Controller]) -> Problem {
+    let (severity, consequence) = match is_voter(row) {
+        true => quorum_without(rows),
+        false => (Warning, "it is a learner and does not count for the quorum".to_owned()),
     };
     let role = if row.role == ControllerRole::Leader { " (the last known leader)" } else { "" };
     let message = format!("controller {}{role} is not responding: {consequence}", row.name);
     Problem::new(severity, Kind::ControllerDown, &row.name, message).next_step(how_to_fix(row, rows))
 }
 
-fn disk_low(row: &Controller) -> Option<Problem> {
+fn disk_low(row: &Controller, rows: &[Controller]) -> Option<Problem> {
+    if row.disk_full {
+        let (severity, consequence) = quorum_without(rows);
+        let message = format!("controller {} has a full disk, and stores no changes: {consequence}", row.name);
+        return Some(Problem::new(severity, Kind::ControllerDiskLow, &row.name, message).next_step("free some space"));
+    }
     let (name, free) = (&row.name, row.free_disk.filter(|free| free.0 < MIN_FREE_DISK)?);
     let message =
         format!("controller {name} has only {free} of free disk space: with a full disk it cannot store changes");
@@ -166,6 +183,7 @@ pub(crate) mod tests {
             clock_offset_ms: None,
             missing_blobs: None,
             wants_vote: false,
+            disk_full: false,
             timing: None,
             warnings: Vec::new(),
         }
@@ -207,6 +225,8 @@ pub(crate) mod tests {
             five[0].message.ends_with("leader) is not responding: the quorum survives the failure of 1 more"),
             "{five:?}"
         );
+        let full = problems(|rows| (rows[0].disk_full, rows[1].reachable) = (true, false));
+        assert!(full.len() == 2 && full.iter().all(|one| one.message.contains("has no quorum")), "{full:?}");
         let learner = problems(|rows| rows.push(Controller { reachable: false, ..row("l", "x", "learner") }));
         assert!(learner[0].message.contains("a learner"), "{learner:?}");
     }

@@ -20,7 +20,7 @@ use pontoon_model::{HostName, HostState, SiteName, Timestamp};
 
 use super::problems::MachineReports;
 use super::status;
-use crate::machines::problems::controllers::is_voter;
+use crate::machines::problems::controllers::{can_store, is_voter};
 use crate::machines::problems::network;
 use crate::rest::Api;
 use crate::rest::error::ApiResult;
@@ -124,17 +124,22 @@ fn join(what: &str, role: &str, failure: &Failure<'_>) -> String {
 fn quorum(rows: &[Controller], failure: &Failure<'_>) -> Option<Gap> {
     let voters = || rows.iter().filter(|row| is_voter(row));
     let others = || voters().filter(|row| !failure.hits(&row.site, &row.name));
-    let (all, left) = (voters().count(), others().filter(|row| row.reachable).count());
+    let (all, left) = (voters().count(), others().filter(|row| can_store(row)).count());
     if left > all / 2 {
         return None;
     }
-    let down: Vec<&str> = others().filter(|row| !row.reachable).map(|row| row.name.as_str()).collect();
+    let repair = |row: &Controller| match (row.reachable, row.disk_full) {
+        (false, _) => format!("start {} again", row.name),
+        (true, true) => format!("free some space on {}", row.name),
+        (true, false) => format!("let {} catch up", row.name),
+    };
+    let repairs: Vec<String> = others().filter(|row| !can_store(row)).map(repair).collect();
     // Those that fail must be fewer than the others.
     let waiting = rows.iter().filter(|row| row.wants_vote && !failure.hits(&row.site, &row.name)).count();
     let missing = (2 * (all - others().count()) + 1).saturating_sub(all + waiting);
     let next_step = match missing {
-        0 if down.is_empty() => "wait until the new controllers vote".to_owned(),
-        0 => format!("start {} again", down.join(" and ")),
+        0 if repairs.is_empty() => "wait until the new controllers vote".to_owned(),
+        0 => repairs.join(", and "),
         1 => join("a controller", "controller", failure),
         _ => join(&format!("{missing} controllers, each"), "controller", failure),
     };

@@ -49,6 +49,12 @@ fn a_lost_quorum_says_how_many_controllers_to_add() {
     one_is_down[2].reachable = false;
     one_is_down.push(row("d", "d", "learner"));
     assert!(gaps(one_is_down).ends_with("start c2 again"));
+    let mut one_is_full = voters("a b c");
+    one_is_full[1].disk_full = true;
+    assert!(gaps(one_is_full).ends_with("free some space on b1"));
+    let mut one_waits = voters("a");
+    one_waits.push(Controller { wants_vote: true, ..row("b", "b", "learner") });
+    assert!(gaps(one_waits).contains("add a controller in another site"));
 }
 
 #[test]
