@@ -37,7 +37,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// No controller leads, or the leader cannot be reached.
-    #[error("the cluster has no leader, or it cannot be reached ({last}); `?consistency=stale` still works")]
+    #[error(
+        "the cluster has no leader, or it cannot be reached ({last}); see `pontoon status`. A read over the API still works with `?consistency=stale`"
+    )]
     NoLeader {
         /// Result of the last attempt.
         last: String,

@@ -32,6 +32,7 @@ pub struct Status {
     /// Raft index of the state that this shows.
     pub index: u64,
     pub controllers: u32,
+    /// Stale without a leader that responds, as is `servos_ready`.
     pub hosts_up: u32,
     pub hosts: u32,
     pub balancers: u32,
@@ -55,6 +56,11 @@ pub struct Status {
 }
 
 impl Status {
+    /// Whether the figures of hosts and servos may be outdated, because only a leader notices what fails.
+    pub fn is_stale(&self) -> bool {
+        self.leader.is_none() || self.leader_silent
+    }
+
     /// The number of controllers, as in `3 (1 down)`.
     pub fn controllers_text(&self) -> String {
         self.with_down(self.controllers, ProblemKind::ControllerDown)

@@ -159,8 +159,7 @@ impl Page {
                     .into()
             }
             Self::NoController => {
-                "No controller answers, so nothing was changed and nobody can sign in. Apps keep running. Try again.\n"
-                    .into()
+                "No controller answers, so nothing was changed and nobody can sign in. Try again.\n".into()
             }
             Self::ControllerGone => {
                 "The controller stopped before it answered. Check whether your change was made, and try again.\n".into()

@@ -136,7 +136,7 @@ fn summary(config: &Path, own: &Member, restored: &Restored, login: &str) -> Str
     let files = match missing {
         0 => format!("{} here", counted(*bundles, "bundle")),
         _ => format!(
-            "{} here and {missing} missing: running apps are not affected, but a release with a missing bundle starts no new servos \
+            "{} here and {missing} missing: a release with a missing bundle starts no new servos \
              until a new deploy, or until a controller that has the bundle joins",
             counted(*bundles, "bundle")
         ),

@@ -54,14 +54,18 @@ fn show_outages(Outages { outages, unchecked }: &Outages) -> String {
 
 fn show(status: &Status) -> String {
     let silent = if status.leader_silent { " (does not answer)" } else { "" };
+    let figure = |some: u32, all: u32, state: &str| match status.is_stale() {
+        true => format!("unknown without a leader (stale: {some} of {all} were {state})"),
+        false => format!("{some} of {all} {state}"),
+    };
     let mut lines = vec![
         ("leader", or_none(status.leader.as_ref().map(|leader| format!("{leader}{silent}")))),
         ("answered by", format!("{} (version {}, index {})", status.controller, status.version, status.index)),
         ("controllers", status.controllers_text()),
-        ("hosts", format!("{} of {} up", status.hosts_up, status.hosts)),
+        ("hosts", figure(status.hosts_up, status.hosts, "up")),
         ("balancers", status.balancers_text()),
         ("apps", status.apps.to_string()),
-        ("servos", format!("{} of {} ready", status.servos_ready, status.servos)),
+        ("servos", figure(status.servos_ready, status.servos, "ready")),
         ("base domain", status.base_domain.clone()),
     ];
     lines.extend(status.problems.iter().map(|problem| ("problem", problem.clone())));
@@ -100,12 +104,13 @@ mod tests {
             leader:       east (does not answer)
             answered by:  north (version 0.1.0, index 42)
             controllers:  3 (1 down)
-            hosts:        1 of 2 up
+            hosts:        unknown without a leader (stale: 1 of 2 were up)
             balancers:    2
             apps:         1
-            servos:       1 of 2 ready
+            servos:       unknown without a leader (stale: 1 of 2 were ready)
             base domain:  localhost
             problem:      host-west has been silent for 12 s"#]]
         .assert_eq(&show(&status));
+        assert!(show(&Status { leader_silent: false, ..status }).contains("hosts:        1 of 2 up\n"));
     }
 }

@@ -223,7 +223,9 @@ pub(super) fn notes(state: &State, wanted: &Wanted) -> Vec<String> {
         .map(|app| &app.name)
         .filter(|app| !apps.contains(app));
     let mut notes: Vec<_> = gone
-        .map(|app| format!("{app} is no longer in the file and keeps running; `pontoon app destroy {app}` removes it"))
+        .map(|app| {
+            format!("{app} is no longer in the file, but was not removed; `pontoon app destroy {app}` removes it")
+        })
         .collect();
     if !wanted.is_group && services.len() > 1 {
         notes.push(format!("the apps of {project} have volumes of their own, so they keep their hosts and reach each other through links"));

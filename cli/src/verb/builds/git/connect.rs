@@ -122,7 +122,7 @@ pub(super) async fn disconnect(session: &Session, app: &AppArg) -> anyhow::Resul
     let app = app_of(app)?;
     let changed = session.client.send(call::disconnect_git(&app)).await?;
     changed.notes.iter().for_each(|note| output::note(note));
-    Ok(output::print(session.format, &changed, |_| format!("{app} is disconnected, and keeps running"))?)
+    Ok(output::print(session.format, &changed, |_| format!("{app} is disconnected; its servos were left as they are"))?)
 }
 
 pub(super) async fn set(session: &Session, args: &SourceArgs) -> anyhow::Result<()> {

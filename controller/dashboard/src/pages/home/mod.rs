@@ -30,7 +30,7 @@ async fn show(api: Api) -> Answer<Markup> {
 }
 
 fn totals(status: &Status) -> Markup {
-    let part = |some: u32, all: u32| html! { (some) span.hint { " of " (all) } };
+    let part = |some: u32, all: u32| html! { (some) span.hint { " of " (all) @if status.is_stale() { ", stale: there is no leader" } } };
     html! {
         dl.tiles {
             (fact("Apps and databases", status.apps))

@@ -52,7 +52,7 @@ pub(crate) fn how_to_fix(row: &Controller, rows: &[Controller]) -> String {
 }
 
 pub(crate) fn no_leader(voters: &[&ControllerName]) -> Problem {
-    let message = "the cluster has no leader: nothing can be changed, and servos that fail are not replaced";
+    let message = "the cluster has no leader: nothing can be changed, servos that fail are not replaced, and the states of hosts and servos are stale";
     Problem::new(Critical, Kind::NoLeader, Problem::CLUSTER, message).next_step(match voters {
         [only] => format!("controller {only}, the only voter, must run and be reachable"),
         _ => format!("more than half of the {} controllers must run and reach each other", voters.len()),

@@ -32,16 +32,19 @@ fn silent(host: &Host) -> Option<Problem> {
     let (severity, kind, what) = match host.state {
         HostState::Up => return None,
         HostState::Suspect => (Warning, Kind::HostSuspect, "has missed heartbeats and gets no new servos"),
-        HostState::Lost => {
-            (Critical, Kind::HostLost, "is lost: it sends no heartbeats, and its servos are placed on other hosts")
-        }
+        HostState::Lost => (
+            Critical,
+            Kind::HostLost,
+            "is lost: it sends no heartbeats, and its servos are placed on other hosts if there is room",
+        ),
     };
     Some(problem(severity, kind, host, what).next_step("check its network and `systemctl status pontoon-agent` there"))
 }
 
 fn docker_down(host: &Host) -> Option<Problem> {
     (host.state == HostState::Up && host.facts.docker_silent).then(|| {
-        let what = "has a Docker engine that is not responding: its servos keep running, but it gets no new ones";
+        let what =
+            "has a Docker engine that is not responding: the state of its servos is unknown, and it gets no new ones";
         problem(Critical, Kind::HostDockerDown, host, what).next_step("see `journalctl -u docker` there")
     })
 }

@@ -56,7 +56,7 @@ impl Alerts {
             true => (
                 Webhook::PROBLEM,
                 format!(
-                    "controller {name} has seen no leader for a minute: apps keep running, but nothing can be changed until more than half of the controllers run and reach each other"
+                    "controller {name} has seen no leader for a minute: nothing can be changed or replaced until more than half of the controllers run and reach each other"
                 ),
             ),
             false => (Webhook::SOLVED, format!("controller {name} sees a leader again")),
