@@ -102,6 +102,17 @@ pub struct App {
     /// Absent in the project `default`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<pontoon_model::ProjectName>,
+    /// Set for a replicated service, which has this many servos for the one in its `scale`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub members: Option<u32>,
+}
+
+impl App {
+    /// How many servos it should have.
+    pub fn wanted(&self) -> u32 {
+        let scaled: u32 = self.scale.values().map(|scale| scale.count + scale.sites.values().sum::<u32>()).sum();
+        scaled * self.members.unwrap_or(1)
+    }
 }
 
 /// Wanted number and size of one process type.

@@ -156,10 +156,9 @@ fn confirm(name: &AppName) -> anyhow::Result<()> {
 
 fn list(apps: &[App]) -> String {
     let row = |app: &App| {
-        let wanted: u32 = app.scale.values().map(scale::total).sum();
         let has_web = app.live.is_none() || app.scale.keys().any(|process| process.as_str() == "web");
         let url = app.urls.first().filter(|_| has_web).cloned().unwrap_or_default();
-        [app.name.to_string(), or_none(app.live), format!("{}/{wanted}", app.ready), age(app.created_at), url]
+        [app.name.to_string(), or_none(app.live), format!("{}/{}", app.ready, app.wanted()), age(app.created_at), url]
     };
     table(["NAME", "LIVE", "READY", "AGE", "URL"], apps.iter().map(row))
 }
@@ -220,6 +219,7 @@ mod tests {
             ready: 2,
             waiting: vec!["0 of 2 hosts in home.attic fit: 2 lack 256M".into()],
             project: None,
+            members: None,
         }
     }
 
@@ -229,6 +229,13 @@ mod tests {
             NAME        LIVE   READY   AGE   URL
             guestbook   v3     2/3     3h    http://guestbook.localhost:8000/"#]]
         .assert_eq(&list(&[guestbook()]));
+    }
+
+    #[test]
+    fn a_replicated_service_wants_all_its_members() {
+        let mut service = App { ready: 3, members: Some(3), ..guestbook() };
+        service.scale.values_mut().for_each(|scale| scale.sites.clear());
+        assert!(list(&[service]).contains(" 3/3 "));
     }
 
     #[test]

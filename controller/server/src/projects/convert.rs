@@ -58,7 +58,8 @@ fn service(state: &State, name: &AppName) -> Option<api::ProjectService> {
         image: None,
         live: shown.live,
         ready: shown.ready,
-        wanted: processes().map(|process| row.scale_of(process).count.total()).sum(),
+        wanted: processes().map(|process| row.scale_of(process).count.total()).sum::<u32>()
+            * shown.members.unwrap_or(1),
         completed: is_release_command || has_finished(state, name),
         url: processes().any(|process| *process == ProcessName::web()).then(|| url_of_app(state, name)),
     })

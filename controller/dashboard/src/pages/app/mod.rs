@@ -81,7 +81,7 @@ pub(super) fn ready_text(ready: u32, wanted: u32) -> String {
 }
 
 fn state(app: &App) -> Markup {
-    let wanted: u32 = app.scale.values().map(|scale| scale.count + scale.sites.values().sum::<u32>()).sum();
+    let wanted = app.wanted();
     let ready = ready_text(app.ready, wanted);
     match (app.live, app.deployment) {
         _ if !app.waiting.is_empty() => badge(Tone::Bad, format!("{ready}; waiting")),
