@@ -10,6 +10,11 @@ pub(crate) fn lacks_endpoint(error: &ClientError) -> bool {
     matches!(error, ClientError::Refused { code: ErrorCode::NotFound, message } if message.starts_with("there is nothing at"))
 }
 
+/// Whether the controller knows the path, but only with other methods.
+pub(crate) fn lacks_method(error: &ClientError) -> bool {
+    matches!(error, ClientError::Refused { code: ErrorCode::Invalid, message } if message.contains(" does not support GET"))
+}
+
 /// Whether the controller has refused a body because it does not know `field`.
 pub(crate) fn lacks_field(error: &ClientError, field: &str) -> bool {
     let words = format!("unknown field `{field}`");

@@ -40,6 +40,11 @@ pub enum Effect {
 
 /// By app, or by group for its volumes. Those that go on as they are have no entry.
 pub fn effects(state: &State, outage: &Outage, now: Timestamp) -> BTreeMap<AppName, Effect> {
+    simulate(state, outage, now).1
+}
+
+/// Also returns the state after the planner's work.
+pub(crate) fn simulate(state: &State, outage: &Outage, now: Timestamp) -> (State, BTreeMap<AppName, Effect>) {
     let mut lost = state.clone();
     for host in outage.hosts.iter().filter_map(|name| state.host(name)) {
         lost.apply_op(&Op::SetHostState { host: host.name.clone(), version: host.version, state: HostState::Lost });
@@ -69,7 +74,7 @@ pub fn effects(state: &State, outage: &Outage, now: Timestamp) -> BTreeMap<AppNa
         })
         .collect();
     found.extend(others);
-    found
+    (after, found)
 }
 
 fn of_members(members: Members<'_>, outage: &Outage) -> Option<Effect> {

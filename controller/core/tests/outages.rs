@@ -88,3 +88,24 @@ fn a_predicted_loss_is_the_worst_case_and_not_the_age_of_the_copy() {
     assert_eq!(most_lost(Failover::Manual, DataCopy::Replica, 4), 62);
     assert_eq!(most_lost(Failover::Manual, DataCopy::Snapshot, 4), 24 * 3600);
 }
+
+#[test]
+fn a_drain_that_could_not_end_is_known_beforehand() {
+    let obstacles = |world: &World| pontoon_core::drain::obstacles(&world.state, &name("a"), world.now).join("; ");
+    let mut world = cluster(&["a/east"]);
+    assert_eq!(obstacles(&world), "");
+    deploy(&mut world, "shop", 1, 3000);
+    assert!(obstacles(&world).starts_with("no other host can take the web servos of shop"));
+    world.host("small", "east", MemoryBytes::mib(1024));
+    assert!(obstacles(&world).contains("memory"), "{}", obstacles(&world));
+    world.host("large", "east", MemoryBytes::mib(4096));
+    assert_eq!(obstacles(&world), "");
+
+    let mut world = replicated(Failover::Manual);
+    assert_eq!(obstacles(&world), "");
+    ["b", "c", "d"].into_iter().for_each(|host| lose(&mut world, host));
+    assert!(obstacles(&world).contains("no place for the data of notes"));
+    world.apply(DestroyApp { name: name("notes") }).unwrap();
+    world.converge();
+    assert!(obstacles(&world).contains("`pontoon volume remove NAME --app notes`"));
+}

@@ -463,6 +463,9 @@ generate::endpoints! {
         /// The app whose restart would spread servos more evenly. Changes nothing.
         NextToBalance: GET "/v1/hosts/balance", Read,
             next_to_balance(), query BalanceQuery => NextToBalance;
+        /// Whether a drain of the host could end, with the hosts that the cluster has now.
+        CheckDrain: GET "/v1/hosts/{host}/drain", Read,
+            check_drain(host: &HostName) => crate::DrainCheck;
         /// Moves a host's servos to other hosts. Its state is `draining`, then `drained`.
         DrainHost: POST "/v1/hosts/{host}/drain", Admin,
             drain_host(host: &HostName) => Changed;

@@ -59,6 +59,6 @@ pub use request::{
 };
 pub use response::{
     App, AppScale, Audit, AuditRecord, Balancer, Build, Changed, Controller, ControllerTiming, CreatedToken,
-    Deployment, Exit, Host, ItemChanged, LogLine, MembershipChanged, MissingVariable, NextToBalance, Release, Route,
-    RouteTarget, RunningVersion, Servo, Source, Status, Token, Upgrade,
+    Deployment, DrainCheck, Exit, Host, ItemChanged, LogLine, MembershipChanged, MissingVariable, NextToBalance,
+    Release, Route, RouteTarget, RunningVersion, Servo, Source, Status, Token, Upgrade,
 };

@@ -327,6 +327,12 @@ pub struct Exit {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DrainCheck {
+    /// What has nowhere to go, one sentence each.
+    pub obstacles: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NextToBalance {
     /// Null if the hosts are balanced.
     pub app: Option<AppName>,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
 use pontoon_api::problems::ProblemKind;
 use pontoon_api::states::HostState;
@@ -13,6 +13,8 @@ use tokio::time::Instant;
 use super::machine::revoked_message;
 use super::{balance, reboot};
 use crate::args::parse_duration;
+use crate::client::Client;
+use crate::client::released::{lacks_endpoint, lacks_method};
 use crate::progress::Progress;
 use crate::session::Session;
 use crate::{labels, output, wait};
@@ -49,6 +51,9 @@ pub struct DrainArgs {
     /// How long to wait for the drain; in-flight requests may take up to 15 minutes
     #[arg(long, value_name = "TIME", default_value = "20m", value_parser = parse_duration)]
     pub timeout: Duration,
+    /// Begin even if something has nowhere to go yet, and wait for that to change
+    #[arg(long)]
+    pub force: bool,
 }
 
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
@@ -78,9 +83,32 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Refuses a drain that could not end. `instead` is the way out.
+pub(super) async fn check_drain(client: &Client, name: &HostName, instead: &str) -> anyhow::Result<()> {
+    let obstacles = match client.send(call::check_drain(name)).await {
+        // A released controller answers that it knows no such request.
+        Err(error) if lacks_endpoint(&error) || lacks_method(&error) => return Ok(()),
+        check => check?.obstacles,
+    };
+    ensure!(
+        obstacles.is_empty(),
+        "{name} cannot be emptied, and was not changed:\n  {}\n{instead}",
+        obstacles.join("\n  ")
+    );
+    Ok(())
+}
+
 /// Drains a host and waits until nothing runs there.
 pub(super) async fn drain(session: &Session, args: &DrainArgs) -> anyhow::Result<()> {
     let (client, name) = (&session.client, &args.host);
+    if !args.force {
+        check_drain(
+            client,
+            name,
+            "Add a host or make room first, or add --force to `pontoon host drain` to wait for that",
+        )
+        .await?;
+    }
     client.send(call::drain_host(name)).await?;
     let (progress, until) = (Progress::start(), Instant::now() + args.timeout);
     let empty = async {
@@ -101,7 +129,11 @@ pub(super) async fn drain(session: &Session, args: &DrainArgs) -> anyhow::Result
             tokio::time::sleep(wait::POLL * 5).await;
         }
     };
-    wait::unless_interrupted(empty, &format!("{name} is still being drained; `pontoon hosts` shows its servos")).await
+    wait::unless_interrupted(
+        empty,
+        &format!("{name} is still being drained, and gets no new servos until `pontoon host undrain {name}`"),
+    )
+    .await
 }
 
 /// Why the servos of some app find no other host.

@@ -10,7 +10,7 @@ use pontoon_api::{Host, call};
 use pontoon_model::HostName;
 use tokio::time::{Instant, sleep};
 
-use super::host::{DrainArgs, drain};
+use super::host::{DrainArgs, check_drain, drain};
 use super::ssh::{self, Destination, Ssh};
 use crate::args::parse_duration;
 use crate::client::Client;
@@ -31,6 +31,9 @@ pub struct RebootArgs {
     /// Reboot all hosts that are up
     #[arg(long)]
     all: bool,
+    /// Leave the servos where they are, so that they are down until the machine is back; for a single server
+    #[arg(long)]
+    no_drain: bool,
     #[command(flatten)]
     ssh: Ssh,
     /// Timeout for draining a host, and again for its reboot
@@ -52,6 +55,14 @@ pub async fn run(session: &Session, args: RebootArgs) -> anyhow::Result<()> {
     let here = std::fs::read_to_string(BOOT_ID).ok();
     let hosts = session.client.send(call::list_hosts()).await?;
     for host in chosen(&hosts, &args)? {
+        if !args.no_drain {
+            check_drain(
+                &session.client,
+                &host.name,
+                "Add --no-drain to reboot it anyway; what runs there is down meanwhile",
+            )
+            .await?;
+        }
         let address = Destination::of(host.name.as_str(), &hosts)?;
         let boot = args.ssh.run(&address, &format!("cat {BOOT_ID}")).await?;
         if here.as_deref().map(str::trim) == Some(&boot) {
@@ -68,7 +79,12 @@ pub async fn run(session: &Session, args: RebootArgs) -> anyhow::Result<()> {
     let names: Vec<_> = machines.iter().map(|machine| &machine.host).collect();
     Ok(output::print(session.format, &names, |names| {
         let count = output::counted(names.len() as u64, "host");
-        format!("restarted {count}; `pontoon host balance` rebalances the servos")
+        let next = if args.no_drain {
+            "`pontoon status` shows whether the servos are back"
+        } else {
+            "`pontoon host balance` rebalances the servos"
+        };
+        format!("restarted {count}; {next}")
     })?)
 }
 
@@ -90,7 +106,13 @@ fn chosen<'a>(hosts: &'a [Host], args: &RebootArgs) -> anyhow::Result<Vec<&'a Ho
 async fn reboot(session: &Session, machine: &Machine, args: &RebootArgs) -> anyhow::Result<()> {
     let (client, host) = (&session.client, &machine.host);
     let before = connected(client).await?;
-    drain(session, &DrainArgs { host: host.clone(), timeout: args.timeout }).await?;
+    if !args.no_drain {
+        drain(session, &DrainArgs { host: host.clone(), timeout: args.timeout, force: false }).await?;
+    }
+    let stays = match args.no_drain {
+        true => String::new(),
+        false => format!("; it stays drained until `pontoon host undrain {host}`"),
+    };
     let progress = Progress::start();
     progress.now(&format!("restarting {host}"));
     let back = async {
@@ -104,14 +126,13 @@ async fn reboot(session: &Session, machine: &Machine, args: &RebootArgs) -> anyh
                 return Ok(());
             }
             if Instant::now() >= until {
-                bail!("{}", missing(host, restarted, said));
+                bail!("{}{stays}. The remaining hosts were not rebooted", missing(host, restarted, said));
             }
             sleep(POLL).await;
         }
     };
-    let stays = format!("{host} may still restart, and stays drained until `pontoon host undrain {host}`");
-    wait::unless_interrupted(back, &stays).await?;
-    if !machine.stays_drained {
+    wait::unless_interrupted(back, &format!("{host} may still restart{stays}")).await?;
+    if !machine.stays_drained && !args.no_drain {
         client.send(call::undrain_host(host)).await?;
     }
     progress.step(&format!("{host} is back"));
@@ -119,7 +140,7 @@ async fn reboot(session: &Session, machine: &Machine, args: &RebootArgs) -> anyh
 }
 
 fn missing(host: &HostName, restarted: bool, said: Option<anyhow::Error>) -> String {
-    let what = if restarted {
+    if restarted {
         format!(
             "{host} has restarted, but some controllers, agents or balancers have not reconnected; `pontoon upgrade \
              --check` shows what is missing"
@@ -127,8 +148,7 @@ fn missing(host: &HostName, restarted: bool, said: Option<anyhow::Error>) -> Str
     } else {
         let said = said.map(|error| format!(": {error:#}")).unwrap_or_default();
         format!("{host} has not restarted{said}")
-    };
-    format!("{what}. It stays drained until `pontoon host undrain {host}`, and the remaining hosts were not rebooted")
+    }
 }
 
 /// All controllers, balancers and agents that are connected: a machine may have several of them.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State as Context;
 use axum::response::Response;
 use pontoon_api::query::BalanceQuery;
-use pontoon_api::{ChangeLabels, Changed, Host, NextToBalance};
+use pontoon_api::{ChangeLabels, Changed, DrainCheck, Host, NextToBalance};
 use pontoon_core::balance::{self, Bounds};
 use pontoon_core::command::{DrainHost, LabelHost};
 use pontoon_model::{App, HostName, Release};
@@ -37,6 +37,18 @@ pub(crate) async fn next_to_balance(
         Json(NextToBalance { app: balance::next(&state, &Bounds { may_move: &may_move, may_fill: &|_| true }) })
     })
     .await
+}
+
+pub(crate) async fn check_drain(
+    Context(api): Context<Api>,
+    Path(host): Path<HostName>,
+    Snapshot(state): Snapshot,
+) -> ApiResult<Response> {
+    if state.host(&host).is_none() {
+        return Err(ApiError::not_found(format!("there is no host {host}; `pontoon hosts` lists them")));
+    }
+    let now = api.feed.now();
+    json_on_worker(move || Json(DrainCheck { obstacles: pontoon_core::drain::obstacles(&state, &host, now) })).await
 }
 
 pub(crate) async fn drain(

@@ -203,6 +203,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::TestWebhook => route(endpoint, webhook::handlers::test),
         Endpoint::ListHosts => route(endpoint, machines::hosts::list),
         Endpoint::NextToBalance => route(endpoint, machines::hosts::next_to_balance),
+        Endpoint::CheckDrain => route(endpoint, machines::hosts::check_drain),
         Endpoint::DrainHost => route(endpoint, machines::hosts::drain),
         Endpoint::LabelHost => route(endpoint, machines::hosts::label),
         Endpoint::UndrainHost => route(endpoint, machines::hosts::undrain),

@@ -23,7 +23,7 @@ use crate::error::Usage;
 use crate::progress::Progress;
 use crate::session::Session;
 use crate::verb::machines::controller::until_done;
-use crate::verb::machines::host::{DrainArgs, drain};
+use crate::verb::machines::host::{DrainArgs, check_drain, drain};
 use crate::verb::machines::ssh::{Destination, Input, Ssh};
 use crate::{output, wait};
 
@@ -50,6 +50,10 @@ pub struct RemoveArgs {
 pub(super) async fn run(session: &Session, args: &RemoveArgs, global: &GlobalArgs) -> anyhow::Result<()> {
     let (client, name) = (&session.client, &args.name);
     let roles = roles_to_remove(client, args).await?;
+    let drains = needs_drain(client, args, &roles).await?;
+    if drains {
+        check_drain(client, name, "Add a host or make room first").await?;
+    }
     let remote = if args.no_ssh { None } else { Some(inspect(client, args).await?) };
     let base_domain = client.send(call::show_status()).await?.base_domain;
     let mut notes = Vec::new();
@@ -65,8 +69,16 @@ pub(super) async fn run(session: &Session, args: &RemoveArgs, global: &GlobalArg
     // The address is stored with the host, and goes with it.
     let option =
         remote.as_ref().map_or_else(|| "--no-ssh".to_owned(), |remote| format!("--address {}", remote.address));
-    let unfinished = format!("{name} is only partly removed; to continue, repeat this command with {option}");
+    let undo = if drains {
+        format!(". If it is only drained so far, `pontoon host undrain {name}` undoes that")
+    } else {
+        String::new()
+    };
+    let unfinished = format!("{name} is only partly removed; to continue, repeat this command with {option}{undo}");
     let removed = async {
+        if drains {
+            drain(session, &DrainArgs { host: name.clone(), timeout: args.timeout, force: true }).await?;
+        }
         leave(session, args, &roles).await?;
         let Some(remote) = &remote else { return Ok(String::new()) };
         let progress = Progress::start();
@@ -169,15 +181,21 @@ async fn inspect(client: &Client, args: &RemoveArgs) -> anyhow::Result<Remote> {
     Ok(remote)
 }
 
+/// The last machine has nowhere to send anything. The files of its volumes stay on it.
+async fn needs_drain(client: &Client, args: &RemoveArgs, roles: &Roles) -> anyhow::Result<bool> {
+    if args.destroy_cluster || !roles.contains(&MachineRole::Agent) {
+        return Ok(false);
+    }
+    Ok(client
+        .send(call::list_hosts())
+        .await?
+        .iter()
+        .any(|host| host.name == args.name && host.state != HostState::Revoked))
+}
+
 /// Takes the roles out of the cluster: the controller last, since the client may be talking to it.
 async fn leave(session: &Session, args: &RemoveArgs, roles: &Roles) -> anyhow::Result<()> {
     let (client, name) = (&session.client, &args.name);
-    let hosts = client.send(call::list_hosts()).await?;
-    if hosts.iter().any(|host| host.name == *name && host.state != HostState::Revoked)
-        && roles.contains(&MachineRole::Agent)
-    {
-        drain(session, &DrainArgs { host: name.clone(), timeout: args.timeout }).await?;
-    }
     for role in [MachineRole::Balancer, MachineRole::Agent].into_iter().filter(|role| roles.contains(role)) {
         client.send(call::revoke_machine(role, name.as_str())).await?;
     }

@@ -77,7 +77,7 @@ fn actions(host: &Host, with_data: &str, is_last: bool) -> Markup {
     let if_data = |text: &str| if with_data.is_empty() { String::new() } else { format!(" {text}: {with_data}.") };
     html! {
         @if matches!(host.state, HostState::Draining | HostState::Drained) { (form(Endpoint::UndrainHost, "undrain", "Undrain")) } @else {
-            (form(Endpoint::DrainHost, "drain", "Drain").content(notices(Tone::Warning, is_last.then_some("No other host is up, so nothing can move, and nothing can be deployed."))).ask(format!(
+            (form(Endpoint::DrainHost, "drain", "Drain").content(notices(Tone::Warning, is_last.then_some("No other host takes servos, so nothing can move, and nothing can be deployed."))).ask(format!(
                 "This moves {} to other hosts, and it gets no new ones.{}", counted(host.servos, "servo"), if_data("These pause while their volumes move")
             )))
         }
@@ -90,6 +90,10 @@ fn actions(host: &Host, with_data: &str, is_last: bool) -> Markup {
 }
 
 async fn drain(form: Submitted, Path(host): Path<HostName>) -> Answer<Done> {
+    let obstacles = form.send(call::check_drain(&host)).await?.obstacles;
+    if !obstacles.is_empty() {
+        return Err(Failure::invalid(format!("The drain could not end: {}.", obstacles.join("; "))));
+    }
     form.send(call::drain_host(&host)).await?;
     done(format!("/hosts/{host}"), "The host is draining")
 }

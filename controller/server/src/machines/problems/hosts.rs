@@ -20,7 +20,21 @@ pub(crate) fn all(state: &State, now: Timestamp) -> Vec<Problem> {
             cloned(host, now),
         ]
     };
-    state.hosts_that_belong().map(|host| &**host).flat_map(of_host).flatten().collect()
+    state.hosts_that_belong().map(|host| &**host).flat_map(of_host).flatten().chain(all_drained(state)).collect()
+}
+
+/// As after a drain that was interrupted.
+fn all_drained(state: &State) -> Option<Problem> {
+    let drained = state.hosts_that_belong().find(|host| host.facts.drained_since.is_some())?;
+    state.hosts_that_belong().all(|host| host.is_left()).then(|| {
+        Problem::new(
+            Critical,
+            Kind::NoHosts,
+            Problem::CLUSTER,
+            "every host is drained or lost, so nothing can be deployed or restarted",
+        )
+        .next_step(format!("run `pontoon host undrain {}`", drained.name))
+    })
 }
 
 /// `what` continues a sentence that begins with the host.

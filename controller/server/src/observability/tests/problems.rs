@@ -40,4 +40,8 @@ async fn a_problem_is_shown_as_text_as_a_structure_and_as_a_metric() {
         metrics.contains(r#"pontoon_problem{kind="host_disk_low",subject="pi1",severity="warning"} 1"#),
         "{metrics}"
     );
+
+    api.api.propose(Key::none(), command::DrainHost { host: "pi1".parse().unwrap(), drain: true }).await.unwrap();
+    let first = api.run(call::show_status()).await.1["problem_details"][0].clone();
+    assert_eq!(first["next_step"], "run `pontoon host undrain pi1`", "{first}");
 }
