@@ -42,7 +42,7 @@ pub enum ClientError {
     #[error("{}", explain_not_http(url))]
     NotHttp { url: String },
     /// No controller answers.
-    #[error("no controller answers at {urls} ({reason}): is the cluster running?{}", dev_hint(urls))]
+    #[error("no controller answers at {urls} ({reason}): {}", likely_causes(urls, reason))]
     Unreachable {
         /// All that were tried.
         urls: String,
@@ -73,13 +73,24 @@ pub enum ClientError {
     Archive { path: PathBuf, source: io::Error },
 }
 
-/// Suggests `pontoon dev` if all URLs look like its own: on this machine, without TLS.
-fn dev_hint(urls: &str) -> &'static str {
+/// What the failure of a connection usually means. `reason` is in the words of the operating system.
+fn likely_causes(urls: &str, reason: &str) -> &'static str {
     let is_local = |url: &str| {
         let url = reqwest::Url::parse(url).ok().filter(|url| url.scheme() == "http");
         url.is_some_and(|url| url.host_str().is_some_and(|host| host == "localhost" || host.starts_with("127.")))
     };
-    if cfg!(feature = "server") && urls.split(", ").all(is_local) { " `pontoon dev` starts one here" } else { "" }
+    let reason = reason.to_lowercase();
+    if cfg!(feature = "server") && urls.split(", ").all(is_local) {
+        "is the cluster running? `pontoon dev` starts one here"
+    } else if reason.contains("refused") {
+        "is the cluster running? The machine answers, but nothing listens on that port: check the port, and `systemctl status \
+         pontoon-controller` there"
+    } else if reason.contains("lookup") || reason.contains("dns") {
+        "the name has no address: check its spelling, its DNS record, and the network of this computer"
+    } else {
+        "is the cluster running? Its machines may be off or have new addresses, a firewall or security group may block the port, or \
+         this computer may be outside their network or VPN"
+    }
 }
 
 /// The usual reason is that the URL has the gRPC port instead of the REST port.
@@ -216,4 +227,21 @@ pub(crate) fn innermost(error: &(dyn Error + 'static)) -> String {
         cause = source;
     }
     cause.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreachable_cluster_is_explained_by_how_the_connection_failed() {
+        let said = |reason: &str| {
+            ClientError::Unreachable { urls: "https://192.0.2.1:7700".into(), reason: reason.into() }.to_string()
+        };
+        assert!(said("Connection refused (os error 111)").contains("systemctl status pontoon-controller"));
+        assert!(said("failed to lookup address information: Name or service not known").contains("DNS record"));
+        for silence in ["operation timed out", "No route to host (os error 113)"] {
+            assert!(said(silence).contains("firewall") && said(silence).contains("new addresses"), "{}", said(silence));
+        }
+    }
 }
