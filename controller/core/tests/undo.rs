@@ -293,3 +293,26 @@ fn the_source_of_a_failed_deploy_is_kept_only_while_nothing_is_live() {
         assert_eq!(world.state.kept_blobs::<Vec<_>>().len(), before + usize::from(is_kept));
     }
 }
+
+#[test]
+fn the_first_deployment_of_a_release_is_found_after_a_release_command_and_never_mistaken_for_a_restart() {
+    let (mut world, shop) = (World::with_apps(), "shop".parse::<AppName>().unwrap());
+    world.host("first", "east", MemoryBytes::mib(4096));
+    let Ok(pontoon_core::Reply::Release { number, deployment }) = world.build_of(&shop, &["release", "web"]) else {
+        panic!("no release")
+    };
+    world.tick(std::time::Duration::from_secs(1));
+    world.converge();
+    let first = |world: &World| world.state.first_deployment_of(&shop, number).map(|row| row.id);
+    assert_ne!(
+        world.state.deployment(deployment).unwrap().started_at,
+        world.state.release(&shop, number).unwrap().created_at
+    );
+    assert_eq!(first(&world), Some(deployment));
+    for _ in 0..12 {
+        world.apply(Restart { app: shop.clone() }).unwrap();
+        world.converge();
+        assert!(first(&world).is_none_or(|id| id == deployment));
+    }
+    assert_eq!((world.state.deployment(deployment), first(&world)), (None, None));
+}

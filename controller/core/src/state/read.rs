@@ -11,6 +11,7 @@ use pontoon_model::{
 };
 
 use super::{Acme, Edge, Settings, State, Trust};
+use crate::plan::KEPT_PER_APP;
 
 impl State {
     /// Raft index of the last applied entry.
@@ -117,6 +118,14 @@ impl State {
     /// The newest deployment of a release.
     pub fn deployment_of(&self, app: &AppName, release: ReleaseNumber) -> Option<&Arc<Deployment>> {
         self.deployments().rev().find(|deployment| deployment.app == *app && deployment.release == release)
+    }
+
+    /// The deployment that a release was made for; its later ones are restarts. `None` if that one may have been deleted.
+    pub fn first_deployment_of(&self, app: &AppName, release: ReleaseNumber) -> Option<&Arc<Deployment>> {
+        let oldest = self.deployments().find(|deployment| deployment.app == *app && deployment.release == release)?;
+        let over = || self.unsettled.over_deployments(app);
+        let may_follow_a_deleted_one = over().count() >= KEPT_PER_APP && over().next() == Some(oldest.id);
+        (!may_follow_a_deleted_one).then_some(oldest)
     }
 
     /// An app's newest deployment that is over.

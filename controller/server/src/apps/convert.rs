@@ -108,6 +108,8 @@ pub(crate) fn bundle_size(release: &Release) -> MemoryBytes {
 /// The state of a release, and the deployment that is in progress or has failed.
 fn outcome<'a>(state: &'a State, app: &App, release: &Release) -> (ReleaseState, Option<&'a Deployment>) {
     let (number, was_live) = (release.number, app.been_live.contains(&release.number));
+    let is_first =
+        |row: &Deployment| state.first_deployment_of(&app.name, number).is_some_and(|first| first.id == row.id);
     match state.deployment_of(&app.name, number).map(|row| &**row) {
         _ if app.live.is_some_and(|live| live.release == number) => (ReleaseState::Live, None),
         Some(row) if !row.phase.is_over() => (ReleaseState::Deploying, Some(row)),
@@ -115,9 +117,7 @@ fn outcome<'a>(state: &'a State, app: &App, release: &Release) -> (ReleaseState,
             (ReleaseState::Beside, None)
         }
         // A later deployment of a release that was live is a restart, whose failure is not that of the release.
-        Some(row)
-            if matches!(row.phase, Phase::Failed { .. }) && (!was_live || row.started_at == release.created_at) =>
-        {
+        Some(row) if matches!(row.phase, Phase::Failed { .. }) && (!was_live || is_first(row)) => {
             (ReleaseState::Failed, Some(row))
         }
         _ if was_live => (ReleaseState::Replaced, None),

@@ -47,11 +47,7 @@ fn outcome_of(state: &State, build: &Build) -> Option<Outcome> {
         BuildState::Ended { .. } => {}
     }
     let release = state.release_of_build(&build.app, build.id)?;
-    // Its later deployments are restarts.
-    let first = state
-        .deployments()
-        .rev()
-        .find(|row| row.app == build.app && row.release == release.number && row.started_at == release.created_at)?;
+    let first = state.first_deployment_of(&build.app, release.number)?;
     Some(match &first.phase {
         Phase::Failed { reason, .. } => Outcome::Failed(reason.clone()),
         phase if phase.is_over() => Outcome::Live(release.number),
