@@ -99,3 +99,6 @@ pub(crate) const DATA_ARCHITECTURE: u32 = 6;
 
 /// From this level on a second controller votes only once there is a third, and controllers tell each other more about themselves.
 pub const ODD_VOTERS: u32 = 6;
+
+/// From this level on a new invitation replaces the roles of the one before.
+pub const FRESH_INVITATIONS: u32 = 6;

@@ -94,6 +94,19 @@ fn an_invitation_expires_for_passwords_and_for_single_sign_on() {
 }
 
 #[test]
+fn a_new_invitation_has_only_its_own_roles() {
+    for wait in [1, 61] {
+        let mut world = world();
+        world.apply(RaiseFeatureLevel { to: pontoon_core::level::FRESH_INVITATIONS }).unwrap();
+        world.invite("guest", true);
+        world.tick(Duration::from_secs(wait));
+        let link = world.invite("guest", false);
+        world.sign_in("guest", link).unwrap();
+        assert_eq!(world.state.roles_of(world.state.user(&email("guest")).unwrap()), Roles::default());
+    }
+}
+
+#[test]
 fn the_last_admin_stays() {
     let mut world = world();
     world.person("first", true);

@@ -7,6 +7,7 @@ use pontoon_model::{Digest, ProjectName, TokenId};
 
 use super::sign_in::use_code;
 use crate::command::{ChangeUser, UserChange};
+use crate::level::FRESH_INVITATIONS;
 use crate::{Rejected, State};
 
 /// Balancers get all that are signed in as one entry.
@@ -33,8 +34,11 @@ impl State {
                 }
                 self.check_roles(roles)?;
                 self.sign_in_mut().removed.remove(email);
-                (user.invitation, user.roles) =
-                    (Some(self.one_time_secret(*invitation, *ttl)?), user.roles.union(roles));
+                user.invitation = Some(self.one_time_secret(*invitation, *ttl)?);
+                user.roles = match self.header.feature_level >= FRESH_INVITATIONS {
+                    true => roles.clone(),
+                    false => user.roles.union(roles),
+                };
             }
             UserChange::Reset { invitation, ttl, totp } => {
                 user.invitation = Some(self.one_time_secret(*invitation, *ttl)?);

@@ -53,6 +53,9 @@ pub(crate) async fn invite(
     Json(body): Json<InviteUser>,
 ) -> ApiResult<Applied<Invitation>> {
     let InviteUser { email, roles, link } = body;
+    if api.newest_state().await?.user(&email).is_some_and(|user| !user.can_sign_in() && !roles.includes(&user.roles)) {
+        api.require_level(level::FRESH_INVITATIONS, "an invitation with fewer roles than the one before").await?;
+    }
     make_link(&api, &caller, email, link, |invitation, ttl| UserChange::Invite { invitation, ttl, roles }).await
 }
 
