@@ -16,6 +16,7 @@ pub mod balance;
 pub mod certificates;
 pub mod check;
 pub mod command;
+pub mod data_folders;
 pub mod drain;
 pub mod entry;
 pub mod groups;

@@ -376,7 +376,7 @@ fn uses_links(state: &State, want: &Want<'_>) -> bool {
 }
 
 /// Rented machines come and go, agents of the first release know no volumes, and plain processes cannot have any.
-fn has_place_for_volumes(state: &State, host: &Host, app: &AppName) -> bool {
+pub(crate) fn has_place_for_volumes(state: &State, host: &Host, app: &AppName) -> bool {
     if let Some(row) = state.volumes_of(app) {
         return row.host == host.name;
     }

@@ -7,6 +7,7 @@ mod base_images;
 mod certificates;
 mod common;
 mod data;
+mod data_folders;
 mod destroyed_apps;
 mod edge;
 mod firewall;

@@ -210,6 +210,9 @@ pub struct Build {
     /// If it makes an existing release for hosts of another architecture: which.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub architecture: Option<Architecture>,
+    /// Which of the app's files its release keeps, and which not. Each begins with `note:` or `warning:`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,6 +1,6 @@
 //! Detects an app's runtime and start commands from its files. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_api::manifest::{Manifest, check_packages};
 use pontoon_api::runtimes::{self, Chosen, Known};
@@ -10,7 +10,7 @@ use super::inspect::Inspection;
 use super::languages::{self, Rules};
 use super::platforms::{self, Import};
 use super::schedule::Schedule;
-use super::{Note, SourceError, locks, own_image, procfile, steps, versions, web};
+use super::{Note, SourceError, locks, own_image, procfile, ruby, steps, versions, web};
 
 /// What was detected in a source.
 #[derive(Debug, Clone, PartialEq)]
@@ -28,6 +28,8 @@ pub struct Detected {
     pub health: HealthCheck,
     /// Its runtime, and other settings of pontoon.toml.
     pub settings: ReleaseSettings,
+    /// As [`ReleaseSettings::data_folders`], without those of its image.
+    pub data_folders: Option<BTreeSet<String>>,
     /// The files that decided it, e.g. `requirements.txt, Procfile`.
     pub because: String,
 }
@@ -130,7 +132,13 @@ fn with_manifest(
     because.extend(wanted.filter(|_| manifest.build.runtime.is_none()).map(|wanted| wanted.from.to_owned()));
     because.extend([commands_from].into_iter().filter(|from| !from.is_empty()));
     because.dedup();
+    let folder = match builder.name() {
+        "dockerfile" => own_image::working_folder(files, &manifest),
+        _ => Some("/app".to_owned()),
+    };
+    let storage = folder.zip(ruby::sqlite_folder(files)).map(|(folder, storage)| format!("{folder}/{storage}"));
     Ok(Detected {
+        data_folders: (manifest.container.image_volumes != Some(false)).then(|| storage.into_iter().collect()),
         language,
         builder,
         processes: commands.into_iter().map(|(name, command)| (name, Process { command })).collect(),

@@ -223,7 +223,7 @@ fn is_requirements(path: &str) -> bool {
 
 /// Files that are read because they may tell the app's language, its version or how it starts. Of long ones the beginning is
 /// enough.
-const READ: [&str; 30] = [
+const READ: [&str; 31] = [
     ".node-version",
     ".nvmrc",
     ".python-version",
@@ -238,6 +238,7 @@ const READ: [&str; 30] = [
     "Pipfile",
     "Pipfile.lock",
     "composer.lock",
+    "config/database.yml",
     "go.work",
     "manage.py",
     "manifest.json",

@@ -31,6 +31,12 @@ pub(super) fn entrypoint(files: &Inspection, dockerfile: &str) -> Option<Entrypo
     Dockerfile::parse(files.text(normalized(dockerfile))?).ok()?.entrypoint()
 }
 
+/// Where the Dockerfile runs the app, without a trailing slash.
+pub(super) fn working_folder(files: &Inspection, manifest: &Manifest) -> Option<String> {
+    let dockerfile = Dockerfile::parse(files.text(path_of(files, manifest))?).ok()?;
+    Some(dockerfile.working_folder()?.trim_end_matches('/').to_owned())
+}
+
 /// The commands of a Procfile become the arguments of the image's `ENTRYPOINT`, which may start the same server for each of them. That
 /// is refused for an app that `is_new`.
 pub(super) fn check_entrypoint(

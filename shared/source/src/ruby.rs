@@ -96,6 +96,17 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
     })
 }
 
+/// The folder in which a Rails app has its SQLite databases in production, unless it has code there, too. The file is a template, so
+/// it is not read as YAML.
+pub(super) fn sqlite_folder(files: &Inspection) -> Option<&'static str> {
+    let mut production = (files.text("config/database.yml")?.lines())
+        .skip_while(|line| !line.starts_with("production:"))
+        .skip(1)
+        .take_while(|line| !line.starts_with(|first: char| first.is_ascii_alphabetic()));
+    let is_in_storage = |value: &str| value.split([' ', '"', '\'']).any(|word| word.starts_with("storage/"));
+    production.any(|line| line.trim().strip_prefix("database:").is_some_and(is_in_storage)).then_some("storage")
+}
+
 /// The Debian packages that the app's gems need.
 pub(super) fn packages(files: &Inspection) -> Vec<String> {
     let gems = gems(files);

@@ -95,6 +95,7 @@ mod tests {
     #[test]
     fn the_list_shows_what_came_of_a_build_or_what_it_waits_for() {
         let ended = Build {
+            notes: Vec::new(),
             id: BuildId(3),
             app: "shop".parse().unwrap(),
             state: "succeeded".into(),

@@ -486,6 +486,7 @@ pub(super) async fn follow_build(
             }
             BuildState::Succeeded => {
                 if let Some(deployment) = build.deployment {
+                    build.notes.iter().for_each(|note| progress.line(&output::escaped(note)));
                     return Ok(deployment);
                 }
             }

@@ -13,7 +13,7 @@ use super::side_release::has_own_variables;
 use super::undo::{difference, patch};
 use crate::command::{BuildSource, CancelBuild, CancelDeployment, EndBuild, Restart, ScaleByRules};
 use crate::level::{CAREFUL_DEPLOYS, UNDO, WAKING_RELEASES};
-use crate::{Op, Outcome, Rejected, Reply, State};
+use crate::{Op, Outcome, Rejected, Reply, State, data_folders};
 
 impl State {
     pub(super) fn build_source(&mut self, command: &BuildSource) -> Outcome {
@@ -146,7 +146,7 @@ impl State {
         if let Some(plan) = &mut preview {
             env.extend(std::mem::take(&mut plan.env));
         }
-        let release = Release {
+        let mut release = Release {
             app: app.name.clone(),
             number: ReleaseNumber(0),
             created_at: self.header.time,
@@ -170,6 +170,13 @@ impl State {
         }
         let runs_beside =
             self.edge.beside_of(&app.name).iter().any(|beside| beside.what == SideReleaseOrigin::Build(build.id));
+        data_folders::add_declared(
+            &mut release.settings,
+            command.facts.image.as_ref().map_or(&[], |image| &image.volumes),
+        );
+        if !runs_beside {
+            data_folders::add_volumes(self, &app, &mut release);
+        }
         Ok(self.with_undo(&build.app, |state| match runs_beside {
             true => state.start_built_side_release(build.id, app, release),
             false => state.make_release(app, release),

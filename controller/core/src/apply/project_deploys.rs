@@ -311,15 +311,9 @@ impl State {
 /// Each gets the name that an anonymous volume at its path would have.
 fn add_image_volumes(settings: &mut ReleaseSettings, service: &str, paths: &[String]) {
     for path in paths {
-        let (container, name) = (&settings.container, VolumeSettings::anonymous_name(service, path));
+        let name = VolumeSettings::anonymous_name(service, path);
         let volume = VolumeSettings { path: path.trim_end_matches('/').to_owned(), size: None };
-        let mut taken = (settings.volumes.values().map(|volume| &volume.path))
-            .chain(container.volume_mounts.keys())
-            .chain(container.mounts.keys())
-            .chain(container.tmpfs.keys())
-            .chain(container.host.mounts.keys());
-        let is_free = !taken.any(|known| *known == volume.path);
-        drop(taken);
+        let is_free = !settings.has_mount_at(&volume.path);
         if is_free && volume.check(&name).is_ok() && settings.volumes.len() < VolumeSettings::MOST {
             settings.volumes.entry(name).or_insert(volume);
         }

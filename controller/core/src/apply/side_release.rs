@@ -58,6 +58,11 @@ impl State {
     ) -> Result<(), Rejected> {
         check_web(&app.name, build.processes.keys())?;
         refuse_beside(&app.name, &build.settings)?;
+        // Once promoted, it would run without the volume.
+        if let Some(live) = self.live_release(&app.name).filter(|live| crate::data_folders::has_volume(&live.settings))
+        {
+            refuse_beside(&app.name, &live.settings)?;
+        }
         if let Some(plan) = &build.settings.preview {
             plan.env.keys().try_for_each(|name| check_env_name(name))?;
             plan.env.values().try_for_each(|value| self.check_secret(value))?;

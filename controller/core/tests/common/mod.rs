@@ -140,6 +140,12 @@ impl World {
         Entry { time: self.now, commands: vec![KeyedCommand { key, command: command.into() }] }
     }
 
+    /// Goes on with a state that no entry has led to, as after a restore.
+    pub fn restart_from(&mut self, state: State) {
+        self.mirror = rows(&state, &self.mirror);
+        self.state = state;
+    }
+
     /// Applies the changes of the newest entry to the mirror.
     fn follow(&mut self, entry: &Entry) {
         for change in self.state.take_changes() {

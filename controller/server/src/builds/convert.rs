@@ -1,7 +1,7 @@
 //! Converts builds to REST responses.
 
 use pontoon_api::{self as api, runtimes};
-use pontoon_core::State;
+use pontoon_core::{State, data_folders};
 use pontoon_model::{Build, BuildOutcome, BuildState};
 
 use crate::apps::convert::WaitReasons;
@@ -19,7 +19,9 @@ pub(crate) fn build(state: &State, build: &Build, waiting: &WaitReasons) -> api:
             (api::states::BuildState::Failed, Some(reason.clone()), last_lines.clone())
         }
     };
-    let release = state.release_of_build(&build.app, build.id).map(|release| release.number);
+    let release = state.release_of_build(&build.app, build.id);
+    let notes = release.map(|release| data_folders::notes(&build.settings, release)).unwrap_or_default();
+    let release = release.map(|release| release.number);
     let deployment = release.and_then(|release| state.deployment_of(&build.app, release)).map(|row| row.id);
     api::Build {
         id: build.id,
@@ -30,6 +32,7 @@ pub(crate) fn build(state: &State, build: &Build, waiting: &WaitReasons) -> api:
         runtime: runtimes::label(&build.settings.builder_of(build.language)),
         reason,
         last_lines,
+        notes,
         release,
         deployment,
         created_at: build.created_at.0,

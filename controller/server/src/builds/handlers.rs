@@ -57,6 +57,9 @@ pub(crate) async fn start(
     } else {
         detected.settings.required_env = variables::required(&detected.manifest);
     }
+    if api.feed.look(|state| state.feature_level() >= level::DATA_FOLDERS) {
+        detected.settings.data_folders = detected.data_folders.take();
+    }
     detected.settings.version = body.version;
     detected.settings.canary = body.canary.map(checked).transpose()?;
     variables::check(&api.feed.snapshot(), &app, &detected.manifest, body.preview.as_ref())?;

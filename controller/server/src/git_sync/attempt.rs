@@ -3,7 +3,7 @@
 use axum::extract::State as Context;
 use pontoon_api::source::MAX_PACKED;
 use pontoon_api::{ErrorCode, StartBuild};
-use pontoon_core::{State, view};
+use pontoon_core::{State, data_folders, view};
 use pontoon_model::git::{Attempt, GitRow, Outcome};
 use pontoon_model::{AppName, Build, BuildOutcome, BuildState, Commit, Phase};
 use pontoon_source::packed::secret_warning;
@@ -35,7 +35,15 @@ pub(super) fn advanced(state: &State, attempt: &Attempt) -> Option<Attempt> {
         (Outcome::Live(_), Some(build)) => outcome_of(state, build)?,
         _ => return None,
     };
-    (outcome != attempt.outcome).then(|| Attempt { outcome, reported: false, ..attempt.clone() })
+    if outcome == attempt.outcome {
+        return None;
+    }
+    let mut notes = attempt.notes.clone();
+    if let Some(build) = build.filter(|_| attempt.outcome == Outcome::Deploying) {
+        let release = state.release_of_build(&build.app, build.id);
+        notes.extend(release.into_iter().flat_map(|release| data_folders::notes(&build.settings, release)));
+    }
+    Some(Attempt { outcome, notes, reported: false, ..attempt.clone() })
 }
 
 fn outcome_of(state: &State, build: &Build) -> Option<Outcome> {

@@ -276,10 +276,10 @@ async fn a_removed_controller_is_revoked_unless_its_trust_is_kept() {
         (config.id, config.members[1].id) = (id, id);
         (config.join, config.founding) = (true, None);
     });
-    until("it to vote again", async || {
+    until("it to be a member again, which waits for a third to vote", async || {
         let listed = cluster.try_send(0, call::list_controllers()).await?;
-        let votes = |row: &Value| row["id"] == "c11" && (row["role"] == "voter" || row["role"] == "leader");
-        if listed.as_array().is_some_and(|rows| rows.iter().any(votes)) { Ok(()) } else { Err(listed.to_string()) }
+        let is_back = |row: &Value| row["id"] == "c11" && row["role"] == "learner" && row["lag"] == 0;
+        if listed.as_array().is_some_and(|rows| rows.iter().any(is_back)) { Ok(()) } else { Err(listed.to_string()) }
     })
     .await;
     assert_eq!(remove(&cluster, "c1", false).await["revoked"], true);

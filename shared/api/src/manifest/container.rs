@@ -42,7 +42,7 @@ pub struct ContainerSection {
     group_add: Vec<String>,
     stop_grace: Option<u32>,
     completion: Completion,
-    image_volumes: bool,
+    pub image_volumes: Option<bool>,
     image_health_check: bool,
     host: HostAccess,
 }
@@ -110,7 +110,7 @@ impl ContainerSection {
             group_add: self.group_add.clone(),
             stop_grace_secs: self.stop_grace,
             completion: self.completion,
-            uses_image_volumes: self.image_volumes,
+            uses_image_volumes: self.image_volumes == Some(true),
             uses_image_health_check: self.image_health_check,
             host: self.host.clone(),
         })

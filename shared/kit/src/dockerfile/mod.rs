@@ -55,6 +55,12 @@ impl Dockerfile {
         words.iter().any(|word| !word.is_empty()).then_some(Entrypoint { words, has_command })
     }
 
+    /// The last `WORKDIR`, of any stage, if it is an absolute path without variables.
+    pub fn working_folder(&self) -> Option<&str> {
+        let last = self.instructions.iter().rfind(|instruction| instruction.name == "WORKDIR")?;
+        Some(last.rest.trim().trim_matches('"')).filter(|path| path.starts_with('/') && !path.contains('$'))
+    }
+
     /// The error begins with the number of the line.
     pub fn parse(text: &str) -> Result<Self, String> {
         if text.contains('\r') && !text.contains('\n') {

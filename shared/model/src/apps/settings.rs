@@ -143,6 +143,9 @@ pub struct ReleaseSettings {
     /// The person who made the build or the release.
     #[since(5)]
     pub user: Option<crate::accounts::Email>,
+    /// Where the app means to keep files, by its source and its image's `VOLUME`. `None` if these get neither a volume nor a warning.
+    #[since(6)]
+    pub data_folders: Option<BTreeSet<String>>,
 }
 
 /// A canary that gets a larger share of the requests in steps, and goes live after the last one, as long as it does no worse than the
@@ -215,6 +218,16 @@ pub struct OtherArchitecture {
 }
 
 impl ReleaseSettings {
+    /// Whether anything is mounted at exactly this path. A mount above it does not count: Docker puts a `VOLUME` on top of that.
+    pub fn has_mount_at(&self, path: &str) -> bool {
+        let container = &self.container;
+        self.volumes.values().any(|volume| volume.path == path)
+            || container.volume_mounts.contains_key(path)
+            || container.mounts.contains_key(path)
+            || container.tmpfs.contains_key(path)
+            || container.host.mounts.contains_key(path)
+    }
+
     /// What the servos of a release run in.
     pub fn runtime_of(&self, language: Language) -> Runtime {
         self.runtime.clone().unwrap_or_else(|| language.into())

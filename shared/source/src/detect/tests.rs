@@ -480,3 +480,21 @@ fn declared_processes_add_to_the_detected_web_unless_the_app_is_a_worker() {
         assert_eq!(names.join(" "), *expected, "{files:?} {live_has_web:?}");
     }
 }
+
+#[test]
+fn rails_keeps_its_sqlite_databases_in_storage() {
+    let sqlite = "development:\n  database: storage/development.sqlite3\n\n# Four databases\nproduction:\n  primary:\n    <<: *default\n    \
+                  database: storage/production.sqlite3\n";
+    let postgres = "production:\n  # database: storage/production.sqlite3\n  database: shop\ntest:\n  database: storage/test.sqlite3\n";
+    let dockerfile =
+        ("Dockerfile", "FROM ruby AS base\nWORKDIR /rails\nFROM base\nCMD [\"./bin/rails\", \"server\"]\n");
+    let folders = |database: &str, more: Files| {
+        let rails = [("Gemfile", "gem 'rails'\ngem 'puma'"), ("config.ru", ""), ("config/database.yml", database)];
+        let detected = detect(&Inspection::from_files(&[&rails, more].concat()), &Default::default()).unwrap();
+        detected.data_folders.map(|folders| Vec::from_iter(folders).join(" "))
+    };
+    assert_eq!(folders(sqlite, &[dockerfile]).unwrap(), "/rails/storage");
+    assert_eq!(folders(&sqlite.replace('\n', "\r\n"), &[]).unwrap(), "/app/storage");
+    assert_eq!(folders(postgres, &[dockerfile]).unwrap(), "");
+    assert_eq!(folders(sqlite, &[("pontoon.toml", "[container]\nimage_volumes = false")]), None);
+}

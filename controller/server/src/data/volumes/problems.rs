@@ -6,7 +6,9 @@ use pontoon_api::states::ServiceState;
 use pontoon_api::volumes::Volume;
 use pontoon_core::{State, recovery, replica, volumes};
 use pontoon_kit::clock;
-use pontoon_model::{App, AppName, Failover, HostState, Leftover, Loss, Replica, Takeover, Timestamp, VolumeAction, VolumesRow};
+use pontoon_model::{
+    App, AppName, Failover, HostState, Leftover, Loss, Replica, Takeover, Timestamp, VolumeAction, VolumesRow,
+};
 
 use crate::data::services;
 
