@@ -103,5 +103,5 @@ pub const ODD_VOTERS: u32 = 6;
 /// From this level on a new invitation replaces the roles of the one before.
 pub const FRESH_INVITATIONS: u32 = 6;
 
-/// From this level on a new app gets volumes for its data folders.
+/// From this level on a new app gets volumes for its data folders, and a volume that was renamed is refused.
 pub const DATA_FOLDERS: u32 = 6;

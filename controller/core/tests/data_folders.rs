@@ -86,3 +86,17 @@ fn an_app_that_runs_already_or_has_several_servos_is_told_the_line_to_add() {
         "it was turned off"
     );
 }
+
+#[test]
+fn a_renamed_volume_does_not_start_empty() {
+    let mut world = world();
+    deploy(&mut world, &with_volume("db", "/data"), &[]);
+    refused(
+        queue(&mut world, &with_volume("postgres", "/data"), None),
+        Conflict,
+        "the files of shop are in the volume db",
+    );
+    assert_eq!(deploy(&mut world, &with_volume("db", "/srv"), &[]).0, "db:/srv");
+    assert_eq!(deploy(&mut world, &with_volume("other", "/data"), &[]).0, "other:/data");
+    assert_eq!(deploy(&mut world, &with_volume("db", "/data"), &[]).0, "db:/data", "it exists, so it is not empty");
+}

@@ -12,7 +12,7 @@ use super::autoscale::check_rules;
 use super::side_release::has_own_variables;
 use super::undo::{difference, patch};
 use crate::command::{BuildSource, CancelBuild, CancelDeployment, EndBuild, Restart, ScaleByRules};
-use crate::level::{CAREFUL_DEPLOYS, UNDO, WAKING_RELEASES};
+use crate::level::{CAREFUL_DEPLOYS, DATA_FOLDERS, UNDO, WAKING_RELEASES};
 use crate::{Op, Outcome, Rejected, Reply, State, data_folders};
 
 impl State {
@@ -73,6 +73,9 @@ impl State {
         }
         let volumes = &settings.volumes;
         volumes.iter().try_for_each(|(name, volume)| volume.check(name)).map_err(Rejected::invalid)?;
+        if self.header.feature_level >= DATA_FOLDERS {
+            self.check_not_renamed(&app.name, settings)?;
+        }
         if settings.replica.is_some() && crate::replica::wanted(self, &app.name).is_none() {
             crate::replica::check_sites(self, &app.name)?;
         }

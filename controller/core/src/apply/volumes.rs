@@ -2,7 +2,7 @@
 
 use pontoon_model::{
     AppName, HostName, HostState, Leftover, Location, ReleaseNumber, ReleaseSettings, Servo, Timestamp, Volume,
-    VolumesRow,
+    VolumeSettings, VolumesRow,
 };
 
 use crate::command::{ForgetLeftover, PlaceVolumes, PruneVolumes, RemoveVolume};
@@ -27,6 +27,25 @@ impl State {
         if row.volumes.len() > known {
             self.volumes.insert(app.clone(), row.into());
         }
+    }
+
+    /// Refuses settings that put a new, empty volume in the place of one with files, as after a change of its name.
+    pub(super) fn check_not_renamed(&self, app: &AppName, settings: &ReleaseSettings) -> Result<(), Rejected> {
+        let owner = self.data_owner(app);
+        let Some((live, row)) = self.live_release(app).zip(self.volumes_of(owner)) else { return Ok(()) };
+        let is_left = |name: &String| {
+            !settings.volumes.contains_key(name) && row.volumes.get(name).is_some_and(|volume| volume.has_files)
+        };
+        for (old, VolumeSettings { path, .. }) in live.settings.volumes.iter().filter(|(name, _)| is_left(name)) {
+            let mut new = settings.volumes.iter().filter(|(name, _)| !row.volumes.contains_key(*name));
+            if let Some((new, _)) = new.find(|(_, volume)| volume.path == *path) {
+                return Err(Rejected::conflict(format!(
+                    "{path} would be the new, empty volume {new}, but the files of {app} are in the volume {old}; give it the name {old} \
+                     again. To start empty on purpose, scale {app} to 0 and run `pontoon volume remove {old} --app {owner}` first"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Records that the volumes of a running servo exist.
