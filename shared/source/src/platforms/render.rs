@@ -3,6 +3,7 @@
 
 use anyhow::bail;
 use pontoon_api::manifest::{Encoding, Variable};
+use pontoon_model::VolumeSettings;
 use serde_json::Value;
 
 use super::draft::{Draft, process_name};
@@ -13,6 +14,8 @@ use crate::site::normalized;
 
 /// Services that agree in these have the same build.
 const BUILD: [&str; 6] = ["runtime", "env", "rootDir", "buildCommand", "dockerfilePath", "dockerContext"];
+/// Where Render runs an app without a Dockerfile. Here that is `/app`.
+const SOURCE_FOLDER: &str = "/opt/render/project/src/";
 const KEY_VALUE: [&str; 2] = ["redis", "keyvalue"];
 
 pub(super) fn read(mut top: Node, draft: &mut Draft<'_>) -> anyhow::Result<()> {
@@ -92,6 +95,7 @@ fn build(mut service: Node, draft: &mut Draft<'_>) -> anyhow::Result<()> {
 }
 
 fn service(mut service: Node, groups: &[Node], draft: &mut Draft<'_>) -> anyhow::Result<()> {
+    let is_image = ["runtime", "env"].iter().any(|key| text(&service, key) == "docker");
     BUILD.iter().chain(&["staticPublishPath"]).for_each(|key| drop(service.take(key)));
     let (kind, name) = (service.take("type").required()?, service.take("name").required()?);
     let command = service.take("startCommand").text()?.or(service.take("dockerCommand").text()?);
@@ -129,7 +133,15 @@ fn service(mut service: Node, groups: &[Node], draft: &mut Draft<'_>) -> anyhow:
     let mut disk = service.take("disk");
     if disk.is_set() {
         let size = disk.take("sizeGB").text()?.map(|size| size + "G");
-        draft.volume(&disk.take("name").required()?, &disk.take("mountPath").required()?, size);
+        let (name, path) = (disk.take("name").required()?, disk.take("mountPath").required()?);
+        draft.volume(&name, &path, size);
+        // At both paths: an app may find it beside its code, or by the path that it had at Render.
+        if let Some(below) = path.trim_end_matches('/').strip_prefix(SOURCE_FOLDER).filter(|_| !is_image) {
+            draft.set(
+                &["container", "volume_mounts", &format!("/app/{below}"), "volume"],
+                Some(VolumeSettings::name_for(&name)),
+            );
+        }
         draft.unused(disk);
     }
     if kind == "web" {

@@ -514,3 +514,14 @@ fn plans_follow_the_start_command_the_lock_file_and_the_framework() {
         r#"{"scripts": {"start": "./migrate && node dist/server/entry.mjs"}, "dependencies": {"@astrojs/node": "9"}}"#;
     assert_eq!(web(&plan(&[("package.json", astro)])), "./migrate && HOST=0.0.0.0 node dist/server/entry.mjs");
 }
+
+#[test]
+fn a_disk_below_the_source_at_render_is_below_the_source_here_too() {
+    let blueprint = "services:\n  - {type: web, name: shop, runtime: python, startCommand: serve, disk: {name: Uploads, mountPath: \
+                     /opt/render/project/src/public/uploads/}}";
+    let settings = crate::detect(&Inspection::from_files(&[("render.yaml", blueprint), PYTHON]), &Default::default())
+        .unwrap()
+        .settings;
+    assert_eq!(settings.volumes["uploads"].path, "/opt/render/project/src/public/uploads");
+    assert_eq!(settings.container.volume_mounts["/app/public/uploads"].volume, "uploads");
+}
