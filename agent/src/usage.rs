@@ -52,6 +52,10 @@ impl Meter {
                 servos: servos(&before, &now),
                 volumes: self.volumes.borrow().clone(),
                 lag: self.lag.borrow().clone(),
+                unkept: (now.servos.values())
+                    .filter(|used| !used.unkept.is_empty())
+                    .map(|used| (used.servo, used.unkept.clone()))
+                    .collect(),
             });
             before = now;
         }
@@ -151,6 +155,7 @@ mod tests {
             memory: MemoryBytes(7),
             received: Some(received),
             sent: None,
+            unkept: Vec::new(),
         };
         let counters = |at, servos: &[Used]| Counters {
             at,

@@ -160,9 +160,18 @@ pub(crate) async fn change(
         return Ok(output::print(session.format, &changed, |_| done.to_owned())?);
     };
     let progress = Progress::start();
+    warn_of_unkept_files(&session.client, app, &progress).await;
     let on_interrupt = format!("the deployment continues in the cluster; `pontoon ps --app {app}` shows its progress");
     let deployment = unless_interrupted(deployment(&session.client, app, id, &progress), &on_interrupt).await?;
     live(session, app, &deployment, progress).await
+}
+
+/// The change is under way, so a failure to ask must not end the command.
+async fn warn_of_unkept_files(client: &Client, app: &AppName, progress: &Progress) {
+    let usage = client.send(call::show_usage()).await.unwrap_or_default();
+    if let Some(text) = pontoon_api::usage::UnkeptFiles::warning(&usage.unkept_files, app) {
+        progress.line(&output::escaped(&format!("warning: {text}")));
+    }
 }
 
 /// Prints that a release is live, and its URL.

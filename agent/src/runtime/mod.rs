@@ -147,6 +147,8 @@ pub struct Used {
     /// Bytes over the network, if the runtime counts them.
     pub received: Option<u64>,
     pub sent: Option<u64>,
+    /// Database files that it has written outside its volumes.
+    pub unkept: Vec<String>,
 }
 
 /// A change in the runtime, sent so that the agent does not have to poll.

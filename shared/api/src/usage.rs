@@ -9,6 +9,28 @@ pub struct Usage {
     /// Empty for a token that is for single apps.
     pub hosts: Vec<HostUsage>,
     pub servos: Vec<ServoUsage>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unkept_files: Vec<UnkeptFiles>,
+}
+
+/// Database files that a servo has written outside its volumes, and that are deleted with it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UnkeptFiles {
+    pub servo: ServoId,
+    pub app: AppName,
+    pub paths: Vec<String>,
+}
+
+impl UnkeptFiles {
+    /// For somebody who replaces the servos of `app`.
+    pub fn warning(all: &[Self], app: &AppName) -> Option<String> {
+        let Self { servo, paths, .. } = all.iter().find(|files| files.app == *app)?;
+        Some(format!(
+            "servo {servo} of {app} has written {} outside any volume, and what it has written there is deleted when it is replaced. To keep \
+             a database, put it in a volume; `pontoon cp` copies files out of a servo that still runs",
+            paths.join(", ")
+        ))
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -31,6 +31,9 @@ pub struct HostUsage {
     /// For each primary of a replicated service: the bytes of WAL that its connected standbys have yet to replay.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub lag: BTreeMap<ServoId, BTreeMap<MemberId, u64>>,
+    /// The paths of database files that servos have written outside their volumes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unkept: BTreeMap<ServoId, Vec<String>>,
 }
 
 /// What a servo uses.

@@ -31,6 +31,7 @@ pub(crate) mod saved_image;
 mod servo;
 mod session;
 mod socket;
+mod unkept;
 mod usage;
 mod volumes;
 

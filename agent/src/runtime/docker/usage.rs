@@ -52,7 +52,7 @@ impl DockerRuntime {
                 continue;
             };
             if let Some(stats) = self.stats(&id).await {
-                found.push(of_servo(servo, &stats));
+                found.push(Used { unkept: self.unkept_databases(servo).await, ..of_servo(servo, &stats) });
             }
         }
         found
@@ -68,6 +68,7 @@ fn of_servo(servo: ServoId, stats: &ContainerStatsResponse) -> Used {
         memory: stats.memory_stats.as_ref().map(used).unwrap_or_default(),
         received: networks.clone().map(|all| all.filter_map(|network| network.rx_bytes).sum()),
         sent: networks.map(|all| all.filter_map(|network| network.tx_bytes).sum()),
+        unkept: Vec::new(),
     }
 }
 

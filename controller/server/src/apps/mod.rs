@@ -15,6 +15,7 @@ pub(crate) mod releases;
 pub(crate) mod servos;
 pub(crate) mod side_release;
 pub(crate) mod terminals;
+pub(crate) mod unkept;
 
 #[cfg(test)]
 mod tests;

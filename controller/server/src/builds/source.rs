@@ -10,6 +10,7 @@ use http::HeaderMap;
 use http::header::CONTENT_LENGTH;
 use pontoon_api::query::UploadQuery;
 use pontoon_api::source::{MAX_IMAGE_PACKED, MAX_PACKED};
+use pontoon_api::usage::UnkeptFiles;
 use pontoon_api::{DownloadSource, ErrorCode, Source};
 use pontoon_core::{State, level};
 use pontoon_model::{AppName, ProcessName};
@@ -18,6 +19,7 @@ use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 
 use super::download::Downloads;
+use crate::apps::unkept::unkept_files;
 use crate::blobs::{BlobError, Incoming};
 use crate::rest::Api;
 use crate::rest::error::{ApiError, ApiResult};
@@ -128,6 +130,12 @@ pub(crate) async fn accept(
         let copies = api.replicator.replicate(blob).await?;
         tracing::info!(app = app.map(AppName::as_str), digest = %blob.digest, size = %blob.size, copies, "a source was uploaded");
     }
+    let mut notes = Vec::new();
+    if let Some(app) = app.filter(|app| state.live_release(app).is_some()) {
+        notes
+            .extend(UnkeptFiles::warning(&unkept_files(api, &state).await, app).map(|text| format!("warning: {text}")));
+    }
+    notes.extend(detected.notes.iter().map(ToString::to_string));
     Ok(Source {
         missing_variables: super::variables::missing(
             &detected.manifest,
@@ -141,7 +149,7 @@ pub(crate) async fn accept(
         processes: detected.processes.into_iter().map(|(name, process)| (name, process.command)).collect(),
         because: detected.because,
         top_folder,
-        notes: detected.notes.iter().map(ToString::to_string).collect(),
+        notes,
     })
 }
 

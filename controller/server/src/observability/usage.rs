@@ -4,6 +4,7 @@ use axum::extract::State as Context;
 use pontoon_api::usage::{HostUsage, ServoUsage, Usage};
 use pontoon_model::HostState;
 
+use crate::apps::unkept::unkept_in;
 use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::extract::{Json, Snapshot};
@@ -14,6 +15,7 @@ pub(crate) async fn show(Context(api): Context<Api>, caller: Caller, Snapshot(st
         // The last report of a lost host is out of date.
         let host = state.host(&report.host).filter(|host| host.state != HostState::Lost);
         let (Some(host), usage) = (host, report.usage) else { continue };
+        shown.unkept_files.extend(unkept_in(&state, &usage).filter(|files| caller.can_read(&files.app)));
         if caller.can_read_all() {
             shown.hosts.push(HostUsage {
                 host: host.name.clone(),

@@ -62,6 +62,12 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
     let state = api.state_to_seal_by().await?;
     let plan = Plan::new(api, &state, &wanted, &sources)?;
     let mut body = describe(&state, &wanted, &plan);
+    if body.is_update {
+        let unkept = crate::apps::unkept::unkept_files(api, &state).await;
+        let replaced = body.services.iter().filter(|service| !service.changes.is_empty());
+        body.notes
+            .extend(replaced.filter_map(|service| pontoon_api::usage::UnkeptFiles::warning(&unkept, &service.app)));
+    }
     let new_database = wanted.postgres.as_ref().filter(|postgres| state.project_of(&postgres.app).is_none());
     if let Some(postgres) = new_database {
         services::check_new(&state, &database(postgres)).map_err(|error| not_replaced(postgres, error))?;

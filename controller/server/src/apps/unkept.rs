@@ -1,0 +1,22 @@
+//! The database files that servos have written outside their volumes, as their agents have reported them.
+
+use pontoon_api::usage::UnkeptFiles;
+use pontoon_core::State;
+use pontoon_model::ProcessName;
+use pontoon_proto::HostUsage;
+
+use crate::rest::Api;
+
+/// Those of all hosts.
+pub(crate) async fn unkept_files(api: &Api, state: &State) -> Vec<UnkeptFiles> {
+    let reports = api.usage.of_all(api.consensus.id(), &api.members.peers).await;
+    reports.iter().flat_map(|report| unkept_in(state, &report.usage)).collect()
+}
+
+/// Without those of one-off servos, which no deployment replaces.
+pub(crate) fn unkept_in(state: &State, usage: &HostUsage) -> impl Iterator<Item = UnkeptFiles> {
+    usage.unkept.iter().filter_map(|(id, paths)| {
+        let servo = state.servo(*id).filter(|servo| servo.process != ProcessName::run())?;
+        Some(UnkeptFiles { servo: *id, app: servo.app.clone(), paths: paths.clone() })
+    })
+}
