@@ -1,8 +1,11 @@
 //! A cluster that stores backups of itself, in a folder and in a bucket.
 
 use anyhow::{Context, Result, ensure};
+use pontoon_testbed::cluster::PATIENCE;
+use pontoon_testbed::ports::free_ports;
+use pontoon_testbed::process::Process;
 use pontoon_testbed::s3::S3;
-use pontoon_testbed::{Cluster, Options, app, skip};
+use pontoon_testbed::{Cluster, Options, app, skip, until};
 
 const APP: &str = "procfile-hello";
 
@@ -97,5 +100,57 @@ fn temporary_keys_and_a_bucket_with_versioning(cluster: &Cluster, store: &S3, pa
     let restore = ["restore", "s3://backups/home", "--data-dir", to.to_str().context("path")?];
     let (code, said) = run_with(&keys, cluster, store, passphrase, &restore)?;
     ensure!(code == 0 && said.contains("with 1 apps"), "{code}: {said}");
+    Ok(())
+}
+
+#[test]
+fn a_copy_for_a_drill_leaves_the_backups_of_the_real_cluster_alone() -> Result<()> {
+    let (cluster, folder) = (Cluster::start(Options::process())?, tempfile::tempdir()?);
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    std::fs::create_dir(path("target"))?;
+    let passphrase =
+        cluster.json(&["backups", "set", &path("target")])?["passphrase"].as_str().context("a passphrase")?.to_owned();
+    cluster.json(&["backups", "now"])?;
+    let said = |command: &mut std::process::Command| -> Result<(bool, String)> {
+        let output = command.env("PONTOON_PASSPHRASE", &passphrase).output()?;
+        Ok((output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()))
+    };
+    let ports: Vec<_> = free_ports(2)?.iter().map(|address| address.port().to_string()).collect();
+    let restore = |name: &str, more: &[&str]| {
+        let listen = ["--advertise", "127.0.0.1", "--rest-port", &ports[0], "--grpc-port", &ports[1], "--plain-http"];
+        said(
+            cluster
+                .command(&["restore", &path("target"), "--name", name, "--data-dir", &path(name)])?
+                .args(listen)
+                .args(more),
+        )
+    };
+    let in_drill =
+        |args: &[&str]| said(cluster.command(args)?.env("PONTOON_URL", format!("http://127.0.0.1:{}", ports[0])));
+
+    let (restored, text) = restore("drill", &[])?;
+    ensure!(restored, "{text}");
+    let _drill =
+        Process::start("drill", &["controller", "--config", &path("drill/config.toml")], path("drill.log").into())?;
+    cluster.run(&["app", "create", "real"])?.ok()?;
+    cluster.json(&["backups", "now"])?;
+    let before = cluster.json(&["backups", "list"])?;
+    for args in [&["app", "create", "first-in-drill"][..], &["app", "create", "second-in-drill"], &["backups", "now"]] {
+        until("the copy to answer", PATIENCE, || {
+            in_drill(args).and_then(|(done, text)| done.then_some(()).context(text))
+        })?;
+    }
+    let after = cluster.json(&["backups", "list"])?;
+    ensure!(after.as_array().map(Vec::len) == before.as_array().map(Vec::len), "{before} has become {after}");
+
+    let found = cluster.run(&["backups", "check"])?.failed(1)?;
+    ensure!(found.contains("another cluster writes to the backup target"), "{found}");
+    cluster.until_problem("another cluster writes to the backup target")?;
+    let (taken, text) = in_drill(&["backups", "take-over", "--yes"])?;
+    ensure!(!taken && text.contains("--force"), "{text}");
+    let (restored, text) = restore("new", &[])?;
+    ensure!(!restored && text.contains("--writer original") && text.contains("--writer restored-"), "{text}");
+    let (restored, text) = restore("new", &["--writer", "original"])?;
+    ensure!(restored && text.contains("with 1 apps"), "{text}");
     Ok(())
 }
