@@ -227,6 +227,42 @@ fn a_restore_succeeds_only_with_a_database_that_works() -> Result<()> {
     Ok(())
 }
 
+/// The files below `folder` whose paths contain `part`, oldest first.
+fn files_below(folder: &Path, part: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let all = entries.flat_map(|path| if path.is_dir() { files_below(&path, part) } else { vec![path] });
+    let mut files: Vec<_> = all.filter(|path| path.to_string_lossy().contains(part)).collect();
+    files.sort_by_key(|file| file.metadata().and_then(|found| found.modified()).ok());
+    files
+}
+
+#[test]
+fn a_check_finds_the_wal_and_the_base_backups_that_the_target_has_lost() -> Result<()> {
+    if !skip::root_or_skip("point-in-time recovery") {
+        return Ok(());
+    }
+    let (cluster, target) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
+    cluster.json(&["backups", "set", target.path().to_str().context("path")?])?;
+    let writer = create(&cluster, &[])?;
+    let moment = writer.moment()?;
+    until_restorable(&cluster, moment)?;
+    cluster.run(&["backups", "check"])?.ok()?;
+
+    for (part, finding) in [("/wal/", "WAL"), (".base.", "has lost snapshot")] {
+        let files = files_below(target.path(), part);
+        ensure!(!files.is_empty(), "no {part} among {:?}", files_below(target.path(), ""));
+        files.iter().try_for_each(fs::remove_file)?;
+        let found = cluster.run(&["backups", "check"])?.failed(1)?;
+        ensure!(found.contains("db") && found.contains(finding), "{found}");
+        let data = cluster.json(&["volume", "show", "--app", "db"])?;
+        let covers = |range: &Value| range["from"].as_u64() <= Some(moment) && range["until"].as_u64() >= Some(moment);
+        ensure!(!data["restorable"].as_array().into_iter().flatten().any(covers), "{data}");
+    }
+    // It takes a new base backup by itself.
+    let later = until_restorable(&cluster, unix_millis()).and_then(|_| writer.moment())?;
+    writer.check_copy(&cluster, later, "copy")
+}
+
 #[test]
 fn a_lost_host_costs_less_than_a_minute_and_a_lost_target_leaves_a_gap() -> Result<()> {
     if !skip::root_or_skip("point-in-time recovery") || !skip::python_tools_or_skip("WAL in S3") {
