@@ -91,6 +91,44 @@ fn what_an_app_writes_to_a_volume_outlives_deploys_and_restarts() -> Result<()> 
 }
 
 #[test]
+fn a_volume_of_an_image_is_kept_and_a_database_outside_it_is_named() -> Result<()> {
+    if !python_or_skip("volumes") || !root_or_skip("reading what a container has written") {
+        return Ok(());
+    }
+    let (cluster, folder) = (Cluster::start(Options::docker())?, tempfile::tempdir()?);
+    let dockerfile = "FROM pontoon/run-python-3.13:1\nUSER root\nCOPY server.py /\nVOLUME /data\nCMD [\"python3\", \"/server.py\"]\n";
+    let source = app::write(folder.path(), "diary", &[("Dockerfile", dockerfile), ("server.py", SERVER)])?;
+    let deploy = || cluster.run(&["deploy", &source.to_string_lossy(), "--app", "diary"]);
+    cluster.run(&["app", "create", "diary"])?.ok()?;
+    let deployed = deploy()?;
+    ensure!(deployed.stderr.contains("so that is the volume data"), "{deployed:?}");
+    cluster.get(0, HOST, "/first")?;
+
+    cluster
+        .run(&[
+            "exec",
+            "--app",
+            "diary",
+            "python3 -c 'import sqlite3; sqlite3.connect(\"/srv/shop.db\").execute(\"CREATE TABLE a (b)\")'",
+        ])?
+        .ok()?;
+    until("the agent to see the database", PATIENCE, || {
+        let usage = cluster.json(&["top"])?;
+        ensure!(usage["unkept_files"][0]["paths"][0] == "/srv/shop.db", "{usage}");
+        Ok(())
+    })?;
+    let restarted = cluster.run(&["restart", "--app", "diary"])?;
+    ensure!(restarted.stderr.contains("has written /srv/shop.db outside any volume"), "{restarted:?}");
+    deploy()?.ok()?;
+    ensure!(cluster.get(0, HOST, "/")?.1.contains("/first"));
+
+    fs::write(source.join("pontoon.toml"), "[volumes]\nrenamed = { path = \"/data\" }\n")?;
+    let refused = deploy()?.failed(1)?;
+    ensure!(refused.contains("the files of diary are in the volume data"), "{refused}");
+    Ok(())
+}
+
+#[test]
 fn volumes_are_watched_moved_and_restored() -> Result<()> {
     if !root_or_skip("copies of volumes") {
         return Ok(());
