@@ -53,3 +53,24 @@ fn machines_restart_one_by_one_without_a_failed_request() -> Result<()> {
     ensure!(find(&cluster.json(&["hosts"])?, name)?["state"] == "up", "nothing changes where SSH does not work");
     Ok(())
 }
+
+#[test]
+fn the_last_host_is_not_drained_and_restarts_with_its_servos() -> Result<()> {
+    let (cluster, folder) = (Cluster::start(Options::process())?, tempfile::tempdir()?);
+    let remote = app::write(folder.path(), "remote", &[("ssh", SSH)])?;
+    let ssh = format!("{} {}", remote.join("ssh").display(), binary::pontoon()?.display());
+    let hosts = cluster.json(&["hosts"])?;
+    let (first, last) = (hosts[0]["name"].as_str().context("name")?, hosts[1]["name"].as_str().context("name")?);
+    cluster.run(&["host", "drain", first])?.ok()?;
+    cluster.run(&["deploy", app::example(APP).to_str().context("path")?])?.ok()?;
+
+    for command in [&["host", "drain", last][..], &["host", "reboot", last, "--ssh", &ssh]] {
+        let refused = cluster.run(&[command, &["--timeout", "20s"]].concat())?.failed(1)?;
+        ensure!(refused.contains("cannot be emptied, and was not changed") && refused.contains(APP), "{refused}");
+        ensure!(find(&cluster.json(&["hosts"])?, last)?["state"] == "up");
+    }
+    cluster.run(&["host", "reboot", last, "--no-drain", "--ssh", &ssh])?.ok()?;
+    let then: Value = serde_json::from_slice(&fs::read(remote.join(last))?)?;
+    ensure!(find(&then, last)?["servos"] == 1, "{then}");
+    Ok(())
+}
