@@ -41,7 +41,7 @@ impl Scene {
         app::write(
             &scene.checkout(),
             "web",
-            &[("Procfile", "web: perl server.pl\n"), ("server.pl", SERVER), ("pontoon.toml", manifest)],
+            &[("Procfile", "release: true\nweb: perl server.pl\n"), ("server.pl", SERVER), ("pontoon.toml", manifest)],
         )?;
         scene.git(&["init", "--initial-branch=main"])?;
         scene.git(&["remote", "add", "origin", &scene.gitea.push_url("owner", "owner/shop")])?;
