@@ -178,7 +178,7 @@ async fn try_deploy(session: &Session, path: &Path) -> anyhow::Result<Option<App
         Err(error) if error.is::<Interrupted>() => Err(error),
         Err(error) => {
             report(&error);
-            output::note("the cluster keeps running; fix the problem and deploy again");
+            output::note("the cluster was not stopped; fix the problem and deploy again");
             Ok(None)
         }
     }

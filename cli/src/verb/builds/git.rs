@@ -32,7 +32,7 @@ pub enum Verb {
     Status(AppArg),
     /// Check the repository now, and retry what has failed
     Sync(AppArg),
-    /// Stop deploying from the repository and destroy its previews; the app keeps running
+    /// Stop deploying from the repository and destroy its previews; the app is not stopped
     Disconnect(AppArg),
     /// Run each pull request as an app of its own
     #[command(subcommand)]

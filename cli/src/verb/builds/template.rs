@@ -52,7 +52,7 @@ pub enum Source {
     },
     /// List the catalogues
     List,
-    /// Remove a catalogue; its projects keep running
+    /// Remove a catalogue; its projects stay
     Remove {
         /// Name of the source
         name: String,

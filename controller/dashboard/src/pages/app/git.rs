@@ -92,7 +92,7 @@ pub(super) fn cards(app: &AppName, status: &GitStatus) -> Markup {
         return card("Repository").action(connect("Connect a repository")).show(ui::empty(Icon::Branch, &advice));
     };
     let disconnect = form(Endpoint::DisconnectGit, "/disconnect", "Disconnect")
-        .ask("Commits are no longer deployed, and previews are destroyed with their data. The app keeps running.");
+        .ask("Commits are no longer deployed, and previews are destroyed with their data. The app is not stopped.");
     let content = html! {
         dl.facts {
             (fact("URL", &connection.url))

@@ -32,7 +32,7 @@ pub(super) fn form(app: &AppName) -> Markup {
         "Name of the copy",
     )
     .required()]);
-    html! { @if may(Endpoint::DestroyApp) { (form.dialog("A new database gets the same data, and a password of its own. This one keeps running.")) } }
+    html! { @if may(Endpoint::DestroyApp) { (form.dialog("A new database gets the same data, and a password of its own. This one is not stopped.")) } }
 }
 
 async fn fork(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {

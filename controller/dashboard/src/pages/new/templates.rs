@@ -49,7 +49,7 @@ fn catalogues(sources: &[TemplateSource]) -> Markup {
     let public = html! { @for (name, url) in public { (add(format!("Add the {name} catalogue")).hidden("name", name).hidden("url", url)) } };
     let list = List::new("catalogues", sources, |source| source.name.clone()).table(&["Name", "URL", ""], |source| {
         let remove = Form::new(Endpoint::RemoveTemplateSource, "/templates/remove", "Remove").item(&source.name);
-        html! { th scope="row" { (source.name) } td.prose { (source.url) } td { div.actions { (remove.ask("Its projects keep running, but cannot be updated.")) } } }
+        html! { th scope="row" { (source.name) } td.prose { (source.url) } td { div.actions { (remove.ask("Its projects stay, but cannot be updated.")) } } }
     });
     let own = own.dialog("In the format of Coolify's `service-templates-latest.json` or Dokploy's `meta.json`.");
     card("Catalogues")

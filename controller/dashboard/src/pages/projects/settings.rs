@@ -59,7 +59,7 @@ pub(super) async fn draw(api: &Api, Project { name, quota, used, services, .. }:
     Ok(html! {
         div.columns {
             @if let Some(values) = &values { (card("Variables").about("For its apps and its compose file.").action(editor).show(variables::list(values))) }
-            (card("Quota").action(limits.dialog("Empty: no limit. What already runs keeps running.")).show(usage))
+            (card("Quota").action(limits.dialog("Empty: no limit. It does not stop what already runs.")).show(usage))
         }
         (card("Clone or destroy").action(copy.dialog("Copies its members, variables, apps and databases, as for staging.")).action(destroy).show(""))
     })
