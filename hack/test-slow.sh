@@ -15,7 +15,7 @@ cd "$(dirname "$0")/.."
 other_languages=$(images/test.sh --list-others)
 short_jobs=(rustdoc second_engine rented_machine client_alone package images)
 for language in $other_languages; do short_jobs+=("images $language"); done
-readonly -a short_jobs long_jobs=(upgrades ansible_role three_sites install_machines homes released)
+readonly -a short_jobs long_jobs=(upgrades ansible_role three_sites install_machines homes released disasters database_users)
 readonly -a all_jobs=("${short_jobs[@]}" "${long_jobs[@]}")
 
 # Simulated clusters per share.
@@ -73,6 +73,15 @@ install_machines() {
 
 three_sites() {
     if [ -n "$slice" ]; then slow_tests 'test(replication::no_commit_is_lost)'; else slow_tests "$lab_tests - test(/^nat::/)"; fi
+}
+
+# Without a slice, `three_sites` has run the tests of these two.
+disasters() {
+    [ -z "$slice" ] || slow_tests 'test(/^disaster::/) | test(replica::a_short_cut)'
+}
+
+database_users() {
+    [ -z "$slice" ] || slow_tests 'test(replication::the_service_survives_its_users) | test(replication::a_former_primary_rejoins)'
 }
 
 homes() {
