@@ -28,10 +28,14 @@ impl DockerRuntime {
         let Ok(Some(container)) = self.inspect(servo).await else { return Vec::new() };
         let named = container.graph_driver.and_then(|mut driver| driver.data.remove("UpperDir"));
         let process = container.state.and_then(|state| state.pid);
+        // Docker makes one for each `VOLUME` of the image without a mount, and removes it with the container.
+        let anonymous = container.mounts.into_iter().flatten().filter(|mount| mount.typ.as_deref() == Some("volume"));
+        let mut folders: Vec<_> = anonymous.filter_map(|mount| mount.source.zip(mount.destination)).collect();
         let search = move || {
             // Docker does not name the layer if containerd stores the images.
             let mounted = || writable_layer(&fs::read_to_string(format!("/proc/{}/mounts", process?)).ok()?);
-            named.or_else(mounted).map(|layer| databases_in(Path::new(&layer))).unwrap_or_default()
+            folders.extend(named.or_else(mounted).map(|layer| (layer, String::new())));
+            databases_in(&folders)
         };
         tokio::task::spawn_blocking(search).await.unwrap_or_default()
     }
@@ -43,9 +47,13 @@ fn writable_layer(mounts: &str) -> Option<String> {
     options.split([',', ' ']).find_map(|option| option.strip_prefix("upperdir=")).map(str::to_owned)
 }
 
-fn databases_in(layer: &Path) -> Vec<String> {
+/// Each folder with its path on the host and inside the servo.
+fn databases_in(folders: &[(String, String)]) -> Vec<String> {
     let mut search = Search::default();
-    search.visit(layer, "", 0);
+    for (folder, inside) in folders.iter().filter(|(_, inside)| !inside.split('/').any(|name| SKIPPED.contains(&name)))
+    {
+        search.visit(Path::new(folder), inside, 0);
+    }
     search.found.sort();
     search.found
 }
@@ -107,7 +115,12 @@ mod tests {
         }
         fs::write(outside.path().join("other.db"), "").unwrap();
         std::os::unix::fs::symlink(outside.path(), layer.path().join("link")).unwrap();
-        assert_eq!(databases_in(layer.path()), ["/app/db/shop.sqlite3", "/srv/pg/PG_VERSION"]);
+        let at = |folder: &tempfile::TempDir, inside: &str| (folder.path().display().to_string(), inside.to_owned());
+        assert_eq!(
+            databases_in(&[at(&layer, ""), at(&outside, "/var/tmp")]),
+            ["/app/db/shop.sqlite3", "/srv/pg/PG_VERSION"]
+        );
+        assert_eq!(databases_in(&[at(&outside, "/data")]), ["/data/other.db"]);
         assert!(hold(&layer.path().join("link")).is_none());
     }
 
