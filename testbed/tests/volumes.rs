@@ -112,11 +112,14 @@ fn a_volume_of_an_image_is_kept_and_a_database_outside_it_is_named() -> Result<(
             "python3 -c 'import sqlite3; sqlite3.connect(\"/srv/shop.db\").execute(\"CREATE TABLE a (b)\")'",
         ])?
         .ok()?;
-    until("the agent to see the database", PATIENCE, || {
-        let usage = cluster.json(&["top"])?;
-        ensure!(usage["unkept_files"][0]["paths"][0] == "/srv/shop.db", "{usage}");
-        Ok(())
-    })?;
+    let until_seen = |path: &str| {
+        until("the agent to see the database", PATIENCE, || {
+            let usage = cluster.json(&["top"])?;
+            ensure!(usage["unkept_files"][0]["paths"][0] == path, "{usage}");
+            Ok(())
+        })
+    };
+    until_seen("/srv/shop.db")?;
     let restarted = cluster.run(&["restart", "--app", "diary"])?;
     ensure!(restarted.stderr.contains("has written /srv/shop.db outside any volume"), "{restarted:?}");
     deploy()?.ok()?;
@@ -125,6 +128,15 @@ fn a_volume_of_an_image_is_kept_and_a_database_outside_it_is_named() -> Result<(
     fs::write(source.join("pontoon.toml"), "[volumes]\nrenamed = { path = \"/data\" }\n")?;
     let refused = deploy()?.failed(1)?;
     ensure!(refused.contains("the files of diary are in the volume data"), "{refused}");
+
+    // Now /data is an anonymous volume of Docker's.
+    fs::write(source.join("pontoon.toml"), "[container]\nimage_volumes = false\n")?;
+    let deployed = deploy()?;
+    ensure!(deployed.stderr.contains("does not mount the volume data"), "{deployed:?}");
+    cluster.run(&["exec", "--app", "diary", "touch /data/shop.db"])?.ok()?;
+    until_seen("/data/shop.db")?;
+    let deployed = deploy()?;
+    ensure!(deployed.stderr.contains("has written /data/shop.db outside any volume"), "{deployed:?}");
     Ok(())
 }
 

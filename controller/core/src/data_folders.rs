@@ -42,8 +42,8 @@ pub(crate) fn has_volume(settings: &ReleaseSettings) -> bool {
     settings.data_folders.iter().flatten().any(|path| settings.volumes.values().any(|volume| volume.path == *path))
 }
 
-/// What became of the data folders of `release`, which was built with `wanted`.
-pub fn notes(wanted: &ReleaseSettings, release: &Release) -> Vec<String> {
+/// What became of the data folders of `release`, which was built with `wanted`, and of the app's volumes.
+pub fn notes(state: &State, wanted: &ReleaseSettings, release: &Release) -> Vec<String> {
     let added = release.settings.volumes.iter().filter(|(name, _)| !wanted.volumes.contains_key(*name));
     let kept = added.filter(|_| wanted.data_folders.is_some()).map(|(name, VolumeSettings { path, .. })| {
         format!("note: the app keeps files in {path}, so that is the volume {name}; the app stays on one host, and is deployed in place")
@@ -51,7 +51,10 @@ pub fn notes(wanted: &ReleaseSettings, release: &Release) -> Vec<String> {
     let lost = without_mount(&release.settings).into_iter().map(|path| {
         let (name, volume) = new_volume(&path);
         let remedy = match volume.check(&name) {
-            Ok(()) => format!("To keep them, add {name} = {{ path = {path:?} }} under [volumes] in pontoon.toml"),
+            Ok(()) => format!(
+                "To keep them from then on, add {name} = {{ path = {path:?} }} under [volumes] in pontoon.toml. A new volume does not get \
+                 the files of a running servo: save them with `pontoon cp` before that deploy, and `pontoon volume import` them after it"
+            ),
             Err(_) => "That path cannot be a volume; let the app write to another one, and add it under [volumes] in pontoon.toml".into(),
         };
         format!(
@@ -59,7 +62,15 @@ pub fn notes(wanted: &ReleaseSettings, release: &Release) -> Vec<String> {
              not matter, write image_volumes = false under [container]"
         )
     });
-    kept.chain(lost).collect()
+    let app = &release.app;
+    let stored = state.volumes_of(app).into_iter().flat_map(|row| &row.volumes).filter(|(_, volume)| volume.has_files);
+    let unused = stored.filter(|(name, _)| !release.settings.volumes.contains_key(*name)).map(|(name, _)| {
+        format!(
+            "warning: this release does not mount the volume {name}, so the app runs without the files in it. They are kept; name it \
+             under [volumes] in pontoon.toml, or run `pontoon volume remove {name} --app {app}`"
+        )
+    });
+    kept.chain(lost).chain(unused).collect()
 }
 
 fn without_mount(settings: &ReleaseSettings) -> Vec<String> {

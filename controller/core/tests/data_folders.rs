@@ -49,7 +49,7 @@ fn deploy(world: &mut World, settings: &ReleaseSettings, declared: &[&str]) -> (
     assert_eq!(live.reason, ReleaseReason::Deploy { build });
     let volumes: Vec<_> =
         live.settings.volumes.iter().map(|(name, volume)| format!("{name}:{}", volume.path)).collect();
-    (volumes.join(" "), data_folders::notes(settings, live).join("\n"))
+    (volumes.join(" "), data_folders::notes(&world.state, settings, live).join("\n"))
 }
 
 #[test]
@@ -96,7 +96,13 @@ fn a_renamed_volume_does_not_start_empty() {
         Conflict,
         "the files of shop are in the volume db",
     );
-    assert_eq!(deploy(&mut world, &with_volume("db", "/srv"), &[]).0, "db:/srv");
-    assert_eq!(deploy(&mut world, &with_volume("other", "/data"), &[]).0, "other:/data");
-    assert_eq!(deploy(&mut world, &with_volume("db", "/data"), &[]).0, "db:/data", "it exists, so it is not empty");
+    let (_, notes) = deploy(&mut world, &detected(), &[]);
+    assert!(notes.contains("does not mount the volume db"), "{notes}");
+    refused(
+        queue(&mut world, &with_volume("postgres", "/data"), None),
+        Conflict,
+        "the files of shop are in the volume db",
+    );
+    assert_eq!(deploy(&mut world, &with_volume("other", "/srv"), &[]).0, "other:/srv");
+    assert_eq!(deploy(&mut world, &with_volume("db", "/srv"), &[]).0, "db:/srv", "it exists, so it is not empty");
 }

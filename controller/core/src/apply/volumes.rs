@@ -36,12 +36,15 @@ impl State {
         let is_left = |name: &String| {
             !settings.volumes.contains_key(name) && row.volumes.get(name).is_some_and(|volume| volume.has_files)
         };
-        for (old, VolumeSettings { path, .. }) in live.settings.volumes.iter().filter(|(name, _)| is_left(name)) {
+        // In a group, another service may have taken over what this one no longer mounts.
+        let releases = self.releases(app).filter(|release| owner == app || release.number == live.number);
+        let mounted = releases.flat_map(|release| &release.settings.volumes);
+        for (old, VolumeSettings { path, .. }) in mounted.filter(|(name, _)| is_left(name)) {
             let mut new = settings.volumes.iter().filter(|(name, _)| !row.volumes.contains_key(*name));
             if let Some((new, _)) = new.find(|(_, volume)| volume.path == *path) {
                 return Err(Rejected::conflict(format!(
                     "{path} would be the new, empty volume {new}, but the files of {app} are in the volume {old}; give it the name {old} \
-                     again. To start empty on purpose, scale {app} to 0 and run `pontoon volume remove {old} --app {owner}` first"
+                     again. To start empty on purpose, scale {app} to 0, wait until it has stopped, and run `pontoon volume remove {old} --app {owner}` first"
                 )));
             }
         }

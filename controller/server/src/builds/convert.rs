@@ -20,7 +20,7 @@ pub(crate) fn build(state: &State, build: &Build, waiting: &WaitReasons) -> api:
         }
     };
     let release = state.release_of_build(&build.app, build.id);
-    let notes = release.map(|release| data_folders::notes(&build.settings, release)).unwrap_or_default();
+    let notes = release.map(|release| data_folders::notes(state, &build.settings, release)).unwrap_or_default();
     let release = release.map(|release| release.number);
     let deployment = release.and_then(|release| state.deployment_of(&build.app, release)).map(|row| row.id);
     api::Build {

@@ -41,7 +41,7 @@ pub(super) fn advanced(state: &State, attempt: &Attempt) -> Option<Attempt> {
     let mut notes = attempt.notes.clone();
     if let Some(build) = build.filter(|_| attempt.outcome == Outcome::Deploying) {
         let release = state.release_of_build(&build.app, build.id);
-        notes.extend(release.into_iter().flat_map(|release| data_folders::notes(&build.settings, release)));
+        notes.extend(release.into_iter().flat_map(|release| data_folders::notes(state, &build.settings, release)));
     }
     Some(Attempt { outcome, notes, reported: false, ..attempt.clone() })
 }
