@@ -93,14 +93,19 @@ fn state(app: &App) -> Markup {
 }
 
 /// What people must know before all servos of an app are replaced.
-async fn restart_effect(api: &Api, app: &AppName) -> Answer<&'static str> {
-    let has_volumes = api.send(call::show_data(app)).await.if_allowed()?.is_some_and(|data| !data.volumes.is_empty());
-    Ok(match has_volumes {
+async fn restart_effect(api: &Api, app: &AppName) -> Answer<String> {
+    let (data, usage) = tokio::join!(api.send(call::show_data(app)), api.send(call::show_usage()));
+    let has_volumes = data.if_allowed()?.is_some_and(|data| data.volumes.iter().any(|volume| volume.in_use));
+    let effect = match has_volumes {
         true => {
             "It has volumes, so each servo stops before its successor starts. Open connections end, and new ones wait meanwhile."
         }
         false => {
             "Its servos are replaced. Requests go to the new ones, or wait for them; terminals and long-lived connections end."
         }
+    };
+    Ok(match pontoon_api::usage::UnkeptFiles::warning(&usage.unwrap_or_default().unkept_files, app) {
+        Some(warning) => format!("{effect} Warning: {warning}."),
+        None => effect.to_owned(),
     })
 }

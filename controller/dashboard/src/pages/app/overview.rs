@@ -37,7 +37,7 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
     );
     let (usage, project) = (usage.unwrap_or_default(), super::project_of(&row));
     let restart = Form::new(Endpoint::Restart, format!("/apps/{app}/restart"), "Restart").subject(&app);
-    let page = Page::of_app(&app, Tab::Overview).action(html! { @if row.live.is_some() { (restart.dialog(effect)) } });
+    let page = Page::of_app(&app, Tab::Overview).action(html! { @if row.live.is_some() { (restart.dialog(&effect)) } });
     let deploy =
         html! { @if Tab::Deploy.is_open() { (ui::offer(Endpoint::StartBuild, Tab::Deploy.of(&app), "New deploy")) } };
     Ok(page.action(deploy).show(html! {

@@ -158,7 +158,7 @@ impl Deploy {
     fn reasons(&self) -> Markup {
         let tone = if self.outcome().0 == Tone::Bad { Tone::Bad } else { Tone::Warning };
         html! {
-            @if let Some(build) = &self.build { (notices(tone, &build.reason)) (ui::log::last_lines(&build.last_lines)) }
+            @if let Some(build) = &self.build { (notices(tone, &build.reason)) (notices(Tone::Warning, &build.notes)) (ui::log::last_lines(&build.last_lines)) }
             @if let Some(one) = &self.deployment {
                 (notices(tone, &one.reason)) (notices(Tone::Warning, &one.warnings)) (ui::log::last_lines(&one.last_lines))
             }

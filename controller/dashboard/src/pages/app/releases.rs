@@ -26,7 +26,7 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
     )?;
     Ok(Page::of_app(&app, Tab::Releases).show(html! {
         (card("Previews and canaries").show(previews(&app, &beside)))
-        (card("Releases").show(list(&app, &releases, effect)))
+        (card("Releases").show(list(&app, &releases, &effect)))
         (card("Builds").show(build_list(&app, &builds)))
     }))
 }

@@ -109,7 +109,7 @@ async fn change(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
     let (now, row) = try_join!(form.send(call::show_env(&app)), form.send(call::show_app(&app)))?;
     let stage = form.is_on("stage");
     let effect = match stage || row.live.is_none() {
-        true => "They take effect with the next deploy.",
+        true => "They take effect with the next deploy.".to_owned(),
         false => super::restart_effect(&form.api, &app).await?,
     };
     let (set, note) = of_app(&form)?;
