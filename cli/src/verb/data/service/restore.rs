@@ -152,6 +152,10 @@ fn at_time(data: &AppData, number: Option<u32>, time: Timestamp, is_running: boo
         (Some(before), Some(after)) => {
             format!("that is in a gap of its archive; choose a time up to {before}, or from {after} on")
         }
+        (Some(before), None) if is_running && !data.restorable.iter().any(|range| range.is_open) => format!(
+            "its archive ends at {before}, and its current data has no base backup yet. That usually takes a minute or two; `pontoon \
+             service show {app}` then shows which times can be restored"
+        ),
         (Some(before), None) => format!("its archive ends at {before}; --latest restores that state"),
         (None, after) => {
             format!("that is before its oldest backup; the earliest time is {}", after.unwrap_or_default())
