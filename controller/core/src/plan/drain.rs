@@ -11,6 +11,9 @@ use super::{Draft, Op, in_place};
 pub const IN_FLIGHT_GRACE: Duration = Duration::from_secs(30);
 /// How long an unreachable balancer may delay a stop.
 pub const UNREACHABLE_GRACE: Duration = Duration::from_secs(60);
+/// How long an unreachable balancer may delay the end of a deployment: enough for its restart, or for an election. It keeps its old servos
+/// for [`UNREACHABLE_GRACE`] in any case.
+const SWITCH_GRACE: Duration = Duration::from_secs(20);
 /// How long an ended one-off servo is kept, so that clients can read its output and exit code.
 pub const ONE_OFF_KEPT: Duration = Duration::from_secs(60);
 
@@ -69,7 +72,7 @@ fn stop_at(draft: &Draft<'_>, servo: &Servo, version: RouteVersion, since: Times
             Some(_) => since,
             None => since.plus(IN_FLIGHT_GRACE),
         },
-        heard => unreachable_at(draft, heard.map(|sign| sign.heard_at), since),
+        heard => silent_since(draft, heard.map(|sign| sign.heard_at)).min(since).plus(UNREACHABLE_GRACE),
     };
     draft.state.balancers().map(|balancer| released_at(&balancer.name)).max().or(Some(since))
 }
@@ -96,17 +99,18 @@ fn longest_drain(draft: &Draft<'_>, servo: &Servo, since: Timestamp) -> Duration
     longest
 }
 
-/// When an unreachable balancer stops delaying. One that has been silent for the whole grace period does not delay at all.
-fn unreachable_at(draft: &Draft<'_>, heard_at: Option<Timestamp>, since: Timestamp) -> Timestamp {
-    let heard_at = heard_at.unwrap_or(draft.input.leader_since);
-    heard_at.plus(UNREACHABLE_GRACE).min(since.plus(UNREACHABLE_GRACE))
+/// A new leader has heard from nobody.
+fn silent_since(draft: &Draft<'_>, heard_at: Option<Timestamp>) -> Timestamp {
+    heard_at.unwrap_or(draft.input.leader_since)
 }
 
 /// When every balancer has applied `version`, as far as the leader knows now. This ends a deployment.
 pub(super) fn acknowledged_at(draft: &Draft<'_>, version: RouteVersion, since: Timestamp) -> Timestamp {
     let of = |name| match draft.observed.balancers.get(name) {
         Some(sign) if sign.applied >= version => since,
-        heard => unreachable_at(draft, heard.map(|sign| sign.heard_at), since),
+        heard => {
+            silent_since(draft, heard.map(|sign| sign.heard_at)).plus(SWITCH_GRACE).min(since.plus(UNREACHABLE_GRACE))
+        }
     };
     draft.state.balancers().map(|balancer| of(&balancer.name)).max().unwrap_or(since)
 }
