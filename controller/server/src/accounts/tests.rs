@@ -1,6 +1,7 @@
 //! Signing in, through the API.
 
 mod github;
+pub(super) mod oidc;
 
 use std::time::Duration;
 

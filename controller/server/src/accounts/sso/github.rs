@@ -4,7 +4,7 @@ use reqwest::{RequestBuilder, Url};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::{Flow, Identity, failed, send};
+use super::{Flow, Identity, failed, read};
 
 /// The most that GitHub allows.
 const PAGE: usize = 100;
@@ -48,7 +48,7 @@ pub(super) fn authorization_url(flow: &Flow<'_>) -> Result<Url, String> {
         ("redirect_uri", &flow.redirect_url),
         ("scope", "user:email read:org"),
         ("state", &state),
-        ("code_challenge", challenge.as_str()),
+        ("code_challenge", &challenge),
         ("code_challenge_method", "S256"),
     ];
     Url::parse_with_params(&format!("{}/login/oauth/authorize", site(flow)), query).map_err(failed)
@@ -60,7 +60,7 @@ pub(super) async fn identify(flow: &Flow<'_>, code: &str) -> Result<Identity, St
         ("client_secret", &flow.provider.client_secret.0),
         ("redirect_uri", &flow.redirect_url),
         ("code", code),
-        ("code_verifier", flow.verifier().secret()),
+        ("code_verifier", &flow.verifier()),
     ]);
     let token = match read(exchange).await? {
         Granted::Token { access_token } => access_token,
@@ -88,15 +88,6 @@ pub(super) async fn identify(flow: &Flow<'_>, code: &str) -> Result<Identity, St
             .map(|name| name.to_lowercase())
             .collect(),
     })
-}
-
-async fn read<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, String> {
-    let (http, request) = request.header("accept", "application/json").build_split();
-    let response = send(http, request).await.map_err(failed)?;
-    if !response.status().is_success() {
-        return Err(format!("it answered {}", response.status()));
-    }
-    serde_json::from_slice(response.body()).map_err(failed)
 }
 
 async fn pages<T: DeserializeOwned>(request: impl Fn() -> RequestBuilder) -> Result<Vec<T>, String> {

@@ -4,21 +4,25 @@
 //! can come back to any controller.
 
 mod github;
+mod jwt;
 mod oidc;
 
 use std::collections::BTreeSet;
-use std::io;
 use std::time::Duration;
 
 use axum::extract::State as Context;
+use bytes::Bytes;
+use data_encoding::BASE64URL_NOPAD;
+use http::Response;
 use http_body_util::{BodyExt, Limited};
-use openidconnect::{HttpRequest, HttpResponse, PkceCodeChallenge, PkceCodeVerifier};
 use pontoon_api::sign_in::{CALLBACK_PAGE, SsoFlow};
 use pontoon_core::State;
 use pontoon_core::command::Proof;
 use pontoon_model::accounts::{Email, IdentityProvider, ProviderKind};
 use pontoon_model::{Digest, Secret, SecretPlace};
-use reqwest::Url;
+use reqwest::{RequestBuilder, Url};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
 use super::new_secret;
@@ -71,12 +75,13 @@ impl<'a> Flow<'a> {
         derived(self.secret, "state")
     }
 
-    fn verifier(&self) -> PkceCodeVerifier {
-        PkceCodeVerifier::new(derived(self.secret, "verifier"))
+    fn verifier(&self) -> String {
+        derived(self.secret, "verifier")
     }
 
-    fn challenge(&self) -> PkceCodeChallenge {
-        PkceCodeChallenge::from_code_verifier_sha256(&self.verifier())
+    /// By PKCE's method S256.
+    fn challenge(&self) -> String {
+        BASE64URL_NOPAD.encode(&Digest::of(self.verifier().as_bytes()).0)
     }
 
     async fn authorization_url(&self) -> Result<Url, String> {
@@ -84,12 +89,12 @@ impl<'a> Flow<'a> {
             ProviderKind::Oidc => oidc::authorization_url(self).await?,
             ProviderKind::Github => github::authorization_url(self)?,
         };
-        check_encrypted(&url).map_err(failed).map(|()| url)
+        check_encrypted(&url).map(|()| url)
     }
 
     async fn identify(&self, code: String) -> Result<Identity, String> {
         match self.provider.kind {
-            ProviderKind::Oidc => oidc::identify(self, code).await,
+            ProviderKind::Oidc => oidc::identify(self, &code).await,
             ProviderKind::Github => github::identify(self, &code).await,
         }
     }
@@ -108,32 +113,46 @@ fn failed(error: impl std::error::Error + 'static) -> String {
     with_causes(&error)
 }
 
-fn check_encrypted(url: &Url) -> io::Result<()> {
+fn check_encrypted(url: &Url) -> Result<(), String> {
     let is_local = matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
     match url.scheme() == "https" || (url.scheme() == "http" && is_local) {
         true => Ok(()),
-        false => Err(io::Error::other("its URLs must begin with https://")),
+        false => Err("its URLs must begin with https://".into()),
     }
 }
 
-async fn send(http: reqwest::Client, request: reqwest::Result<reqwest::Request>) -> io::Result<HttpResponse> {
-    let request = request.map_err(io::Error::other)?;
+/// An error of OAuth (RFC 6749, section 5.2).
+#[derive(Deserialize)]
+struct Refusal {
+    error: String,
+    error_description: Option<String>,
+}
+
+/// Sends a request to the provider. A status other than success is an error.
+async fn send(request: RequestBuilder) -> Result<Response<Bytes>, String> {
+    let (http, request) = request.header("accept", "application/json").build_split();
+    let request = request.map_err(failed)?;
     check_encrypted(request.url())?;
-    let (parts, body) = http::Response::from(http.execute(request).await.map_err(io::Error::other)?).into_parts();
-    let body = Limited::new(body, MAX_ANSWER).collect().await.map_err(io::Error::other)?;
-    Ok(HttpResponse::from_parts(parts, body.to_bytes().into()))
+    let (parts, body) = Response::from(http.execute(request).await.map_err(failed)?).into_parts();
+    let body = Limited::new(body, MAX_ANSWER).collect().await.map_err(|error| with_causes(&*error))?;
+    let response = Response::from_parts(parts, body.to_bytes());
+    let status = response.status();
+    if status.is_success() {
+        return Ok(response);
+    }
+    Err(match parse(&response) {
+        Ok(Refusal { error, error_description: Some(why) }) => format!("it answered {status}, {error}: {why}"),
+        Ok(Refusal { error, error_description: None }) => format!("it answered {status}, {error}"),
+        Err(_) => format!("it answered {status}"),
+    })
 }
 
-/// [`send`], for the library.
-struct Http(reqwest::Client);
+fn parse<T: DeserializeOwned>(response: &Response<Bytes>) -> Result<T, String> {
+    serde_json::from_slice(response.body()).map_err(|error| format!("its answer is not the expected JSON ({error})"))
+}
 
-impl<'c> openidconnect::AsyncHttpClient<'c> for Http {
-    type Error = io::Error;
-    type Future = futures_util::future::BoxFuture<'c, io::Result<HttpResponse>>;
-
-    fn call(&'c self, request: HttpRequest) -> Self::Future {
-        Box::pin(send(self.0.clone(), request.try_into()))
-    }
+async fn read<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, String> {
+    parse(&send(request).await?)
 }
 
 pub(super) fn redirect_url(state: &State) -> Option<String> {

@@ -1,100 +1,156 @@
 //! OpenID Connect. The provider's configuration and keys are fetched for each step, so it can rotate its keys at any time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use openidconnect::core::{
-    CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreGenderClaim, CoreJweContentEncryptionAlgorithm,
-    CoreJwsSigningAlgorithm, CoreProviderMetadata,
-};
-use openidconnect::{
-    AuthType, AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndUserEmail, EndpointMaybeSet, EndpointNotSet,
-    EndpointSet, IssuerUrl, Nonce, OAuth2TokenResponse, RedirectUrl, Scope, TokenResponse, UserInfoClaims,
-};
+use http::header::CONTENT_TYPE;
+use jsonwebtoken::jwk::JwkSet;
 use reqwest::Url;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde::Deserialize;
+use serde_json::{Map, Value};
 
-use super::{Flow, Http, Identity, derived, failed};
+use super::jwt::Verifier;
+use super::{Flow, Identity, derived, failed, parse, read, send};
 
-type Client =
-    CoreClient<EndpointSet, EndpointNotSet, EndpointNotSet, EndpointNotSet, EndpointMaybeSet, EndpointMaybeSet>;
-type IdToken =
-    openidconnect::IdToken<OtherClaims, CoreGenderClaim, CoreJweContentEncryptionAlgorithm, CoreJwsSigningAlgorithm>;
-
-#[derive(Debug, Serialize, Deserialize)]
-struct OtherClaims {
-    #[serde(flatten)]
-    all: BTreeMap<String, Value>,
+/// What the provider publishes about itself (OpenID Connect Discovery, section 3).
+#[derive(Deserialize)]
+struct Metadata {
+    issuer: String,
+    authorization_endpoint: String,
+    token_endpoint: Option<String>,
+    userinfo_endpoint: Option<String>,
+    jwks_uri: String,
+    scopes_supported: Option<Vec<String>>,
+    id_token_signing_alg_values_supported: Vec<String>,
+    token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
-impl openidconnect::AdditionalClaims for OtherClaims {}
+#[derive(Deserialize)]
+struct Tokens {
+    access_token: String,
+    id_token: Option<String>,
+}
 
-impl OtherClaims {
+/// What an ID token or the UserInfo endpoint says about a person.
+struct Claims(Map<String, Value>);
+
+impl Claims {
+    fn text(&self, claim: &str) -> Option<&str> {
+        self.0.get(claim)?.as_str()
+    }
+
+    /// Some providers send this boolean as a string.
+    fn is_email_verified(&self) -> Option<bool> {
+        match self.0.get("email_verified")? {
+            Value::Null => None,
+            value => Some(value == true || value == "true"),
+        }
+    }
+
     /// A claim that is a list of names, or one name.
     fn names(&self, claim: &str) -> Option<BTreeSet<String>> {
-        let value = self.all.get(claim)?;
+        let value = self.0.get(claim)?;
         let all = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
         Some(all.iter().filter_map(Value::as_str).map(str::to_owned).collect())
     }
 }
 
-async fn discover(flow: &Flow<'_>) -> Result<(Client, CoreProviderMetadata), String> {
-    let issuer = IssuerUrl::new(flow.provider.url.clone()).map_err(failed)?;
-    let metadata = CoreProviderMetadata::discover_async(issuer, &Http(flow.http.clone())).await.map_err(failed)?;
-    let methods = metadata.token_endpoint_auth_methods_supported();
-    let takes_basic = methods.is_none_or(|methods| methods.contains(&CoreClientAuthMethod::ClientSecretBasic));
-    let (id, secret) =
-        (ClientId::new(flow.provider.client_id.clone()), ClientSecret::new(flow.provider.client_secret.0.clone()));
-    let client = CoreClient::from_provider_metadata(metadata.clone(), id, Some(secret))
-        .set_redirect_uri(RedirectUrl::new(flow.redirect_url.clone()).map_err(failed)?)
-        .set_auth_type(if takes_basic { AuthType::BasicAuth } else { AuthType::RequestBody });
-    Ok((client, metadata))
+async fn discover(flow: &Flow<'_>) -> Result<(Metadata, JwkSet), String> {
+    let issuer = &flow.provider.url;
+    let url = format!("{}/.well-known/openid-configuration", issuer.strip_suffix('/').unwrap_or(issuer));
+    let metadata: Metadata = read(flow.http.get(url)).await?;
+    if metadata.issuer != *issuer {
+        return Err(format!("its issuer is {:?}, and the URL must be exactly that", metadata.issuer));
+    }
+    let keys = read(flow.http.get(&metadata.jwks_uri)).await?;
+    Ok((metadata, keys))
 }
 
-fn nonce(flow: &Flow<'_>) -> Nonce {
-    Nonce::new(derived(flow.secret, "nonce"))
+fn nonce(flow: &Flow<'_>) -> String {
+    derived(flow.secret, "nonce")
 }
 
 pub(super) async fn authorization_url(flow: &Flow<'_>) -> Result<Url, String> {
-    let (client, metadata) = discover(flow).await?;
-    let (state, nonce) = (CsrfToken::new(flow.state()), nonce(flow));
+    let (metadata, _) = discover(flow).await?;
     // Some providers send groups only with one of these, and others refuse a scope that they do not know.
-    let offered = metadata
-        .scopes_supported()
-        .into_iter()
-        .flatten()
-        .filter(|scope| matches!(scope.as_str(), "profile" | "groups"));
-    let request = client.authorize_url(CoreAuthenticationFlow::AuthorizationCode, || state, || nonce);
-    Ok(request
-        .add_scope(Scope::new("email".into()))
-        .add_scopes(offered.cloned())
-        .set_pkce_challenge(flow.challenge())
-        .url()
-        .0)
+    let offered = metadata.scopes_supported.iter().flatten().map(String::as_str);
+    let mut scopes = vec!["openid", "email"];
+    scopes.extend(offered.filter(|scope| matches!(*scope, "profile" | "groups")));
+    let query = [
+        ("response_type", "code"),
+        ("client_id", &flow.provider.client_id),
+        ("redirect_uri", &flow.redirect_url),
+        ("scope", &scopes.join(" ")),
+        ("state", &flow.state()),
+        ("nonce", &nonce(flow)),
+        ("code_challenge", &flow.challenge()),
+        ("code_challenge_method", "S256"),
+    ];
+    Url::parse_with_params(&metadata.authorization_endpoint, query).map_err(failed)
 }
 
-pub(super) async fn identify(flow: &Flow<'_>, code: String) -> Result<Identity, String> {
-    let (client, http, claim) = (discover(flow).await?.0, Http(flow.http.clone()), &flow.provider.groups_claim);
-    let request =
-        client.exchange_code(AuthorizationCode::new(code)).map_err(failed)?.set_pkce_verifier(flow.verifier());
-    let tokens = request.request_async(&http).await.map_err(failed)?;
-    let token: IdToken = tokens.id_token().ok_or("it has sent no ID token")?.to_string().parse().map_err(failed)?;
-    let claims = token.claims(&client.id_token_verifier(), &nonce(flow)).map_err(failed)?;
-    let verified = |email: Option<&EndUserEmail>, is_verified: Option<bool>| {
-        email.filter(|_| is_verified.unwrap_or(flow.provider.trust_emails)).map(|email| email.to_string())
+pub(super) async fn identify(flow: &Flow<'_>, code: &str) -> Result<Identity, String> {
+    let (metadata, keys) = discover(flow).await?;
+    let tokens = exchange(flow, &metadata, code).await?;
+    let verifier = Verifier {
+        issuer: &metadata.issuer,
+        client_id: &flow.provider.client_id,
+        client_secret: &flow.provider.client_secret.0,
+        algorithms: &metadata.id_token_signing_alg_values_supported,
+        keys: &keys,
     };
-    let (mut email, mut groups) =
-        (verified(claims.email(), claims.email_verified()), claims.additional_claims().names(claim));
+    let token = tokens.id_token.ok_or("it has sent no ID token")?;
+    let claims = verifier.id_token(&token, &nonce(flow)).map_err(|why| format!("its ID token {why}")).map(Claims)?;
+    let subject = claims.text("sub").ok_or("its ID token has no subject")?;
+
+    let verified_email = |claims: &Claims, is_verified: Option<bool>| {
+        let is_trusted = is_verified.unwrap_or(flow.provider.trust_emails);
+        if is_trusted { claims.text("email").map(str::to_owned) } else { None }
+    };
+    let mut email = verified_email(&claims, claims.is_email_verified());
+    let mut groups = claims.names(&flow.provider.groups_claim);
     // The standard lets a provider leave them out of the token.
     if (email.is_none() || groups.is_none())
-        && let Ok(request) = client.user_info(tokens.access_token().clone(), Some(claims.subject().clone()))
+        && let Some(url) = &metadata.userinfo_endpoint
     {
-        let info: UserInfoClaims<OtherClaims, CoreGenderClaim> = request.request_async(&http).await.map_err(failed)?;
-        email = email.or(verified(
-            info.email(),
-            info.email_verified().or(claims.email_verified().filter(|is_verified| !is_verified)),
-        ));
-        groups = groups.or(info.additional_claims().names(claim));
+        let info = user_info(flow, url, &tokens.access_token, &verifier).await?;
+        if info.text("sub") != Some(subject) {
+            return Err("its UserInfo endpoint describes another person than its ID token".into());
+        }
+        let denied_by_token = claims.is_email_verified().filter(|is_verified| !is_verified);
+        email = email.or(verified_email(&info, info.is_email_verified().or(denied_by_token)));
+        groups = groups.or(info.names(&flow.provider.groups_claim));
     }
-    Ok(Identity { subject: claims.subject().to_string(), email, groups: groups.unwrap_or_default() })
+    Ok(Identity { subject: subject.to_owned(), email, groups: groups.unwrap_or_default() })
+}
+
+/// Exchanges the authorization code for tokens.
+async fn exchange(flow: &Flow<'_>, metadata: &Metadata, code: &str) -> Result<Tokens, String> {
+    let mut request = flow.http.post(metadata.token_endpoint.as_ref().ok_or("it has no token endpoint")?);
+    let verifier = flow.verifier();
+    let mut form = vec![
+        ("grant_type", "authorization_code"),
+        ("code", code),
+        ("code_verifier", &verifier),
+        ("redirect_uri", &flow.redirect_url),
+    ];
+    let (id, secret) = (&flow.provider.client_id, &flow.provider.client_secret.0);
+    let methods = metadata.token_endpoint_auth_methods_supported.as_ref();
+    if methods.is_none_or(|methods| methods.iter().any(|method| method == "client_secret_basic")) {
+        // RFC 6749, section 2.3.1: both are form-encoded first.
+        let encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
+        request = request.basic_auth(encoded(id), Some(encoded(secret)));
+    } else {
+        form.extend([("client_id", id.as_str()), ("client_secret", secret)]);
+    }
+    read(request.form(&form)).await
+}
+
+async fn user_info(flow: &Flow<'_>, url: &str, access_token: &str, verifier: &Verifier<'_>) -> Result<Claims, String> {
+    let response = send(flow.http.get(url).bearer_auth(access_token)).await?;
+    let content_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    if !content_type.to_ascii_lowercase().starts_with("application/jwt") {
+        return parse(&response).map(Claims);
+    }
+    let token = String::from_utf8_lossy(response.body());
+    verifier.user_info(token.trim()).map_err(|why| format!("its signed UserInfo {why}")).map(Claims)
 }
