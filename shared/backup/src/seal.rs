@@ -27,6 +27,25 @@ pub enum OpenError {
     Read(#[source] io::Error),
 }
 
+/// age is built without its own messages (decision 0005).
+impl From<DecryptError> for OpenError {
+    fn from(error: DecryptError) -> Self {
+        let why = match error {
+            DecryptError::DecryptionFailed | DecryptError::KeyDecryptionFailed => return Self::Passphrase,
+            DecryptError::Io(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Self::Read(error),
+            DecryptError::Io(_) => "it ends within its header".into(),
+            DecryptError::InvalidHeader => "it has no valid age header".into(),
+            DecryptError::InvalidMac => "its header was changed or is damaged".into(),
+            DecryptError::UnknownFormat => "it has a newer version of the age format".into(),
+            DecryptError::NoMatchingKeys => "it is encrypted to a key, not with a passphrase".into(),
+            DecryptError::ExcessiveWork { required, .. } => {
+                format!("its passphrase takes 2^{required} rounds of scrypt, and the limit is 2^{MOST_WORK}")
+            }
+        };
+        Self::Foreign { why }
+    }
+}
+
 /// Encrypts everything that is written to `output`. The caller must call `finish` at the end.
 pub fn seal<W: Write>(output: W, passphrase: SecretString) -> io::Result<StreamWriter<W>> {
     seal_with(output, passphrase, WORK)
@@ -51,15 +70,33 @@ pub fn open(path: &Path, passphrase: SecretString) -> Result<impl Read + use<>, 
 
 /// Decrypts `file`. Each chunk of 64 KiB is authenticated before it is returned, and a truncated file is detected.
 pub fn open_from<R: Read>(file: R, passphrase: SecretString) -> Result<impl Read, OpenError> {
-    let foreign = |error: DecryptError| match error {
-        DecryptError::Io(error) if error.kind() != io::ErrorKind::UnexpectedEof => OpenError::Read(error),
-        other => OpenError::Foreign { why: other.to_string() },
-    };
-    let decryptor = Decryptor::new_buffered(io::BufReader::new(file)).map_err(foreign)?;
+    let decryptor = Decryptor::new_buffered(io::BufReader::new(file))?;
     let mut identity = scrypt::Identity::new(passphrase);
     identity.set_max_work_factor(MOST_WORK);
-    decryptor.decrypt(std::iter::once(&identity as _)).map_err(|error| match error {
-        DecryptError::DecryptionFailed | DecryptError::KeyDecryptionFailed => OpenError::Passphrase,
-        other => foreign(other),
-    })
+    Ok(decryptor.decrypt(std::iter::once(&identity as _))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_file_that_cannot_be_opened_has_its_reason() {
+        let sealed = seal_with_random(Vec::new(), "right".into()).unwrap().finish().unwrap();
+        let changed = |from: &str, to: &str| {
+            let at = sealed.windows(from.len()).position(|part| part == from.as_bytes()).unwrap();
+            [&sealed[..at], to.as_bytes(), &sealed[at + from.len()..]].concat()
+        };
+        for (file, passphrase, reason) in [
+            (sealed.clone(), "wrong", "the passphrase is wrong"),
+            (b"some text that is long enough to be a header\n".to_vec(), "right", "it has no valid age header"),
+            (sealed[..30].to_vec(), "right", "it ends within its header"),
+            (changed("/v1", "/v9"), "right", "a newer version of the age format"),
+            (changed(" 10\n", " 40\n"), "right", "2^40 rounds"),
+            (changed("-> scrypt", "-> X25519"), "right", "encrypted to a key"),
+        ] {
+            let error = open_from(&file[..], passphrase.into()).err().expect(reason).to_string();
+            assert!(error.contains(reason), "not {reason:?}: {error}");
+        }
+    }
 }
