@@ -1,7 +1,7 @@
 //! The memory and CPU that a host offers to servos.
 
+use pontoon_kit::memory::{self, Memory};
 use pontoon_model::{Capacity, CpuMillis, MemoryBytes};
-use sysinfo::System;
 
 /// Memory reserved for the system, Docker and the agent: at least this …
 const RESERVE_LEAST: MemoryBytes = MemoryBytes::mib(256);
@@ -11,32 +11,24 @@ const RESERVE_PART: u64 = 10;
 /// Memory and cores for servos. The memory is `configured`, up to what the machine has. By default it is the memory of
 /// the machine, or of the agent's cgroup, minus a reserve and the `foreign` memory, which is used by others.
 pub(crate) fn detect(configured: Option<MemoryBytes>, foreign: MemoryBytes) -> Capacity {
-    let total = refreshed().map_or(0, |system| {
-        // The limit of cgroup v1 or v2, if this process has one.
-        let bounded = system.cgroup_limits().map(|limits| limits.total_memory).filter(|total| *total > 0);
-        bounded.map_or(system.total_memory(), |bounded| bounded.min(system.total_memory()))
-    });
+    let total = read().total.min(memory::container_limit().unwrap_or(u64::MAX));
     let cores = std::thread::available_parallelism().map_or(1, |count| count.get() as u32);
     Capacity { memory: offered(MemoryBytes(total), configured, foreign), cpu: CpuMillis(cores.saturating_mul(1000)) }
 }
 
 /// Memory that is available on the machine.
 pub(crate) fn free_memory() -> MemoryBytes {
-    MemoryBytes(refreshed().map_or(0, |system| system.available_memory()))
+    MemoryBytes(read().available)
 }
 
 /// All memory of the machine.
 pub(crate) fn whole_memory() -> MemoryBytes {
-    MemoryBytes(refreshed().map_or(0, |system| system.total_memory()))
+    MemoryBytes(read().total)
 }
 
-/// `None` if the kernel does not tell the memory: then this host offers none.
-fn refreshed() -> Option<System> {
-    let system = System::new().map(|mut system| {
-        system.refresh_memory();
-        system
-    });
-    system.inspect_err(|error| tracing::error!(%error, "cannot read this machine's memory")).ok()
+/// Zero if the kernel does not tell the memory: then this host offers none.
+fn read() -> Memory {
+    Memory::read().inspect_err(|error| tracing::error!(%error, "cannot read this machine's memory")).unwrap_or_default()
 }
 
 fn offered(total: MemoryBytes, configured: Option<MemoryBytes>, foreign: MemoryBytes) -> MemoryBytes {

@@ -251,10 +251,7 @@ fn layout(data_dir: &Path, args: &DevArgs, ports: &Ports) -> Layout {
 /// The memory that each of `hosts` agents offers, as by default each would offer all memory of this machine. A quarter
 /// of it, at most 2 GiB, is reserved for other programs.
 fn memory_share(hosts: u64) -> Option<MemoryBytes> {
-    let text = fs::read_to_string("/proc/meminfo").ok()?;
-    let kib: u64 =
-        text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?.trim().strip_suffix(" kB")?.parse().ok()?;
-    let total = kib * 1024;
+    let total = pontoon_kit::memory::Memory::read().ok()?.total;
     let offered = total - (total / 4).min(MemoryBytes::mib(2048).0);
     Some(MemoryBytes::mib(offered / hosts / MemoryBytes::mib(1).0))
 }
