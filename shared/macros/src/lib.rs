@@ -66,6 +66,14 @@ fn expand(declared: &Declared, mut item: DeriveInput) -> syn::Result<proc_macro2
             const KIND: u16 = #kind;
             const LEVEL: u32 = #level;
             const FIELD_LEVELS: &'static [u32] = &[#(#field_levels),*];
+
+            fn write_payload(&self, to: ::pontoon_model::wire::payload::Output<'_>) -> ::std::result::Result<(), String> {
+                ::pontoon_model::wire::payload::write(self, to)
+            }
+
+            fn read_payload(from: ::pontoon_model::wire::payload::Input<'_>) -> ::std::result::Result<Self, String> {
+                ::pontoon_model::wire::payload::read(from)
+            }
         }
 
         // A second type with this kind defines the constant twice.

@@ -133,6 +133,14 @@ impl<T: Wire> Wire for Addressed<T> {
     const KIND: u16 = T::KIND;
     const LEVEL: u32 = T::LEVEL;
     const FIELD_LEVELS: &'static [u32] = T::FIELD_LEVELS;
+
+    fn write_payload(&self, to: wire::payload::Output<'_>) -> Result<(), String> {
+        wire::payload::write(self, to)
+    }
+
+    fn read_payload(from: wire::payload::Input<'_>) -> Result<Self, String> {
+        wire::payload::read(from)
+    }
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -14,6 +14,7 @@ pub fn serialize<T: Serialize, S: Serializer>(value: &T, to: S) -> Result<S::Ok,
 pub fn deserialize<'de, T: DeserializeOwned, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
     match from.is_human_readable() {
         true => T::deserialize(from),
-        false => serde_json::from_str(&String::deserialize(from)?).map_err(D::Error::custom),
+        // As bytes, like a JSON payload: reading from a string would compile the type's deserializer once more.
+        false => serde_json::from_slice(String::deserialize(from)?.as_bytes()).map_err(D::Error::custom),
     }
 }

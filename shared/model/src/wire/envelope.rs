@@ -1,8 +1,8 @@
 //! The envelope of every value that is stored or sent: `magic | kind | version | length | crc32c | payload`, little-endian.
 
-use bincode::Options;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+
+use super::payload;
 
 /// First byte of every envelope.
 pub const MAGIC: u8 = 0xB7;
@@ -33,16 +33,6 @@ pub enum WireError {
     /// Larger than [`MAX_PAYLOAD`].
     #[error("a value of {len} bytes is over the limit of {MAX_PAYLOAD}")]
     TooLarge { len: usize },
-}
-
-impl WireError {
-    pub(super) fn payload(kind: u16, version: u16, error: impl ToString) -> Self {
-        Self::Payload { kind, version, why: error.to_string() }
-    }
-}
-
-fn options() -> impl Options {
-    bincode::DefaultOptions::new().with_fixint_encoding().with_limit(MAX_PAYLOAD as u64).reject_trailing_bytes()
 }
 
 /// An envelope whose header and checksum were checked. The payload is not decoded yet.
@@ -78,10 +68,6 @@ impl<'a> Envelope<'a> {
         }
         Ok((Self { kind: u16_at(1), version: u16_at(3), payload }, rest))
     }
-
-    pub(super) fn decode_bincode<T: DeserializeOwned>(&self) -> Result<T, WireError> {
-        options().deserialize(self.payload).map_err(|error| WireError::payload(self.kind, self.version, error))
-    }
 }
 
 /// Covers the header too, so that a damaged kind or version is detected.
@@ -96,26 +82,19 @@ pub fn seal<T: Serialize>(kind: u16, version: u16, value: &T) -> Result<Vec<u8>,
 
 /// Like [`seal`], but appends to `bytes`.
 pub fn seal_after<T: Serialize>(bytes: Vec<u8>, kind: u16, version: u16, value: &T) -> Result<Vec<u8>, WireError> {
-    let len = bincode_len(value).map_err(|error| WireError::payload(kind, version, error))?;
-    seal_sized(bytes, kind, version, value, len)
+    append(bytes, kind, version, &|bytes| payload::write_bincode(value, bytes))
 }
 
-pub(super) fn bincode_len<T: Serialize>(value: &T) -> bincode::Result<usize> {
-    Ok(options().serialized_size(value)? as usize)
-}
-
-/// `len` is the length of the payload: a growing buffer would copy a long value several times.
-pub(super) fn seal_sized<T: Serialize>(
+/// Appends an envelope with the payload that `write` appends.
+pub(super) fn append(
     mut bytes: Vec<u8>,
     kind: u16,
     version: u16,
-    value: &T,
-    len: usize,
+    write: &dyn Fn(&mut Vec<u8>) -> Result<(), String>,
 ) -> Result<Vec<u8>, WireError> {
     let start = bytes.len();
-    bytes.reserve_exact(HEADER_LEN + len);
     bytes.resize(start + HEADER_LEN, 0);
-    options().serialize_into(&mut bytes, value).map_err(|error| WireError::payload(kind, version, error))?;
+    write(&mut bytes).map_err(|why| WireError::Payload { kind, version, why })?;
     write_header(&mut bytes[start..], kind, version)?;
     Ok(bytes)
 }

@@ -20,9 +20,11 @@
 
 mod envelope;
 mod kinds;
+pub mod payload;
 mod since;
 #[cfg(test)]
 mod tests;
+mod value;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -31,6 +33,8 @@ pub use envelope::{Envelope, HEADER_LEN, MAGIC, MAX_PAYLOAD, WireError, seal, se
 pub use kinds::Owner;
 pub use since::Since;
 
+use self::payload::{Input, Output};
+use self::value::Value;
 use crate::{NEWEST_LEVEL, legacy};
 
 /// The first feature level at which payloads are JSON.
@@ -44,6 +48,11 @@ pub trait Wire: Serialize + DeserializeOwned {
     const LEVEL: u32;
     /// The levels that added fields to it, ascending.
     const FIELD_LEVELS: &'static [u32];
+
+    /// Calls [`payload::write`].
+    fn write_payload(&self, to: Output<'_>) -> Result<(), String>;
+    /// Calls [`payload::read`].
+    fn read_payload(from: Input<'_>) -> Result<Self, String>;
 }
 
 /// Encodes the whole value. Unless it needs level 5 or more, that is its newest bincode layout, which is fast and which released
@@ -54,30 +63,17 @@ pub fn encode<T: Wire>(value: &T) -> Result<Vec<u8>, WireError> {
 
 /// Like [`encode`], but appends to `bytes`.
 pub fn encode_after<T: Wire>(bytes: Vec<u8>, value: &T) -> Result<Vec<u8>, WireError> {
-    match bincode_len(value) {
-        Some((len, needed)) if needed < JSON_LEVEL => {
-            let version = legacy::version_at(T::FIELD_LEVELS, legacy::LEVEL);
-            since::at_level(legacy::LEVEL, || envelope::seal_sized(bytes, T::KIND, version, value, len)).0
-        }
-        _ => encode_json(bytes, value, NEWEST_LEVEL),
-    }
+    Value::of(value).encode_after(bytes)
 }
 
 /// Encodes the value in the format of feature level `level`, without the fields of later levels.
 pub fn encode_at<T: Wire>(value: &T, level: u32) -> Result<Vec<u8>, WireError> {
-    match level.max(T::LEVEL) {
-        level @ JSON_LEVEL.. => encode_json(Vec::new(), value, level),
-        _ => since::at_level(level, || seal(T::KIND, legacy::version_at(T::FIELD_LEVELS, level), value)).0,
-    }
+    Value::of(value).encode_at(level)
 }
 
 /// The lowest feature level that has the type and every field that is set in the value.
 pub fn level_of<T: Wire>(value: &T) -> u32 {
-    match bincode_len(value) {
-        Some((_, needed)) if needed < JSON_LEVEL => needed,
-        // Only JSON looks into the fields of later levels. A value that cannot be encoded fails when it is.
-        _ => since::at_level(NEWEST_LEVEL, || serde_json::to_writer(std::io::sink(), value)).1.max(T::LEVEL),
-    }
+    Value::of(value).needed_level()
 }
 
 /// The value as a reader at `level` would get it: fields of later levels have their defaults.
@@ -102,30 +98,15 @@ pub fn decode_envelope<T: Wire>(envelope: &Envelope<'_>) -> Result<T, WireError>
     if kind != T::KIND {
         return Err(WireError::WrongKind { expected: T::KIND, found: kind });
     }
-    if (JSON_LEVEL..=NEWEST_LEVEL).contains(&version.into()) {
-        return serde_json::from_slice(payload).map_err(|error| WireError::payload(kind, version, error));
-    }
-    match legacy::level_of_version(T::FIELD_LEVELS, version) {
-        Some(level) if T::LEVEL < JSON_LEVEL => since::at_level(level, || envelope.decode_bincode()).0,
-        _ => Err(WireError::TooNew { kind, version }),
-    }
-}
-
-/// The length of the newest bincode layout, and a level that the value needs; `None` if it has no such layout.
-fn bincode_len<T: Wire>(value: &T) -> Option<(usize, u32)> {
-    if T::LEVEL >= JSON_LEVEL {
-        return None;
-    }
-    let (len, needed) = since::at_level(legacy::LEVEL, || envelope::bincode_len(value));
-    Some((len.ok()?, needed.max(T::LEVEL)))
-}
-
-fn encode_json<T: Wire>(mut bytes: Vec<u8>, value: &T, level: u32) -> Result<Vec<u8>, WireError> {
-    let start = bytes.len();
-    bytes.resize(start + HEADER_LEN, 0);
-    let (written, needed) = since::at_level(level, || serde_json::to_writer(&mut bytes, value));
-    let version = needed.min(level).max(T::LEVEL).max(JSON_LEVEL) as u16;
-    written.map_err(|error| WireError::payload(T::KIND, version, error))?;
-    envelope::write_header(&mut bytes[start..], T::KIND, version)?;
-    Ok(bytes)
+    let read = if (JSON_LEVEL..=NEWEST_LEVEL).contains(&version.into()) {
+        T::read_payload(Input::Json(payload))
+    } else {
+        match legacy::level_of_version(T::FIELD_LEVELS, version) {
+            Some(level) if T::LEVEL < JSON_LEVEL => {
+                since::at_level(level, || T::read_payload(Input::Bincode(payload))).0
+            }
+            _ => return Err(WireError::TooNew { kind, version }),
+        }
+    };
+    read.map_err(|why| WireError::Payload { kind, version, why })
 }

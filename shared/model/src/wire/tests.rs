@@ -48,15 +48,22 @@ fn hostile_lengths_do_not_allocate() {
     // A string whose declared length is a tebibyte, three bytes of body.
     let mut payload = (1u64 << 40).to_le_bytes().to_vec();
     payload.extend(b"abc");
-    let envelope = Envelope { kind: 0, version: 1, payload: &payload };
-    assert!(envelope.decode_bincode::<String>().is_err());
+    assert!(payload::read_bincode::<String>(&payload).is_err());
+}
+
+#[test]
+fn a_value_above_the_limit_is_refused_in_every_format() {
+    let large = Row { name: "a".repeat(MAX_PAYLOAD), ..Row::default() };
+    for encoded in [encode(&large), encode_at(&large, 4), encode_at(&large, 5)] {
+        assert!(matches!(encoded, Err(WireError::TooLarge { .. })));
+    }
 }
 
 #[test]
 fn a_stored_name_is_checked_when_read() {
     let bytes = seal(0, 1, &"Not A Name".to_owned()).unwrap();
     let (envelope, _) = Envelope::read(&bytes).unwrap();
-    assert!(envelope.decode_bincode::<BalancerName>().is_err());
+    assert!(payload::read_bincode::<BalancerName>(envelope.payload).is_err());
 }
 
 /// A row as level 1 knew it.
