@@ -134,7 +134,7 @@ impl Blobs {
     /// Moves a file of this host into the store; it must be on the same disk.
     pub(crate) async fn adopt(&self, file: PathBuf) -> io::Result<(BlobRef, PathBuf)> {
         let folder = self.folder.clone();
-        let adopted = tokio::task::spawn_blocking(move || {
+        let adopted = pontoon_kit::spawn_blocking(move || {
             let mut hashing = Hashing::new(io::sink());
             io::copy(&mut fs::File::open(&file)?, &mut hashing)?;
             let (_, digest, size) = hashing.finish()?;

@@ -26,7 +26,7 @@ fn facts_path(folder: &Path, build: BuildId) -> PathBuf {
 
 pub(crate) async fn write_facts(folder: &Path, build: BuildId, facts: &BuildFacts) -> io::Result<()> {
     let (path, text) = (facts_path(folder, build), serde_json::to_vec(facts)?);
-    tokio::task::spawn_blocking(move || file::replace(&path, &text, 0o600)).await?
+    pontoon_kit::spawn_blocking(move || file::replace(&path, &text, 0o600)).await?
 }
 
 /// Nothing is known of a build that an agent of an older version has run.

@@ -186,7 +186,7 @@ impl Builds {
         }
         let files: Vec<_> =
             [path].into_iter().chain(facts.parts.iter().map(|part| self.blobs.path(part.digest))).collect();
-        let checking = tokio::task::spawn_blocking(move || {
+        let checking = pontoon_kit::spawn_blocking(move || {
             !is_image && files.iter().all(|file| archive::is_portable(file).unwrap_or(false))
         });
         facts.portable = checking.await.unwrap_or(false);
@@ -204,7 +204,7 @@ impl Builds {
     /// Stores the log on the controllers, where it outlives this host. That is tried once, as the deployment waits for it.
     async fn store_log(&self, build: BuildId) -> Option<BlobRef> {
         let (from, folder) = (build_log::path(&self.logs, build), self.temporary.clone());
-        let packing = tokio::task::spawn_blocking(move || {
+        let packing = pontoon_kit::spawn_blocking(move || {
             let mut packed = tempfile::Builder::new().prefix("log-").tempfile_in(folder)?;
             zstd::stream::copy_encode(std::fs::File::open(from)?, &mut packed, 0)?;
             Ok::<_, std::io::Error>(packed.into_temp_path())

@@ -178,7 +178,7 @@ impl Controllers {
             let mut file = tokio::fs::File::open(path).await.map_err(disk)?;
             // Two parts: one is sent while the next one is read.
             let (sender, receiver) = tokio::sync::mpsc::channel(2);
-            let reading = tokio::spawn(async move {
+            let reading = pontoon_kit::spawn(async move {
                 if sender.send(BlobPart::Begin(blob)).await.is_err() {
                     return;
                 }

@@ -25,7 +25,7 @@ impl Disks {
     /// Whether any disk is nearly full. `was` is the previous answer. A disk that cannot be checked counts as not full.
     pub(crate) async fn are_low(&self, was: bool) -> bool {
         let folders = self.0.clone();
-        let checking = tokio::task::spawn_blocking(move || {
+        let checking = pontoon_kit::spawn_blocking(move || {
             let mut found = folders.iter().filter_map(|folder| statvfs(folder).ok());
             found.any(|disk| is_low(disk.blocks_available(), disk.blocks(), disk.fragment_size(), was))
         });

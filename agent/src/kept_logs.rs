@@ -37,7 +37,7 @@ impl KeptLogs {
     pub(crate) async fn keep(&self, runtime: &dyn Runtime, servo: ServoId, app: &AppName, name: &str) {
         let (sender, receiver) = mpsc::channel(QUEUE);
         let (folder, name) = (self.folder.join(app.as_str()), name.to_owned());
-        let writing = tokio::task::spawn_blocking(move || write(&folder, &name, receiver));
+        let writing = pontoon_kit::spawn_blocking(move || write(&folder, &name, receiver));
         let lines = runtime.logs(servo, None, None, false).filter_map(async |line| line.ok());
         // What has arrived until then is kept.
         let mut lines = std::pin::pin!(lines.take_until(tokio::time::sleep(PATIENCE)));

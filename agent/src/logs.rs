@@ -159,7 +159,7 @@ impl LogReader {
 
     async fn kept(&self, stream: u64, app: &AppName, since: Timestamp, sink: &Sink) -> Result<(), String> {
         let (kept, app, sink) = (self.kept.clone(), app.clone(), sink.clone());
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = pontoon_kit::spawn_blocking(move || {
             for (source, path) in kept.of(&app, since)? {
                 kept_logs::read(&path, since, LINES_PER_CHUNK, |mut lines| {
                     lines.iter_mut().for_each(|line| line.text.insert_str(0, &format!("{source} ")));

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use pontoon_enrol::{ASK_EVERY, Renewal, watch_revocations};
 use pontoon_kit::{
-    CancellationToken, Credentials, FolderLock, HostPort, Identity, LockError, OwnAddress, PkiError, clock, file,
+    CancellationToken, Credentials, FolderLock, HostPort, Identity, LockError, OwnAddress, PkiError, SpawnBoxed, clock,
+    file,
 };
 use pontoon_model::{Capacity, Digest, HostName, Incarnation, MemoryBytes, RuntimeKind};
 use pontoon_proto::network::Callee;
@@ -191,28 +192,28 @@ async fn run_on(
     let tunnels = (runtime.bridge().is_some() && nix::unistd::geteuid().is_root()).then(|| {
         let internal =
             Arc::new(Internal::new(&config, Arc::clone(&runtime), Arc::clone(&controllers), reconciler.in_flight()));
-        parts.spawn(Arc::clone(&internal).run(parts_end.clone()));
+        parts.spawn_boxed(Arc::clone(&internal).run(parts_end.clone()));
         let (reports, lag) = (members.clone(), lag.clone());
         let host = replication::Host { runtime: Arc::clone(&runtime), internal: Arc::clone(&internal), reports, lag };
-        parts.spawn(host.run(board_feed.clone(), parts_end.clone()));
+        parts.spawn_boxed(host.run(board_feed.clone(), parts_end.clone()));
         let volumes = Volumes::new(config.name.clone(), folders.volumes(), Arc::clone(&runtime), parts_end.clone());
-        parts.spawn(volumes.clone().renew_with_replicas(Arc::clone(&internal)));
+        parts.spawn_boxed(volumes.clone().renew_with_replicas(Arc::clone(&internal)));
         Tunnels { internal, volumes }
     });
     let serving =
         neighbours::Server::new(config.name.clone(), Arc::clone(&blobs), Arc::clone(&controllers), tunnels.clone());
-    parts.spawn(serving.run(listener, callbacks, board_feed.clone(), parts_end.clone()));
+    parts.spawn_boxed(serving.run(listener, callbacks, board_feed.clone(), parts_end.clone()));
     let (renewal, asked) = watch::channel(0);
     let disks = Disks(std::iter::once(folders.data.clone()).chain(runtime.storage().await).collect());
     let (writers, largest_writers) = mpsc::channel(1);
     let measured_disks = disks.0.clone();
     let (low_disk, disk_feed) = watch::channel(disks.are_low(false).await);
-    parts.spawn(disks.watch(low_disk, parts_end.clone()));
-    parts.spawn(writers::watch(Arc::clone(&runtime), disk_feed.clone(), writers, parts_end.clone()));
+    parts.spawn_boxed(disks.watch(low_disk, parts_end.clone()));
+    parts.spawn_boxed(writers::watch(Arc::clone(&runtime), disk_feed.clone(), writers, parts_end.clone()));
     let (usage, measured) = watch::channel(HostUsage::default());
     let (sizes, volumes) = watch::channel(Sizes::new());
-    parts.spawn(volumes::measure(folders.volumes(), sizes, parts_end.clone()));
-    parts.spawn(
+    parts.spawn_boxed(volumes::measure(folders.volumes(), sizes, parts_end.clone()));
+    parts.spawn_boxed(
         Meter { runtime: Arc::clone(&runtime), disks: measured_disks, volumes, lag: lag.subscribe() }
             .run(usage, parts_end.clone()),
     );
@@ -220,17 +221,22 @@ async fn run_on(
     let (sources, known_sources) = watch::channel(firewall.remembered());
     let (firewall_report, firewall_reports) = watch::channel(None);
     let firewall_flushed = firewall.flushed();
-    parts.spawn(firewall.maintain(known_sources, firewall_report, parts_end.clone()));
+    parts.spawn_boxed(firewall.maintain(known_sources, firewall_report, parts_end.clone()));
     let (runtimes, wanted_images) = watch::channel(Vec::new());
     if !config.images_on_demand {
-        parts.spawn(base_images::keep_ready(Arc::clone(&runtime), wanted_images, disk_feed.clone(), parts_end.clone()));
+        parts.spawn_boxed(base_images::keep_ready(
+            Arc::clone(&runtime),
+            wanted_images,
+            disk_feed.clone(),
+            parts_end.clone(),
+        ));
     }
     let instance = Instance::new(&folders.data, config.listen_ip);
     relays.answer_as((!instance.is_clone()).then(|| Callee::Agent(config.name.clone())));
     let known = controllers.list.clone();
     let connecting = futures_util::future::join(known.clone().follow_names(), relays.run(move || known.addresses()));
     let connecting = parts_end.clone().run_until_cancelled_owned(connecting);
-    parts.spawn(async { connecting.await.map_or((), drop) });
+    parts.spawn_boxed(async { connecting.await.map_or((), drop) });
     let session = Session {
         servo_ip: config.listen_ip,
         host: config.name.clone(),
@@ -257,13 +263,18 @@ async fn run_on(
             kept: kept_logs.clone(),
         },
     };
-    parts.spawn(session.run(parts_end.clone()));
+    parts.spawn_boxed(session.run(parts_end.clone()));
     let known = Arc::clone(&controllers);
-    parts.spawn(watch_revocations(credentials.clone(), move || known.list.addresses(), ASK_EVERY, parts_end.clone()));
+    parts.spawn_boxed(watch_revocations(
+        credentials.clone(),
+        move || known.list.addresses(),
+        ASK_EVERY,
+        parts_end.clone(),
+    ));
     let revoked = credentials.clone();
     let renewing = Renewal { credentials, folder: config.tls_dir.clone(), asked };
     let known = Arc::clone(&controllers);
-    parts.spawn(renewing.keep(move || known.list.addresses(), parts_end.clone()));
+    parts.spawn_boxed(renewing.keep(move || known.list.addresses(), parts_end.clone()));
     let known = controllers.list.clone();
     let moved = own.changed(config.listen_ip, move || known.addresses());
     let builds = Builds {
@@ -275,7 +286,7 @@ async fn run_on(
         temporary: folders.temporary.clone(),
         low_disk: disk_feed.clone(),
     };
-    parts.spawn(builds.run(wanted_builds_feed, ended_sender, parts_end.clone()));
+    parts.spawn_boxed(builds.run(wanted_builds_feed, ended_sender, parts_end.clone()));
     let garbage = Garbage {
         caches: folders.caches(),
         cluster: config.cluster.clone(),
@@ -285,7 +296,7 @@ async fn run_on(
         blobs,
         controllers,
     };
-    parts.spawn(garbage.collect(needed_feed, disk_feed, parts_end.clone()));
+    parts.spawn_boxed(garbage.collect(needed_feed, disk_feed, parts_end.clone()));
 
     let (mut is_revoked, mut moved_to) = (false, None);
     tokio::select! {

@@ -238,7 +238,7 @@ async fn get(stream: TcpStream, path: &str, host: &str) -> Result<u16, NoAnswer>
         .body(Empty::<bytes::Bytes>::new())
         .map_err(|error| NoAnswer::Nothing(format!("cannot be sent: {error}")))?;
     // On a separate task, as the connection may close at the moment when the response arrives.
-    let driver = tokio::spawn(connection);
+    let driver = pontoon_kit::spawn(connection);
     let response = sender.send_request(request).await;
     driver.abort();
     response.map(|response| response.status().as_u16()).map_err(failed)
@@ -253,7 +253,7 @@ mod tests {
     async fn answering(answer: &'static [u8]) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let _ = stream.read(&mut [0; 1024]).await;
                 let _ = stream.write_all(answer).await;
@@ -303,7 +303,7 @@ mod tests {
     async fn a_server_that_speaks_only_http2_is_healthy_and_a_silent_one_is_not() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let mut start = [0; 3];
                 if stream.read_exact(&mut start).await.is_ok() && start == *b"PRI" {
@@ -320,7 +320,7 @@ mod tests {
     async fn the_request_has_the_apps_host_name() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let check = root(listener.local_addr().unwrap());
-        let asking = tokio::spawn(async move { check.once().await });
+        let asking = pontoon_kit::spawn(async move { check.once().await });
         let (mut stream, _) = listener.accept().await.unwrap();
         let mut request = vec![0; 1024];
         let length = stream.read(&mut request).await.unwrap();
@@ -358,7 +358,7 @@ mod tests {
     async fn a_servo_may_begin_to_listen_late() {
         let address = closed();
         let check = connect_only(address);
-        let waiting = tokio::spawn(async move { check.wait(Duration::from_secs(10)).await });
+        let waiting = pontoon_kit::spawn(async move { check.wait(Duration::from_secs(10)).await });
         let listener = TcpListener::bind(address).await.unwrap();
         assert_eq!(waiting.await.unwrap(), Health::Good);
         drop(listener);

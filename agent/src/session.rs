@@ -347,7 +347,7 @@ impl Open<'_> {
             AgentDirective::LogWanted { stream, request } => {
                 self.log_streams.retain(|_, task| !task.is_finished());
                 let reading = self.session.logs.clone().push(self.client()?, stream, request);
-                self.log_streams.insert(stream, tokio::spawn(reading).abort_handle());
+                self.log_streams.insert(stream, pontoon_kit::spawn(reading).abort_handle());
             }
             AgentDirective::LogUnwanted { stream } => {
                 if let Some(task) = self.log_streams.remove(&stream) {
@@ -356,10 +356,10 @@ impl Open<'_> {
             }
             AgentDirective::TerminalWanted { stream, request } => {
                 // It outlives this session: its client may come back through another controller.
-                tokio::spawn(self.terminals.clone().connect(self.client()?, stream, request));
+                pontoon_kit::spawn(self.terminals.clone().connect(self.client()?, stream, request));
             }
             AgentDirective::TunnelWanted { stream, request } => {
-                tokio::spawn(self.session.tunnels.clone()?.call_back(self.client()?, stream, request.purpose));
+                pontoon_kit::spawn(self.session.tunnels.clone()?.call_back(self.client()?, stream, request.purpose));
             }
             AgentDirective::Internal(table) => self.session.tunnels.as_ref()?.internal.set_table(table),
             AgentDirective::Trust(now) => {

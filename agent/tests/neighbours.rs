@@ -49,7 +49,7 @@ async fn other(authority: &Authority, answer: impl Fn() -> Parts + Send + Sync +
     let address = listener.local_addr().unwrap();
     let service = NeighboursServer::new(Other(Arc::new(answer))).max_encoding_message_size(MAX_MESSAGE_BYTES);
     let incoming = tls::incoming(listener, credentials(authority, "h2"));
-    tokio::spawn(rpc::server(pontoon_enrol::needs).add_service(service).serve_with_incoming(incoming));
+    pontoon_kit::spawn(rpc::server(pontoon_enrol::needs).add_service(service).serve_with_incoming(incoming));
     address
 }
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use pontoon_kit::{CancellationToken, FolderLock};
+use pontoon_kit::{CancellationToken, FolderLock, SpawnBoxed};
 use tokio::task::JoinSet;
 
 use crate::handover::{HandoverSocket, Progress};
@@ -102,9 +102,9 @@ impl Active {
     /// Starts the tasks. The current table must already be on disk.
     pub(crate) fn begin(&self) -> Running {
         let (speaking, writing, mut tasks) = (CancellationToken::new(), CancellationToken::new(), JoinSet::new());
-        tasks.spawn(self.store.clone().keep_edge(self.table.clone(), writing.clone()));
-        tasks.spawn(self.store.clone().keep(self.table.clone(), writing.clone()));
-        tasks.spawn(self.session.clone().run(speaking.clone()));
+        tasks.spawn_boxed(self.store.clone().keep_edge(self.table.clone(), writing.clone()));
+        tasks.spawn_boxed(self.store.clone().keep(self.table.clone(), writing.clone()));
+        tasks.spawn_boxed(self.session.clone().run(speaking.clone()));
         Running { speaking, writing, tasks }
     }
 }

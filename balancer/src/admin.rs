@@ -95,7 +95,7 @@ impl Admin {
             .timer(TokioTimer::new())
             .header_read_timeout(HEADER_TIMEOUT)
             .serve_connection(TokioIo::new(stream), service);
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             tokio::select! {
                 // Errors of clients that read metrics do not matter.
                 _ = connection => {}

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use pontoon_enrol::{ASK_EVERY, ControllerList, Renewal, watch_revocations};
-use pontoon_kit::{CancellationToken, Credentials, FolderLock, Identity, LockError, OwnAddress, SealKey};
+use pontoon_kit::{CancellationToken, Credentials, FolderLock, Identity, LockError, OwnAddress, SealKey, SpawnBoxed};
 use pontoon_model::{BalancerName, Reach};
 use pontoon_proto::network::Callee;
 use pontoon_relay::Relays;
@@ -99,11 +99,11 @@ impl Balancer {
             Arc::new(Hosts::open(&config.data_dir, config.site.clone(), config.plain_between_sites, relays.clone()));
         let controllers = ControllerList::open(&config.data_dir, &config.site, &config.controllers)
             .map_err(BalancerError::NoController)?;
-        tasks.spawn(run_until(controllers.clone().follow_names(), &signals.running, &signals));
+        tasks.spawn_boxed(run_until(controllers.clone().follow_names(), &signals.running, &signals));
         let all = controllers.clone();
         let known = move || all.addresses();
         // Until the end, because requests in flight may need a relay.
-        tasks.spawn(run_until(relays.clone().run(known.clone()), &signals.running, &signals));
+        tasks.spawn_boxed(run_until(relays.clone().run(known.clone()), &signals.running, &signals));
         let (watcher, watching) = Watcher::new(hosts.clone(), deaths.clone(), signals.running.clone());
         let tails = SharedTails::default();
         let readiness = Arc::new(Readiness::new(table.clone(), signals.serving.clone()));
@@ -158,25 +158,25 @@ impl Balancer {
         let sockets_of_ports = Sockets::default();
         let binding = Binding { ip: config.listen.ip(), inherited: inherited_ports, sockets: sockets_of_ports.clone() };
         let ports = Ports::new(parts, binding, config.worker_count(), port_statuses.clone());
-        let ports = tokio::spawn(ports.run(signals.serving.clone()));
+        let ports = pontoon_kit::spawn(ports.run(signals.serving.clone()));
         let mut admin_address = None;
         if let Some(socket) = admin_socket {
             admin_address = Some(socket.local_addr().map_err(data_dir)?);
             let (link, progress, ports) = (link.clone(), progress.clone(), port_statuses.clone());
             let admin = Admin { table: table.clone(), link, progress, ports, readiness };
             let listener = TcpListener::from_std(socket).map_err(data_dir)?;
-            tasks.spawn(run_until_stopped(admin.run(listener, signals.alone.clone()), signals.running.clone()));
+            tasks.spawn_boxed(run_until_stopped(admin.run(listener, signals.alone.clone()), signals.running.clone()));
         }
-        tasks.spawn(watching);
-        tasks.spawn(run_until_stopped(
+        tasks.spawn_boxed(watching);
+        tasks.spawn_boxed(run_until_stopped(
             table.clone().keep_unused_asleep(signals.running.clone()),
             signals.running.clone(),
         ));
         // Stops when another process takes over, because that one then offers connections.
         let dials_out = config.dials_out().then_some(true).or(config.dial_out);
         let peers = peers::watch::keep(table.peers().clone(), relays.clone(), proxy.worker_senders.clone(), dials_out);
-        tasks.spawn(run_until(peers, &signals.alone, &signals));
-        tasks.spawn(run_until(hosts::probe::keep(hosts.clone(), table.clone()), &signals.alone, &signals));
+        tasks.spawn_boxed(run_until(peers, &signals.alone, &signals));
+        tasks.spawn_boxed(run_until(hosts::probe::keep(hosts.clone(), table.clone()), &signals.alone, &signals));
         let advertised = config.peer_advertised.or(peer_address).map(Reach::At);
         let reach = advertised.or_else(|| config.dials_out().then_some(Reach::DialsOut));
         relays.answer_as(reach.map(|_| Callee::Balancer(config.name.clone())));
@@ -186,10 +186,10 @@ impl Balancer {
             accepting.await;
             relays.answer_as(None);
         };
-        tasks.spawn(run_until_stopped(answering, signals.running.clone()));
+        tasks.spawn_boxed(run_until_stopped(answering, signals.running.clone()));
         if let Some(takeover) = takeover {
             let predecessor = Predecessor::take_over(takeover).await?;
-            tasks.spawn(predecessor.follow(progress.clone(), store.clone(), signals.running.clone()));
+            tasks.spawn_boxed(predecessor.follow(progress.clone(), store.clone(), signals.running.clone()));
             lock.name_holder().map_err(data_dir)?;
         }
         tracing::info!(name = %config.name, site = %config.site, %address, "balancer is listening");
@@ -200,11 +200,11 @@ impl Balancer {
         let (renewal, asked) = watch::channel(0);
         let renewing = Renewal { credentials: credentials.clone(), folder: config.tls_dir, asked };
         let hearing = watch_revocations(credentials.clone(), known.clone(), ASK_EVERY, signals.alone.clone());
-        tasks.spawn(run_until_stopped(hearing, signals.running.clone()));
+        tasks.spawn_boxed(run_until_stopped(hearing, signals.running.clone()));
         let (report, reported) = watch::channel(None);
         let looking = sources::keep(credentials.clone(), known.clone(), report, signals.alone.clone());
-        tasks.spawn(run_until_stopped(looking, signals.running.clone()));
-        tasks.spawn(run_until_stopped(renewing.keep(known, signals.alone.clone()), signals.running.clone()));
+        tasks.spawn_boxed(run_until_stopped(looking, signals.running.clone()));
+        tasks.spawn_boxed(run_until_stopped(renewing.keep(known, signals.alone.clone()), signals.running.clone()));
         let listen = config.listen_advertised.unwrap_or(address);
         let own_address = OwnAddress::new(listen.ip(), &config.data_dir).advertising(config.advertise);
         let session = Session {
@@ -228,7 +228,7 @@ impl Balancer {
         let session = Arc::new(session);
         let active = Active { session, store, table: table.clone(), progress, ports: sockets_of_ports, lock };
         let running = active.begin();
-        tasks.spawn(active.run(running, handover_socket, signals.clone()));
+        tasks.spawn_boxed(active.run(running, handover_socket, signals.clone()));
         let parts = Mutex::new(Parts { proxy, ports, tasks });
         serving.disarm();
         Ok(Self { table, parts, address, tls_address, peer_address, admin_address, signals, membership })

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use pontoon_kit::{Backoff, CancellationToken};
+use pontoon_kit::{Backoff, CancellationToken, SpawnBoxed};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, mpsc};
@@ -58,7 +58,7 @@ impl Watcher {
             loop {
                 tokio::select! {
                     failed = received.recv() => match failed {
-                        Some(failed) => drop(checks.spawn(check_until_healthy(failed, hosts.clone(), deaths.clone(), permits.clone()))),
+                        Some(failed) => drop(checks.spawn_boxed(check_until_healthy(failed, hosts.clone(), deaths.clone(), permits.clone()))),
                         None => return,
                     },
                     Some(_) = checks.join_next() => {}

@@ -296,7 +296,7 @@ impl Store {
         save: impl Fn(&Self, &Table) -> io::Result<Option<RouteVersion>> + Send + 'static,
     ) -> io::Result<Option<RouteVersion>> {
         let (store, table) = (self.clone(), table.clone());
-        tokio::task::spawn_blocking(move || save(&store, &table)).await.map_err(io::Error::other)?
+        pontoon_kit::spawn_blocking(move || save(&store, &table)).await.map_err(io::Error::other)?
     }
 }
 
@@ -517,7 +517,7 @@ mod tests {
         };
         let shutdown = CancellationToken::new();
         let keeping = store.clone().keep_with(routes.clone(), routes.watch(), Table::version, save, shutdown.clone());
-        let keeper = tokio::spawn(keeping);
+        let keeper = pontoon_kit::spawn(keeping);
         let mut written = store.watch_written();
         let mut change = async |version: u64, meanwhile: Duration| {
             routes.apply_table(&RouteTable { version: RouteVersion(version), routes: Vec::new() }).unwrap();
@@ -541,7 +541,7 @@ mod tests {
         let store = open(folder.path());
         let routes = Arc::new(Table::new(SiteName::new("s").unwrap()));
         let shutdown = CancellationToken::new();
-        let keeper = tokio::spawn(store.clone().keep(routes.clone(), shutdown.clone()));
+        let keeper = pontoon_kit::spawn(store.clone().keep(routes.clone(), shutdown.clone()));
         tokio::task::yield_now().await;
         routes.apply_table(&table()).unwrap();
         shutdown.cancel();

@@ -32,7 +32,7 @@ impl Delays {
         std::thread::spawn(move || {
             runtime.block_on(async move {
                 for (listener, (_, to)) in listeners.into_iter().zip(pairs) {
-                    tokio::spawn(accept(listener, to, delay));
+                    pontoon_kit::spawn(accept(listener, to, delay));
                 }
                 let _ = stopped.await;
             });
@@ -43,14 +43,14 @@ impl Delays {
 
 async fn accept(listener: TcpListener, to: SocketAddr, delay: Duration) {
     while let Ok((from, _)) = listener.accept().await {
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             // The TCP handshake takes a round trip too.
             tokio::time::sleep(delay * 2).await;
             let Ok(to) = TcpStream::connect(to).await else { return };
             let _ = (from.set_nodelay(true), to.set_nodelay(true));
             let ((from_read, from_write), (to_read, to_write)) = (from.into_split(), to.into_split());
-            tokio::spawn(forward(from_read, to_write, delay));
-            tokio::spawn(forward(to_read, from_write, delay));
+            pontoon_kit::spawn(forward(from_read, to_write, delay));
+            pontoon_kit::spawn(forward(to_read, from_write, delay));
         });
     }
 }

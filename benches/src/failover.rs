@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use pontoon_kit::SpawnBoxed;
 use pontoon_testbed::until;
 use tokio::task::JoinSet;
 
@@ -129,7 +130,7 @@ where
                 for address in &addresses {
                     n += 1;
                     let once = tokio::time::timeout(WRITE_TIMEOUT, write(*address, n));
-                    tries.spawn(async move { anyhow::Ok(once.await??) });
+                    tries.spawn_boxed(async move { anyhow::Ok(once.await??) });
                 }
             }
             Some(tried) = tries.join_next() => match tried? {

@@ -61,11 +61,11 @@ pub(crate) fn run() -> Result<()> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let secured = listener.local_addr()?;
         let router = rpc::server(pontoon_enrol::needs).add_service(EnrolmentServer::new(Echo));
-        tokio::spawn(router.serve_with_incoming(tls::incoming(listener, server)));
+        pontoon_kit::spawn(router.serve_with_incoming(tls::incoming(listener, server)));
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let plain = listener.local_addr()?;
         let router = Server::builder().tcp_nodelay(true).add_service(EnrolmentServer::new(Echo));
-        tokio::spawn(router.serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true))));
+        pontoon_kit::spawn(router.serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true))));
 
         let with_certificates = || rpc::channel(secured, Role::Controller, &client).context("a channel");
         let without = || {

@@ -29,7 +29,7 @@ impl Client {
         settings.initial_window_size(STREAM_WINDOW).initial_connection_window_size(WINDOW);
         let (requests, connection) = settings.handshake(stream).await?;
         // The task ends with the last clone; a connection error shows in the requests.
-        tokio::spawn(connection);
+        pontoon_kit::spawn(connection);
         Ok(Self { requests, address, token: format!("Bearer {token}").parse()? })
     }
 

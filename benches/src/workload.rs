@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use pontoon_kit::SpawnBoxed;
 use serde_json::Value;
 use tokio::task::JoinSet;
 
@@ -226,7 +227,7 @@ pub(crate) async fn make_apps(address: SocketAddr, token: &str) -> Result<()> {
     let mut makers = JoinSet::new();
     for maker in 0..MAKERS {
         let mut connection = Connection::open(address, token).await?;
-        makers.spawn(async move {
+        makers.spawn_boxed(async move {
             for n in (maker..APPS).step_by(MAKERS) {
                 connection.ok("POST", "/v1/apps", &format!("{{\"name\":\"{}\"}}", app(n))).await?;
             }

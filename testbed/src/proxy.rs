@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use pontoon_kit::SpawnBoxed;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -89,7 +90,7 @@ async fn accept(listener: TcpListener, target: SocketAddr, link: watch::Receiver
         tokio::select! {
             accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => {
                 if let Ok((caller, _)) = accepted {
-                    connections.spawn(forward(caller, target, link.clone()));
+                    connections.spawn_boxed(forward(caller, target, link.clone()));
                 }
             }
             Some(_) = connections.join_next() => {}

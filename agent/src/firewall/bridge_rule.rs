@@ -67,6 +67,6 @@ pub(crate) struct TemporaryRule {
 impl Drop for TemporaryRule {
     fn drop(&mut self) {
         let (rule, bridge) = (self.rule, std::mem::take(&mut self.bridge));
-        tokio::spawn(async move { rule.remove(&bridge).await });
+        pontoon_kit::spawn(async move { rule.remove(&bridge).await });
     }
 }

@@ -124,7 +124,7 @@ async fn only_listed_balancers_can_connect_to_servos_and_other_ports_stay_open()
     let start = |known: Sources| {
         let (sources, reports, end) = (watch::Sender::new(known), watch::Sender::new(None), CancellationToken::new());
         let reported = reports.subscribe();
-        let running = tokio::spawn(Firewall::new(&config).maintain(sources.subscribe(), reports, end.clone()));
+        let running = pontoon_kit::spawn(Firewall::new(&config).maintain(sources.subscribe(), reports, end.clone()));
         (sources, reported, end, running)
     };
     let closed = Some(AgentMessage::OpenPorts { why: None });
@@ -234,7 +234,7 @@ async fn the_chain_returns_within_seconds_of_a_flush() {
     let folder = tempfile::tempdir().unwrap();
     let config = config(folder.path(), HOST);
     let (list, (reports, mut reported)) = (watch::Sender::new(Some(sources(&[CLIENT]))), watch::channel(None));
-    tokio::spawn(Firewall::new(&config).maintain(list.subscribe(), reports, CancellationToken::new()));
+    pontoon_kit::spawn(Firewall::new(&config).maintain(list.subscribe(), reports, CancellationToken::new()));
     reported.wait_for(Option::is_some).await.unwrap();
     run("printf '*mangle\\nCOMMIT\\n' | iptables-restore && ! iptables -t mangle -S | grep PONTOON");
     let since = std::time::Instant::now();

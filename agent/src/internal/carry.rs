@@ -94,7 +94,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let ((accepted, _), (mut near, mut far)) = (listener.accept().await.unwrap(), Tunnel::pair());
-        let carrying = tokio::spawn(async move { carry(accepted, &mut near, None).await });
+        let carrying = pontoon_kit::spawn(async move { carry(accepted, &mut near, None).await });
         client.shutdown().await.unwrap();
         assert_eq!(far.receiver.data().await.unwrap(), None);
         far.sender.send(TunnelPart::Data("answer".into())).await.unwrap();

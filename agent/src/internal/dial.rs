@@ -119,7 +119,7 @@ impl Internal {
         let port = target.port.unwrap_or(port);
         let (tunnel, way) = if target.host == self.host {
             let (near, far) = Tunnel::pair();
-            tokio::spawn(Arc::clone(self).serve(from, servo, port, member, far));
+            pontoon_kit::spawn(Arc::clone(self).serve(from, servo, port, member, far));
             (near, Way::Direct)
         } else {
             let purpose = Purpose::Connect { from, servo, port, member };

@@ -52,7 +52,7 @@ impl Internal {
                 continue;
             };
             let internal = Arc::clone(self);
-            tokio::spawn(async move {
+            pontoon_kit::spawn(async move {
                 if let Err(error) = internal.forward(stream).await {
                     tracing::info!(%error, "refused a connection to an internal name");
                 }

@@ -98,7 +98,7 @@ impl Internal {
         while tables.changed().await.is_ok() {
             let (path, bytes) = (self.file.clone(), wire::encode(&*tables.borrow_and_update()));
             let saving =
-                tokio::task::spawn_blocking(move || file::replace(&path, &bytes.map_err(io::Error::other)?, 0o600));
+                pontoon_kit::spawn_blocking(move || file::replace(&path, &bytes.map_err(io::Error::other)?, 0o600));
             if let Ok(Err(error)) = saving.await {
                 tracing::warn!(%error, "cannot save the internal names; after a restart they need a controller");
             }

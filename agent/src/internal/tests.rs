@@ -43,7 +43,7 @@ impl Agents for Relay {
         let (TunnelPart::Request(request), tunnel, answer) = Tunnel::serve(request.into_inner()).await? else {
             return Err(Status::invalid_argument("no request"));
         };
-        tokio::spawn(self.0.clone().serve(request.purpose, tunnel));
+        pontoon_kit::spawn(self.0.clone().serve(request.purpose, tunnel));
         Ok(answer)
     }
 
@@ -105,10 +105,10 @@ impl Scene {
         let (authority, folder) = (Authority::create().unwrap(), tempfile::tempdir().unwrap());
         let ((agent, agent_at), (controller, controller_at), (echo, echo_at)) =
             (port().await, port().await, port().await);
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             while let Ok((stream, _)) = echo.accept().await {
                 let (mut reader, mut writer) = stream.into_split();
-                tokio::spawn(async move { tokio::io::copy(&mut reader, &mut writer).await });
+                pontoon_kit::spawn(async move { tokio::io::copy(&mut reader, &mut writer).await });
             }
         });
         let runtime = FakeRuntime::new(echo_at.ip());
@@ -132,7 +132,7 @@ impl Scene {
             Arc::new(Internal::new(&config, Arc::clone(&runtime), controllers, InFlight::default()))
         });
         let probing = Arc::clone(&a);
-        tokio::spawn(async move { probing.probe_unreachable().await });
+        pontoon_kit::spawn(async move { probing.probe_unreachable().await });
         let (host, port) = (b.host.clone(), Some(echo_at.port()));
         let target =
             InternalTarget { servo: SERVO, host: host.clone(), agent: Some(agent_at), rank: Some(0), port, member };
@@ -159,7 +159,7 @@ impl Scene {
 
     fn start_agent(&mut self) {
         let (callbacks, board) = (tokio::sync::mpsc::channel(1).1, watch::channel(Arc::default()).1);
-        tokio::spawn(self.server().0.run(self.agent.take(), callbacks, board, CancellationToken::new()));
+        pontoon_kit::spawn(self.server().0.run(self.agent.take(), callbacks, board, CancellationToken::new()));
     }
 
     /// It only speaks gRPC.
@@ -167,21 +167,23 @@ impl Scene {
         let (server, credentials) = self.server();
         let incoming = tls::incoming(self.agent.take().unwrap(), credentials);
         let server = rpc::server(pontoon_enrol::needs).add_service(NeighboursServer::new(server));
-        tokio::spawn(server.serve_with_incoming(incoming));
+        pontoon_kit::spawn(server.serve_with_incoming(incoming));
     }
 
     fn start_controller(&mut self) {
         let credentials = Credentials::new(self.authority.issue(Role::Controller, "1").unwrap()).unwrap();
         let incoming = tls::incoming(self.controller.take().unwrap(), credentials);
         let server = rpc::server(pontoon_enrol::needs).add_service(AgentsServer::new(Relay(self.b.clone())));
-        tokio::spawn(server.serve_with_incoming(incoming));
+        pontoon_kit::spawn(server.serve_with_incoming(incoming));
     }
 
     async fn client(&self) -> Client {
         let (listener, address) = port().await;
         let (client, a) = (TcpStream::connect(address).await.unwrap(), Arc::clone(&self.a));
         let (accepted, _) = listener.accept().await.unwrap();
-        tokio::spawn(async move { a.connect(accepted, Destination { app: &app(), name: "db", port: 5432 }).await });
+        pontoon_kit::spawn(
+            async move { a.connect(accepted, Destination { app: &app(), name: "db", port: 5432 }).await },
+        );
         Client(client)
     }
 }

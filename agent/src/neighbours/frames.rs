@@ -58,7 +58,7 @@ fn split<S: Stream>(stream: S) -> (Reader<S>, WriteHalf<S>) {
 
 fn tunnel<S: Stream>(reader: Reader<S>, writer: WriteHalf<S>) -> Tunnel {
     Tunnel::over(|queue| {
-        let writing = AbortOnDropHandle::new(tokio::spawn(write_all(writer, queue)));
+        let writing = AbortOnDropHandle::new(pontoon_kit::spawn(write_all(writer, queue)));
         let next = |(mut reader, writing): (Reader<S>, _)| async move {
             let part = reader.part().await.map_err(|error| Status::unavailable(error.to_string()))?;
             Ok(part.map(|part| (part, (reader, writing))))

@@ -73,12 +73,14 @@ impl Server {
             tls::incoming_with(extras, listener, self.controllers.credentials.clone()).filter_map(move |accepted| {
                 ready(match accepted {
                     Ok(stream) if stream.speaks(frames::PROTOCOL) => {
-                        tokio::spawn(self.clone().serve_frames(stream.caller().peer().cloned(), stream));
+                        pontoon_kit::spawn(self.clone().serve_frames(stream.caller().peer().cloned(), stream));
                         None
                     }
                     Ok(stream) if stream.speaks(SERVO_PROTOCOL) => {
                         let serving = servos::serve(stream, board.clone());
-                        tokio::spawn(serving.inspect_err(|error| tracing::debug!(%error, "a balancer's tunnel broke")));
+                        pontoon_kit::spawn(
+                            serving.inspect_err(|error| tracing::debug!(%error, "a balancer's tunnel broke")),
+                        );
                         None
                     }
                     call => Some(call),
@@ -150,7 +152,7 @@ impl Neighbours for Server {
         let (TunnelPart::Request(request), tunnel, answer) = Tunnel::serve(request.into_inner()).await? else {
             return Err(Status::invalid_argument("the first part of a tunnel is its request"));
         };
-        tokio::spawn(self.admit(&caller, &request)?.serve(request.purpose, tunnel));
+        pontoon_kit::spawn(self.admit(&caller, &request)?.serve(request.purpose, tunnel));
         Ok(answer)
     }
 
@@ -159,7 +161,7 @@ impl Neighbours for Server {
         let digest = request.into_inner().digest;
         let (sender, receiver) = mpsc::channel(READ_AHEAD);
         let server = self.clone();
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             let sent = match server.places.try_acquire() {
                 Ok(_place) => server.send(digest, &host, &sender).await,
                 Err(_) => Err(Status::resource_exhausted("it is already sending too many blobs")),

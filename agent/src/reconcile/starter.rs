@@ -54,7 +54,7 @@ enum Prepare {
 async fn has_layers(launch: &Launch) -> bool {
     let bundle = launch.bundle.clone();
     let read = move || crate::layers::of(&bundle).is_ok_and(|layers| !layers.is_empty());
-    launch.spec.runtime().is_image() || tokio::task::spawn_blocking(read).await.unwrap_or(false)
+    launch.spec.runtime().is_image() || pontoon_kit::spawn_blocking(read).await.unwrap_or(false)
 }
 
 pub(super) struct Starter {

@@ -55,7 +55,7 @@ impl Tasks {
 
     fn spawn(&self, work: impl Future<Output = Note> + Send + 'static) {
         let notes = self.notes.clone();
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             let note = work.await;
             // Fails only if the agent is stopping.
             let _ = notes.send(note).await;
@@ -129,7 +129,7 @@ impl Tasks {
     ) {
         let runtime = Arc::clone(&self.runtime);
         let notes = self.notes.clone();
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             let free_slot = async {
                 tokio::time::sleep(SLOT_TIMEOUT).await;
                 drop(slot);
@@ -179,7 +179,7 @@ impl Tasks {
                 }
             }
         };
-        tokio::spawn(async move { token.run_until_cancelled(checking).await });
+        pontoon_kit::spawn(async move { token.run_until_cancelled(checking).await });
     }
 
     /// Adds the last lines of output to `exit`, and sends it as a note.

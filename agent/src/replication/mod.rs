@@ -60,7 +60,7 @@ impl Host {
                 let (known, _) = running.entry(servo).or_insert_with(|| {
                     let (sender, receiver) = watch::channel(orders.clone());
                     let outputs = Outputs { host: self.clone(), servo, epoch: 0, ran_out_of_memory_at: None };
-                    (sender, AbortOnDropHandle::new(tokio::spawn(run_member(outputs, app, receiver))))
+                    (sender, AbortOnDropHandle::new(pontoon_kit::spawn(run_member(outputs, app, receiver))))
                 });
                 if known.borrow().term.epoch != orders.term.epoch {
                     // Its task may be in the middle of a long step.
@@ -162,7 +162,7 @@ struct Step<'a> {
 
 async fn run_member(mut outputs: Outputs, app: AppName, mut orders: watch::Receiver<MemberOrders>) {
     let _probing =
-        AbortOnDropHandle::new(tokio::spawn(probe(outputs.host.clone(), outputs.servo, app, orders.clone())));
+        AbortOnDropHandle::new(pontoon_kit::spawn(probe(outputs.host.clone(), outputs.servo, app, orders.clone())));
     let (mut backoff, mut has_run) = (Backoff::new(RETRY.0, RETRY.1), false);
     loop {
         let state = match Server::attach(Arc::clone(&outputs.host.runtime), outputs.servo).await {

@@ -49,7 +49,7 @@ struct FakeServo {
 async fn answer(listener: TcpListener, fail: bool) {
     let status = if fail { "500 Internal Server Error" } else { "200 OK" };
     while let Ok((mut stream, _)) = listener.accept().await {
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             let request = stream.read(&mut [0; 1024]).await;
             if request.is_ok_and(|length| length > 0) {
                 let _ = stream.write_all(format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n").as_bytes()).await;
@@ -145,7 +145,7 @@ impl FakeRuntime {
                     ErrorKind::AddrInUse => RuntimeError::PortTaken(address.port()),
                     _ => RuntimeError::Start { servo, why: error.to_string() },
                 })?;
-                Some(tokio::spawn(answer(listener, launch.spec.command == "errs")).abort_handle())
+                Some(pontoon_kit::spawn(answer(listener, launch.spec.command == "errs")).abort_handle())
             }
             None => None,
         };

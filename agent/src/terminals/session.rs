@@ -141,7 +141,11 @@ mod tests {
             let failed = |error: io::Error| RuntimeError::Refused(error.to_string());
             let frames = ReaderStream::new(from_program).map(move |read| read.map_err(failed));
             let (connections, accepted) = mpsc::channel(1);
-            tokio::spawn(run(Entered { input: Box::pin(to_program), output: frames.boxed() }, accepted, PATIENCE));
+            pontoon_kit::spawn(run(
+                Entered { input: Box::pin(to_program), output: frames.boxed() },
+                accepted,
+                PATIENCE,
+            ));
             Self { connections, input, output, link: Link::default() }
         }
 
@@ -213,7 +217,8 @@ mod tests {
         let from_client = ReceiverStream::new(from_client).map(Ok).boxed();
         assert!(connections.send(Connection { to_client, from_client }).await.is_ok());
         let output = stream::iter([Err(RuntimeError::Refused("no such program".into()))]).boxed();
-        let running = tokio::spawn(run(Entered { input: Box::pin(tokio::io::sink()), output }, accepted, PATIENCE));
+        let running =
+            pontoon_kit::spawn(run(Entered { input: Box::pin(tokio::io::sink()), output }, accepted, PATIENCE));
         let mut last = None;
         while let Some(part) = received.recv().await {
             last = Some(part);

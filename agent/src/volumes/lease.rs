@@ -78,7 +78,7 @@ impl Volumes {
 
     /// Answers the host whose volumes have their replica here.
     pub(crate) async fn grant_lease(self, host: HostName, folders: Folders, tunnel: Tunnel) {
-        let checking = tokio::task::spawn_blocking(move || Receiver::grants_lease(&self.paths(&folders)?, &host));
+        let checking = pontoon_kit::spawn_blocking(move || Receiver::grants_lease(&self.paths(&folders)?, &host));
         let granted = match checking.await {
             Ok(Ok(true)) => tunnel.sender.send(TunnelPart::Accepted).await,
             _ => Err(io::Error::other("this host is no longer the replica")),

@@ -24,7 +24,7 @@ pub(crate) async fn measure(root: PathBuf, sizes: watch::Sender<Sizes>, shutdown
     let measuring = async {
         loop {
             let (root, started) = (root.clone(), Instant::now());
-            sizes.send_replace(tokio::task::spawn_blocking(move || of_all(&root)).await.unwrap_or_default());
+            sizes.send_replace(pontoon_kit::spawn_blocking(move || of_all(&root)).await.unwrap_or_default());
             tokio::time::sleep(USAGE_EVERY.max(started.elapsed() * IDLE_FACTOR)).await;
         }
     };

@@ -56,7 +56,7 @@ impl Volumes {
     }
 
     pub(crate) async fn serve(self, transfer: Transfer, tunnel: Tunnel) {
-        let working = tokio::task::spawn_blocking(move || {
+        let working = pontoon_kit::spawn_blocking(move || {
             let mut pipe = Pipe::new(self.waiter(), tunnel);
             let result = self.run(transfer, &mut pipe).and_then(|()| pipe.send(TunnelPart::End));
             (pipe.tunnel, result.map_err(|error| io::Error::other(format!("host {}: {error}", self.host))))

@@ -169,7 +169,7 @@ async fn serve(address: SocketAddr, credentials: &Credentials, service: Service)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
     let router = rpc::server(pontoon_enrol::needs).add_service(agents);
     let incoming = tls::incoming(listener, credentials.clone());
-    let server = tokio::spawn(async move {
+    let server = pontoon_kit::spawn(async move {
         router.serve_with_incoming(incoming).await.unwrap();
     });
     (address, server)
@@ -199,7 +199,7 @@ impl Agents for Service {
         let service = self.clone();
         let (mut assignments, mut directives) = (self.assignment.subscribe(), self.directives.subscribe());
         assignments.mark_changed();
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             // As a real controller, it sends nothing before the hello.
             let Ok(Some(hello)) = messages.message().await else { return };
             service.hear(hello, &peer.id);

@@ -80,13 +80,13 @@ impl Host {
 
     pub fn start(&mut self) {
         let shutdown = CancellationToken::new();
-        let agent = tokio::spawn(pontoon_agent::run(self.config.clone(), shutdown.clone()));
+        let agent = pontoon_kit::spawn(pontoon_agent::run(self.config.clone(), shutdown.clone()));
         self.running = Some((shutdown, agent));
     }
 
     pub fn start_with(&mut self, runtime: Arc<dyn Runtime>) {
         let shutdown = CancellationToken::new();
-        let agent = tokio::spawn(pontoon_agent::run_with(self.config.clone(), runtime, shutdown.clone()));
+        let agent = pontoon_kit::spawn(pontoon_agent::run_with(self.config.clone(), runtime, shutdown.clone()));
         self.running = Some((shutdown, agent));
     }
 

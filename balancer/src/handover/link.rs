@@ -57,7 +57,7 @@ async fn follow_disk(table: &Arc<Table>, store: &Store) {
         }
         Ok(())
     };
-    let read: Result<std::io::Result<()>, _> = tokio::task::spawn_blocking(read).await;
+    let read: Result<std::io::Result<()>, _> = pontoon_kit::spawn_blocking(read).await;
     if let Ok(Err(error)) = read {
         tracing::warn!(%error, "cannot load the tables of the new process");
     }

@@ -8,6 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
+use pontoon_kit::SpawnBoxed;
 use pontoon_model::BalancerName;
 use pontoon_proto::BalancerAck;
 use tokio::net::{UnixListener, UnixStream};
@@ -91,7 +92,7 @@ impl HandoverSocket {
             };
             tokio::select! {
                 accepted = accepted => match accepted {
-                    Ok((stream, _)) => drop(self.connections.spawn(self.shared.clone().receive(stream))),
+                    Ok((stream, _)) => drop(self.connections.spawn_boxed(self.shared.clone().receive(stream))),
                     Err(error) => {
                         tracing::warn!(%error, "handover socket failed; `balancer reload` is unavailable, retrying");
                         tokio::time::sleep(std::time::Duration::from_secs(1)).await;

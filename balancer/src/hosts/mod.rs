@@ -80,7 +80,7 @@ impl Hosts {
         let (path, bytes) = (self.file.clone(), wire::encode(&list));
         self.known.store(Arc::new(Known::new(list)));
         let saving =
-            tokio::task::spawn_blocking(move || file::replace(&path, &bytes.map_err(io::Error::other)?, 0o600));
+            pontoon_kit::spawn_blocking(move || file::replace(&path, &bytes.map_err(io::Error::other)?, 0o600));
         if let Ok(Err(error)) = saving.await {
             tracing::warn!(%error, "cannot store the list of hosts; the next start will use the previous one");
         }

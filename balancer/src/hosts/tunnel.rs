@@ -47,7 +47,7 @@ pub(super) async fn as_socket(mut tunnel: tls::Stream) -> io::Result<TcpStream> 
         return Err(io::Error::other("another process of this machine connected to the end of a tunnel"));
     }
     far.set_nodelay(true)?;
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         if let Err(error) = pontoon_relay::splice(&mut far, &mut tunnel).await {
             tracing::debug!(%error, "a tunnel to a servo broke");
             pontoon_relay::reset(&far);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_kit::{Backoff, Credentials};
+use pontoon_kit::{Backoff, Credentials, SpawnBoxed};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -68,11 +68,11 @@ pub(crate) async fn keep(peer: Arc<Peer>, credentials: Credentials, worker_sende
         let (workers_known, mut worker_counts) = mpsc::unbounded_channel();
         let line =
             |worker| keep_one(peer.clone(), worker, credentials.clone(), worker_senders.clone(), workers_known.clone());
-        lines.spawn(line(0));
+        lines.spawn_boxed(line(0));
         let mut kept = 1;
         while let Some(workers) = worker_counts.recv().await {
             for worker in kept..workers {
-                lines.spawn(line(worker));
+                lines.spawn_boxed(line(worker));
             }
             kept = kept.max(workers);
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::Empty;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use pontoon_kit::{Backoff, next_tick};
+use pontoon_kit::{Backoff, SpawnBoxed, next_tick};
 use pontoon_model::MachineRole;
 use pontoon_proto::network::Way;
 use pontoon_relay::Relays;
@@ -44,12 +44,12 @@ pub(crate) async fn keep(peers: Arc<Peers>, relays: Relays, worker_senders: Work
             watched.push(peer.clone());
             let probing = probe(peer.clone(), relays.clone());
             let until_gone = peer.gone.clone().run_until_cancelled_owned(probing);
-            tasks.spawn(async { until_gone.await.unwrap_or_default() });
+            tasks.spawn_boxed(async { until_gone.await.unwrap_or_default() });
             if dials_out == Some(true) {
                 peer.needs_offers.cancel();
             }
             if dials_out != Some(false) && peer.address().is_some() {
-                tasks.spawn(offer::keep(peer, relays.credentials().clone(), worker_senders.clone()));
+                tasks.spawn_boxed(offer::keep(peer, relays.credentials().clone(), worker_senders.clone()));
             }
         }
         tokio::select! {
@@ -86,7 +86,7 @@ async fn probe_over_one_connection(peer: &Peer, relays: &Relays, backoff: &mut B
     let (mut sender, connection) = handshake.await.map_err(io::Error::other)?;
     // Aborted with this function.
     let mut connections = JoinSet::new();
-    connections.spawn(async move { drop(connection.await) });
+    connections.spawn_boxed(async move { drop(connection.await) });
     let is_detour = way != Way::Direct && peer.address().is_some();
     peer.set_way(way);
     let probing = async {

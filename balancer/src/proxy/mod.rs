@@ -200,7 +200,7 @@ impl Proxy {
         self.log = AccessLog::default();
         if let Some(writer) = self.log_writer.take() {
             // The workers were the last to write to it. A panic of the writer has been logged.
-            let _ = tokio::task::spawn_blocking(move || writer.join()).await;
+            let _ = pontoon_kit::spawn_blocking(move || writer.join()).await;
         }
         Ok(())
     }

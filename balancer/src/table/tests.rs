@@ -224,7 +224,7 @@ async fn the_end_of_the_last_request_is_always_reported() {
     let table = Arc::new(table(&[("a", &[1])]));
     for version in 2..2000 {
         let request = pick(&table, "a");
-        let ender = tokio::spawn(async move { drop(request) });
+        let ender = pontoon_kit::spawn(async move { drop(request) });
         table.apply_delta(&delta(version - 1, version, &[("a", &[version])], &[])).unwrap();
         let started = Instant::now();
         while table.progress().drained.0 < version {

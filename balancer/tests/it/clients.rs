@@ -136,7 +136,7 @@ async fn a_client_that_reads_slowly_gets_the_whole_response() {
         let mut builder = Builder::new(TokioExecutor::new());
         builder.initial_stream_window_size(64 * 1024);
         let (mut sender, connection) = builder.handshake::<_, Full<Bytes>>(stream).await.unwrap();
-        tokio::spawn(connection);
+        pontoon_kit::spawn(connection);
         let answer = sender.send_request(http2::request("http", "b.example", "")).await.unwrap();
         let (mut body, mut read) = (answer.into_body(), 0);
         while let Some(frame) = body.frame().await {
@@ -268,7 +268,7 @@ async fn a_servo_that_does_not_read_holds_its_client_back() {
     .await;
     let fixture = with(Traffic::default(), &servo).await;
     let taken = Arc::new(AtomicU64::new(0));
-    let sending = tokio::spawn({
+    let sending = pontoon_kit::spawn({
         let (taken, address) = (taken.clone(), fixture.address());
         async move {
             let mut client = Client::connect(address).await;

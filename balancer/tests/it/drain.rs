@@ -60,7 +60,7 @@ async fn route_changes_lose_no_request_and_drained_servos_can_be_stopped() {
     let clients: Vec<_> = (0..CLIENTS)
         .map(|number| {
             let (over, address) = (over.clone(), fixture.address());
-            tokio::spawn(async move {
+            pontoon_kit::spawn(async move {
                 let request = if number % 2 == 0 { get("a.example") } else { with_body("POST", "a.example", "x") };
                 let mut answered = 0u64;
                 let mut client = Client::connect(address).await;

@@ -32,7 +32,7 @@ async fn next(folder: &Path, workers: usize) -> Result<Balancer, BalancerError> 
 
 /// Does what `pontoon_balancer::run` does after a handover.
 fn leave(balancer: Balancer) -> JoinHandle<()> {
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         within("relief", balancer.handed_over()).await;
         balancer.stop().await.unwrap();
     })
@@ -55,7 +55,7 @@ async fn end(over: &AtomicBool, clients: Vec<JoinHandle<usize>>, former: Vec<Joi
 fn clients(address: SocketAddr, over: &Arc<AtomicBool>) -> Vec<JoinHandle<usize>> {
     let client = |keep: bool| {
         let over = over.clone();
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             let (mut answered, mut connection) = (0, None);
             while !over.load(Ordering::Relaxed) {
                 let mut client = match connection.take() {
@@ -103,7 +103,7 @@ async fn ports_are_taken_over_and_no_connection_is_refused_or_reset() {
     let clients: Vec<_> = (0..4)
         .map(|_| {
             let over = over.clone();
-            tokio::spawn(async move {
+            pontoon_kit::spawn(async move {
                 let mut conversations = 0;
                 while !over.load(Ordering::Relaxed) {
                     // Fails if the connection is refused or reset.
@@ -293,7 +293,7 @@ async fn connections_waiting_at_an_abandoned_address_are_served() {
     // The former process has not been polled since, so these wait in the backlog of its sockets.
     for _ in 0..20 {
         if let Ok(stream) = TcpStream::connect(old).await {
-            waiting.push(tokio::spawn({
+            waiting.push(pontoon_kit::spawn({
                 let served = served.clone();
                 async move {
                     let mut client = Client { stream: tokio::io::BufReader::new(stream) };

@@ -28,7 +28,7 @@ where
 {
     let (sender, connection) =
         within("a handshake", handshake(TokioExecutor::new(), TokioIo::new(stream))).await.unwrap();
-    tokio::spawn(connection);
+    pontoon_kit::spawn(connection);
     sender
 }
 
@@ -70,7 +70,7 @@ async fn requests_on_one_connection_do_not_wait_for_each_other() {
     let (fixture, servo, silent) = (Fixture::start().await, Servo::answering("hello").await, Servo::silent().await);
     fixture.route(1, vec![route("a.example", &[servo.address]), route("b.example", &[silent.address])]);
     let mut sender = plain(fixture.address()).await;
-    let stuck = tokio::spawn(sender.send_request(request("http", "b.example", "")));
+    let stuck = pontoon_kit::spawn(sender.send_request(request("http", "b.example", "")));
     let asks = (0..100).map(|_| sender.send_request(request("http", "a.example", "")));
     for answer in within("all answers", join_all(asks.collect::<Vec<_>>())).await {
         assert_eq!(text(answer.unwrap()).await, "hello");
@@ -83,7 +83,7 @@ async fn requests_on_one_connection_do_not_wait_for_each_other() {
 pub async fn grpc() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let service = service_fn(|request: Request<Incoming>| async move {
                 let te = request.headers().get("te").cloned();
@@ -96,7 +96,7 @@ pub async fn grpc() -> SocketAddr {
                 let frames = [Ok::<_, Infallible>(Frame::data(sent)), Ok(Frame::trailers(trailers))];
                 Ok::<_, Infallible>(Response::new(StreamBody::new(futures_util::stream::iter(frames))))
             });
-            tokio::spawn(Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service));
+            pontoon_kit::spawn(Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service));
         }
     });
     address
@@ -129,7 +129,7 @@ async fn grpc_passes_with_its_trailers() {
 pub async fn grpc_echo() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let service = service_fn(|request: Request<Incoming>| async move {
                 let mut status = HeaderMap::new();
@@ -137,7 +137,7 @@ pub async fn grpc_echo() -> SocketAddr {
                 let end = futures_util::stream::iter([Ok(Frame::trailers(status))]);
                 Ok::<_, Infallible>(Response::new(StreamBody::new(BodyStream::new(request.into_body()).chain(end))))
             });
-            tokio::spawn(Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service));
+            pontoon_kit::spawn(Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service));
         }
     });
     address
@@ -148,7 +148,7 @@ pub async fn converse(address: SocketAddr) {
     let (say, said) = mpsc::channel::<Result<Frame<Bytes>, Infallible>>(1);
     let stream = TokioIo::new(TcpStream::connect(address).await.unwrap());
     let (mut sender, connection) = within("a handshake", handshake(TokioExecutor::new(), stream)).await.unwrap();
-    tokio::spawn(connection);
+    pontoon_kit::spawn(connection);
     let call = Request::post("http://a.example/talk").header("te", "trailers");
     let call = call.body(StreamBody::new(ReceiverStream::new(said))).unwrap();
     let answer = within("an answer before the call has ended", sender.send_request(call)).await.unwrap();

@@ -162,7 +162,7 @@ async fn simultaneous_poison_requests_do_not_clear_each_other_and_harm_nobody_el
     let (fixture, servos) = (Fixture::start().await, Mortal::some(3 * POISONS + 3).await);
     fixture.route(1, vec![alike(&servos)]);
     let stop = Arc::<AtomicBool>::default();
-    let harmless: Vec<_> = (0..8).map(|_| tokio::spawn(load(fixture.address(), stop.clone()))).collect();
+    let harmless: Vec<_> = (0..8).map(|_| pontoon_kit::spawn(load(fixture.address(), stop.clone()))).collect();
     until(|| match servos.iter().all(|servo| servo.servo.seen.connections() > 0) {
         true => Ok(()),
         false => Err("not all have been asked".to_owned()),
@@ -244,7 +244,7 @@ async fn nine_of_ten_servos_die_under_load_and_no_request_fails() {
         let (fixture, mut servos) = (Fixture::start().await, Mortal::some(10).await);
         fixture.route(1, vec![alike(&servos)]);
         let stop = Arc::<AtomicBool>::default();
-        let clients: Vec<_> = (0..16).map(|_| tokio::spawn(load(fixture.address(), stop.clone()))).collect();
+        let clients: Vec<_> = (0..16).map(|_| pontoon_kit::spawn(load(fixture.address(), stop.clone()))).collect();
         until(|| match servos.iter().all(|servo| servo.servo.seen.connections() > 0) {
             true => Ok(()),
             false => Err("not all have been asked".to_owned()),
@@ -380,7 +380,8 @@ async fn a_request_that_hangs_servos_or_kills_machines_reaches_only_three_servos
             }
             served
         };
-        let harmless: Vec<_> = clients.into_iter().map(|client| tokio::spawn(ask_on(client, stop.clone()))).collect();
+        let harmless: Vec<_> =
+            clients.into_iter().map(|client| pontoon_kit::spawn(ask_on(client, stop.clone()))).collect();
         let path = |number: usize| format!("{kind}/{number}");
         let asks = (0..POISONS).map(|number| async move { ask(address, &get_path(&path(number))).await });
         let answers = within("the answers", futures_util::future::join_all(asks)).await;

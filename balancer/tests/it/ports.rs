@@ -200,7 +200,7 @@ async fn a_connection_waits_while_all_servos_close_theirs_at_once() {
     })
     .await;
     let (_fixture, address) = with_port(PortSettings::default(), &[servo.address]).await;
-    let waiting = tokio::spawn(talk(address, ""));
+    let waiting = pontoon_kit::spawn(talk(address, ""));
     let seen = servo.seen.clone();
     until(|| if seen.connections() > 2 { Ok(()) } else { Err("it is tried again".into()) }).await;
     listens.store(true, Ordering::SeqCst);
@@ -224,7 +224,7 @@ async fn a_connection_is_not_retried_after_a_byte_was_sent() {
 async fn a_connection_waits_for_a_servo_and_is_closed_if_none_will_come() {
     let (fixture, address) = with_port(PortSettings::default(), &[]).await;
     fixture.route(2, vec![empty_route(ROUTE, Route::NOT_READY)]);
-    let waiting = tokio::spawn(talk(address, "late"));
+    let waiting = pontoon_kit::spawn(talk(address, "late"));
     until(|| match fixture.balancer.table().route(ROUTE).unwrap().waiting() {
         0 => Err("nobody waits".to_owned()),
         _ => Ok(()),
@@ -359,7 +359,7 @@ async fn a_connection_is_logged_with_its_bytes_and_may_end_during_a_stop() {
     let mut back = [0; 5];
     within("the echo", client.stream.read_exact(&mut back)).await.unwrap();
     let Fixture { folder: _folder, balancer, .. } = fixture;
-    let stopping = tokio::spawn(balancer.stop());
+    let stopping = pontoon_kit::spawn(balancer.stop());
     within("the listener's end", async { while TcpStream::connect(address).await.is_ok() {} }).await;
     client.send(b" you").await;
     within("the echo", client.stream.read_exact(&mut back[..4])).await.unwrap();

@@ -366,7 +366,7 @@ async fn a_response_sent_before_the_body_was_read_reaches_the_client() {
     for round in 0..20 {
         let stream = tokio::net::TcpStream::connect(fixture.address()).await.unwrap();
         let (reader, mut writer) = stream.into_split();
-        let sending = tokio::spawn(async move {
+        let sending = pontoon_kit::spawn(async move {
             let head = format!("POST / HTTP/1.1\r\nHost: a.example\r\nContent-Length: {length}\r\n\r\n");
             // The balancer need not read everything either.
             let _ = writer.write_all(head.as_bytes()).await;

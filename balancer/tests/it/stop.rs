@@ -39,7 +39,7 @@ async fn a_stop_finishes_requests_and_answers_new_ones_on_open_connections() {
     let started = Instant::now();
     let mut unused = Client::connect(address).await;
     assert_eq!(unused.ask(&get("a.example")).await.text(), "done");
-    let stopping = tokio::spawn(fixture.balancer.stop());
+    let stopping = pontoon_kit::spawn(fixture.balancer.stop());
     // Each worker closes its own listener.
     within("the listeners' end", async { while TcpStream::connect(address).await.is_ok() {} }).await;
     // A request may have been on its way: closing the connection now would lose it.
@@ -93,7 +93,7 @@ async fn run_returns_ok_after_a_shutdown() {
     authority.issue(pontoon_kit::Role::Balancer, "b1").unwrap().save(&folder.path().join("tls")).unwrap();
     let shutdown = pontoon_kit::CancellationToken::new();
     let config = config(folder.path(), vec!["127.0.0.1:1".parse().unwrap()]);
-    let running = tokio::spawn(pontoon_balancer::run(config, None, shutdown.clone()));
+    let running = pontoon_kit::spawn(pontoon_balancer::run(config, None, shutdown.clone()));
     shutdown.cancel();
     within("the end", running).await.unwrap().unwrap();
 }

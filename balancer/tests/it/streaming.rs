@@ -39,7 +39,7 @@ async fn bodies_stream_both_ways_at_once() {
     assert_eq!(within("the first piece", read_chunk(&mut client.stream)).await.unwrap(), b"hello");
     let framed = [format!("{:x}\r\n", piece.len()).as_bytes(), &piece, b"\r\n"].concat();
     let (mut reader, mut writer) = tokio::io::split(client.stream.into_inner());
-    let sender = tokio::spawn(async move {
+    let sender = pontoon_kit::spawn(async move {
         for _ in 0..PIECES {
             writer.write_all(&framed).await.unwrap();
         }

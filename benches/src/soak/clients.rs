@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use pontoon_kit::SpawnBoxed;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -83,7 +84,7 @@ impl Clients {
         for (at, (kind, _, count)) in KINDS.into_iter().enumerate() {
             for _ in 0..count {
                 let (over, tally) = (clients.over.clone(), clients.tally.clone());
-                clients.tasks.spawn(async move {
+                clients.tasks.spawn_boxed(async move {
                     while !over.load(Ordering::Relaxed) {
                         let served = visit(address, kind, &over, &tally.answered[at]);
                         if let Err(error) = served.await {

@@ -56,7 +56,7 @@ impl Balancers for Service {
         let mut incoming = request.into_inner();
         let (outgoing, directives) = mpsc::channel(16);
         let shared = self.0.clone();
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             // Subscribes before reading the table, so that no change is missed; earlier changes are skipped.
             let mut deltas = shared.deltas.subscribe();
             let table = shared.lock().whole();
@@ -158,7 +158,7 @@ impl Controller {
             changes: AtomicU64::new(0),
         });
         let server = rpc::server(pontoon_enrol::needs).add_service(BalancersServer::new(Service(shared.clone())));
-        let server = tokio::spawn(async move {
+        let server = pontoon_kit::spawn(async move {
             if let Err(error) = server.serve_with_incoming(tls::incoming(listener, credentials)).await {
                 eprintln!("the controller has ended: {error}");
             }

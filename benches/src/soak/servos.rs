@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use pontoon_kit::SpawnBoxed;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
@@ -41,13 +42,13 @@ impl Servo {
     async fn start(id: u64, host: &'static str) -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
-        let task = tokio::spawn(async move {
+        let task = pontoon_kit::spawn(async move {
             // Aborted together with this task.
             let mut connections = JoinSet::new();
             loop {
                 tokio::select! {
                     accepted = listener.accept() => match accepted {
-                        Ok((stream, _)) => drop(connections.spawn(serve(stream, host))),
+                        Ok((stream, _)) => drop(connections.spawn_boxed(serve(stream, host))),
                         Err(_) => sleep(PAUSE).await,
                     },
                     Some(_) = connections.join_next() => {}
@@ -180,7 +181,7 @@ impl Fleet {
             let version = self.route(kind)?;
             let controller = self.controller.clone();
             self.drained += 1;
-            self.draining.spawn(async move {
+            self.draining.spawn_boxed(async move {
                 timeout(DRAIN_TIMEOUT, controller.acknowledged(version))
                     .await
                     .context("a servo was not let go of in time")?;

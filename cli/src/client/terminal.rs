@@ -67,7 +67,7 @@ impl Client {
         let (mut sink, messages) = socket.split();
         let (packets, mut queue) = mpsc::channel::<Packet>(QUEUE);
         let first = Message::text(serde_json::to_string(opening).expect("bodies of the API have string keys only"));
-        let sending = tokio::spawn(async move {
+        let sending = pontoon_kit::spawn(async move {
             let mut next = Some(first);
             while let Some(message) = next {
                 if sink.send(message).await.is_err() {

@@ -57,7 +57,7 @@ async fn serve(answer: impl Fn(usize) -> (u16, String) + Clone + Send + Sync + '
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(async move { axum::serve(listener, Router::new().fallback(handler)).await });
+    pontoon_kit::spawn(async move { axum::serve(listener, Router::new().fallback(handler)).await });
     Fake { address, received }
 }
 
@@ -273,7 +273,7 @@ async fn serve_bytes(identity: &Identity, answer: &'static [u8]) -> SocketAddr {
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let Ok(mut stream) = acceptor.accept(stream).await else { continue };
             let mut request = [0; 4096];

@@ -111,7 +111,7 @@ mod tests {
         };
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(async move { axum::serve(listener, Router::new().fallback(handler)).await });
+        pontoon_kit::spawn(async move { axum::serve(listener, Router::new().fallback(handler)).await });
         address
     }
 

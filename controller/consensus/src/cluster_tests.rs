@@ -204,7 +204,7 @@ impl Node {
         let stop = CancellationToken::new();
         let stopped = stop.clone().cancelled_owned();
         let router = rpc::server(pontoon_enrol::needs).add_service(service).add_service(peers);
-        let serving = tokio::spawn(async move {
+        let serving = pontoon_kit::spawn(async move {
             // Do not wait for open streams: those of the other controllers never end by themselves.
             tokio::select! {
                 served = router.serve_with_incoming(tls::incoming(listener, credentials)) => served.unwrap(),

@@ -39,7 +39,7 @@ mod seam {
         T: Future + Send + 'static,
         T::Output: Send + 'static,
     {
-        tokio::spawn(task)
+        pontoon_kit::spawn(task)
     }
 
     /// Runs work that waits for a disk on a thread where it blocks no task.
@@ -48,7 +48,7 @@ mod seam {
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        tokio::task::spawn_blocking(work)
+        pontoon_kit::spawn_blocking(work)
     }
 
     /// Runs long work on a thread of its own with low priority. The process does not wait for it when it exits.

@@ -47,7 +47,7 @@ impl Drop for OneOff {
     fn drop(&mut self) {
         if let Some((api, app, servo)) = self.0.take() {
             // If this fails, it ends by itself after a minute.
-            tokio::spawn(async move { api.send(call::end_one_off(&app, servo)).await });
+            pontoon_kit::spawn(async move { api.send(call::end_one_off(&app, servo)).await });
         }
     }
 }
@@ -163,7 +163,7 @@ async fn connect(api: Api, app: AppName, servo: ServoId) -> Answer<WebSocketStre
         let (api, call) = (api.clone(), call::open_terminal(&app, servo));
         async move { Ok::<_, Infallible>(api.connect(call, request.map(Body::new)).await.into_response()) }
     });
-    tokio::spawn(
+    pontoon_kit::spawn(
         hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(theirs), terminal).with_upgrades(),
     );
     Ok(tokio_tungstenite::client_async("ws://controller/", ours).await.map_err(interrupted)?.0)

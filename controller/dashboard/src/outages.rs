@@ -46,7 +46,7 @@ impl Latest {
                 && !std::mem::replace(&mut state.is_checking, true)
         });
         if starts {
-            tokio::spawn(async move {
+            pontoon_kit::spawn(async move {
                 let found = check
                     .await
                     .unwrap_or_else(|failure| Outages { outages: Vec::new(), unchecked: vec![failure.message] });

@@ -165,7 +165,8 @@ pub(crate) async fn handle(
     let (input, headers) = (Input::new(typed.into()), parts.headers.clone());
     parts.extensions.insert(input.clone());
     // A handler with several steps must not stop halfway when the browser leaves.
-    let mut response = tokio::spawn(next.run(Request::from_parts(parts, body))).await.map_err(Failure::internal)?;
+    let mut response =
+        pontoon_kit::spawn(next.run(Request::from_parts(parts, body))).await.map_err(Failure::internal)?;
     if let Some(Done { toast, .. }) = response.extensions_mut().remove() {
         return Ok((Cookie::Done.set(&origin, &headers, &in_query(&format!("{toast:.300}"))), response).into_response());
     }

@@ -139,7 +139,7 @@ async fn receive(request: Request, add: impl FnMut(&str, &str) -> Answer<()>) ->
         (1, 0) => Ok(Some(Archive(spool))),
         (0, _) => {
             let packed =
-                tokio::task::spawn_blocking(move || Folder { spool, files }.pack()).await.map_err(Failure::internal)?;
+                pontoon_kit::spawn_blocking(move || Folder { spool, files }.pack()).await.map_err(Failure::internal)?;
             Ok(Some(Archive(packed.map_err(Failure::internal)?)))
         }
         _ => Err(Failure::of_field("archive", "Choose a folder or an archive, not both.")),

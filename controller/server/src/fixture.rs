@@ -101,7 +101,7 @@ impl Fixture {
             leadership: consensus.leadership(),
             peers: peers.clone(),
         };
-        tokio::spawn(keeper.run(shutdown.clone()));
+        pontoon_kit::spawn(keeper.run(shutdown.clone()));
         let api = Api::new(ApiParts {
             network: Network::new(name.clone(), &credentials, shutdown.clone()).0,
             name,

@@ -224,7 +224,7 @@ impl PeersRpc for PeersService {
     async fn history(&self, request: Request<HistoryRequest>) -> RpcResult<HistoryReply> {
         self.check_sender(&request, request.get_ref().from)?;
         let (history, HistoryRequest { hours, after, .. }) = (self.history.clone(), request.into_inner());
-        let reading = tokio::task::spawn_blocking(move || history.answer(hours, after)).await;
+        let reading = pontoon_kit::spawn_blocking(move || history.answer(hours, after)).await;
         reading.map(Response::new).map_err(|error| Status::internal(error.to_string()))
     }
 

@@ -78,7 +78,7 @@ impl Tls {
             next_tick(CHECK_EVERY).await;
             let tls = self.clone();
             // On a blocking thread, because the disk may be slow.
-            let reloaded = tokio::task::spawn_blocking(move || tls.reload()).await;
+            let reloaded = pontoon_kit::spawn_blocking(move || tls.reload()).await;
             match reloaded {
                 Ok(Ok(true)) => tracing::info!("the REST port uses its new certificate"),
                 Ok(Ok(false)) => {}

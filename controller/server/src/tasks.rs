@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pontoon_kit::CancellationToken;
+use pontoon_kit::{CancellationToken, SpawnBoxed};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -18,7 +18,7 @@ impl Tasks {
         E: std::fmt::Display + Send,
         F: Future<Output = Result<(), E>> + Send + 'static,
     {
-        self.0.spawn(async move {
+        self.0.spawn_boxed(async move {
             let why = task.await.err().map_or("it returned".to_owned(), |error| error.to_string());
             (name, why)
         });

@@ -177,7 +177,7 @@ mod tests {
         assert!(list.addresses().contains(&address(1)));
         let moved = KnownController { site, grpc: "192.0.2.1:2".parse().unwrap(), dns_name: Some("localhost".into()) };
         list.learn(KnownControllers { known: vec![moved] }).await;
-        tokio::spawn(list.clone().follow_names());
+        pontoon_kit::spawn(list.clone().follow_names());
         let found = async {
             while !list.addresses().contains(&address(2)) {
                 tokio::time::sleep(std::time::Duration::from_millis(10)).await;

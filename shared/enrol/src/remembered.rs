@@ -36,7 +36,7 @@ impl ControllersFile {
     /// Stores the list, unless it has not changed.
     pub async fn save(&self, told: KnownControllers) {
         let this = self.clone();
-        let written = tokio::task::spawn_blocking(move || {
+        let written = pontoon_kit::spawn_blocking(move || {
             if this.load() == told {
                 return Ok(());
             }

@@ -101,7 +101,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let server = rpc::server(crate::needs).add_service(EnrolmentServer::new(Says(says)));
         let incoming = tls::incoming(listener, Credentials::new(identity).unwrap());
-        tokio::spawn(async move { server.serve_with_incoming(incoming).await });
+        pontoon_kit::spawn(async move { server.serve_with_incoming(incoming).await });
         address
     }
 
@@ -123,7 +123,7 @@ mod tests {
         assert!(answers(&to_liar).await, "the machine is connected to it");
 
         let (stop, every) = (CancellationToken::new(), Duration::from_millis(20));
-        tokio::spawn(watch_revocations(credentials.clone(), move || vec![liar, honest], every, stop.clone()));
+        pontoon_kit::spawn(watch_revocations(credentials.clone(), move || vec![liar, honest], every, stop.clone()));
         let since = Instant::now();
         while answers(&to_liar).await {
             assert!(since.elapsed() < BOUND, "it is still believed");

@@ -85,7 +85,7 @@ impl HostPort {
     /// Like [`Self::resolve`], on another thread.
     pub async fn lookup(&self) -> io::Result<Vec<SocketAddr>> {
         let this = self.clone();
-        tokio::time::timeout(RESOLVE_TIMEOUT, tokio::task::spawn_blocking(move || this.resolve())).await??
+        tokio::time::timeout(RESOLVE_TIMEOUT, crate::spawn_blocking(move || this.resolve())).await??
     }
 }
 

@@ -147,7 +147,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let first = FolderLock::try_take(folder.path()).unwrap();
         let path = folder.path().to_owned();
-        let second = tokio::spawn(async move { FolderLock::take(&path).await });
+        let second = crate::spawn(async move { FolderLock::take(&path).await });
         sleep(ENDING / 2).await;
         drop(first);
         second.await.unwrap().unwrap();

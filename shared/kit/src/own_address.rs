@@ -77,7 +77,7 @@ impl OwnAddress {
             pause = if self.is_advertised() { RESOLVE_INTERVAL } else { CHECK_INTERVAL };
             let (this, controllers) = (self.clone(), controllers());
             let finding = move || this.resolve(current).map(|()| this.find(Some(current), &controllers));
-            match tokio::task::spawn_blocking(finding).await {
+            match crate::spawn_blocking(finding).await {
                 Ok(Ok(found)) if found != current => return found,
                 Ok(Err(error)) if !std::mem::replace(&mut has_warned, true) => {
                     tracing::warn!(%error, "this machine keeps advertising {current}; check `advertise` in its configuration");

@@ -59,7 +59,7 @@ pub async fn run_with_output(command: &mut Command, output: Stdio, limit: Durati
     let mut running = command.spawn().map_err(ProgramError::Start)?;
     let mut group = ProcessGroup::of(&running);
     // A task of its own, as a program that is ended may print while it cleans up, and would die of a closed pipe.
-    let reading = tokio::spawn(last_line(running.stderr.take()));
+    let reading = crate::spawn(last_line(running.stderr.take()));
     let ended = timeout(limit, async { tokio::join!(reading, running.wait()) }).await;
     let (last_line, status) = ended.map_err(|_| ProgramError::Late(limit))?;
     group.0 = None;

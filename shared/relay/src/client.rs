@@ -71,7 +71,7 @@ impl Relays {
                 lock(&self.0.controls).remove(&address);
             }
             for address in wanted {
-                let keep = || tokio::spawn(self.0.control(address).keep(self.0.machine.clone()));
+                let keep = || pontoon_kit::spawn(self.0.control(address).keep(self.0.machine.clone()));
                 tasks.entry(address).or_insert_with(|| AbortOnDropHandle::new(keep()));
             }
             next_tick(LIST_INTERVAL).await;

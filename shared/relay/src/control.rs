@@ -160,7 +160,7 @@ impl Control {
                     let _ = lock(&open.finds).remove(&id).map(|waiting| waiting.send(ticket));
                 }
                 FromRelay::CallBack(ticket) => {
-                    drop(tokio::spawn(call_back(self.address, ticket, machine.callbacks.clone())))
+                    drop(pontoon_kit::spawn(call_back(self.address, ticket, machine.callbacks.clone())))
                 }
             }
         }

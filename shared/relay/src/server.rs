@@ -209,7 +209,7 @@ impl RelayServer {
                 tracing::debug!(%error, "a connection of the relay closed");
             }
         });
-        tokio::spawn(self.0.shutdown.clone().run_until_cancelled_owned(logged));
+        pontoon_kit::spawn(self.0.shutdown.clone().run_until_cancelled_owned(logged));
     }
 }
 

@@ -35,7 +35,7 @@ fn echo(
     let name = name.to_owned();
     connections.for_each(move |stream| {
         let name = name.clone();
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             let (mut reader, mut writer) = tokio::io::split(stream?);
             writer.write_all(&name.as_bytes()[..1]).await?;
             tokio::io::copy(&mut reader, &mut writer).await?;
@@ -75,10 +75,10 @@ impl Cluster {
         let (address, stop, others) = (listener.local_addr().unwrap(), CancellationToken::new(), others.to_vec());
         let (server, credentials) = (RelayServer::new(stop.clone()), self.credentials(Role::Controller, name));
         let (relays, callbacks) = Relays::new(&credentials, Some(server.clone()));
-        tokio::spawn(
+        pontoon_kit::spawn(
             stop.clone().run_until_cancelled_owned(echo(name, server.incoming(listener, callbacks, credentials))),
         );
-        tokio::spawn(relays.clone().run(move || others.clone()));
+        pontoon_kit::spawn(relays.clone().run(move || others.clone()));
         Controller { address, server, relays, stop }
     }
 
@@ -94,8 +94,8 @@ impl Cluster {
         let (relays, callbacks) = Relays::new(&credentials, None);
         relays.answer_as(Some(callee));
         let extras = tls::Extras { callbacks: Some(callbacks), ..tls::Extras::default() };
-        tokio::spawn(echo(greeting, tls::incoming_with(extras, None, credentials)));
-        tokio::spawn(relays.clone().run(move || relays_at.clone()));
+        pontoon_kit::spawn(echo(greeting, tls::incoming_with(extras, None, credentials)));
+        pontoon_kit::spawn(relays.clone().run(move || relays_at.clone()));
         relays
     }
 
@@ -140,7 +140,7 @@ async fn the_address_is_used_if_the_right_machine_has_it() {
     let relay = cluster.controller("a", &[]).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(echo("n", tls::incoming(listener, cluster.credentials(Role::Agent, "near"))));
+    pontoon_kit::spawn(echo("n", tls::incoming(listener, cluster.credentials(Role::Agent, "near"))));
     let (x, _far) = (cluster.host("x", &[relay.address]), cluster.host("far", &[relay.address]));
     assert_eq!(greeting(&x, &agent("near"), address).await, Some(('n', Way::Direct)));
     // It has the same private address in another home.

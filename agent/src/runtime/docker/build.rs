@@ -159,7 +159,7 @@ impl DockerRuntime {
     /// Copies the source to `/app` and gives the root of the cache volume to the build user.
     async fn put_source(&self, name: &str, source: &Path) -> Result<(), RuntimeError> {
         let (source, folder) = (source.to_owned(), self.settings.temporary.clone());
-        let file = tokio::task::spawn_blocking(move || source_tar(&source, &folder))
+        let file = pontoon_kit::spawn_blocking(move || source_tar(&source, &folder))
             .await
             .map_err(|error| failed(error.to_string()))?
             .map_err(|error| failed(format!("the source cannot be unpacked: {error}")))?;
@@ -226,7 +226,7 @@ async fn images_needed(job: &BuildJob) -> Needed {
     {
         return Needed::BothImages;
     }
-    match tokio::task::spawn_blocking(move || may_have_build_script(File::open(source)?)).await {
+    match pontoon_kit::spawn_blocking(move || may_have_build_script(File::open(source)?)).await {
         Ok(Ok(false)) => Needed::RunImage,
         _ => Needed::BothImages,
     }

@@ -44,7 +44,7 @@ impl DockerRuntime {
             split.layers.insert(at, self.cached_layer(container, job, folder, path).await?);
         }
         let bundle = job.bundle.clone();
-        tokio::task::spawn_blocking(move || split.write_bundle(&bundle))
+        pontoon_kit::spawn_blocking(move || split.write_bundle(&bundle))
             .await
             .map_err(cannot_pack)?
             .map_err(cannot_pack)
@@ -92,7 +92,7 @@ impl DockerRuntime {
             SyncIoBridge::new(StreamReader::new(stream.map_err(|error| io::Error::other(describe(&error))).boxed()));
         let (top, folders, to) =
             (path.rsplit('/').next().unwrap_or_default().to_owned(), folders.to_vec(), job.parts.clone());
-        let splitting = tokio::task::spawn_blocking(move || layers::split(reader, &top, within, &folders, &to));
+        let splitting = pontoon_kit::spawn_blocking(move || layers::split(reader, &top, within, &folders, &to));
         splitting.await.map_err(cannot_pack)?.map_err(|error| match error {
             ArchiveError::TooLarge(_) => failed(format!("the built app is too large: {error}")),
             other => cannot_pack(with_causes(&other)),

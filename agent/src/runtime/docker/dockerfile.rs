@@ -63,7 +63,7 @@ impl DockerRuntime {
     /// Returns the id of the image. Docker stops the build if this future is dropped.
     async fn build_dockerfile(&self, path: &str, job: &BuildJob) -> Result<String, Failure> {
         let (source, folder, name) = (job.source.clone(), self.settings.temporary.clone(), path.to_owned());
-        let (context, text) = tokio::task::spawn_blocking(move || context(&source, &folder, &name))
+        let (context, text) = pontoon_kit::spawn_blocking(move || context(&source, &folder, &name))
             .await?
             .map_err(|error| format!("cannot read the source: {}", with_causes(&*error)))?;
         let parsed = Dockerfile::parse(&text).map_err(|why| format!("{path}, {why}"))?;

@@ -49,7 +49,7 @@ pub(super) fn watch(
     filter.insert("type", vec!["container".into()]);
     filter.insert("event", ["die", "destroy", "oom", "pause"].map(String::from).to_vec());
     let (sender, receiver) = mpsc::channel(QUEUE);
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         while !sender.is_closed() {
             follow(&engine, &filter, &just_ended, &sender).await;
             tokio::time::sleep(RECONNECT).await;

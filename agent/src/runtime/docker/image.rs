@@ -159,7 +159,7 @@ async fn add_layer(
     image: &str,
 ) -> Result<(), String> {
     let folder = settings.temporary.clone();
-    let (layer, diff_id, size) = tokio::task::spawn_blocking(move || layer_of(&bundle, &folder))
+    let (layer, diff_id, size) = pontoon_kit::spawn_blocking(move || layer_of(&bundle, &folder))
         .await
         .map_err(|error| error.to_string())?
         .map_err(|error| error.to_string())?;

@@ -50,7 +50,7 @@ impl MockEngine {
         let folder = tempfile::tempdir().unwrap();
         let listener = UnixListener::bind(folder.path().join("docker.sock")).unwrap();
         let answer = Arc::new(answer);
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let answer = Arc::clone(&answer);
                 let service = service_fn(move |request: Request<Incoming>| {
@@ -59,7 +59,7 @@ impl MockEngine {
                     let response = response.body(Full::new(Bytes::from(body.to_string()))).unwrap();
                     std::future::ready(Ok::<_, Infallible>(response))
                 });
-                tokio::spawn(
+                pontoon_kit::spawn(
                     hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service),
                 );
             }

@@ -38,7 +38,7 @@ impl DockerRuntime {
         let reader = SyncIoBridge::new(StreamReader::new(saved));
         let (bundle, parts) = (job.bundle.clone(), job.parts.clone());
         let packed =
-            tokio::task::spawn_blocking(move || saved_image::split(reader, &bundle, &parts, BlobRef::MAX_SIZE))
+            pontoon_kit::spawn_blocking(move || saved_image::split(reader, &bundle, &parts, BlobRef::MAX_SIZE))
                 .await
                 .map_err(|error| failed(error.to_string()))?
                 .map_err(|error| failed(format!("cannot save the image: {error}")))?;
@@ -123,7 +123,7 @@ fn check_platform(image: &ImageInspect) -> Result<(), String> {
 /// Loads the image of a bundle. Layers that Docker has already are neither fetched nor loaded.
 async fn load_bundle(engine: &Docker, launch: &Launch) -> Result<(), String> {
     let (bundle, blobs) = (launch.bundle.clone(), launch.blobs.as_ref().ok_or("its layers cannot be fetched")?);
-    let reading = tokio::task::spawn_blocking(move || SavedImage::read(&bundle));
+    let reading = pontoon_kit::spawn_blocking(move || SavedImage::read(&bundle));
     let image = reading.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
     let image = Arc::new(image);
     let fetched = async |known| {
@@ -174,7 +174,7 @@ async fn load(
 ) -> Result<String, String> {
     let (reader, writer) = tokio::io::duplex(CHUNK);
     let writer = SyncIoBridge::new(writer);
-    let writing = tokio::task::spawn_blocking(move || write(writer));
+    let writing = pontoon_kit::spawn_blocking(move || write(writer));
     let engine = engine.clone().with_timeout(TRANSFER_TIMEOUT);
     let body = body_try_stream(ReaderStream::with_capacity(reader, CHUNK));
     let mut answers = engine.import_image(ImportImageOptions::default(), body, None);

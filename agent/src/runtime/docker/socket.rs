@@ -26,7 +26,7 @@ where
 {
     let socket = UnixStream::connect(super::address()?).await?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(socket)).await?;
-    let connection = AbortOnDropHandle::new(tokio::spawn(connection.with_upgrades()));
+    let connection = AbortOnDropHandle::new(pontoon_kit::spawn(connection.with_upgrades()));
     let response = sender.send_request(request).await?;
     if response.status().as_u16() < 400 {
         return Ok((response, connection));

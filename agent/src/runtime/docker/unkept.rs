@@ -37,7 +37,7 @@ impl DockerRuntime {
             folders.extend(named.or_else(mounted).map(|layer| (layer, String::new())));
             databases_in(&folders)
         };
-        tokio::task::spawn_blocking(search).await.unwrap_or_default()
+        pontoon_kit::spawn_blocking(search).await.unwrap_or_default()
     }
 }
 

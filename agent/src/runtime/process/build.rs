@@ -30,7 +30,7 @@ pub(super) async fn run(job: BuildJob) -> Result<(), RuntimeError> {
     // That of the build: files may come from a Node project.
     let language = job.spec.runtime().language();
     let (source, bundle) = (job.source.clone(), job.bundle.clone());
-    let built = tokio::task::spawn_blocking(move || {
+    let built = pontoon_kit::spawn_blocking(move || {
         if let Some(step) = required_step(language, &source)? {
             return Ok(Some(step));
         }

@@ -149,7 +149,7 @@ impl ProcessRuntime {
             files.push(launch.file_of(layer).await.map_err(prepare)?);
         }
         let folder = self.folder(servo);
-        let unpacked = tokio::task::spawn_blocking(move || {
+        let unpacked = pontoon_kit::spawn_blocking(move || {
             for file in files {
                 archive::unpack(zstd::Decoder::new(fs::File::open(file)?)?, &folder, archive::LIMITS)?;
             }
@@ -182,7 +182,7 @@ impl ProcessRuntime {
             return Err(failed(error.to_string()));
         }
         let found = self.found(&record);
-        tokio::spawn(reap(child, record, folder, self.children.clone(), self.watchers.clone()));
+        pontoon_kit::spawn(reap(child, record, folder, self.children.clone(), self.watchers.clone()));
         Ok(Found { state: FoundState::Running, ..found })
     }
 
@@ -225,7 +225,7 @@ impl ProcessRuntime {
     async fn remove_servo(&self, servo: ServoId) -> Result<(), RuntimeError> {
         self.stop_servo(servo, Duration::ZERO).await?;
         let folder = self.folder(servo);
-        let removed = tokio::task::spawn_blocking(move || remove_folder(&folder)).await;
+        let removed = pontoon_kit::spawn_blocking(move || remove_folder(&folder)).await;
         match removed.map_err(io::Error::other).flatten() {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(RuntimeError::Stop { servo, why: error.to_string() })
@@ -243,7 +243,7 @@ impl ProcessRuntime {
         if adopted.is_empty() {
             return;
         }
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             while !adopted.is_empty() {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 let before: BTreeSet<ServoId> = adopted.iter().map(|record| record.servo).collect();
@@ -342,7 +342,7 @@ impl Runtime for ProcessRuntime {
         let folders = fs::read_dir(&self.folder).into_iter().flatten().flatten();
         let records = folders.filter_map(|entry| Record::read(&entry.path()).ok()?);
         let groups = records.filter(Record::is_alive).map(|record| (record.pid, record.servo)).collect();
-        let measuring = tokio::task::spawn_blocking(move || usage::of_groups(&groups));
+        let measuring = pontoon_kit::spawn_blocking(move || usage::of_groups(&groups));
         Box::pin(async { measuring.await.unwrap_or_default() })
     }
 

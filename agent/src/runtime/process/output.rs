@@ -61,7 +61,7 @@ pub(super) fn read(
     follow: bool,
 ) -> BoxStream<'static, Result<LogLine, RuntimeError>> {
     let (sender, receiver) = mpsc::channel(QUEUE);
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         if let Err(error) = copy(&folder, tail, follow, &sender).await {
             // Only fails if the reader has stopped.
             let _ = sender.send(Err(RuntimeError::Log { servo, why: error.to_string() })).await;

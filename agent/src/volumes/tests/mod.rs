@@ -85,7 +85,7 @@ impl Host {
 
     async fn open(&self, transfer: Transfer) -> io::Result<Tunnel> {
         let (near, far) = Tunnel::pair();
-        tokio::spawn(self.volumes.clone().serve(transfer, far));
+        pontoon_kit::spawn(self.volumes.clone().serve(transfer, far));
         near.accepted().await
     }
 

@@ -109,7 +109,7 @@ async fn a_sealed_copy_takes_no_update_and_grants_no_lease() {
     let (source, replica) = (Host::with("echo 1 >one"), Host::new());
     let is_granted = async |host: &str| {
         let (near, far) = Tunnel::pair();
-        tokio::spawn(replica.volumes.clone().grant_lease(host.parse().unwrap(), folders(2), far));
+        pontoon_kit::spawn(replica.volumes.clone().grant_lease(host.parse().unwrap(), folders(2), far));
         near.accepted().await.is_ok()
     };
     assert!(!is_granted("a").await);

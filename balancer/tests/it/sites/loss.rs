@@ -27,7 +27,7 @@ impl Load {
         let (stop, answered) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
         let tasks = (0..8).map(|_| {
             let (stop, answered) = (stop.clone(), answered.clone());
-            tokio::spawn(async move {
+            pontoon_kit::spawn(async move {
                 let (mut wrong, mut longest) = (Vec::new(), Duration::ZERO);
                 let mut client = Client::connect(address).await;
                 while !stop.load(Ordering::Relaxed) {

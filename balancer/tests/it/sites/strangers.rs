@@ -41,10 +41,10 @@ where
     let credentials = Credentials::new(authority.issue(Role::Balancer, name).unwrap()).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let (credentials, answer) = (credentials.clone(), answer.clone());
-            tokio::spawn(async move {
+            pontoon_kit::spawn(async move {
                 let mut stream = tls::accept(stream, Role::Balancer, &credentials).await.unwrap();
                 let mut hello = [0; 16];
                 stream.read_exact(&mut hello).await.unwrap();
@@ -81,10 +81,10 @@ async fn peers_that_misbehave_are_skipped() {
         let credentials = Credentials::new(authority.issue(role, name).unwrap()).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let credentials = credentials.clone();
-                tokio::spawn(async move {
+                pontoon_kit::spawn(async move {
                     let Ok(mut stream) = tls::accept(stream, Role::Balancer, &credentials).await else { return };
                     let _ = stream.write_all(&WELCOME).await;
                     let _ = stream.read(&mut [0; 1024]).await;

@@ -52,7 +52,7 @@ impl Balancers for Service {
         let (outgoing, directives) = mpsc::channel(8);
         let sessions = self.sessions.clone();
         // Like every real controller, it answers before it reads the hello.
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             let hello = match incoming.message().await {
                 Ok(Some(BalancerMessage::Hello(hello))) => hello,
                 _ => return drop(outgoing.send(Err(Status::invalid_argument("Hello comes first"))).await),
@@ -89,7 +89,7 @@ impl Controller {
         let server = rpc::server(pontoon_enrol::needs)
             .add_service(BalancersServer::new(Service { sessions: sender, reads_requests }));
         let incoming = tls::incoming(listener, credentials.clone());
-        let task = tokio::spawn(async move { server.serve_with_incoming(incoming).await.unwrap() });
+        let task = pontoon_kit::spawn(async move { server.serve_with_incoming(incoming).await.unwrap() });
         Self { address, credentials, sessions, task }
     }
 

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
+use pontoon_kit::SpawnBoxed;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
@@ -60,7 +61,7 @@ impl Servo {
         let listener = TcpListener::bind(address).await.unwrap();
         let (address, seen) = (listener.local_addr().unwrap(), Seen::default());
         let shut = CancellationToken::new();
-        let task = tokio::spawn({
+        let task = pontoon_kit::spawn({
             let (seen, shut) = (seen.clone(), shut.clone());
             async move {
                 // Aborted with this task.
@@ -69,7 +70,7 @@ impl Servo {
                     let (stream, _) = accepted.unwrap();
                     stream.set_nodelay(true).unwrap();
                     seen.connections.fetch_add(1, Ordering::SeqCst);
-                    connections.spawn(serve(BufReader::new(stream), seen.clone()));
+                    connections.spawn_boxed(serve(BufReader::new(stream), seen.clone()));
                 }
                 drop(listener);
                 std::future::pending::<()>().await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use pontoon_balancer::peers::Peer;
 use pontoon_balancer::{Balancer, Config};
-use pontoon_kit::{Authority, Role};
+use pontoon_kit::{Authority, Role, SpawnBoxed};
 use pontoon_model::{
     EdgeEntry, EdgeTable, PeerRow, Reach, ReleaseNumber, Route, RouteServo, RouteTable, RouteVersion, ServoId,
     SiteName, Traffic,
@@ -149,7 +149,7 @@ impl Way {
         let address = listener.local_addr().unwrap();
         let (frozen, slow, connections) =
             (watch::Sender::new(false), Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
-        let task = tokio::spawn({
+        let task = pontoon_kit::spawn({
             let (frozen, slow, connections) = (frozen.clone(), slow.clone(), connections.clone());
             async move {
                 // Aborted with this task, which closes open connections.
@@ -158,7 +158,7 @@ impl Way {
                     let (here, _) = listener.accept().await.unwrap();
                     connections.fetch_add(1, Ordering::SeqCst);
                     let (frozen, slow) = (frozen.subscribe(), slow.clone());
-                    pipes.spawn(async move {
+                    pipes.spawn_boxed(async move {
                         let Ok(there) = TcpStream::connect(target).await else { return };
                         let ((from_here, to_here), (from_there, to_there)) = (here.into_split(), there.into_split());
                         tokio::select! {

@@ -346,7 +346,7 @@ pub(super) fn manifest_of(path: &Path) -> anyhow::Result<Manifest> {
 /// Packs on another thread, so that Ctrl-C works meanwhile.
 pub(super) async fn pack_on_thread(args: &DeployArgs) -> anyhow::Result<Packed> {
     let (path, image) = (args.path.clone(), args.image.clone());
-    let packed = tokio::task::spawn_blocking(move || match image {
+    let packed = pontoon_kit::spawn_blocking(move || match image {
         Some(image) => pack::pack_image(&path, &image),
         None => pack::pack(&path, Limits::default()),
     })

@@ -36,7 +36,7 @@ pub(super) fn run(global: &GlobalArgs, args: &DeployArgs) -> anyhow::Result<()> 
     let inspecting = async {
         let packed = pack_on_thread(args).await?;
         let archive = packed.file.path().to_owned();
-        let prepared = tokio::task::spawn_blocking(move || pontoon_source::prepare(&archive, &history)).await;
+        let prepared = pontoon_kit::spawn_blocking(move || pontoon_source::prepare(&archive, &history)).await;
         let detected = prepared.context("inspecting the source failed unexpectedly")??.detected;
         if let Some(unknown) = detected.manifest.autoscale.keys().find(|name| !detected.processes.contains_key(name)) {
             anyhow::bail!("pontoon.toml: [autoscale] names the process type {unknown}, which has no command");

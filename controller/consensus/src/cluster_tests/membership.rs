@@ -28,7 +28,7 @@ impl Writer {
         let through = Arc::new(Mutex::new(through.collect::<Vec<_>>()));
         let (stop, written) = (CancellationToken::new(), Arc::new(AtomicU32::new(0)));
         let (proposers, stopped, count) = (through.clone(), stop.clone(), written.clone());
-        let writing = tokio::spawn(async move {
+        let writing = pontoon_kit::spawn(async move {
             let mut acknowledged = Vec::new();
             while !stopped.is_cancelled() {
                 let app = format!("w-{}", acknowledged.len());

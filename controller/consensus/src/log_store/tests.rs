@@ -311,7 +311,7 @@ async fn a_log_in_use_is_not_called_lost() {
     let folder = tempfile::tempdir().unwrap();
     let store = LogStore::open(folder.path(), ID, COVERED).unwrap();
     let path = folder.path().to_owned();
-    let second = tokio::task::spawn_blocking(move || LogStore::open(&path, ID, COVERED).err()).await.unwrap().unwrap();
+    let second = pontoon_kit::spawn_blocking(move || LogStore::open(&path, ID, COVERED).err()).await.unwrap().unwrap();
     assert!(matches!(second, LogError::InUse { .. }), "{second}");
     store.close().await;
 }

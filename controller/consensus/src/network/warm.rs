@@ -89,7 +89,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let peer = Peer { name: "east".parse().unwrap(), grpc: listener.local_addr().unwrap() };
         let network = Network::new(1, credentials, Addresses::default());
-        let warming = tokio::spawn(async move { network.warm(2, &peer).await });
+        let warming = pontoon_kit::spawn(async move { network.warm(2, &peer).await });
         for _ in WARM {
             timeout(Duration::from_secs(5), listener.accept()).await.unwrap().unwrap();
         }

@@ -135,7 +135,7 @@ fn refused(life: &Arc<Life>, error: &ConsensusError) {
         return world.observe(Event::Refused { node, life: life.number, why: error.to_string() });
     }
     let number = life.number;
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         tokio::time::sleep(RESTART).await;
         if world.slots[node].life().is_some_and(|now| now.number == number) {
             crash(&world, node, "without room", true);

@@ -65,7 +65,7 @@ impl Life {
         T: Future + Send + 'static,
         T::Output: Send + 'static,
     {
-        let handle = tokio::spawn(LifeTask { life: self.clone(), task: Box::pin(task) });
+        let handle = pontoon_kit::spawn(LifeTask { life: self.clone(), task: Box::pin(task) });
         let mut scheduling = lock(&self.scheduling);
         if scheduling.ended {
             handle.abort();

@@ -71,7 +71,7 @@ fn leader_or_any(world: &World) -> usize {
 /// Calls `then` after `wait`.
 fn later(world: &Arc<World>, wait: Duration, then: impl FnOnce(&Arc<World>) + Send + 'static) {
     let world = world.clone();
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         tokio::time::sleep(wait).await;
         then(&world);
     });
@@ -250,7 +250,7 @@ fn change_members(world: &Arc<World>) {
         ask_for(world, &[Step::Remove], |_| Some(Change::Remove { name: name_of(one), force }));
     }
     if world.percent(80) {
-        tokio::spawn(bring_back(world.clone()));
+        pontoon_kit::spawn(bring_back(world.clone()));
     }
 }
 
@@ -296,7 +296,7 @@ fn inject_fault_during(world: &Arc<World>, steps: &[Step]) {
         return;
     }
     let world = world.clone();
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         let end = world.now() + STEP_TIMEOUT;
         while !world.steps().contains(&step) {
             if world.now() > end {
@@ -341,7 +341,7 @@ fn lose_store(world: &Arc<World>, node: usize) {
     drop(consensus);
     crash(world, node, "with its store lost", true);
     world.slots[node].disk.lose();
-    tokio::spawn(replace(world.clone(), node));
+    pontoon_kit::spawn(replace(world.clone(), node));
 }
 
 /// What the controller itself does in production: it asks for permission to set its store aside, and then to replace
@@ -387,7 +387,7 @@ fn stop(world: &Arc<World>, node: usize) {
     life.stopping.store(true, Ordering::Relaxed);
     let stopping = life.spawn(async move { consensus.shutdown().await });
     let world = world.clone();
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         let _ = tokio::time::timeout(Duration::from_secs(10), stopping).await;
         if world.slots[node].life().is_some_and(|now| now.number == life.number) {
             crash(&world, node, "stopped", true);

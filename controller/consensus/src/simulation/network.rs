@@ -111,7 +111,7 @@ impl Network {
             self.break_where(of);
         } else {
             let (world, wait) = (world.clone(), self.keep_alive(world));
-            tokio::spawn(async move {
+            pontoon_kit::spawn(async move {
                 tokio::time::sleep(wait).await;
                 world.network.break_where(of);
             });
@@ -133,7 +133,7 @@ impl Network {
         };
         // Without answers to its keep-alive probes, either end closes the connection.
         let (world, wait) = (world.clone(), self.keep_alive(world));
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             tokio::time::sleep(wait).await;
             if lock(&world.network.state).cut.get(&(from, to)) == Some(&change) {
                 world.network.break_where(|connection| connection.between(from, to));

@@ -78,7 +78,7 @@ pub(super) fn run(seed: u64, planted: Planted, print: bool) -> RunResult {
 async fn run_cluster(world: &Arc<World>, clients: &Arc<Clients>) -> Result<(), Violation> {
     (0..world.plan.nodes).for_each(|node| start(world, node));
     let running: Vec<_> =
-        (0..world.plan.clients).map(|_| tokio::spawn(client::run(world.clone(), clients.clone()))).collect();
+        (0..world.plan.clients).map(|_| pontoon_kit::spawn(client::run(world.clone(), clients.clone()))).collect();
     nemesis::run(world.clone()).await;
     nemesis::heal(world);
     clients.stop.store(true, Ordering::Relaxed);

@@ -59,7 +59,7 @@ where
 {
     match Life::current() {
         Some(life) => life.spawn(task),
-        None => tokio::spawn(task),
+        None => pontoon_kit::spawn(task),
     }
 }
 
@@ -75,7 +75,7 @@ where
             life.world.wait_for_a_thread(life.node).await;
             Ok(work())
         }
-        None => tokio::task::spawn_blocking(work).await,
+        None => pontoon_kit::spawn_blocking(work).await,
     }
 }
 

@@ -77,7 +77,7 @@ async fn run<T: Send + 'static>(is_known: bool, work: impl FnOnce() -> T + Send 
     let _queued = queued.map_err(|_| ApiError::busy("too many people are signing in; try again in a moment"))?;
     // The thread keeps it, also if the client disconnects.
     let running = RUNNING.acquire().await;
-    let done = tokio::task::spawn_blocking(move || (work(), running).0).await;
+    let done = pontoon_kit::spawn_blocking(move || (work(), running).0).await;
     done.map_err(|error| ApiError::internal(&error))
 }
 

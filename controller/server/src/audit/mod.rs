@@ -200,7 +200,7 @@ impl AuditLog {
     pub async fn read(&self, span: Span) -> io::Result<Vec<AuditRecord>> {
         self.flush().await;
         let (folder, span) = (self.folder.clone(), Span { limit: span.limit.min(MAX_READ), ..span });
-        let reading = tokio::task::spawn_blocking(move || files::read(&folder, &span));
+        let reading = pontoon_kit::spawn_blocking(move || files::read(&folder, &span));
         reading.await.map_err(io::Error::other)?
     }
 }

@@ -111,7 +111,7 @@ pub async fn collect_garbage(
         let (store, mut before) = (store.clone(), std::mem::take(&mut referred));
         let collect =
             move || collect_once(&store, &wanted, &mut before, SystemTime::now()).map(|count| (count, before));
-        match tokio::task::spawn_blocking(collect).await {
+        match pontoon_kit::spawn_blocking(collect).await {
             Ok(Ok((count, still))) => {
                 referred = still;
                 if count > 0 {

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use pontoon_kit::SpawnBoxed;
 use pontoon_model::BlobRef;
 use pontoon_proto::BlobRequest;
 use tokio::task::JoinSet;
@@ -60,7 +61,7 @@ impl Replicator {
         let mut pushes = JoinSet::new();
         for peer in others {
             let store = self.store.clone();
-            pushes.spawn(async move {
+            pushes.spawn_boxed(async move {
                 let pushed = push(&store, &peer, blob).await.map_err(|why| format!("{}: {why}", peer.name()));
                 pushed.map(|()| u32::from(peer.is_voter()))
             });

@@ -122,7 +122,7 @@ impl BlobStore {
     pub async fn hold(&self, digest: &Digest) -> Option<MemoryBytes> {
         let path = self.path(digest);
         let size = self.size(digest).await?;
-        let touched = tokio::task::spawn_blocking(move || {
+        let touched = pontoon_kit::spawn_blocking(move || {
             fs::OpenOptions::new().append(true).open(path)?.set_modified(SystemTime::now())
         });
         matches!(touched.await, Ok(Ok(()))).then_some(size)
@@ -241,7 +241,7 @@ impl Incoming {
         self.file.sync_all().await.map_err(disk("sync", self.partial.path()))?;
         let to = self.store.path(&found.digest);
         let from = self.partial.path().to_owned();
-        let moved = tokio::task::spawn_blocking(move || publish(&from, &to)).await;
+        let moved = pontoon_kit::spawn_blocking(move || publish(&from, &to)).await;
         moved
             .unwrap_or_else(|_| Err(disk("rename", self.partial.path())(io::Error::other("the task was cancelled"))))?;
         self.partial.0 = None;

@@ -52,7 +52,7 @@ pub async fn parts(
 ) -> Result<impl Stream<Item = Result<BlobPart, Status>> + Send + use<>, BlobError> {
     let (blob, mut file) = store.read(digest).await?;
     let (sender, receiver) = mpsc::channel(READ_AHEAD);
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         let mut next = Some(Ok(BlobPart::Begin(blob)));
         while let Some(part) = next {
             let failed = part.is_err();

@@ -204,7 +204,7 @@ mod tests {
     async fn server(response: String) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             while let Ok((mut client, _)) = listener.accept().await {
                 let _ = client.read(&mut [0; 4096]).await;
                 let _ = client.write_all(response.as_bytes()).await;

@@ -427,7 +427,7 @@ async fn check_update(api: &Api, state: &State, name: &AppName, how: &UpdateServ
         let digest = if has_source { build.source.digest } else { release.bundle.digest };
         api.fetcher.ensure(&digest).await?;
         let (path, check) = (api.store.path(&digest), if has_source { is_built_in } else { is_bundle_built_in });
-        let read = tokio::task::spawn_blocking(move || check(std::fs::File::open(path)?)).await;
+        let read = pontoon_kit::spawn_blocking(move || check(std::fs::File::open(path)?)).await;
         if !read.map_err(|error| ApiError::internal(&error))?.map_err(|error| ApiError::internal(&error))? {
             return Err(own(&format!(
                 ", or go back to the built-in one with `pontoon service update {name} --replace`"

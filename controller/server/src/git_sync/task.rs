@@ -50,7 +50,7 @@ impl LeaderTask for GitSync {
                 for part in [Part::Branch].into_iter().chain(has_pulls.then_some(Part::PullRequests)) {
                     let connection =
                         || Connection { api: self.api.clone(), app: row.app.clone(), generation: row.generation };
-                    let start = || AbortOnDropHandle::new(tokio::spawn(follow(self.clone(), connection(), part)));
+                    let start = || AbortOnDropHandle::new(pontoon_kit::spawn(follow(self.clone(), connection(), part)));
                     running
                         .insert((row.generation, part), before.remove(&(row.generation, part)).unwrap_or_else(start));
                 }

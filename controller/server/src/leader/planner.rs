@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use pontoon_core::plan::{HostsSeen, PlanInput, plan, plan_again, plan_everything};
 use pontoon_core::{Command, KeyedCommand, Plan, State};
-use tokio::task::JoinHandle;
+use pontoon_kit::Blocking;
 
 use super::{LeaderMemory, LeaderTask, Term, WaitReasons};
 use pontoon_consensus::{Proposer, StateFeed};
@@ -99,7 +99,7 @@ impl Planner {
 struct Audit {
     last: Instant,
     took: Duration,
-    running: Option<JoinHandle<AuditResult>>,
+    running: Option<Blocking<AuditResult>>,
 }
 
 struct AuditResult {
@@ -115,7 +115,7 @@ impl Audit {
 
     /// Returns what a finished audit planned if the index missed some of it; starts an audit when one is due.
     async fn step(&mut self, state: &Arc<State>, memory: &LeaderMemory, input: PlanInput) -> Vec<pontoon_core::Op> {
-        if self.running.as_ref().is_some_and(JoinHandle::is_finished)
+        if self.running.as_ref().is_some_and(Blocking::is_finished)
             && let Some(ended) = self.running.take()
         {
             let Ok(result) = ended.await else { return Vec::new() };
@@ -131,7 +131,7 @@ impl Audit {
         if self.running.is_none() && self.last.elapsed() >= AUDIT_EVERY.max(self.took * AUDIT_FRACTION) {
             self.last = Instant::now();
             let (state, observed) = (state.clone(), memory.observed());
-            self.running = Some(tokio::task::spawn_blocking(move || {
+            self.running = Some(pontoon_kit::spawn_blocking(move || {
                 let started = Instant::now();
                 let plans = (plan(&state, &observed, &input), plan_everything(&state, &observed, &input));
                 AuditResult { plans: Box::new(plans), took: started.elapsed() }

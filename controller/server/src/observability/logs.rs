@@ -16,6 +16,7 @@ use pontoon_api::LogLine;
 use pontoon_api::log_filter::LogFilter;
 use pontoon_api::query::{LogQuery, OutputQuery};
 use pontoon_core::State;
+use pontoon_kit::SpawnBoxed;
 use pontoon_model::{AppName, BuildId, BuildState, Digest, HostName, HostState, Phase, Servo, ServoId, Timestamp};
 use pontoon_proto::{LogChunk, LogLine as ProtoLine, LogRequest, LogSource};
 use tokio::sync::mpsc;
@@ -88,7 +89,7 @@ pub(crate) async fn build(
 async fn stored_log(api: &Api, digest: Digest, tail: Option<u32>) -> ApiResult<Vec<ProtoLine>> {
     api.fetcher.ensure(&digest).await?;
     let path = api.store.path(&digest);
-    let reading = tokio::task::spawn_blocking(move || {
+    let reading = pontoon_kit::spawn_blocking(move || {
         let mut text = String::new();
         zstd::Decoder::new(File::open(path)?)?.take(MAX_LOG).read_to_string(&mut text)?;
         let lines = text.lines().collect::<Vec<_>>();
@@ -142,7 +143,7 @@ pub(crate) async fn app(
     find_app(&state, &app)?;
     let (sender, receiver) = mpsc::channel(BUFFER);
     let reading = read_all(api.clone(), app, query, filter.since, state, sender.clone());
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         tokio::select! {
             () = reading => {}
             () = sender.closed() => {}
@@ -173,7 +174,7 @@ async fn read_all(
     loop {
         let there: BTreeSet<ServoId> = state.servos_of(&app).map(|servo| servo.id).collect();
         for servo in state.servos_of(&app).filter(|servo| !read.contains(&servo.id)) {
-            readers.spawn(read_one(api.clone(), Servo::clone(servo), query, sender.clone()));
+            readers.spawn_boxed(read_one(api.clone(), Servo::clone(servo), query, sender.clone()));
         }
         read = there;
         if !query.follow {

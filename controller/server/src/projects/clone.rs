@@ -36,10 +36,9 @@ pub(crate) async fn clone(
     };
     let (_, index) = api.propose_sealed(Key::none().sent_by(&caller), command).await?;
     // A task of its own, which goes on if the client disconnects.
-    let finishing =
-        tokio::spawn(
-            async move { finish(&api, index, &plan, with_data).await.map(|index| Applied { index, body: plan }) },
-        );
+    let finishing = pontoon_kit::spawn(async move {
+        finish(&api, index, &plan, with_data).await.map(|index| Applied { index, body: plan })
+    });
     finishing.await.map_err(|error| ApiError::internal(&error))?.map_err(|error| {
         ApiError::conflict(format!(
             "{to} was created, but its databases or links are incomplete: {}. `pontoon project show {to}` lists what is there; destroy \

@@ -3,5 +3,5 @@
 use super::error::{ApiError, ApiResult};
 
 pub(crate) async fn on_worker<T: Send + 'static>(work: impl FnOnce() -> ApiResult<T> + Send + 'static) -> ApiResult<T> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| ApiError::internal(&error))?
+    pontoon_kit::spawn_blocking(work).await.map_err(|error| ApiError::internal(&error))?
 }

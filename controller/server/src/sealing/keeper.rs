@@ -191,7 +191,7 @@ impl SealingKeeper {
         let state = self.feed.snapshot();
         let snapshot = state.clone();
         // A million values take a second or so.
-        let due = tokio::task::spawn_blocking(move || due(&snapshot, newest)).await;
+        let due = pontoon_kit::spawn_blocking(move || due(&snapshot, newest)).await;
         let due = due.map_err(|error| error.to_string())?;
         let (mut values, mut bytes, mut unopened) = (Vec::new(), 0, None);
         let count = due.len();
@@ -275,7 +275,7 @@ pub(crate) fn id_of_sent(bytes: &Bytes) -> Option<SealingKeyId> {
 }
 
 async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> Result<T, SealError> + Send + 'static) -> Result<T, String> {
-    match tokio::task::spawn_blocking(work).await {
+    match pontoon_kit::spawn_blocking(work).await {
         Ok(done) => done.map_err(|error| with_causes(&error)),
         Err(error) => Err(error.to_string()),
     }

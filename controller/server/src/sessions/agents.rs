@@ -85,7 +85,7 @@ impl Agents for AgentsService {
         let level = session::level_of(request.metadata());
         let (outbox, receiver) = mpsc::channel(OUTBOX_CAPACITY);
         let service = self.clone();
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             let ended = tokio::select! {
                 ended = service.serve(&peer, trust_updates, request, &outbox) => ended,
                 () = service.shutdown.cancelled() => Err(Status::unavailable("this controller is stopping")),

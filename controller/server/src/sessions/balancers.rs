@@ -64,7 +64,7 @@ impl Balancers for BalancersService {
         let level = session::level_of(request.metadata());
         let (outbox, receiver) = mpsc::channel(OUTBOX_CAPACITY);
         let service = self.clone();
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             let ended = tokio::select! {
                 ended = service.serve(&peer, trust_updates, request, &outbox) => ended,
                 () = service.shutdown.cancelled() => Err(Status::unavailable("this controller is stopping")),
@@ -172,7 +172,7 @@ impl BalancersService {
         if self.feed.look(is_asleep) {
             let (process, why) = (ProcessName::web(), "a request arrived".to_owned());
             let (proposer, wake) = (self.proposer.clone(), command::ScaleByRules { app, process, to: 1, why });
-            tokio::spawn(async move {
+            pontoon_kit::spawn(async move {
                 if let Err(error) = proposer.propose(wake.into()).await {
                     tracing::warn!(%error, "could not start an app that is scaled to zero; its next request tries again");
                 }

@@ -185,7 +185,7 @@ impl Logs {
         // `None` if the agent does not read its directives: it is as good as disconnected.
         outbox.send_timeout(Ok(directive), PUSH_TIMEOUT).await.ok()?;
         let streams = self.streams.clone();
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             tokio::time::sleep(PUSH_TIMEOUT).await;
             let silent = streams.lock().get_mut(&stream).and_then(|wanted| wanted.sender.take());
             if let Some(sender) = silent {
@@ -251,7 +251,7 @@ fn silent() -> Status {
 /// Forwards another controller's stream.
 fn forwarded(mut inbound: Streaming<LogChunk>) -> LogStream {
     let (sender, chunks) = mpsc::channel(BUFFER);
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         loop {
             let next = tokio::select! {
                 next = inbound.message() => next,

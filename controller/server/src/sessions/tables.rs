@@ -197,7 +197,7 @@ mod tests {
     fn start(state: Arc<State>) -> (watch::Sender<Arc<State>>, TableFeed<RouteTable>) {
         let (states, current) = watch::channel(state);
         let (feed, work) = publish_tables(StateFeed::of(current), CancellationToken::new());
-        tokio::spawn(work);
+        pontoon_kit::spawn(work);
         (states, feed)
     }
 

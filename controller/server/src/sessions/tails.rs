@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
-use pontoon_kit::Backoff;
+use pontoon_kit::{Backoff, SpawnBoxed};
 use pontoon_model::{BalancerName, ControllerId};
 use pontoon_proto::{BalancerDirective, TailChunk, TailRequest};
 use tokio::sync::mpsc;
@@ -164,7 +164,7 @@ impl Tails {
     pub fn open(&self, request: TailRequest) -> impl Stream<Item = TailChunk> + Send + use<> {
         let (sender, chunks) = mpsc::channel(BUFFER);
         let (here, peers) = (self.open_here(request.clone()), self.peers.clone());
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             let follow = follow_peers(peers, &request, &sender);
             tokio::select! {
                 () = follow => {}
@@ -191,7 +191,7 @@ async fn follow_peers(peers: Peers, request: &TailRequest, sender: &mpsc::Sender
         });
         for peer in others {
             let (id, request, sender) = (peer.id(), request.clone(), sender.clone());
-            followed.entry(id).or_insert_with(|| tasks.spawn(follow(peer, request, sender)));
+            followed.entry(id).or_insert_with(|| tasks.spawn_boxed(follow(peer, request, sender)));
         }
         while tasks.try_join_next().is_some() {}
         sleep(RETRY.1).await;

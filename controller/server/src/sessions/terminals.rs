@@ -143,7 +143,7 @@ impl Terminals {
             _ => Status::aborted(error.to_string()),
         })?;
         let (to_client, receiver) = mpsc::channel(BUFFER);
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             let up = async {
                 while let Ok(Some(part)) = inbound.message().await {
                     if to_agent.send(Ok(part)).await.is_err() {

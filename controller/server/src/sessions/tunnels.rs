@@ -78,7 +78,7 @@ impl Tunnels {
                 let to_agent = self.open_here(request).await;
                 let to_agent =
                     to_agent.ok_or_else(|| Status::not_found("the agent is not connected to this controller"))?;
-                tokio::spawn(shutdown.run_until_cancelled_owned(tunnel.join(to_agent)));
+                pontoon_kit::spawn(shutdown.run_until_cancelled_owned(tunnel.join(to_agent)));
             }
             _ => return Err(Status::invalid_argument("a tunnel begins with a request or a callback")),
         }

@@ -65,7 +65,7 @@ impl FakeAgent {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         };
-        tokio::spawn(agent.stop.clone().run_until_cancelled_owned(work));
+        pontoon_kit::spawn(agent.stop.clone().run_until_cancelled_owned(work));
         agent
     }
 

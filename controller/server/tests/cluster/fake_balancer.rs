@@ -55,7 +55,7 @@ impl FakeBalancer {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         };
-        tokio::spawn(balancer.stop.clone().run_until_cancelled_owned(work));
+        pontoon_kit::spawn(balancer.stop.clone().run_until_cancelled_owned(work));
         balancer
     }
 

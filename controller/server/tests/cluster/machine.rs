@@ -40,7 +40,7 @@ impl Machine {
         let (renewal, asked) = watch::channel(0);
         let renewing = Renewal { credentials: credentials.clone(), folder: PathBuf::from(folder), asked };
         let known = controllers.clone();
-        tokio::spawn(renewing.keep(move || known.clone(), machine.stop.clone()));
+        pontoon_kit::spawn(renewing.keep(move || known.clone(), machine.stop.clone()));
         let (host, begun, ended) = (host.to_owned(), machine.begun.clone(), machine.ended.clone());
         let last_end = machine.last_end.clone();
         let work = async move {
@@ -51,7 +51,7 @@ impl Machine {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         };
-        tokio::spawn(machine.stop.clone().run_until_cancelled_owned(work));
+        pontoon_kit::spawn(machine.stop.clone().run_until_cancelled_owned(work));
         machine
     }
 

@@ -175,7 +175,7 @@ impl Cluster {
 
     fn run(&mut self, node: usize, config: Config) {
         let shutdown = CancellationToken::new();
-        let task = tokio::spawn(pontoon_controller::run(config, shutdown.clone()));
+        let task = pontoon_kit::spawn(pontoon_controller::run(config, shutdown.clone()));
         self.running[node] = Some((shutdown, task));
     }
 

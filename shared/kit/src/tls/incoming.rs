@@ -65,7 +65,7 @@ pub fn incoming_with(
 ) -> ReceiverStream<io::Result<Stream>> {
     let (sender, receiver) = mpsc::channel(WAITING);
     let Extras { protocols, callbacks, not_tls } = extras;
-    tokio::spawn(Arc::new(Acceptor { protocols, not_tls, credentials, sender }).run(listener, callbacks));
+    crate::spawn(Arc::new(Acceptor { protocols, not_tls, credentials, sender }).run(listener, callbacks));
     ReceiverStream::new(receiver)
 }
 
@@ -86,14 +86,14 @@ impl Acceptor {
                 Some(accepted) = OptionFuture::from(listener.as_ref().map(TcpListener::accept)) => accepted,
                 Some(Some(stream)) = OptionFuture::from(callbacks.as_mut().map(mpsc::Receiver::recv)) => {
                     // The other end of the socket is a relay, so the caller's address is not known.
-                    tokio::spawn(self.clone().serve(stream, None, (permit, None)));
+                    crate::spawn(self.clone().serve(stream, None, (permit, None)));
                     continue;
                 }
             };
             match accepted {
                 Ok((stream, from)) => match sources.acquire(from.ip()) {
                     Some(source) => {
-                        drop(tokio::spawn(self.clone().serve(stream, Some(from.ip()), (permit, Some(source)))))
+                        drop(crate::spawn(self.clone().serve(stream, Some(from.ip()), (permit, Some(source)))))
                     }
                     None => tracing::debug!(%from, "refused a connection: too many handshakes from its address"),
                 },

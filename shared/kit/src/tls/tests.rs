@@ -208,7 +208,7 @@ async fn a_joining_machine_only_talks_to_the_cluster_of_its_token() {
     let refused = tokio::time::timeout(PATIENCE, ask(theirs.fingerprint().unwrap())).await.unwrap();
     let refused = TlsFailure::of(&refused.expect_err("another cluster's fingerprint"));
     assert_eq!(refused, Some(TlsFailure::NotTheAuthority { follows_another: false }));
-    let asking = tokio::spawn(ask(ours.fingerprint().unwrap()));
+    let asking = crate::spawn(ask(ours.fingerprint().unwrap()));
     let taken = tokio::time::timeout(PATIENCE, accepted.next()).await.unwrap().unwrap().unwrap();
     let caller = tonic::transport::server::Connected::connect_info(&taken);
     assert_eq!(caller.peer(), None, "it has no certificate");

@@ -155,7 +155,7 @@ impl Control {
             .max_header_list_size(MAX_MESSAGE as u32)
             .handshake(socket)
             .await?;
-        Ok(Self { sender, _connection: AbortOnDropHandle::new(tokio::spawn(connection)) })
+        Ok(Self { sender, _connection: AbortOnDropHandle::new(pontoon_kit::spawn(connection)) })
     }
 
     /// A single message is a stream of one.

@@ -246,7 +246,7 @@ pub(super) async fn export(
     progress.now(&format!("exporting snapshot {}", query.snapshot));
     let stream = session.client.bytes(call::export_snapshot(&app, &query)).await?;
     let (from, to) = (SyncIoBridge::new(StreamReader::new(stream.map_err(io::Error::other))), destination.clone());
-    let written = tokio::task::spawn_blocking(move || write(zstd::Decoder::new(from)?, &to)).await?;
+    let written = pontoon_kit::spawn_blocking(move || write(zstd::Decoder::new(from)?, &to)).await?;
     drop(progress);
     let written = match written {
         Ok(()) => Ok(()),

@@ -110,7 +110,7 @@ async fn damage_is_never_a_silent_loss() {
         let copy = copy_of(base.folder.path());
         let done = damage(base, copy.path(), &mut Dice(case));
         let path = copy.path().to_owned();
-        let opened = tokio::task::spawn_blocking(move || LogStore::open(&path, ID, COVERED));
+        let opened = pontoon_kit::spawn_blocking(move || LogStore::open(&path, ID, COVERED));
         let Ok(opened) = tokio::time::timeout(BOUND, opened).await else {
             wrong.push(format!("case {case}, {done}: opening it never ends"));
             continue;

@@ -38,9 +38,9 @@ async fn appends_wait_while_the_disk_is_full_and_continue_by_themselves() {
     // The first poll puts the append into the writer's queue, ahead of the vote; its entries are readable a moment
     // earlier.
     assert!(held.as_mut().now_or_never().is_none(), "answered without room");
-    let held = tokio::spawn(held);
+    let held = pontoon_kit::spawn(held);
     let mut voter = store.clone();
-    let voted = tokio::spawn(async move { voter.save_vote(&vote(9)).await });
+    let voted = pontoon_kit::spawn(async move { voter.save_vote(&vote(9)).await });
     looked_for_room(&store).await;
     assert!(!held.is_finished() && !voted.is_finished(), "answered without room");
     fs::remove_file(image.mounted.join("filler")).unwrap();
@@ -120,7 +120,8 @@ async fn space_that_runs_out_in_the_middle_of_a_write_loses_nothing() {
     let mut health = store.disk_health();
     let stuck = loop {
         let mut other = store.clone();
-        let mut one = tokio::spawn(async move { other.blocking_append(entries(written..written + 2, BYTES)).await });
+        let mut one =
+            pontoon_kit::spawn(async move { other.blocking_append(entries(written..written + 2, BYTES)).await });
         written += 2;
         assert!(written < 1_000, "48 MiB never fill");
         tokio::select! {

@@ -154,7 +154,7 @@ impl Disk for MemoryDisk {
 pub(super) fn open(disk: &MemoryDisk, identity: Option<IdentityRecord>) -> Result<LogStore, LogError> {
     let home = LogOwner { id: ID, folder: None, identity };
     let (store, mut writer) = LogStore::open_on(Arc::new(disk.clone()), home, COVERED)?;
-    tokio::spawn(async move { while writer.wait_as_task().await && writer.step() {} });
+    pontoon_kit::spawn(async move { while writer.wait_as_task().await && writer.step() {} });
     Ok(store)
 }
 
@@ -355,7 +355,7 @@ async fn without_space_appends_wait_until_a_vote_follows_them() {
     lock(&disk.0).space = space(50);
     let mut health = store.disk_health();
     let mut held = store.clone();
-    let held = tokio::spawn(async move { held.blocking_append(entries(100..110, 10)).await });
+    let held = pontoon_kit::spawn(async move { held.blocking_append(entries(100..110, 10)).await });
     health.wait_for(|health| *health != DiskHealth::Fine).await.unwrap();
     // A purge frees space, and so does not wait for the appends.
     while store.get_log_state().await.unwrap().last_log_id != Some(log_id(1, 109)) {
@@ -368,12 +368,12 @@ async fn without_space_appends_wait_until_a_vote_follows_them() {
     // Without even the reserve, the vote waits too.
     lock(&disk.0).space = space(1);
     let mut other = store.clone();
-    let held = tokio::spawn(async move { other.blocking_append(entries(110..120, 10)).await });
+    let held = pontoon_kit::spawn(async move { other.blocking_append(entries(110..120, 10)).await });
     while store.get_log_state().await.unwrap().last_log_id != Some(log_id(1, 119)) {
         tokio::task::yield_now().await;
     }
     let mut voter = store.clone();
-    let voted = tokio::spawn(async move { voter.save_vote(&vote(4)).await });
+    let voted = pontoon_kit::spawn(async move { voter.save_vote(&vote(4)).await });
     looked_for_room(&store).await;
     assert!(!held.is_finished() && !voted.is_finished());
     lock(&disk.0).space = space(400);

@@ -54,7 +54,7 @@ async fn teams_give_roles_and_a_flow_works_only_in_its_own_browser() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let routes = Router::new().route("/login/oauth/access_token", post(exchange)).route("/api/v3/{*path}", get(read));
-    tokio::spawn(axum::serve(listener, routes).into_future());
+    pontoon_kit::spawn(axum::serve(listener, routes).into_future());
     let api = Fixture::with_address().await;
     let connect = |url: &str| {
         call::connect_provider(&from_json(

@@ -42,7 +42,7 @@ impl Provider {
             .route("/keys", get(async || Json(json!({"keys": []}))))
             .route("/token", post(exchange))
             .route("/userinfo", get(user_info));
-        tokio::spawn(axum::serve(listener, routes.with_state(provider.clone())).into_future());
+        pontoon_kit::spawn(axum::serve(listener, routes.with_state(provider.clone())).into_future());
         provider
     }
 

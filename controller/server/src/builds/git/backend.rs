@@ -73,7 +73,7 @@ pub(super) async fn run(
     };
     // Otherwise somebody would wait for it, and another process could get its id.
     running.keep(child);
-    tokio::spawn(feed(body, input));
+    pontoon_kit::spawn(feed(body, input));
     let mut output = BufReader::new(output);
     let Some(response) = read_head(&mut output).await else {
         return Err(GitError::Failed { command: "http-backend".into(), why: "it did not answer".into() }.into());

@@ -158,6 +158,6 @@ async fn deploy_with(
     command.envs(branch.map(|branch| ("PONTOON_GIT_BRANCH", branch))).envs(dir.map(|dir| ("PONTOON_GIT_DIR", dir)));
     let stop = git.api.shutdown.child_token();
     running.keep((folder, stop.clone().drop_guard()));
-    tokio::spawn(serve(listener, git.rest.clone(), None, (Default::default(), stop)));
+    pontoon_kit::spawn(serve(listener, git.rest.clone(), None, (Default::default(), stop)));
     Ok(())
 }

@@ -131,7 +131,7 @@ pub(crate) async fn pull(
     };
 
     let deploying = deploy(git, downloads, app.clone(), token, url, branch.clone());
-    match timeout(ANSWER_WITHIN, tokio::spawn(deploying)).await {
+    match timeout(ANSWER_WITHIN, pontoon_kit::spawn(deploying)).await {
         Ok(done) => {
             done.map_err(|error| ApiError::internal(&error))??;
             Ok((StatusCode::OK, format!("deployed {branch} to {app}\n")))

@@ -313,7 +313,7 @@ pub async fn remove_unused(repositories: Repositories, feed: StateFeed, shutdown
         }
         let (repositories, state) = (repositories.clone(), feed.snapshot());
         let clean = move || repositories.clean_up(&state, SystemTime::now());
-        match tokio::task::spawn_blocking(clean).await {
+        match pontoon_kit::spawn_blocking(clean).await {
             // Nobody has pushed yet.
             Ok(Err(error)) if error.kind() == io::ErrorKind::NotFound => {}
             Ok(Err(error)) => tracing::warn!(%error, "cannot delete unused repositories"),

@@ -40,7 +40,7 @@ impl Pushing {
         std::fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(serve(listener, fixture.app.clone(), None, (Default::default(), fixture.shutdown.clone())));
+        pontoon_kit::spawn(serve(listener, fixture.app.clone(), None, (Default::default(), fixture.shutdown.clone())));
         let pushing = Self { fixture, address, folder: tempfile::tempdir().unwrap() };
         pushing.git(&["init", "--quiet", "--initial-branch=main"]).await;
         pushing

@@ -200,7 +200,7 @@ mod tests {
         };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let access = access(&format!("http://{}", listener.local_addr().unwrap()));
-        tokio::spawn(axum::serve(listener, Router::new().fallback(answer)).into_future());
+        pontoon_kit::spawn(axum::serve(listener, Router::new().fallback(answer)).into_future());
         let access = Access { session_token: Some("session".into()), ..access };
         (Target::open("s3://b/my home", &access).unwrap(), deleted)
     }

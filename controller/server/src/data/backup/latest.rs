@@ -131,7 +131,7 @@ impl LatestKeeper {
         let (name, bytes) = (digest.to_string(), ReaderStream::with_capacity(file, READ_AT_ONCE));
         bundles.folder.write(&name, bytes, blob.size.0, bundles.passphrase.clone()).await?;
         let reader = Arc::clone(bundles);
-        let read_back = tokio::task::spawn_blocking(move || reader.copy(&digest, &mut io::sink())).await;
+        let read_back = pontoon_kit::spawn_blocking(move || reader.copy(&digest, &mut io::sink())).await;
         let Err(error) = read_back.unwrap_or_else(|error| Err(error.to_string())) else { return Ok(()) };
         // It must not be taken for a good one.
         bundles.folder.remove(&name).await.and(Err(error))

@@ -216,7 +216,7 @@ impl Target {
             .map(move |part| if abandoned.is_cancelled() { Err(io::Error::other("it was cancelled")) } else { part });
         let writer = BufWriter::with_capacity(self.store.clone(), path.clone(), part);
         let writer = writer.with_max_concurrency(PARTS_AT_ONCE);
-        let copying = tokio::task::spawn_blocking(move || {
+        let copying = pontoon_kit::spawn_blocking(move || {
             let mut writer = SyncIoBridge::new(writer);
             let mut bytes = SyncIoBridge::new(StreamReader::new(Box::pin(bytes)));
             let copied = (|| {
@@ -249,7 +249,7 @@ impl Target {
         passphrase: SecretString,
     ) -> Result<ReceiverStream<io::Result<Bytes>>, String> {
         let (file, (sender, parts)) = (self.read(name).await?, mpsc::channel(2));
-        tokio::task::spawn_blocking(move || {
+        pontoon_kit::spawn_blocking(move || {
             let copy = || {
                 let mut opened = open_from(file, passphrase).map_err(|error| io::Error::other(reason(&error)))?;
                 loop {
@@ -272,7 +272,7 @@ impl Target {
     /// Reads a whole backup and checks it.
     pub async fn verify(&self, name: &str, passphrase: SecretString) -> Result<Contents, String> {
         let file = self.read(name).await?;
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = pontoon_kit::spawn_blocking(move || {
             let opened = open_from(file, passphrase).map_err(|error| reason(&error))?;
             verify(opened).map_err(|error| reason(&error))
         });
@@ -298,7 +298,7 @@ impl Target {
         let (path, depth) = (std::path::Path::new(&self.url).join(name), self.depth + name.split('/').count());
         let syncing =
             move || path.ancestors().take(depth + 1).try_for_each(|path| std::fs::File::open(path)?.sync_all());
-        if self.bucket.is_some() { Ok(()) } else { tokio::task::spawn_blocking(syncing).await? }
+        if self.bucket.is_some() { Ok(()) } else { pontoon_kit::spawn_blocking(syncing).await? }
     }
 
     pub async fn remove(&self, name: &str) -> Result<(), String> {

@@ -77,7 +77,7 @@ pub(crate) fn stream<H: Send + 'static>(
     stop: CancellationToken,
 ) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
     let (sender, receiver) = mpsc::channel(READ_AHEAD);
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         let _permit = permit;
         let patience = source.patience;
         let mut out = Out { sender: sender.clone(), hasher: Sha256::new(), patience };

@@ -87,7 +87,7 @@ impl Target {
             return Ok(());
         }
         let file = newest.folder.read(&newest.name).await?;
-        let opens = tokio::task::spawn_blocking(move || open_from(file, passphrase).is_ok()).await;
+        let opens = pontoon_kit::spawn_blocking(move || open_from(file, passphrase).is_ok()).await;
         if opens.map_err(|error| error.to_string())? {
             return Ok(());
         }

@@ -53,7 +53,7 @@ pub(super) async fn archive_all(copier: &Copier) {
         let has_work = |app: &AppName| archive::is_wanted(&state, app) || open_history(&state, app).is_some();
         running.retain(|app, _| has_work(app));
         for app in state.volumes().map(|row| &row.app).filter(|app| has_work(app)) {
-            let start = || AbortOnDropHandle::new(tokio::spawn(copier.clone().keep_archiving(app.clone())));
+            let start = || AbortOnDropHandle::new(pontoon_kit::spawn(copier.clone().keep_archiving(app.clone())));
             running.entry(app.clone()).or_insert_with(start);
             if archive::is_first_base_due(&state, app, now)
                 && let Err(error) = copier.advance(app, ArchiveStep::TakeFirstBase).await

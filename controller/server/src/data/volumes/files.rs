@@ -140,7 +140,8 @@ async fn read(
 
     let (copier, app, location, job) = (Copier::of(api), app.clone(), snapshot.location.clone(), job(snapshot.digest));
     let (sender, parts) = mpsc::channel(1);
-    let working = tokio::spawn(async move { copier.use_repository(&app, &location, &host, job, Some(sender)).await });
+    let working =
+        pontoon_kit::spawn(async move { copier.use_repository(&app, &location, &host, job, Some(sender)).await });
     let working = AbortOnDropHandle::new(working);
     let end = stream::once(async { working.await?.map(|_| Bytes::new()) });
     let mut data = ReceiverStream::new(parts).map(Ok).chain(end).boxed();

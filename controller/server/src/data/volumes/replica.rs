@@ -34,7 +34,7 @@ async fn keep_running<K: Ord + Clone, F>(
         let mut before = std::mem::take(&mut running);
         for key in wanted(&copier.feed.snapshot()) {
             let known = before.remove(&key).filter(|task: &AbortOnDropHandle<()>| !task.is_finished());
-            let start = || AbortOnDropHandle::new(tokio::spawn(start(copier.clone(), key.clone())));
+            let start = || AbortOnDropHandle::new(pontoon_kit::spawn(start(copier.clone(), key.clone())));
             running.insert(key.clone(), known.unwrap_or_else(start));
         }
         drop(before);

@@ -50,7 +50,7 @@ async fn work(copier: &Copier) {
         running
             .retain(|(app, id), work| !work.is_finished() && state.volume_task(app).is_some_and(|task| task.id == *id));
         for (app, task) in state.copies().filter_map(|row| Some((&row.app, row.copies.task.as_ref()?))) {
-            let start = || AbortOnDropHandle::new(tokio::spawn(copier.clone().run(app.clone(), task.clone())));
+            let start = || AbortOnDropHandle::new(pontoon_kit::spawn(copier.clone().run(app.clone(), task.clone())));
             running.entry((app.clone(), task.id)).or_insert_with(start);
         }
         if let Some(start) = volumes::next_task(&state, copier.feed.now())

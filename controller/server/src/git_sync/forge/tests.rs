@@ -23,7 +23,7 @@ async fn forge(kind: ForgeKind, answers: Vec<(u16, Value)>) -> (ForgeClient, Req
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let api = format!("http://{}/repo", listener.local_addr().unwrap());
-    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
+    pontoon_kit::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
     let downloads = Downloads::new(&["127.0.0.0/8".parse().unwrap()]);
     (ForgeClient::new(&downloads, Forge { kind, api }, "token".into()).unwrap(), requests)
 }

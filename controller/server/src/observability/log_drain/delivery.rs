@@ -84,7 +84,7 @@ mod tests {
             };
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let url = format!("http://{}", listener.local_addr().unwrap());
-            tokio::spawn(axum::serve(listener, Router::new().fallback(answer)).into_future());
+            pontoon_kit::spawn(axum::serve(listener, Router::new().fallback(answer)).into_future());
             Self { url, messages }
         }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pontoon_consensus::Proposer;
-use pontoon_kit::next_tick;
+use pontoon_kit::{SpawnBoxed, next_tick};
 use pontoon_model::{AppName, LogDrain, Secret, SecretPlace};
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -57,7 +57,7 @@ impl LeaderTask for LogDrainKeeper {
                 let known = settings(&drain);
                 let sending =
                     Sending { name: name.clone(), drain, destination, follower: self.follower.clone(), feed, proposer };
-                running.insert(name, (known, tasks.spawn(sending.run())));
+                running.insert(name, (known, tasks.spawn_boxed(sending.run())));
             }
             while tasks.try_join_next().is_some() {}
             next_tick(CHECK_EVERY).await;

@@ -36,10 +36,10 @@ async fn receiver(works: Arc<AtomicBool>) -> (String, mpsc::UnboundedReceiver<Va
             http::Response::builder().status(if works { 200 } else { 500 }).body(Body::empty())
         }
     });
-    tokio::spawn(async move {
+    pontoon_kit::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let stream = hyper_util::rt::TokioIo::new(stream);
-            tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(stream, service.clone()));
+            pontoon_kit::spawn(hyper::server::conn::http1::Builder::new().serve_connection(stream, service.clone()));
         }
     });
     (url, texts)

@@ -56,7 +56,7 @@ impl LeaderTask for WebhookSender {
             let now = self.feed.now();
             for (name, hook) in row.hooks.iter().filter(|(_, hook)| is_due(hook, now)) {
                 if let Some(next) = next(hook, &row.notices, now).filter(|_| !in_flight.contains_key(name)) {
-                    let task = tokio::spawn(self.clone().advance(name.clone(), hook.clone(), next));
+                    let task = pontoon_kit::spawn(self.clone().advance(name.clone(), hook.clone(), next));
                     in_flight.insert(name.clone(), (hook.url.clone(), AbortOnDropHandle::new(task)));
                 }
             }

@@ -42,7 +42,7 @@ impl Catalogue {
             .route("/empty.json", get(async || "{}"));
         let listener = TcpListener::bind("127.0.0.2:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        Self { url, compose, server: tokio::spawn(async { axum::serve(listener, routes).await.unwrap() }) }
+        Self { url, compose, server: pontoon_kit::spawn(async { axum::serve(listener, routes).await.unwrap() }) }
     }
 
     async fn added_to(api: &Fixture) -> Self {

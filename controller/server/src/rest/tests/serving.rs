@@ -8,7 +8,7 @@ use axum::body::Bytes;
 use h2::client::SendRequest;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Method, Request, StatusCode};
-use pontoon_kit::{Authority, Role};
+use pontoon_kit::{Authority, Role, SpawnBoxed};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
@@ -33,15 +33,19 @@ impl Served {
         let fixture = Fixture::start().await;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let serving =
-            tokio::spawn(serve(listener, fixture.app.clone(), tls, (Default::default(), fixture.shutdown.clone())));
+        let serving = pontoon_kit::spawn(serve(
+            listener,
+            fixture.app.clone(),
+            tls,
+            (Default::default(), fixture.shutdown.clone()),
+        ));
         Self { fixture, address, serving }
     }
 
     async fn http2(&self) -> SendRequest<Bytes> {
         let stream = TcpStream::connect(self.address).await.unwrap();
         let (requests, connection) = h2::client::handshake(stream).await.unwrap();
-        tokio::spawn(connection);
+        pontoon_kit::spawn(connection);
         requests.ready().await.unwrap()
     }
 
@@ -128,7 +132,7 @@ async fn concurrent_requests_per_connection_are_limited_and_the_others_wait() {
     for _ in 0..MAX_STREAMS + 50 {
         let request = served.request("/v1/apps", 0).body(()).unwrap();
         let mut requests = requests.clone();
-        under_way.spawn(async move {
+        under_way.spawn_boxed(async move {
             requests = requests.ready().await.unwrap();
             requests.send_request(request, true).unwrap().0.await.unwrap().status()
         });
@@ -209,7 +213,7 @@ impl Certified {
         assert_eq!(stream.get_ref().1.alpn_protocol(), Some(alpn));
         if alpn == b"h2" {
             let (requests, connection) = h2::client::handshake(stream).await.unwrap();
-            tokio::spawn(connection);
+            pontoon_kit::spawn(connection);
             let request = Request::get("https://a/v1/status").header(AUTHORIZATION, format!("Bearer {TOKEN}"));
             let mut requests = requests.ready().await.unwrap();
             let answer = requests.send_request(request.body(()).unwrap(), true).unwrap().0.await.unwrap();

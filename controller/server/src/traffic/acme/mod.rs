@@ -26,7 +26,7 @@ use instant_acme::{Account, ExternalAccountKey, NewAccount};
 use pontoon_core::certificates::{self, Due};
 use pontoon_core::command::{NoteAcmeAccount, NoteOrder, RemoveCertificate};
 use pontoon_core::{Acme, Command, Edge, State};
-use pontoon_kit::next_tick;
+use pontoon_kit::{SpawnBoxed, next_tick};
 use pontoon_model::{
     AcmeAccount, AcmeRow, AcmeSettings, ControllerId, ExternalAccount, OrderRow, SecretPlace, Timestamp, Trouble,
 };
@@ -204,7 +204,7 @@ impl LeaderTerm {
             }
             let open = self.open.remove(&host);
             let attempt = attempt::run(self.feed.clone(), self.context.clone(), account.clone(), host.clone(), open);
-            let id = self.orders.spawn(attempt).id();
+            let id = self.orders.spawn_boxed(attempt).id();
             self.under_way.insert(id, host);
         }
     }

@@ -44,7 +44,7 @@ impl FakeAuthority {
         let (seen, acceptor) = (Arc::<AtomicUsize>::default(), TlsAcceptor::from(Arc::new(config)));
         let updates = Arc::<Mutex<Vec<serde_json::Value>>>::default();
         let (counted, here, heard) = (seen.clone(), place.clone(), updates.clone());
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
                 let Ok(stream) = acceptor.accept(stream).await else { continue };

@@ -87,7 +87,7 @@ impl Scene {
         assert!(write.status().unwrap().success());
         let scene = Self { api, up: Arc::new(Mutex::new("a b home")), memory: LeaderMemory::default() };
         let (up, memory, feed) = (Arc::clone(&scene.up), scene.memory.clone(), scene.api.api.feed.clone());
-        tokio::spawn(async move {
+        pontoon_kit::spawn(async move {
             loop {
                 let balancers =
                     up.lock().unwrap().split_whitespace().map(|name| (parsed(name), BalancerAck::default()));
