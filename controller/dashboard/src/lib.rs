@@ -13,6 +13,7 @@ mod failure;
 mod guard;
 mod outages;
 mod pages;
+mod routing;
 mod session;
 mod sign_in;
 mod submit;
@@ -31,10 +32,11 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::response::Response;
-use axum::routing::{MethodRouter, get, post};
 use futures_util::future::BoxFuture;
 use pontoon_api::sign_in::{CALLBACK_PAGE, INVITATION_PAGE};
 use tower::Service;
+
+use crate::routing::{Methods, get, post};
 
 /// Answers a request to the REST API.
 pub type Rest = Arc<dyn Fn(Request<Body>, IpAddr) -> BoxFuture<'static, Response> + Send + Sync>;
@@ -81,7 +83,7 @@ pub fn owns(path: &str) -> bool {
     OWN.contains(first(path))
 }
 
-type Routes = Vec<(&'static str, MethodRouter)>;
+type Routes = Vec<(&'static str, Methods)>;
 
 fn signing_in() -> Routes {
     vec![
@@ -103,7 +105,7 @@ pub fn paths() -> impl Iterator<Item = &'static str> {
 impl Default for Dashboard {
     fn default() -> Self {
         let router = |routes: Routes| {
-            routes.into_iter().fold(Router::new(), |router, (path, methods)| router.route(path, methods))
+            routes.into_iter().fold(Router::new(), |router, (path, methods)| router.route(path, methods.into()))
         };
         let pages = router(pages::routes()).route_layer(from_fn(visit::begin));
         let pages = pages
@@ -113,7 +115,7 @@ impl Default for Dashboard {
             .fallback(pages::missing)
             .layer(from_fn(guard::check));
         Self {
-            routes: Router::new().route("/assets/{name}", get(assets::serve)).merge(pages),
+            routes: Router::new().route("/assets/{name}", get(assets::serve).into()).merge(pages),
             outages: outages::Latest::default(),
         }
     }

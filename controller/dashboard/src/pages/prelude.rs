@@ -1,7 +1,6 @@
 //! What nearly every page uses.
 
 pub(super) use axum::extract::Path;
-pub(super) use axum::routing::{get, post};
 pub(super) use maud::{Markup, html};
 pub(super) use pontoon_api::{Endpoint, call};
 pub(super) use pontoon_model::AppName;
@@ -10,6 +9,7 @@ pub(super) use tokio::try_join;
 pub(super) use crate::Routes;
 pub(super) use crate::api::Api;
 pub(super) use crate::failure::{Answer, Explained as _, Failure};
+pub(super) use crate::routing::{get, post};
 pub(super) use crate::submit::{Done, Submitted, done, watch};
 pub(super) use crate::text::{self, counted, joined, message, or_dash, time, time_or};
 pub(super) use crate::ui::navigation::{Section, Tab};

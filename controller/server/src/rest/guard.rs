@@ -2,12 +2,13 @@
 //! Afterwards, records changes in the audit log. The router is built from the table of endpoints, so no handler can be
 //! reached without this.
 
-use std::pin::Pin;
+use std::sync::Arc;
 
 use axum::extract::{FromRef, Request};
 use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
+use futures_util::future::BoxFuture;
 use pontoon_api::operations::REVISION_HEADER;
 use pontoon_api::{Endpoint, ErrorCode, Needs};
 
@@ -18,10 +19,15 @@ use super::extract::{discard_body, fingerprint};
 use super::index_header::INDEX_HEADER;
 use crate::audit::ChangeRequest;
 
+type Answering = BoxFuture<'static, Response>;
+
+/// A handler without its type, so that the checks and axum's routing are compiled once and not for each handler.
+type Erased<S> = Arc<dyn Fn(Request, S) -> Answering + Send + Sync>;
+
 /// A handler with the checks in front of it.
 #[derive(Clone)]
-pub(crate) struct Guarded<H> {
-    handler: H,
+struct Guarded<S> {
+    handler: Erased<S>,
     /// Its name in the audit log.
     action: &'static str,
     needs: Needs,
@@ -34,24 +40,24 @@ pub(crate) struct Guarded<H> {
 
 /// A marker type that distinguishes [`Guarded`] from axum's own handlers.
 #[derive(Debug)]
-pub(crate) struct Guard;
+struct Guard;
 
 /// The route of an endpoint.
-pub(crate) fn route<H, T, S>(endpoint: Endpoint, handler: H) -> MethodRouter<S>
+pub(crate) fn route<T, S>(endpoint: Endpoint, handler: impl Handler<T, S, Future = Answering>) -> MethodRouter<S>
 where
-    H: Handler<T, S>,
-    T: Send + 'static,
     S: Clone + Send + Sync + 'static,
     Api: FromRef<S>,
 {
-    guarded(endpoint.name(), endpoint.method(), endpoint.needs(), handler)
+    guarded(endpoint.name(), endpoint.method(), endpoint.needs(), erase(handler))
+}
+
+pub(crate) fn erase<T, S>(handler: impl Handler<T, S, Future = Answering>) -> Erased<S> {
+    Arc::new(move |request, state| handler.clone().call(request, state))
 }
 
 /// Builds the route of an endpoint, also of one that is not in the table, which only test builds have.
-pub(crate) fn guarded<H, T, S>(action: &'static str, method: &str, needs: Needs, handler: H) -> MethodRouter<S>
+pub(crate) fn guarded<S>(action: &'static str, method: &str, needs: Needs, handler: Erased<S>) -> MethodRouter<S>
 where
-    H: Handler<T, S>,
-    T: Send + 'static,
     S: Clone + Send + Sync + 'static,
     Api: FromRef<S>,
 {
@@ -77,21 +83,19 @@ where
     on(filter, Guarded { handler, action, needs, changes: filter != MethodFilter::GET, is_upload, takes_revision })
 }
 
-impl<H, T, S> Handler<(Guard, T), S> for Guarded<H>
+impl<S> Handler<Guard, S> for Guarded<S>
 where
-    H: Handler<T, S>,
-    T: Send + 'static,
     S: Clone + Send + Sync + 'static,
     Api: FromRef<S>,
 {
-    type Future = Pin<Box<dyn Future<Output = Response> + Send>>;
+    type Future = Answering;
 
     // A single async block: each additional async function would reserve space for the request, and a thousand requests
     // may be in-flight.
     fn call(self, request: Request, state: S) -> Self::Future {
         Box::pin(async move {
             if matches!(self.needs, Needs::Signature | Needs::Nothing) {
-                return self.handler.call(request, state).await;
+                return (self.handler)(request, state).await;
             }
             let api = Api::from_ref(&state);
             let Some(caller) = request.extensions().get::<Caller>().cloned() else {
@@ -110,9 +114,9 @@ where
                     false => Ok(()),
                 });
             let mut answer = match allowed.and_then(|()| permit()) {
-                Ok(_permit) if !self.changes || self.is_upload => self.handler.call(request, state).await,
+                Ok(_permit) if !self.changes || self.is_upload => (self.handler)(request, state).await,
                 Ok(_permit) => match fingerprint(request, &caller).await {
-                    Ok(request) => self.handler.call(request, state).await,
+                    Ok(request) => (self.handler)(request, state).await,
                     Err(refusal) => refusal.into_response(),
                 },
                 Err(refusal) => {

@@ -283,8 +283,10 @@ fn routes(shared: Shared) -> Router {
     #[cfg(feature = "next-level")]
     let routes = {
         use pontoon_api::Needs::{OwnApp, ReadApp};
-        let show = crate::rest::guard::guarded("ShowNote", "GET", ReadApp, next_level::show);
-        let change = crate::rest::guard::guarded("ChangeNote", "PUT", OwnApp, next_level::change);
+
+        use crate::rest::guard::{erase, guarded};
+        let show = guarded("ShowNote", "GET", ReadApp, erase(next_level::show));
+        let change = guarded("ChangeNote", "PUT", OwnApp, erase(next_level::change));
         routes.route("/v1/apps/{app}/note", show.merge(change))
     };
     routes.fallback(error::no_such_path).method_not_allowed_fallback(error::no_such_method).with_state(Arc::new(shared))
