@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
-use http::{HeaderMap, Method};
+use http::{HeaderMap, HeaderValue, Method};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use pontoon_api::ErrorCode;
 use pontoon_api::query::{Consistency, ConsistencyQuery, Parameters};
@@ -45,7 +45,15 @@ pub(crate) struct Json<T>(pub(crate) T);
 
 impl<T: Serialize> IntoResponse for Json<T> {
     fn into_response(self) -> Response {
-        axum::Json(self.0).into_response()
+        // Not with axum's writer: the serializers that write to a `Vec` are compiled already.
+        json_response(serde_json::to_vec(&self.0))
+    }
+}
+
+fn json_response(body: serde_json::Result<Vec<u8>>) -> Response {
+    match body {
+        Ok(body) => ([(CONTENT_TYPE, HeaderValue::from_static("application/json"))], body).into_response(),
+        Err(error) => ApiError::internal(&error).into_response(),
     }
 }
 
@@ -53,10 +61,10 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, _: &S) -> ApiResult<Self> {
-        if is_json(request.headers()) {
-            read(request.into_body()).await.map(Self)
-        } else {
-            Err(unusable(ErrorCode::Invalid, "expected a request with `Content-Type: application/json`"))
+        // axum's parser names the field that is wrong.
+        match axum::Json::from_bytes(&read_json(request).await?) {
+            Ok(axum::Json(value)) => Ok(Self(value)),
+            Err(rejection) => Err(unusable(ErrorCode::Invalid, &rejection.body_text())),
         }
     }
 }
@@ -87,14 +95,11 @@ fn is_json(headers: &HeaderMap) -> bool {
     kind.eq_ignore_ascii_case("application") && suffix.eq_ignore_ascii_case("json")
 }
 
-async fn read<T: DeserializeOwned>(body: Body) -> ApiResult<T> {
-    let bytes = read_all(body).await?;
-    serde_json::from_slice(&bytes).or_else(|_| {
-        // Parse it again with axum, which is slower but reports the position of the error.
-        axum::Json::from_bytes(&bytes)
-            .map(|axum::Json(value)| value)
-            .map_err(|rejection| unusable(ErrorCode::Invalid, &rejection.body_text()))
-    })
+async fn read_json(request: Request) -> ApiResult<Bytes> {
+    if !is_json(request.headers()) {
+        return Err(unusable(ErrorCode::Invalid, "expected a request with `Content-Type: application/json`"));
+    }
+    read_all(request.into_body()).await
 }
 
 async fn read_all(body: Body) -> ApiResult<Bytes> {
