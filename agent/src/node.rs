@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use pontoon_enrol::{ASK_EVERY, Renewal, watch_revocations};
 use pontoon_kit::{
     CancellationToken, Credentials, FolderLock, HostPort, Identity, LockError, OwnAddress, PkiError, SpawnBoxed, clock,
@@ -108,7 +109,14 @@ fn credentials(config: &Config) -> Result<Credentials, AgentError> {
 }
 
 /// Runs an agent until `shutdown`. Its servos keep running, unless the configuration says otherwise.
-pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), AgentError> {
+///
+/// In a box, since the code of an `async fn` would be compiled in the crate that awaits it.
+pub fn run(config: Config, shutdown: CancellationToken) -> BoxFuture<'static, Result<(), AgentError>> {
+    Box::pin(follow_address(config, shutdown))
+}
+
+/// Starts the agent, and starts it again whenever the host's address changes.
+async fn follow_address(config: Config, shutdown: CancellationToken) -> Result<(), AgentError> {
     config.check()?;
     let mut address = start(config.clone(), None, shutdown.clone()).await?;
     while address.is_some() {
@@ -136,16 +144,18 @@ async fn start(
 
 /// Runs an agent with the given runtime, for tests and simulated hosts. Ends if the host's address changes, as the runtime
 /// listens at the old one.
-pub async fn run_with(
+pub fn run_with(
     config: Config,
     runtime: Arc<dyn Runtime>,
     shutdown: CancellationToken,
-) -> Result<(), AgentError> {
-    config.check()?;
-    let folders = Folders::make(&config.data_dir)?;
-    let lock = FolderLock::take(&folders.data).await?;
-    let own = OwnAddress::new(config.listen_ip, &folders.data);
-    run_on(config, own, folders, lock, runtime, shutdown).await.map(drop)
+) -> BoxFuture<'static, Result<(), AgentError>> {
+    Box::pin(async move {
+        config.check()?;
+        let folders = Folders::make(&config.data_dir)?;
+        let lock = FolderLock::take(&folders.data).await?;
+        let own = OwnAddress::new(config.listen_ip, &folders.data);
+        run_on(config, own, folders, lock, runtime, shutdown).await.map(drop)
+    })
 }
 
 /// Runs an agent that has locked its data folder. Returns an address if the agent must start again with it: the host's has changed,
@@ -355,17 +365,19 @@ async fn stop_revoked_host(mut reconciler: Reconciler, config: &Config, shutdown
 
 /// Stops and removes all servos of this agent, including those of earlier runs. The last agent of a cluster also
 /// removes its network and build caches. For tearing down a cluster.
-pub async fn remove_everything(config: &Config) -> Result<(), AgentError> {
-    let folders = Folders::make(&config.data_dir)?;
-    let runtime = open_runtime(config, &folders, wants_docker(config).await?).await?;
-    runtime.clear_builds().await?;
-    for found in runtime.list().await? {
-        runtime.stop(found.servo, Duration::ZERO).await?;
-        runtime.remove(found.servo).await?;
-    }
-    runtime.leave(true).await?;
-    Firewall::new(config).remove().await;
-    Ok(())
+pub fn remove_everything(config: &Config) -> BoxFuture<'_, Result<(), AgentError>> {
+    Box::pin(async move {
+        let folders = Folders::make(&config.data_dir)?;
+        let runtime = open_runtime(config, &folders, wants_docker(config).await?).await?;
+        runtime.clear_builds().await?;
+        for found in runtime.list().await? {
+            runtime.stop(found.servo, Duration::ZERO).await?;
+            runtime.remove(found.servo).await?;
+        }
+        runtime.leave(true).await?;
+        Firewall::new(config).remove().await;
+        Ok(())
+    })
 }
 
 struct Folders {

@@ -38,12 +38,23 @@ pub use proxy::client::trusted::TrustedProxies;
 
 pontoon_model::kinds!(Balancer);
 
+use futures_util::future::BoxFuture;
 use pontoon_kit::CancellationToken;
 
 /// Runs a balancer until `shutdown`, until another process has taken over, or until the balancer was revoked, which is
 /// an error. Then waits for requests in flight. `respawn`: how to start a successor, unless the balancer is part of
 /// another program.
-pub async fn run(config: Config, respawn: Option<Respawn>, shutdown: CancellationToken) -> Result<(), BalancerError> {
+///
+/// In a box, since the code of an `async fn` would be compiled in the crate that awaits it.
+pub fn run(
+    config: Config,
+    respawn: Option<Respawn>,
+    shutdown: CancellationToken,
+) -> BoxFuture<'static, Result<(), BalancerError>> {
+    Box::pin(serve(config, respawn, shutdown))
+}
+
+async fn serve(config: Config, respawn: Option<Respawn>, shutdown: CancellationToken) -> Result<(), BalancerError> {
     let balancer = Balancer::start_as(config, respawn).await?;
     if let Err(error) = sd_notify::notify(false, &[sd_notify::NotifyState::Ready]) {
         tracing::warn!(%error, "cannot notify systemd that the balancer is ready");

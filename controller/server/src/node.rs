@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use pontoon_consensus::joining::members::{self, Members};
 use pontoon_consensus::joining::rejoin::{self, RejoinError};
 use pontoon_enrol::{ControllersFile, Renewal};
@@ -66,7 +67,13 @@ const DISK_FULL_RETRY: Duration = Duration::from_secs(5);
 const CONTACTS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs a controller until `shutdown`, or until one of its parts fails.
-pub async fn run(config: Config, shutdown: CancellationToken) -> Result<(), ControllerError> {
+///
+/// In a box, since the code of an `async fn` would be compiled in the crate that awaits it.
+pub fn run(config: Config, shutdown: CancellationToken) -> BoxFuture<'static, Result<(), ControllerError>> {
+    Box::pin(serve(config, shutdown))
+}
+
+async fn serve(config: Config, shutdown: CancellationToken) -> Result<(), ControllerError> {
     config.validate()?;
     let _lock = lock(&config.data_dir).await?;
     let LocalFiles { credentials, sealing, token, rest_tls } = LocalFiles::load(&config)?;
