@@ -116,10 +116,17 @@ pub fn prompt(text: &str) -> io::Result<()> {
 
 /// A table without borders, with three spaces between columns; nothing is ever wrapped or cut.
 pub fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+    aligned(&header, &mut rows.into_iter().map(Vec::from))
+}
+
+/// Not generic, so that it is compiled once.
+fn aligned(header: &[&str], rows: &mut dyn Iterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING).set_content_arrangement(ContentArrangement::Disabled).set_header(header);
     for row in rows {
-        table.add_row(row.map(|cell| if cell.is_empty() { NONE.to_owned() } else { one_line(&cell).into_owned() }));
+        table.add_row(
+            row.iter().map(|cell| if cell.is_empty() { NONE.to_owned() } else { one_line(cell).into_owned() }),
+        );
     }
     for column in table.column_iter_mut() {
         column.set_padding((0, 3));

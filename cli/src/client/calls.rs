@@ -5,7 +5,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use pontoon_api::media::{Events, Lines};
 use pontoon_api::{Call, Changed, Status, call};
 use reqwest::Response;
@@ -66,13 +66,15 @@ impl Client {
     }
 
     /// Returns when the headers have arrived.
-    async fn open(&self, outgoing: &Outgoing) -> Result<Response, ClientError> {
-        self.until_answered(async |url| self.send_to(url, outgoing, false).await).await
+    fn open<'a>(&'a self, outgoing: &'a Outgoing) -> LocalBoxFuture<'a, Result<Response, ClientError>> {
+        Box::pin(self.until_answered(async |url| self.send_to(url, outgoing, false).await))
     }
 
     /// Also retries if the connection breaks during the body.
-    async fn fetch(&self, outgoing: &Outgoing) -> Result<Received, ClientError> {
-        self.until_answered(async |url| {
+    ///
+    /// In a box, so that the retries and reqwest's types are no part of the future of every command.
+    fn fetch<'a>(&'a self, outgoing: &'a Outgoing) -> LocalBoxFuture<'a, Result<Received, ClientError>> {
+        Box::pin(self.until_answered(async |url| {
             let response = self.send_to(url, outgoing, true).await?;
             let status = response.status().as_u16();
             let index = response.headers().get(INDEX_HEADER).and_then(|index| index.to_str().ok()?.parse().ok());
@@ -85,8 +87,7 @@ impl Client {
                 self.require_index(index);
             }
             Ok(Received { url: url.to_owned(), status, body })
-        })
-        .await
+        }))
     }
 }
 
