@@ -10,7 +10,7 @@ use pontoon_enrol::ControllerList;
 use pontoon_kit::{Credentials, Role, rpc};
 use pontoon_model::{AppName, BlobRef, Digest, MemoryBytes};
 use pontoon_proto::blobs::PART_BYTES;
-use pontoon_proto::services::agents_client::AgentsClient;
+use pontoon_proto::services::AgentsClient;
 use pontoon_proto::{AppList, BlobPart, BlobRequest, BlobStored, MAX_MESSAGE_BYTES};
 use pontoon_relay::Relays;
 use tokio::io::AsyncReadExt;

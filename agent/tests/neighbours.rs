@@ -9,8 +9,7 @@ use pontoon_agent::config::RuntimeChoice;
 use pontoon_agent::runtime::fake::FakeRuntime;
 use pontoon_kit::{Authority, Credentials, Role, rpc, tls};
 use pontoon_model::*;
-use pontoon_proto::services::neighbours_client::NeighboursClient;
-use pontoon_proto::services::neighbours_server::{Neighbours, NeighboursServer};
+use pontoon_proto::services::{Neighbours, NeighboursClient, NeighboursServer};
 use pontoon_proto::{BlobPart, BlobRequest, MAX_MESSAGE_BYTES, TunnelAnswer, TunnelPart, blobs};
 use tokio::sync::Semaphore;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -26,7 +25,6 @@ type Parts = BoxStream<'static, Result<BlobPart, Status>>;
 #[derive(Clone)]
 struct Other(Arc<dyn Fn() -> Parts + Send + Sync>);
 
-#[tonic::async_trait]
 impl Neighbours for Other {
     type GetBlobStream = Parts;
     type TunnelStream = TunnelAnswer;

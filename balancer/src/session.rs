@@ -8,7 +8,7 @@ use pontoon_enrol::{ControllerList, RenewalRequests, apply_trust};
 use pontoon_kit::{Backoff, CancellationToken, Credentials, OwnAddress, Role, rpc};
 use pontoon_model::epoch::{epoch_of, is_former};
 use pontoon_model::{BalancerName, Reach, SiteName};
-use pontoon_proto::services::balancers_client::BalancersClient;
+use pontoon_proto::services::BalancersClient;
 use pontoon_proto::{
     BalancerAck, BalancerDirective, BalancerHello, BalancerMessage, KnownControllers, MAX_MESSAGE_BYTES, REPORT_EVERY,
     SourceReport, legacy, session,

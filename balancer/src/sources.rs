@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use pontoon_kit::{CancellationToken, Credentials, Role, rpc};
 use pontoon_model::MachineRole;
-use pontoon_proto::services::enrolment_client::EnrolmentClient;
+use pontoon_proto::services::EnrolmentClient;
 use pontoon_proto::{RevokedRequest, SourceReport, legacy};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use pontoon_kit::{Authority, Credentials, Role, rpc, tls};
 use pontoon_model::Digest;
-use pontoon_proto::services::enrolment_client::EnrolmentClient;
-use pontoon_proto::services::enrolment_server::{Enrolment, EnrolmentServer};
+use pontoon_proto::services::{Enrolment, EnrolmentClient, EnrolmentServer};
 use pontoon_proto::{JoinReply, JoinRequest, RenewReply, RenewRequest, RevokedReply, RevokedRequest};
 use tokio::net::TcpListener;
 use tonic::transport::server::TcpIncoming;
@@ -30,7 +29,6 @@ const MESSAGE: usize = 512;
 #[derive(Clone)]
 struct Echo;
 
-#[tonic::async_trait]
 impl Enrolment for Echo {
     async fn join(&self, _: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {
         Err(Status::unimplemented("no part of this"))

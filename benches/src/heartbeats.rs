@@ -11,7 +11,7 @@ use anyhow::Result;
 use pontoon_core::State;
 use pontoon_kit::{Credentials, Role, rpc};
 use pontoon_model::ControllerId;
-use pontoon_proto::services::peers_client::PeersClient;
+use pontoon_proto::services::PeersClient;
 use pontoon_proto::{Heartbeat, MAX_MESSAGE_BYTES, RelayBatch};
 
 /// A host becomes suspect after three seconds.

@@ -10,7 +10,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use pontoon_kit::{Role, rpc, tls};
 use pontoon_model::{AppName, HostName, InternalRoutes, InternalTarget, MachineRole};
 use pontoon_proto::network::{Callee, Path};
-use pontoon_proto::services::neighbours_client::NeighboursClient;
+use pontoon_proto::services::NeighboursClient;
 use pontoon_proto::{Tunnel, TunnelPart};
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, sleep, timeout};

@@ -5,8 +5,7 @@ use std::net::SocketAddr;
 use futures_util::stream::BoxStream;
 use pontoon_kit::{Authority, Credentials, Role, rpc, tls};
 use pontoon_model::{InternalRoutes, InternalTarget, MemberUse, ServoId};
-use pontoon_proto::services::agents_server::{Agents, AgentsServer};
-use pontoon_proto::services::neighbours_server::NeighboursServer;
+use pontoon_proto::services::{Agents, AgentsServer, NeighboursServer};
 use pontoon_proto::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -32,7 +31,6 @@ type Out<T> = Result<Response<BoxStream<'static, Result<T, Status>>>, Status>;
 
 struct Relay(Tunnels);
 
-#[tonic::async_trait]
 impl Agents for Relay {
     type SessionStream = BoxStream<'static, Result<AgentDirective, Status>>;
     type GetBlobStream = BoxStream<'static, Result<BlobPart, Status>>;

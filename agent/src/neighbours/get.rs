@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use pontoon_kit::{Role, rpc};
 use pontoon_model::{BlobRef, MemoryBytes};
-use pontoon_proto::services::neighbours_client::NeighboursClient;
+use pontoon_proto::services::NeighboursClient;
 use pontoon_proto::{BlobPart, BlobRequest, MAX_MESSAGE_BYTES, legacy};
 use tonic::Streaming;
 

@@ -9,7 +9,7 @@ use futures_util::{StreamExt, TryFutureExt};
 use pontoon_kit::{Peer, Role, rpc, tls};
 use pontoon_model::{BlobRef, Digest, HostName, MemoryBytes};
 use pontoon_proto::blobs::PART_BYTES;
-use pontoon_proto::services::neighbours_server::{Neighbours, NeighboursServer};
+use pontoon_proto::services::{Neighbours, NeighboursServer};
 use pontoon_proto::{
     BlobPart, BlobRequest, MAX_MESSAGE_BYTES, Tunnel, TunnelAnswer, TunnelPart, TunnelRequest, legacy,
 };
@@ -142,7 +142,6 @@ impl Server {
     }
 }
 
-#[tonic::async_trait]
 impl Neighbours for Server {
     type GetBlobStream = ReceiverStream<Result<BlobPart, Status>>;
     type TunnelStream = TunnelAnswer;

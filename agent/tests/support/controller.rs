@@ -9,7 +9,7 @@ use futures_util::{Stream, StreamExt};
 use pontoon_kit::{Authority, Credentials, KeyId, Role, Trust, rpc, tls};
 use pontoon_model::*;
 use pontoon_proto::legacy;
-use pontoon_proto::services::agents_server::{Agents, AgentsServer};
+use pontoon_proto::services::{Agents, AgentsServer};
 use pontoon_proto::*;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::task::JoinHandle;
@@ -177,7 +177,6 @@ async fn serve(address: SocketAddr, credentials: &Credentials, service: Service)
 
 type Out<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-#[tonic::async_trait]
 impl Agents for Service {
     type SessionStream = Out<AgentDirective>;
     type GetBlobStream = Out<BlobPart>;

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use anyhow::Result;
 use pontoon_kit::{Credentials, Role, rpc, tls};
 use pontoon_model::{AppName, ReleaseNumber, Route, RouteServo, RouteTable, RouteVersion, ServoId};
-use pontoon_proto::services::balancers_server::{Balancers, BalancersServer};
+use pontoon_proto::services::{Balancers, BalancersServer};
 use pontoon_proto::{BalancerAck, BalancerDirective, BalancerMessage, RouteDelta};
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::task::JoinHandle;
@@ -44,7 +44,6 @@ struct Table {
 
 struct Service(Arc<Shared>);
 
-#[tonic::async_trait]
 impl Balancers for Service {
     type SessionStream = Pin<Box<dyn Stream<Item = Result<BalancerDirective, Status>> + Send>>;
 

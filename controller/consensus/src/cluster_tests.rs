@@ -19,9 +19,7 @@ use pontoon_kit::{Authority, Credentials, Role, rpc, tls};
 use pontoon_model::{AppName, ControllerId, IdempotencyKey, Secret};
 use pontoon_proto::backups::{ProbeReply, ProbeRequest};
 use pontoon_proto::network::{NetworkReply, NetworkRequest};
-use pontoon_proto::services::peers_server::{self, PeersServer};
-use pontoon_proto::services::raft_client::RaftClient;
-use pontoon_proto::services::raft_server::RaftServer;
+use pontoon_proto::services::{self, PeersServer, RaftClient, RaftServer};
 use pontoon_proto::{
     AdminTokenReply, AdminTokenRequest, AuditReply, AuditRequest, BlobPart, BlobPresence, BlobRequest, BlobStored,
     ConnectedReply, ConnectedRequest, DescribeRequest, Described, EdgeProgress, EdgeProgressRequest, HistoryReply,
@@ -73,8 +71,7 @@ fn not_here<T>() -> Result<Response<T>, Status> {
     Err(Status::unimplemented("not part of these tests"))
 }
 
-#[tonic::async_trait]
-impl peers_server::Peers for PeersStub {
+impl services::Peers for PeersStub {
     type GetBlobStream = Stub<BlobPart>;
     type OpenLogStream = Stub<LogChunk>;
     type OpenTailStream = Stub<TailChunk>;

@@ -10,7 +10,7 @@ use openraft::errors::{InitializeError, RaftError};
 use openraft::storage::RaftLogStorage;
 use pontoon_core::State;
 use pontoon_model::{ControllerId, ControllerName};
-use pontoon_proto::services::raft_server::RaftServer;
+use pontoon_proto::services::RaftServer;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 

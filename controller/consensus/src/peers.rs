@@ -8,7 +8,7 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use pontoon_kit::Credentials;
 use pontoon_model::{ControllerId, ControllerName};
-use pontoon_proto::services::peers_client::PeersClient;
+use pontoon_proto::services::PeersClient;
 
 use super::addresses::Addresses;
 use super::config::{ConsensusConfig, Member};

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use pontoon_kit::tls::{self, Met};
 use pontoon_kit::{Credentials, Role, rpc};
 use pontoon_model::ControllerId;
-use pontoon_proto::services::peers_client::PeersClient;
+use pontoon_proto::services::PeersClient;
 use pontoon_proto::{ReadIndexReply, ReadIndexRequest};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -10,7 +10,7 @@ use pontoon_model::{ControllerId, ControllerName};
 use pontoon_proto::backups::{ProbeReply, ProbeRequest};
 use pontoon_proto::legacy::RELEASE_STORAGE;
 use pontoon_proto::network::{NetworkReply, NetworkRequest};
-use pontoon_proto::services::peers_server::Peers as PeersRpc;
+use pontoon_proto::services::Peers as PeersRpc;
 use pontoon_proto::{
     AdminTokenReply, AdminTokenRequest, AuditReply, AuditRequest, BlobPart, BlobPresence, BlobRequest, BlobStored,
     BusyServos, ConnectedReply, ConnectedRequest, DescribeRequest, Described, EdgeProgress, EdgeProgressRequest,
@@ -89,7 +89,6 @@ pub struct PeersService {
 type RpcResult<T> = Result<Response<T>, Status>;
 type BoxStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-#[tonic::async_trait]
 impl PeersRpc for PeersService {
     type GetBlobStream = BoxStream<BlobPart>;
     type OpenLogStream = BoxStream<LogChunk>;

@@ -10,7 +10,7 @@ use pontoon_kit::clock;
 use pontoon_model::{AppName, BalancerName, ControllerId, MemoryBytes, RouteVersion};
 use pontoon_proto::legacy::RELEASE_STORAGE;
 use pontoon_proto::network::{NetworkReply, NetworkRequest};
-use pontoon_proto::services::peers_client::PeersClient;
+use pontoon_proto::services::PeersClient;
 use pontoon_proto::{
     ConnectedReply, ConnectedRequest, DescribeRequest, EdgeProgressRequest, HistoryReply, HistoryRequest,
     InspectRequest, Inspected, MeasureRequest, MeasuredReply, RequestStatsReply, RequestStatsRequest, ScalingReply,

@@ -8,7 +8,7 @@ use pontoon_kit::pki::JoinText;
 use pontoon_kit::tls::{PinnedChannelError, TlsFailure, pinned_channel};
 use pontoon_kit::{Identity, KeyId, PkiError, Role};
 use pontoon_model::{Digest, SiteName};
-use pontoon_proto::services::enrolment_client::EnrolmentClient;
+use pontoon_proto::services::EnrolmentClient;
 use pontoon_proto::{Admitted, JoinReply, JoinRequest, RevokedRequest};
 use tokio::time::{Instant, sleep, timeout};
 

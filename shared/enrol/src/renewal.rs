@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use pontoon_kit::{Backoff, CancellationToken, Credentials, Identity, Peer, PkiError, Role, Trust, rpc};
 use pontoon_model::Digest;
-use pontoon_proto::services::enrolment_client::EnrolmentClient;
+use pontoon_proto::services::EnrolmentClient;
 use pontoon_proto::{RenewReply, RenewRequest, TrustUpdate};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

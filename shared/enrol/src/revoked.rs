@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pontoon_kit::{Backoff, CancellationToken, Credentials, KeyId, Role, rpc};
 use pontoon_proto::RevokedRequest;
-use pontoon_proto::services::enrolment_client::EnrolmentClient;
+use pontoon_proto::services::EnrolmentClient;
 use tokio::time::{sleep, timeout};
 
 use crate::machine_role;
@@ -66,7 +66,7 @@ mod tests {
 
     use pontoon_kit::{Authority, Identity, tls};
     use pontoon_model::Digest;
-    use pontoon_proto::services::enrolment_server::{Enrolment, EnrolmentServer};
+    use pontoon_proto::services::{Enrolment, EnrolmentServer};
     use pontoon_proto::{JoinReply, JoinRequest, RenewReply, RenewRequest, RevokedReply, TrustUpdate};
     use tokio::sync::watch;
     use tonic::transport::Channel;
@@ -81,7 +81,6 @@ mod tests {
     /// A controller that only reports these keys as revoked.
     struct Says(Vec<Digest>);
 
-    #[tonic::async_trait]
     impl Enrolment for Says {
         async fn join(&self, _: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {
             Err(Status::unimplemented("not here"))

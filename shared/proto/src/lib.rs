@@ -1,4 +1,4 @@
-//! gRPC between the machines of a cluster: messages, their codec, and the generated clients and servers.
+//! gRPC between the machines of a cluster: messages, clients and servers.
 //!
 //! Every message is a Rust type with a kind and a feature level ([`mod@pontoon_model::wire`]). The test in `golden.rs` checks
 //! that their bytes do not change.
@@ -8,8 +8,8 @@ pub mod backups;
 pub mod balancers;
 pub mod blobs;
 pub mod busy;
-pub mod codec;
 pub mod enrolment;
+pub mod grpc;
 pub mod known;
 pub mod legacy;
 pub mod logs;
@@ -19,6 +19,7 @@ pub mod network;
 pub mod peers;
 pub mod raft;
 pub mod requests;
+pub mod services;
 pub mod session;
 pub mod terminals;
 pub mod tunnels;
@@ -63,17 +64,6 @@ pub use usage::{
 };
 
 pontoon_model::kinds!(Proto);
-
-/// Generated clients and servers, one module each.
-pub mod services {
-    #![allow(missing_docs, clippy::all)]
-    include!(concat!(env!("OUT_DIR"), "/pontoon.Agents.rs"));
-    include!(concat!(env!("OUT_DIR"), "/pontoon.Balancers.rs"));
-    include!(concat!(env!("OUT_DIR"), "/pontoon.Enrolment.rs"));
-    include!(concat!(env!("OUT_DIR"), "/pontoon.Neighbours.rs"));
-    include!(concat!(env!("OUT_DIR"), "/pontoon.Peers.rs"));
-    include!(concat!(env!("OUT_DIR"), "/pontoon.Raft.rs"));
-}
 
 /// Limit for tonic: the largest payload with its envelope header.
 pub const MAX_MESSAGE_BYTES: usize = pontoon_model::wire::MAX_PAYLOAD + pontoon_model::wire::HEADER_LEN;

@@ -12,15 +12,7 @@ pub enum MayCall {
     Controller,
 }
 
-#[allow(missing_docs)]
-mod table {
-    use super::MayCall;
-
-    include!(concat!(env!("OUT_DIR"), "/methods.rs"));
-}
-
-/// The path of every method, and who may call it.
-pub const METHODS: &[(&str, MayCall)] = table::METHODS;
+pub use crate::services::METHODS;
 
 /// Who may call the method at `path`; `None` if there is no such method.
 pub fn may_call(path: &str) -> Option<MayCall> {

@@ -6,7 +6,7 @@ use std::pin::Pin;
 
 use pontoon_kit::{Authority, Credentials, KeyId, Role, Trust, rpc, tls};
 use pontoon_model::RouteVersion;
-use pontoon_proto::services::balancers_server::{Balancers, BalancersServer};
+use pontoon_proto::services::{Balancers, BalancersServer};
 use pontoon_proto::{BalancerAck, BalancerDirective, BalancerHello, BalancerMessage, legacy};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -38,7 +38,6 @@ struct Service {
     reads_requests: bool,
 }
 
-#[tonic::async_trait]
 impl Balancers for Service {
     type SessionStream = Pin<Box<dyn Stream<Item = Result<BalancerDirective, Status>> + Send>>;
 

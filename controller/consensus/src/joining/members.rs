@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use pontoon_model::{ControllerId, ControllerName};
-use pontoon_proto::services::peers_client::PeersClient;
+use pontoon_proto::services::PeersClient;
 use pontoon_proto::{MembershipReply, MembershipRequest};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use pontoon_model::ControllerName;
-use pontoon_proto::services::raft_server::RaftServer;
+use pontoon_proto::services::RaftServer;
 use pontoon_proto::{RejoinReply, RejoinRequest};
 use tonic::{Request, Response};
 

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use pontoon_kit::{Credentials, Role, rpc};
 use pontoon_model::ControllerId;
 use pontoon_proto::MembershipRequest;
-use pontoon_proto::services::peers_client::PeersClient;
+use pontoon_proto::services::PeersClient;
 use tokio::time::timeout;
 
 use super::hint;

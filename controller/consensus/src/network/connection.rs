@@ -17,7 +17,7 @@ use openraft::raft::{
 use openraft::{OptionalSend, RPCTypes};
 use pontoon_model::wire::Wire;
 use pontoon_proto::RaftMessage;
-use pontoon_proto::services::raft_client::RaftClient;
+use pontoon_proto::services::RaftClient;
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Response, Status, Streaming};
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use futures_util::stream;
 use pontoon_proto::RaftMessage;
-use pontoon_proto::services::raft_client::RaftClient;
+use pontoon_proto::services::RaftClient;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 

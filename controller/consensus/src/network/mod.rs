@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use openraft::RaftNetworkFactory;
 use pontoon_kit::Credentials;
-use pontoon_proto::services::raft_client::RaftClient;
+use pontoon_proto::services::RaftClient;
 use tonic::transport;
 
 pub(super) use self::connection::Connection;

@@ -10,7 +10,7 @@ use openraft::storage::Snapshot;
 use pontoon_model::ControllerId;
 use pontoon_model::wire::Wire;
 use pontoon_proto::RaftMessage;
-use pontoon_proto::services::raft_server;
+use pontoon_proto::services;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -109,8 +109,7 @@ fn stopped(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("this controller's Raft has stopped: {error}"))
 }
 
-#[tonic::async_trait]
-impl raft_server::Raft for RaftService {
+impl services::Raft for RaftService {
     type AppendStream = Pin<Box<dyn Stream<Item = Result<RaftMessage, Status>> + Send>>;
 
     async fn append(&self, request: Request<Streaming<RaftMessage>>) -> Result<Response<Self::AppendStream>, Status> {

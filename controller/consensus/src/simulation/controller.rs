@@ -13,8 +13,7 @@ use openraft::{RaftLogReader, ServerState};
 use pontoon_kit::{Authority, Credentials, Role};
 use pontoon_proto::backups::{ProbeReply, ProbeRequest};
 use pontoon_proto::network::{NetworkReply, NetworkRequest};
-use pontoon_proto::services::peers_server::{self, PeersServer};
-use pontoon_proto::services::raft_server::RaftServer;
+use pontoon_proto::services::{self, PeersServer, RaftServer};
 use pontoon_proto::{
     AdminTokenReply, AdminTokenRequest, AuditReply, AuditRequest, BlobPart, BlobPresence, BlobRequest, BlobStored,
     ConnectedReply, ConnectedRequest, DescribeRequest, Described, EdgeProgress, EdgeProgressRequest, HistoryReply,
@@ -280,8 +279,7 @@ fn not_here<T>() -> Result<Response<T>, Status> {
     Err(Status::unimplemented("not simulated"))
 }
 
-#[tonic::async_trait]
-impl peers_server::Peers for PeersStub {
+impl services::Peers for PeersStub {
     type GetBlobStream = Stub<BlobPart>;
     type OpenLogStream = Stub<LogChunk>;
     type OpenTailStream = Stub<TailChunk>;

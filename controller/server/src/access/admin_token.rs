@@ -10,7 +10,7 @@ use pontoon_core::command;
 use pontoon_kit::{Credentials, Identity, Role, rpc};
 use pontoon_model::{ControllerName, Digest, Scope, TokenId};
 use pontoon_proto::AdminTokenRequest;
-use pontoon_proto::services::peers_client::PeersClient;
+use pontoon_proto::services::PeersClient;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 

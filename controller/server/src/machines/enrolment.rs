@@ -11,7 +11,7 @@ use pontoon_enrol::role_of;
 use pontoon_kit::pki::JoinText;
 use pontoon_kit::{Peer, rpc, tls::Caller};
 use pontoon_model::{BalancerName, ControllerName, Digest, HostName, MachineRole};
-use pontoon_proto::services::enrolment_server::Enrolment;
+use pontoon_proto::services::Enrolment;
 use pontoon_proto::{
     Admitted, Contact, JoinReply, JoinRequest, RenewReply, RenewRequest, RevokedReply, RevokedRequest, legacy,
 };
@@ -83,7 +83,6 @@ impl From<ProposeError> for EnrolError {
     }
 }
 
-#[tonic::async_trait]
 impl Enrolment for EnrolmentService {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {
         let from = rpc::anybody(&request).and_then(Caller::address);

@@ -8,7 +8,7 @@ use futures_util::Stream;
 use pontoon_core::{KeyedCommand, State, command, internal, level, view};
 use pontoon_kit::{CancellationToken, Peer, Role, rpc};
 use pontoon_model::{BuildFacts, HostName, MachineRole, RuntimeKind, wire};
-use pontoon_proto::services::agents_server::Agents;
+use pontoon_proto::services::Agents;
 use pontoon_proto::{
     AgentDirective, AgentHello, AgentMessage, AppList, BalancerSources, BlobPart, BlobRequest, BlobStored, LogChunk,
     LogPushed, TerminalPart, TunnelAnswer, TunnelPart,
@@ -72,7 +72,6 @@ pub struct AgentsService {
 type RpcResult<T> = Result<Response<T>, Status>;
 type BoxStream<T> = std::pin::Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-#[tonic::async_trait]
 impl Agents for AgentsService {
     type SessionStream = session::Directives<AgentDirective>;
     type GetBlobStream = BoxStream<BlobPart>;

@@ -7,7 +7,7 @@ use pontoon_core::{State, command};
 use pontoon_kit::{CancellationToken, Peer, Role, rpc};
 use pontoon_model::{AppName, BalancerName, EdgeTable, MachineRole, ProcessName, RouteTable, RouteVersion};
 use pontoon_proto::network::KnownHosts;
-use pontoon_proto::services::balancers_server::Balancers;
+use pontoon_proto::services::Balancers;
 use pontoon_proto::{BalancerDirective, BalancerHello, BalancerMessage, SourceReport};
 use pontoon_proto::{legacy, session};
 use tokio::sync::{mpsc, watch};
@@ -51,7 +51,6 @@ pub struct BalancersService {
     pub shutdown: CancellationToken,
 }
 
-#[tonic::async_trait]
 impl Balancers for BalancersService {
     type SessionStream = session::Directives<BalancerDirective>;
 

@@ -6,7 +6,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use pontoon_consensus::StateFeed;
 use pontoon_kit::{CancellationToken, Credentials, Peer, Role, rpc};
 use pontoon_model::HostName;
-use pontoon_proto::services::peers_client::PeersClient;
+use pontoon_proto::services::PeersClient;
 use pontoon_proto::{AgentDirective, Purpose, Transfer, Tunnel, TunnelAnswer, TunnelPart, TunnelRequest};
 use tonic::{Response, Status, Streaming};
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use pontoon_api::call;
 use pontoon_kit::{Credentials, Role, rpc};
 use pontoon_model::{BlobRef, Digest, MemoryBytes};
-use pontoon_proto::services::agents_client::AgentsClient;
+use pontoon_proto::services::AgentsClient;
 use pontoon_proto::{BlobPart, BlobRequest, legacy};
 use serde_json::json;
 use tonic::transport::Channel;

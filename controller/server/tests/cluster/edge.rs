@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pontoon_api::call;
 use pontoon_kit::{Credentials, Role, rpc};
 use pontoon_model::{EdgeEntry, EdgeKey, RouteVersion};
-use pontoon_proto::services::balancers_client::BalancersClient;
+use pontoon_proto::services::BalancersClient;
 use pontoon_proto::{BalancerDirective, BalancerMessage, legacy};
 use serde_json::json;
 use tokio::sync::mpsc;

@@ -12,7 +12,7 @@ use pontoon_model::{
     BlobRef, BuildOutcome, BuildSpec, Capacity, CpuMillis, Desired, Digest, HostFacts, Incarnation, MemoryBytes,
     RuntimeKind, ServoReport, ServoSpec, ServoStatus,
 };
-use pontoon_proto::services::agents_client::AgentsClient;
+use pontoon_proto::services::AgentsClient;
 use pontoon_proto::{
     AgentDirective, AgentHello, AgentMessage, BlobPart, BlobRequest, BuildReport, Heartbeat, LogChunk, LogLine, legacy,
 };

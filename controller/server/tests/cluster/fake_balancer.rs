@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use pontoon_kit::{CancellationToken, Credentials, Role, rpc};
 use pontoon_model::{Route, RouteVersion};
-use pontoon_proto::services::balancers_client::BalancersClient;
+use pontoon_proto::services::BalancersClient;
 use pontoon_proto::{BalancerAck, BalancerDirective, BalancerHello, BalancerMessage};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

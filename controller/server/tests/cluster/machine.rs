@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use pontoon_enrol::{Renewal, apply_trust};
 use pontoon_kit::{CancellationToken, Credentials, Identity, Role, rpc};
-use pontoon_proto::services::agents_client::AgentsClient;
-use pontoon_proto::services::balancers_client::BalancersClient;
+use pontoon_proto::services::{AgentsClient, BalancersClient};
 use pontoon_proto::{AgentDirective, AgentMessage, BalancerDirective, BalancerMessage, legacy};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;

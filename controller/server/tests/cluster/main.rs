@@ -137,7 +137,7 @@ async fn a_host_that_cannot_limit_memory_says_so_before_it_runs_anything() {
     let hello = tokio_stream::iter([AgentMessage::Hello(fake_agent::hello("pi"))]).chain(tokio_stream::pending());
     let mut opening = Request::new(hello);
     opening.metadata_mut().insert(legacy::NO_MEMORY_LIMITS, "true".parse().unwrap());
-    let _session = services::agents_client::AgentsClient::new(channel).session(opening).await.unwrap();
+    let _session = services::AgentsClient::new(channel).session(opening).await.unwrap();
     until("the host to be known as one without limits", async || {
         let host = cluster.send(0, call::list_hosts()).await[0].clone();
         let found = (&host["runtime"], &host["limits_enforced"], &host["servos"]);
@@ -154,7 +154,7 @@ async fn no_machine_can_act_as_another() {
         let credentials = pontoon_kit::Credentials::new(cluster.authority.issue(role, name).unwrap()).unwrap();
         pontoon_kit::rpc::channel(cluster.grpc(0), Role::Controller, &credentials).unwrap()
     };
-    let agents = |role, name| services::agents_client::AgentsClient::new(channel(role, name));
+    let agents = |role, name| services::AgentsClient::new(channel(role, name));
     let hello = || tokio_stream::iter([AgentMessage::Hello(fake_agent::hello("h1"))]);
 
     // The certificate's role.
@@ -167,12 +167,12 @@ async fn no_machine_can_act_as_another() {
     let refused = session.message().await.expect_err("another host");
     assert_eq!(refused.code(), tonic::Code::PermissionDenied);
 
-    let mut balancers = services::balancers_client::BalancersClient::new(channel(Role::Balancer, "other"));
+    let mut balancers = services::BalancersClient::new(channel(Role::Balancer, "other"));
     let hello = tokio_stream::iter([BalancerMessage::Hello(fake_balancer::hello("lb1", 0))]);
     let mut session = balancers.session(Request::new(hello)).await.unwrap().into_inner();
     assert_eq!(session.message().await.expect_err("another balancer").code(), tonic::Code::PermissionDenied);
 
-    let mut peers = services::peers_client::PeersClient::new(channel(Role::Agent, "h1"));
+    let mut peers = services::PeersClient::new(channel(Role::Agent, "h1"));
     let request = pontoon_proto::ProposeRequest { commands: Vec::new() };
     let refused = peers.propose(Request::new(request)).await.expect_err("an agent proposes nothing");
     assert_eq!(refused.code(), tonic::Code::PermissionDenied);

@@ -6,7 +6,7 @@ use pontoon_api::call;
 use pontoon_api::query::RemoveControllerQuery;
 use pontoon_kit::{Credentials, Identity, Role, rpc};
 use pontoon_model::ControllerId;
-use pontoon_proto::services::peers_client::PeersClient;
+use pontoon_proto::services::PeersClient;
 use pontoon_proto::{MembershipReply, MembershipRequest};
 use serde_json::json;
 use tonic::Status;

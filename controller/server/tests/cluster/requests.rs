@@ -4,7 +4,7 @@ use pontoon_api::call;
 use pontoon_api::query::{RoutesQuery, TailQuery};
 use pontoon_kit::{Credentials, Role, rpc};
 use pontoon_model::{ServoId, Timestamp};
-use pontoon_proto::services::balancers_client::BalancersClient;
+use pontoon_proto::services::BalancersClient;
 use pontoon_proto::{
     AppReport, BalancerDirective, BalancerMessage, RequestCounts, RequestLine, RequestReport, ServoLoad, TailChunk,
     TailRequest, legacy,

@@ -8,11 +8,7 @@ use pontoon_kit::{Authority, Credentials, Identity, Role, rpc};
 use pontoon_model::{ControllerId, HostName, MachineRole, ServoId};
 use pontoon_proto::backups::ProbeRequest;
 use pontoon_proto::network::NetworkRequest;
-use pontoon_proto::services::agents_client::AgentsClient;
-use pontoon_proto::services::balancers_client::BalancersClient;
-use pontoon_proto::services::enrolment_client::EnrolmentClient;
-use pontoon_proto::services::peers_client::PeersClient;
-use pontoon_proto::services::raft_client::RaftClient;
+use pontoon_proto::services::{AgentsClient, BalancersClient, EnrolmentClient, PeersClient, RaftClient};
 use pontoon_proto::{
     AdminTokenRequest, AgentMessage, BalancerMessage, ConnectedRequest, DescribeRequest, EdgeProgressRequest,
     HistoryRequest, InspectRequest, METHODS, MayCall, MeasureRequest, MembershipReply, MembershipRequest, Purpose,
@@ -20,9 +16,9 @@ use pontoon_proto::{
     ScalingRequest, SealingKeysRequest, TunnelPart, TunnelRequest, UsageRequest,
 };
 use tonic::body::Body;
-use tonic::codegen::Service;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status, Streaming};
+use tower::Service;
 
 use super::nodes::{Cluster, until};
 use super::{fake_agent, fake_balancer};

@@ -11,8 +11,7 @@ use pontoon_core::CERTIFICATE_LIFE;
 use pontoon_enrol::{Admitted, JoinError, Who, join};
 use pontoon_kit::{Credentials, Identity, Role, rpc};
 use pontoon_model::{ControllerId, MachineRole};
-use pontoon_proto::services::agents_client::AgentsClient;
-use pontoon_proto::services::enrolment_client::EnrolmentClient;
+use pontoon_proto::services::{AgentsClient, EnrolmentClient};
 use pontoon_proto::{AgentMessage, BlobRequest, RevokedRequest};
 use serde_json::{Value, json};
 
