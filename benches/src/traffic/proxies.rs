@@ -2,13 +2,14 @@
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use pontoon_balancer::{Balancer, Config, Http1};
+use pontoon_balancer::{Balancer, Config};
 use pontoon_kit::{Authority, Role};
 use pontoon_model::{
     Certificate, CertificateOrigin, Digest, EdgeEntry, EdgeTable, Route, RouteServo, RouteTable, RouteVersion, Secret,
@@ -221,35 +222,34 @@ fn balancer(
     Ok(Proxy { name: "pontoon", plain, tls, child })
 }
 
-/// Runs a balancer with one route in this process until it is killed; [`balancer`] starts this program with the
-/// arguments. Features that are on by default are on.
+/// Runs a balancer with one route until it is killed; [`balancer`] starts this program with the arguments. Features that are on by
+/// default are on. This process becomes `pontoon balancer`, unless the bench changes the table from within.
 pub(crate) fn serve_balancer(args: &[String]) -> Result<()> {
     let [folder, plain, tls, upstreams @ ..] = args else { anyhow::bail!("not for people") };
     let folder = Path::new(folder);
     let identity = Authority::create()?.issue(Role::Balancer, "b1")?;
     identity.save(&folder.join("balancer-tls"))?;
-    let config = Config {
-        name: "b1".parse()?,
-        site: "here".parse()?,
-        data_dir: folder.join("balancer"),
-        tls_dir: folder.join("balancer-tls"),
-        // Nobody listens there: the balancer uses the table that it is given below.
-        controllers: vec!["127.0.0.1:1".parse()?],
-        advertise: None,
-        plain_between_sites: false,
-        listen: plain.parse()?,
-        listen_advertised: None,
-        listen_tls: Some(tls.parse()?),
-        http1: Http1::default(),
-        workers: Some(1),
-        access_log: None,
-        proxy_protocol: false,
-        trusted_proxies: Default::default(),
-        peer_listen: None,
-        peer_advertised: None,
-        dial_out: None,
-        admin_listen: None,
-    };
+    let (file, root) = (folder.join("balancer.toml"), folder.display());
+    // No controller listens there: the balancer uses the table that it is given below.
+    let text = format!(
+        r#"name = "b1"
+site = "here"
+data_dir = "{root}/balancer"
+tls_dir = "{root}/balancer-tls"
+controllers = ["127.0.0.1:1"]
+listen = "{plain}"
+listen_tls = "{tls}"
+workers = 1
+"#
+    );
+    fs::write(&file, text)?;
+    let mut config = Config::load(&file)?;
+    let large = std::env::var(table::LARGE).ok();
+    if large.is_none() {
+        // It only stores the tables, and must not be taken for the balancer that is measured.
+        config.listen.set_port(0);
+        config.listen_tls = None;
+    }
     let servo = |(id, upstream): (u64, &String)| -> Result<RouteServo> {
         Ok(RouteServo { id: ServoId(id), site: "here".parse()?, address: upstream.parse()?, suspect: false })
     };
@@ -276,12 +276,13 @@ pub(crate) fn serve_balancer(args: &[String]) -> Result<()> {
         let route = Arc::new(route);
         balancer.table().apply_table(&RouteTable { version: RouteVersion(1), routes: vec![route.clone()] })?;
         balancer.table().apply_edge(&edge)?;
-        if let Ok(how) = std::env::var(table::LARGE) {
-            let routes = balancer.table().clone();
-            // On its own thread, where the balancer's session would also apply changes.
-            let folder = folder.to_owned();
-            std::thread::spawn(move || table::fill(&routes, &folder, how == table::CHANGING, route));
-        }
+        let Some(how) = large else { return anyhow::Ok(balancer.stop().await?) };
+        let routes = balancer.table().clone();
+        // On its own thread, where the balancer's session would also apply changes.
+        let folder = folder.to_owned();
+        std::thread::spawn(move || table::fill(&routes, &folder, how == table::CHANGING, route));
         Err(balancer.failed().await.into())
-    })
+    })?;
+    let mut command = Command::new(pontoon_testbed::binary::pontoon()?);
+    Err(command.arg("balancer").arg("--config").arg(file).env("PONTOON_LOG", "error").exec().into())
 }
