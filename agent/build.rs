@@ -22,7 +22,7 @@ fn main() {
             "cannot build pontoon-init for {target} (see the compiler messages above); a static C library is required"
         );
     }
-    let built = folder.join(&target).join("release").join("pontoon-init");
+    let built = folder.join(&target).join("dist").join("pontoon-init");
     fs::copy(&built, out.join("pontoon-init"))
         .unwrap_or_else(|error| panic!("cannot copy {}: {error}", built.display()));
 }
@@ -36,7 +36,7 @@ fn build(agent: &Path, target: &str, folder: &Path, more: &[&str]) -> bool {
     let mut command = Command::new(variable("CARGO"));
     command
         .current_dir(agent.join("init"))
-        .args(["build", "--package", "pontoon-init", "--release", "--target", target, "--target-dir"])
+        .args(["build", "--package", "pontoon-init", "--profile", "dist", "--target", target, "--target-dir"])
         .arg(folder)
         .args(more)
         .env("RUSTFLAGS", "-C target-feature=+crt-static");
