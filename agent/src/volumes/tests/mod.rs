@@ -5,6 +5,7 @@ mod capture;
 mod snapshots;
 mod updates;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -35,14 +36,27 @@ fn sh(folder: &Path, script: &str) -> String {
 
 /// Everything that a copy must keep.
 fn listing(folder: &Path) -> String {
-    let attributes = r#"import os, sys
-for p in sys.argv[1:]:
-    for name in os.listxattr(p): print(ascii(p), name, os.getxattr(p, name))"#;
-    let script = format!(
-        r"{{ find . -printf '%p %y %m %U:%G %n %Ts %l\n'; find . -type f -exec md5sum {{}} +; find . -type f -size +10M -printf '%p holes %S\n' | cut -d. -f1,2 | sed 's/holes 0.*/has holes/'
-           find . ! -type l -exec python3 -c '{attributes}' {{}} +; }} | sort"
-    );
-    sh(folder, &script)
+    let script = r"{ find . -printf '%p %y %m %U:%G %n %Ts %l\n'; find . -type f -exec md5sum {} +
+        find . -type f -size +10M -printf '%p holes %S\n' | cut -d. -f1,2 | sed 's/holes 0.*/has holes/'; } | sort";
+    sh(folder, script) + &attributes(folder, Path::new("."))
+}
+
+/// The extended attributes of `path` in `root` and of everything below it, one per line.
+fn attributes(root: &Path, path: &Path) -> String {
+    let (full, mut lines) = (root.join(path), String::new());
+    let (mut names, mut value) = (vec![0; 4096], vec![0; 4096]);
+    let len = rustix::fs::llistxattr(&full, &mut names[..]).unwrap();
+    let names = names[..len].split(|byte| *byte == 0).filter(|name| !name.is_empty());
+    for name in BTreeSet::from_iter(names) {
+        let len = rustix::fs::lgetxattr(&full, name, &mut value[..]).unwrap();
+        lines += &format!("{path:?} {} {}\n", name.escape_ascii(), value[..len].escape_ascii());
+    }
+    if full.symlink_metadata().unwrap().is_dir() {
+        for name in BTreeSet::from_iter(full.read_dir().unwrap().map(|entry| entry.unwrap().file_name())) {
+            lines += &attributes(root, &path.join(name));
+        }
+    }
+    lines
 }
 
 /// Until files that were just written have a stamp, which depends on the clock alone.

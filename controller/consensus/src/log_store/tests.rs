@@ -46,7 +46,10 @@ fn log_id(term: u64, index: u64) -> LogId {
 }
 
 fn entry(index: u64, len: usize) -> Entry {
-    let bytes: Vec<u8> = (0..len).map(|at| (index as usize + at) as u8).collect();
+    // Repeated, since an unoptimized loop over all bytes takes longer than the test.
+    let pattern: Vec<u8> = (0..len.min(256)).map(|at| (index as usize + at) as u8).collect();
+    let mut bytes = pattern.repeat(len.div_ceil(256));
+    bytes.truncate(len);
     Entry { log_id: log_id(1, index), payload: EntryPayload::Normal(EntryBytes(bytes.into())) }
 }
 

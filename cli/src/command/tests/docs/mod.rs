@@ -84,6 +84,9 @@ fn manual_references(text: &str) -> Vec<Located> {
     let is_page =
         |word: &&str| word.starts_with("docs/") && word.split('#').next().is_some_and(|file| file.ends_with(".md"));
     let mut found = Vec::new();
+    if !text.contains("docs/") {
+        return found;
+    }
     for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| line.contains("docs/")) {
         let words = line.split(|c| !is_in_path(c)).map(|word| word.trim_end_matches('.'));
         // A string that is only a path names some file in a test, not the manual.
@@ -95,11 +98,15 @@ fn manual_references(text: &str) -> Vec<Located> {
 
 /// Each `pontoon …` between backticks in the strings and comments of a Rust file.
 fn commands_in_source(text: &str) -> Vec<Located> {
+    // Lines are counted on from the last command: some files are long.
+    let (mut line, mut counted) = (1, 0);
     let command = |(at, _): (usize, &str)| {
+        line += text[counted..at].matches('\n').count();
+        counted = at;
         let span = text[at + 1..].split(['`', '"']).next().unwrap_or_default();
         let lines =
             span.lines().map(|line| line.trim_start().trim_start_matches(['/', '!']).trim_end_matches('\\').trim());
-        (1 + text[..at].matches('\n').count(), lines.collect::<Vec<_>>().join(" "))
+        (line, lines.collect::<Vec<_>>().join(" "))
     };
     text.match_indices("`pontoon ").map(command).collect()
 }

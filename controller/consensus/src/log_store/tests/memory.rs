@@ -135,7 +135,8 @@ impl Disk for MemoryDisk {
         for (copy, journal) in contents.journal.iter_mut().enumerate() {
             let blocks = torn.map_or(0, |torn| torn[copy]);
             let len = if done.is_ok() { bytes.len() } else { bytes.len().min(blocks * BLOCK) };
-            journal.resize(journal.len().max(at + len), 0);
+            // `resize` writes each byte on its own in an unoptimized build.
+            journal.append(&mut vec![0; (at + len).saturating_sub(journal.len())]);
             journal[at..at + len].copy_from_slice(&bytes[..len]);
         }
         done

@@ -22,7 +22,10 @@ impl Dice {
 pub(super) fn test_entry(term: u64, index: u64) -> Entry {
     let mut dice = Dice(index << 20 | term);
     let len = if dice.roll(40) == 0 { 5_000 + dice.roll(20_000) } else { dice.roll(600) };
-    let bytes: Vec<u8> = (0..len).map(|_| dice.roll(256) as u8).collect();
+    let mut bytes = vec![0; len as usize];
+    for chunk in bytes.chunks_mut(8) {
+        chunk.copy_from_slice(&dice.roll(u64::MAX).to_le_bytes()[..chunk.len()]);
+    }
     Entry { log_id: log_id(term, index), payload: EntryPayload::Normal(EntryBytes(bytes.into())) }
 }
 
