@@ -25,27 +25,32 @@ fn driver_or_skip(what: &str) -> Option<PathBuf> {
     driver().map_err(|why| skip::browser_or_skip(what, Err(why))).ok()
 }
 
-/// Runs journeys of `dashboard.py` in one new cluster.
-fn visit(options: Options, journeys: &[&str]) -> Result<()> {
+/// Runs a journey of `dashboard.py` in a new cluster.
+fn visit(options: Options, journey: &str) -> Result<()> {
     let Some(python) = driver_or_skip("the dashboard in a browser") else { return Ok(()) };
     let (mut cluster, folder) = (Cluster::start(options)?, tempfile::tempdir()?);
-    if journeys == ["sources"] {
+    if journey == "sources" {
         cluster.configure_controllers("source_networks = [\"127.0.0.1\"]")?;
     }
     let source = app::copy_of("procfile-hello", folder.path())?;
     let web = r#"web: [ -z "$BROKEN" ] || { echo "broken: $BROKEN"; exit 3; }; sleep ${SLOW:-0}; printf 'greeting: \033[32m%s\n' "$GREETING"; exec perl server.pl"#;
     std::fs::write(source.join("Procfile"), web)?;
     std::fs::write(source.join("pontoon.toml"), "[env]\nGREETING = { required = true }")?;
-    journeys.iter().try_for_each(|journey| run(&python, &cluster, &source, journey))
+    run(&python, &cluster, &source, journey)
+}
+
+/// Runs a file of this folder. Python keeps what it has compiled beside its environment, and not in the repository.
+fn script(python: &Path, name: &str) -> Command {
+    let mut command = Command::new(python);
+    command.env("PYTHONPYCACHEPREFIX", python.with_file_name("../compiled"));
+    command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(name));
+    command
 }
 
 /// The journey's files go beside `source`.
 fn run(python: &Path, cluster: &Cluster, source: &Path, journey: &str) -> Result<()> {
-    let mut visit = Command::new(python);
-    visit
-        .arg("-B")
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/dashboard.py"))
-        .current_dir(source.with_file_name(""));
+    let mut visit = script(python, "dashboard.py");
+    visit.current_dir(source.with_file_name(""));
     visit.arg(link(cluster)?).arg(python.with_file_name("../axe.min.js")).arg(source).arg(journey);
     let output =
         visit.args(cluster.controllers.iter().filter_map(|one| one.pid()).map(|pid| pid.to_string())).output()?;
@@ -54,22 +59,26 @@ fn run(python: &Path, cluster: &Cluster, source: &Path, journey: &str) -> Result
 }
 
 fn visit_as_root(journey: &str) -> Result<()> {
-    if skip::root_or_skip("volumes in a browser") { visit(Options::docker(), &[journey]) } else { Ok(()) }
+    if skip::root_or_skip("volumes in a browser") { visit(Options::docker(), journey) } else { Ok(()) }
 }
 
 #[test]
 fn people_deploy_promote_and_go_back_with_a_keyboard_and_without_javascript() -> Result<()> {
-    visit(Options::process(), &["with-script", "without-script"])
+    // Side by side, as each mostly waits for its deploys.
+    std::thread::scope(|scope| {
+        let with_script = scope.spawn(|| visit(Options::process(), "with-script"));
+        visit(Options::process(), "without-script").and(with_script.join().unwrap())
+    })
 }
 
 #[test]
 fn every_page_is_accessible_in_a_browser_and_keeps_its_input_when_controllers_die() -> Result<()> {
-    visit(Options::process(), &["settings"])
+    visit(Options::process(), "settings")
 }
 
 #[test]
 fn a_browser_has_a_terminal_in_a_servo() -> Result<()> {
-    if skip::docker_or_skip("a terminal in a browser") { visit(Options::docker(), &["terminal"]) } else { Ok(()) }
+    if skip::docker_or_skip("a terminal in a browser") { visit(Options::docker(), "terminal") } else { Ok(()) }
 }
 
 #[test]
@@ -135,8 +144,8 @@ fn a_team_signs_in_with_a_browser_at_the_dashboards_address() -> Result<()> {
     let _pebble = super::acme::dashboard_on(&cluster, folder.path())?;
     let (http, tls) = (cluster.listen[0].port(), cluster.listen_tls[0].port());
     let (admin, ports) = (cluster.command(&[])?, pontoon_testbed::ports::free_ports(1)?);
-    let mut visit = Command::new(&python);
-    visit.arg("-B").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/accounts.py")).current_dir(folder.path());
+    let mut visit = script(&python, "accounts.py");
+    visit.current_dir(folder.path());
     visit
         .envs(admin.get_envs().filter_map(|(name, value)| Some((name, value?))))
         .env("SSL_CERT_FILE", folder.path().join("root.pem"));
