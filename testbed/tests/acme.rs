@@ -18,7 +18,7 @@ const DOMAIN: &str = "hello.example.test";
 const CLOSED: u16 = 1;
 const HOUR: Duration = Duration::from_secs(3600);
 /// Two thirds of this lifetime pass within the test, and the rest is enough for a new order.
-const SHORT: Duration = Duration::from_secs(30);
+const SHORT: Duration = Duration::from_secs(21);
 
 fn until_shown_by_each(cluster: &Cluster, name: &str, pebble: &Pebble) -> Result<()> {
     let root = pebble.root()?;
