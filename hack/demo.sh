@@ -13,7 +13,8 @@ if docker version >/dev/null 2>&1; then
     # Ctrl-C does not reach what a script has in the background.
     trap 'kill "$images" 2>/dev/null || true' EXIT
 fi
-cargo build --locked -p pontoon-cli --bin pontoon
+# As `make test` builds it, which then has nothing to compile again.
+make --no-print-directory program
 if [ -n "$images" ]; then
     wait "$images" || { echo "demo: the images could not be made; the reason is above, before the build's end" >&2; exit 1; }
     trap - EXIT
