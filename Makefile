@@ -4,6 +4,8 @@
 CARGO ?= cargo
 NEXTEST_PROFILE := $(if $(CI),ci,default)
 target := $(or $(CARGO_TARGET_DIR),target)
+# One more than the cores, as many tests wait for containers, elections and timeouts.
+test_threads := $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -27,7 +29,7 @@ test: setup ## set up what is missing and run every test that does not take long
 	$(program)
 	@if docker version >/dev/null 2>&1; then $(target)/debug/pontoon images build; \
 	else echo "SKIPPED every test that needs Docker: the engine does not answer"; fi
-	$(CARGO) nextest run --locked --workspace --profile $(NEXTEST_PROFILE)
+	$(CARGO) nextest run --locked --workspace --profile $(NEXTEST_PROFILE) --test-threads $(test_threads)
 
 # The next build of the binary itself goes to the same place.
 next-level: setup ## the binary as a later version would be, for the tests of upgrades
