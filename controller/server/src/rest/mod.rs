@@ -3,7 +3,6 @@
 //! It knows no feature. Handlers live in the folder of their feature, and [`crate::router`] maps endpoints to them.
 
 pub(crate) mod auth;
-mod batching;
 pub(crate) mod caller;
 pub(crate) mod change;
 mod controllers_header;

@@ -1,44 +1,25 @@
 //! Serves the API over TCP, with HTTP/1.1 or HTTP/2.
 
-use std::convert::Infallible;
-use std::future::{Future, poll_fn};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
-use axum::body::Body;
 use axum::extract::Request;
 use futures_util::{Stream, StreamExt};
-use hyper::body::Incoming;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
+use pontoon_http::{Answering, Connection, InFlight};
 use pontoon_kit::CancellationToken;
 use pontoon_kit::{Role, tls};
 use pontoon_relay::{REST_PROTOCOL, REST_READY};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::task::TaskTracker;
 
 use super::Rest;
-use super::batching::Yielding;
 use crate::rest_tls::Tls;
 
-/// Concurrent requests per HTTP/2 connection; the client queues the others.
-pub(crate) const MAX_STREAMS: u32 = 256;
-/// Largest headers of an HTTP/2 request, in bytes. A token, a key and a path take a few hundred.
-pub(crate) const MAX_HEADERS: u32 = 16 * 1024;
-/// Read buffer of an HTTP/1.1 connection in bytes, which also limits the headers.
-const MAX_READ_AHEAD: usize = 64 * 1024;
-/// For a request's headers: a client that never completes them would hold its connection for ever.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Interval and timeout of HTTP/2 keep-alive pings: without them, a client whose machine is gone would hold its event
-/// streams for ever.
-const KEEP_ALIVE: Duration = Duration::from_secs(20);
 /// Pause after `accept` has failed, e.g. because there are too many open files, until some are closed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -133,7 +114,7 @@ enum Sender {
 }
 
 impl Sender {
-    fn client_of(self, request: &mut Request<Incoming>) -> IpAddr {
+    fn client_of(self, request: &mut Request) -> IpAddr {
         let Self::Client(address) = self else {
             request.extensions_mut().insert(pontoon_dashboard::AtOwnAddress);
             // Such a client could not use the controllers' own addresses.
@@ -145,41 +126,14 @@ impl Sender {
     }
 }
 
-async fn connection<S>(stream: S, sender: Sender, rest: Rest, stop: CancellationToken)
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    let requests = TaskTracker::new();
-    let counted = requests.clone();
-    let service = service_fn(move |mut request: Request<Incoming>| {
-        let (rest, one, from) = (rest.clone(), counted.token(), sender.client_of(&mut request));
-        // Boxed because it is large, and hyper and tokio move it four times.
+async fn connection(stream: impl Connection, sender: Sender, rest: Rest, stop: CancellationToken) {
+    let answer = Box::new(move |mut request: Request, in_flight: InFlight| -> Answering {
+        let (rest, from) = (rest.clone(), sender.client_of(&mut request));
         Box::pin(async move {
-            let answer = rest.answer(request.map(Body::new), from).await;
-            drop(one);
-            Ok::<_, Infallible>(answer)
+            let answer = rest.answer(request, from).await;
+            drop(in_flight);
+            Ok(answer)
         })
     });
-    let mut server = auto::Builder::new(TokioExecutor::new());
-    server.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(MAX_READ_AHEAD);
-    server
-        .http2()
-        .timer(TokioTimer::new())
-        .keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE)
-        .max_concurrent_streams(MAX_STREAMS)
-        .max_header_list_size(MAX_HEADERS);
-    let mut served = std::pin::pin!(server.serve_connection_with_upgrades(TokioIo::new(stream), service));
-    let mut yielding = Yielding::default();
-    let mut polled = poll_fn(|cx| match yielding.should_yield(&requests, cx) {
-        true => Poll::Pending,
-        false => served.as_mut().poll(cx),
-    });
-    // Errors are ignored: usually the client has closed the connection.
-    tokio::select! {
-        biased;
-        _ = &mut polled => return,
-        () = stop.cancelled() => served.as_mut().graceful_shutdown(),
-    }
-    let _ = served.await;
+    pontoon_http::serve(Box::new(stream), answer, stop).await;
 }

@@ -8,6 +8,7 @@ use axum::body::Bytes;
 use h2::client::SendRequest;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Method, Request, StatusCode};
+use pontoon_http::{MAX_HEADERS, MAX_STREAMS};
 use pontoon_kit::{Authority, Role, SpawnBoxed};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -15,7 +16,6 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use crate::fixture::{ELECTED, Fixture, TOKEN};
 use crate::rest::serve;
-use crate::rest::serve::{MAX_HEADERS, MAX_STREAMS};
 use crate::rest_tls::{Tls, TlsFiles};
 
 struct Served {
