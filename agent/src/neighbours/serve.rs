@@ -86,7 +86,9 @@ impl Server {
                     call => Some(call),
                 })
             });
-        let serving = rpc::server(pontoon_enrol::needs).add_service(service).serve_with_incoming(calls);
+        let services = rpc::server(pontoon_enrol::needs).add_service(service);
+        let serving = rpc::serve(services, Box::pin(calls), shutdown.clone());
+        // Calls in flight are not waited for.
         if let Some(Err(error)) = shutdown.run_until_cancelled(serving).await {
             tracing::warn!(%error, "this host no longer serves other hosts and balancers of other sites; restart the agent");
         }

@@ -128,8 +128,7 @@ async fn serve(config: Config, shutdown: CancellationToken) -> Result<(), Contro
     let (routes, connections) = (router::rest(shared), (tokio_util::task::TaskTracker::new(), parts.stopping.clone()));
     let incoming = parts.network.server.incoming(grpc, callbacks, credentials);
     let incoming = rest::divert_balancers(incoming, routes.clone(), connections.clone());
-    let stopped = grpc_stop.clone().cancelled_owned();
-    grpc_tasks.spawn("the gRPC server", async move { served.serve_with_incoming_shutdown(incoming, stopped).await });
+    grpc_tasks.spawn("the gRPC server", pontoon_kit::rpc::serve(served, Box::pin(incoming), grpc_stop.clone()));
     tasks.spawn("the REST server", rest::serve(rest, routes, rest_tls.clone(), connections));
 
     if let Some(tls) = rest_tls {

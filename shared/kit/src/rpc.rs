@@ -5,10 +5,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use tokio::net::TcpStream;
+use tokio_util::sync::CancellationToken;
+use tonic::transport::server::Router;
 use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Request, Status};
 
@@ -78,6 +82,16 @@ pub fn server(table: guard::Table) -> Server<Guarded> {
         .layer(GuardLayer(table))
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
+}
+
+/// Serves the connections of `incoming` until `stop`, and then until they have closed. Not generic, so that tonic's server is compiled
+/// once, here.
+pub fn serve(
+    services: Router<Guarded>,
+    incoming: BoxStream<'static, io::Result<tls::Stream>>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
+    Box::pin(services.serve_with_incoming_shutdown(incoming, stop.cancelled_owned()))
 }
 
 /// The caller of `request`, who may have no certificate.
