@@ -125,7 +125,9 @@ impl Cluster {
     fn until_newest_level(&self) -> Result<()> {
         until("the newest feature level", PATIENCE, || {
             let (status, hosts) = (self.json(&["status"])?, self.json(&["hosts"])?);
-            ensure!(status["feature_level"].as_u64() >= Some(pontoon_model::NEWEST_LEVEL.into()), "{status}");
+            // That of the binary, which is an older one when a bench compares two.
+            let newest = self.json(&["controllers"])?[0]["feature_level"].as_u64();
+            ensure!(newest.is_some() && status["feature_level"].as_u64() >= newest, "{status}, of {newest:?}");
             ensure!(
                 hosts.as_array().is_some_and(|all| all.iter().all(|host| host["architecture"].is_string())),
                 "{hosts}"
