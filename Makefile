@@ -79,8 +79,9 @@ images: ## make the images that apps are built and run in, if their recipes chan
 build: ## the release binary, target/release/pontoon
 	$(CARGO) build --release --locked -p pontoon-cli --bin pontoon
 
-dist: ## the small binary for packages, target/dist/pontoon: takes much longer
-	$(CARGO) build --profile dist --locked -p pontoon-cli --bin pontoon
+# The level is that of the link step: at the CLI's own, it would inline nothing across the hot crates. packaging/build.sh has it too.
+dist: ## the small binary for packages, target/dist/pontoon: takes longer
+	$(CARGO) rustc --profile dist --locked -p pontoon-cli --bin pontoon -- -C opt-level=2
 
 package: ## Debian packages and archives for amd64 and arm64, into target/package
 	@hack/setup.sh

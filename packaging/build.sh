@@ -59,7 +59,8 @@ compile() { # ARCHITECTURE
     target=$(triple_of "$1")
     [ "$1" = "$(dpkg --print-architecture)" ] || need_cross_compiler "$1" "$target"
     say "compiling for $1 (a quarter of an hour or more)"
-    cargo build --locked --profile "$profile" --target "$target" -p pontoon-cli --bin pontoon
+    # As in `make dist`.
+    cargo rustc --locked --profile "$profile" --target "$target" -p pontoon-cli --bin pontoon -- -C opt-level=2
     binary=${CARGO_TARGET_DIR:-target}/$target/$profile/pontoon
 }
 
