@@ -82,6 +82,7 @@ build: ## the release binary, target/release/pontoon
 # The level is that of the link step: at the CLI's own, it would inline nothing across the hot crates. packaging/build.sh has it too.
 dist: ## the small binary for packages, target/dist/pontoon: takes longer
 	$(CARGO) rustc --profile dist --locked -p pontoon-cli --bin pontoon -- -C opt-level=2
+	hack/check-budgets.py $(target)/dist/pontoon
 
 package: ## Debian packages and archives for amd64 and arm64, into target/package
 	@hack/setup.sh
@@ -89,13 +90,14 @@ package: ## Debian packages and archives for amd64 and arm64, into target/packag
 
 check: lint rustdoc ## lint and rustdoc; changes no file of the repository
 
-lint: ## formatting, clippy, shellcheck, ruff, dependencies, ansible
+lint: ## formatting, clippy, shellcheck, ruff, dependencies, budgets, ansible
 	@hack/setup.sh --checks
 	$(CARGO) fmt --all --check
 	hack/check-scripts.sh
 	$(CARGO) clippy --locked --workspace --all-targets --features pontoon-balancer/fuzzing -- -D warnings
 	hack/check-dependencies.sh
 	$(program)
+	$(program) --message-format json | hack/check-budgets.py
 	hack/check-ansible.sh
 
 rustdoc: ## the documentation of the code, without a warning
