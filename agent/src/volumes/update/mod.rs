@@ -28,7 +28,8 @@ fn read_changes(from: impl Read, mut each: impl FnMut(Change, &[u8]) -> io::Resu
         if length as usize > wire::MAX_PAYLOAD {
             return Err(io::Error::other("the update is damaged"));
         }
-        bytes.resize(length as usize, 0);
+        // Compiled for size, `resize` writes each byte on its own.
+        *bytes = vec![0; length as usize];
         from.read_exact(bytes)
     };
     while !from.fill_buf()?.is_empty() {
