@@ -46,6 +46,11 @@ impl Scene {
         scene.git(&["init", "--initial-branch=main"])?;
         scene.git(&["remote", "add", "origin", &scene.gitea.push_url("owner", "owner/shop")])?;
         scene.push("main", "web/page", "first")?;
+        // Gitea handles a push in the background, and answers 404 for the pull requests of a repository that it takes for empty.
+        until("Gitea to see the first push", PATIENCE, || {
+            ensure!(scene.gitea.get(REPOSITORY)?["empty"] == false, "the repository is empty");
+            Ok(())
+        })?;
         scene.cluster.run(&["app", "create", "shop"])?.ok()?;
         Ok(scene)
     }
