@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo program test-binaries test next-level released test-slow test-ansible test-install test-arm64 test-compose sim fuzz setup images build dist package check lint rustdoc fix bench soak
+.PHONY: help demo program test-binaries test-images test next-level released test-slow test-ansible test-install test-arm64 test-compose sim fuzz setup images build dist package check lint rustdoc fix bench soak
 
 CARGO ?= cargo
 NEXTEST_PROFILE := $(if $(CI),ci,default)
@@ -21,14 +21,17 @@ program = $(CARGO) build --locked --workspace --bin pontoon --test supervision
 program:
 	$(program)
 
-# What nextest compiles, for CI to start with while it installs nextest.
+# What nextest would compile.
 test-binaries:
 	$(CARGO) test --locked --workspace --no-run
 
-test: setup ## set up what is missing and run every test that does not take long
-	$(program)
-	@if docker version >/dev/null 2>&1; then $(target)/debug/pontoon images build; \
-	else echo "SKIPPED every test that needs Docker: the engine does not answer"; fi
+test-images: setup
+	@if docker version >/dev/null 2>&1; then images/build.sh; else echo "SKIPPED every test that needs Docker: the engine does not answer"; fi
+
+# Tools and images mostly wait for the network and the disk, so the tests are compiled meanwhile.
+test: ## set up what is missing and run every test that does not take long
+	@hack/setup.sh
+	@$(MAKE) --no-print-directory --jobs test-images test-binaries
 	$(CARGO) nextest run --locked --workspace --profile $(NEXTEST_PROFILE) --test-threads $(test_threads)
 
 # The next build of the binary itself goes to the same place.
