@@ -52,7 +52,10 @@ impl Verifier<'_> {
         validation.set_audience(&[self.client_id]);
         let claims: Map<String, Value> =
             jsonwebtoken::decode(token, &self.key(&header)?, &validation).map_err(describe)?.claims;
-        // The library is content if one of several audiences is ours.
+        // The library accepts a list of issuers or audiences if one of them is right.
+        if !claims["iss"].is_string() {
+            return Err("names a list of issuers".into());
+        }
         if claims["aud"].as_array().is_some_and(|all| all.iter().any(|audience| audience != self.client_id)) {
             return Err("is meant for other clients, too".into());
         }

@@ -58,6 +58,7 @@ fn the_claims_must_be_for_this_client_and_this_sign_in() {
     for (claim, value, part) in [
         ("iss", json!("https://id.example.org/"), "another issuer"),
         ("iss", Value::Null, "not valid"),
+        ("iss", json!([ISSUER, "https://other.example.org"]), "list of issuers"),
         ("aud", json!("other"), "another client"),
         ("aud", json!(["pontoon", "other"]), "other clients, too"),
         ("aud", Value::Null, "not valid"),
