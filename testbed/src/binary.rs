@@ -6,10 +6,12 @@ use anyhow::{Context, Result, ensure};
 
 /// `PONTOON_BIN`, or the `pontoon` that cargo built beside this test.
 pub fn pontoon() -> Result<PathBuf> {
-    if let Some(path) = std::env::var_os("PONTOON_BIN") {
-        return Ok(path.into());
-    }
-    beside("pontoon", "cargo build -p pontoon-cli")
+    chosen().map_or_else(|| beside("pontoon", "make program"), Ok)
+}
+
+/// `PONTOON_BIN`.
+pub(crate) fn chosen() -> Option<PathBuf> {
+    std::env::var_os("PONTOON_BIN").map(PathBuf::from)
 }
 
 /// A `pontoon` like a later version: with one more feature level, command and row version.

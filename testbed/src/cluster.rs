@@ -125,9 +125,14 @@ impl Cluster {
     fn until_newest_level(&self) -> Result<()> {
         until("the newest feature level", PATIENCE, || {
             let (status, hosts) = (self.json(&["status"])?, self.json(&["hosts"])?);
-            // That of the binary, which is an older one when a bench compares two.
-            let newest = self.json(&["controllers"])?[0]["feature_level"].as_u64();
-            ensure!(newest.is_some() && status["feature_level"].as_u64() >= newest, "{status}, of {newest:?}");
+            let newest = match binary::chosen() {
+                // It is an older one when a bench compares two.
+                Some(_) => {
+                    self.json(&["controllers"])?[0]["feature_level"].as_u64().context("no controller's level")?
+                }
+                None => pontoon_model::NEWEST_LEVEL.into(),
+            };
+            ensure!(status["feature_level"].as_u64() >= Some(newest), "{status}, of {newest}");
             ensure!(
                 hosts.as_array().is_some_and(|all| all.iter().all(|host| host["architecture"].is_string())),
                 "{hosts}"
