@@ -82,19 +82,18 @@ pub fn seal<T: Serialize>(kind: u16, version: u16, value: &T) -> Result<Vec<u8>,
 
 /// Like [`seal`], but appends to `bytes`.
 pub fn seal_after<T: Serialize>(bytes: Vec<u8>, kind: u16, version: u16, value: &T) -> Result<Vec<u8>, WireError> {
-    append(bytes, kind, version, &|bytes| payload::write_bincode(value, bytes))
+    append(bytes, kind, &|bytes| (payload::write_bincode(value, bytes), version))
 }
 
+/// Appends a payload, and returns its version too: that of JSON depends on the fields that were written.
+type WritePayload<'a> = &'a dyn Fn(&mut Vec<u8>) -> (Result<(), String>, u16);
+
 /// Appends an envelope with the payload that `write` appends.
-pub(super) fn append(
-    mut bytes: Vec<u8>,
-    kind: u16,
-    version: u16,
-    write: &dyn Fn(&mut Vec<u8>) -> Result<(), String>,
-) -> Result<Vec<u8>, WireError> {
+pub(super) fn append(mut bytes: Vec<u8>, kind: u16, write: WritePayload<'_>) -> Result<Vec<u8>, WireError> {
     let start = bytes.len();
-    bytes.resize(start + HEADER_LEN, 0);
-    write(&mut bytes).map_err(|why| WireError::Payload { kind, version, why })?;
+    bytes.extend_from_slice(&[0; HEADER_LEN]);
+    let (written, version) = write(&mut bytes);
+    written.map_err(|why| WireError::Payload { kind, version, why })?;
     write_header(&mut bytes[start..], kind, version)?;
     Ok(bytes)
 }

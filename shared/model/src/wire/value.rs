@@ -66,18 +66,17 @@ impl<'a> Value<'a> {
     }
 
     fn encode_bincode(&self, bytes: Vec<u8>, level: u32) -> Result<Vec<u8>, WireError> {
-        let write = |bytes: &mut Vec<u8>| since::at_level(level, || self.payload.write(Output::Bincode(bytes))).0;
-        envelope::append(bytes, self.kind, legacy::version_at(self.field_levels, level), &write)
+        envelope::append(bytes, self.kind, &|bytes| {
+            let (written, _) = since::at_level(level, || self.payload.write(Output::Bincode(bytes)));
+            (written, legacy::version_at(self.field_levels, level))
+        })
     }
 
-    fn encode_json(&self, mut bytes: Vec<u8>, level: u32) -> Result<Vec<u8>, WireError> {
-        let start = bytes.len();
-        bytes.resize(start + HEADER_LEN, 0);
-        let (written, needed) = since::at_level(level, || self.payload.write(Output::Json(&mut bytes)));
-        let version = needed.min(level).max(self.level).max(JSON_LEVEL) as u16;
-        written.map_err(|why| WireError::Payload { kind: self.kind, version, why })?;
-        envelope::write_header(&mut bytes[start..], self.kind, version)?;
-        Ok(bytes)
+    fn encode_json(&self, bytes: Vec<u8>, level: u32) -> Result<Vec<u8>, WireError> {
+        envelope::append(bytes, self.kind, &|bytes| {
+            let (written, needed) = since::at_level(level, || self.payload.write(Output::Json(bytes)));
+            (written, needed.min(level).max(self.level).max(JSON_LEVEL) as u16)
+        })
     }
 }
 
