@@ -23,22 +23,23 @@ fn write_change(to: &mut impl Write, change: &Change) -> io::Result<()> {
 
 /// Calls `each` with every change, and with the bytes of those that write.
 fn read_changes(from: impl Read, mut each: impl FnMut(Change, &[u8]) -> io::Result<()>) -> io::Result<()> {
-    let (mut from, mut bytes) = (io::BufReader::new(zstd::Decoder::new(from)?), Vec::new());
-    let read = |from: &mut dyn Read, bytes: &mut Vec<u8>, length: u32| {
-        if length as usize > wire::MAX_PAYLOAD {
-            return Err(io::Error::other("the update is damaged"));
-        }
-        // Compiled for size, `resize` writes each byte on its own.
-        *bytes = vec![0; length as usize];
-        from.read_exact(bytes)
-    };
+    let mut from = io::BufReader::new(zstd::Decoder::new(from)?);
     while !from.fill_buf()?.is_empty() {
         let mut length = [0; 4];
         from.read_exact(&mut length)?;
-        read(&mut from, &mut bytes, u32::from_be_bytes(length))?;
-        let change = wire::decode(&bytes).map_err(io::Error::other)?;
-        read(&mut from, &mut bytes, if let Change::Write { length, .. } = change { length } else { 0 })?;
-        each(change, &bytes)?;
+        let change = wire::decode(&read_bytes(&mut from, u32::from_be_bytes(length))?).map_err(io::Error::other)?;
+        let written = read_bytes(&mut from, if let Change::Write { length, .. } = change { length } else { 0 })?;
+        each(change, &written)?;
     }
     Ok(())
+}
+
+fn read_bytes(from: &mut impl Read, length: u32) -> io::Result<Vec<u8>> {
+    if length as usize > wire::MAX_PAYLOAD {
+        return Err(io::Error::other("the update is damaged"));
+    }
+    // Not a buffer that is used again: compiled for size, `resize` writes each byte on its own.
+    let mut bytes = vec![0; length as usize];
+    from.read_exact(&mut bytes)?;
+    Ok(bytes)
 }
