@@ -36,6 +36,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval and timeout of HTTP/2 keep-alive pings: without them, a client whose machine is gone would hold its event
 /// streams for ever.
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
+
 /// A TCP connection, with or without TLS.
 pub trait Connection: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
 
