@@ -84,6 +84,7 @@ build: ## the release binary, target/release/pontoon
 
 # The level is that of the link step: at the CLI's own, it would inline nothing across the hot crates. packaging/build.sh has it too.
 dist: ## the small binary for packages, target/dist/pontoon: takes longer
+	@hack/setup.sh
 	$(CARGO) rustc --profile dist --locked -p pontoon-cli --bin pontoon -- -C opt-level=2
 	hack/check-budgets.py $(target)/dist/pontoon
 

@@ -11,6 +11,7 @@ readonly -a packages=(
     "gcc cc"                  # crates with C in them (ring, zstd), and linking
     "libc6-dev -file=/usr/include/stdio.h" # also the static libc of agent/init
     "curl curl"
+    "python3 python3"         # checks the budgets
     "debootstrap debootstrap" # the base image where no registry can be reached
     "ca-certificates -file=/etc/ssl/certs/ca-certificates.crt"
 )
