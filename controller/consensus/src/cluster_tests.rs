@@ -851,9 +851,11 @@ async fn the_leader_raises_the_feature_level_when_all_can_read_the_next() {
     let leader = cluster.leader().await;
     let follower = cluster.consensus((leader + 1) % 3).proposer();
     follower.propose(create("a")).await.unwrap();
-    for at in 0..3 {
-        let refused = cluster.consensus(at).proposer().propose(label("x")).await.unwrap_err();
-        let ProposeError::NeedsLevel { reason } = &refused else { panic!("{refused:?}") };
+    // Each waits for the level before it is refused.
+    let refusal = async |at| cluster.consensus(at).proposer().propose(label("x")).await.unwrap_err();
+    let refusals = futures_util::future::join_all((0..3).map(&refusal)).await;
+    for (at, refused) in refusals.iter().enumerate() {
+        let ProposeError::NeedsLevel { reason } = refused else { panic!("{refused:?}") };
         let named = |at: usize| reason.contains(cluster.members[at].name.as_str());
         // Each controller can support a higher level itself, as far as it knows.
         assert!(named((at + 1) % 3) && named((at + 2) % 3), "{reason}");

@@ -122,11 +122,13 @@ fn every_invariant_holds_in_every_seed() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    for seed in 0..8 {
-        let (first, second) = (run(seed, Planted::Nothing, false), run(seed, Planted::Nothing, false));
+    let traces = || (0..8).map(|seed| run(seed, Planted::Nothing, false)).collect::<Vec<_>>();
+    let elsewhere = std::thread::spawn(traces);
+    let (first, second) = (traces(), elsewhere.join().unwrap());
+    for (seed, (first, second)) in first.iter().zip(&second).enumerate() {
         assert_eq!(first, second, "seed {seed}");
     }
-    assert_ne!(run(0, Planted::Nothing, false).trace, run(1, Planted::Nothing, false).trace);
+    assert_ne!(first[0].trace, first[1].trace);
 }
 
 #[test]
