@@ -6,7 +6,7 @@ mod planted;
 mod shell;
 mod usage;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -36,7 +36,7 @@ fn files(root: &Path) -> Vec<PathBuf> {
 
 /// One line for each mistake, which begins with its file and line.
 fn mistakes(root: &Path, files: &[PathBuf]) -> Vec<String> {
-    let (mut usage, mut all) = (Usage::new(), Vec::new());
+    let (mut usage, mut pages, mut all) = (Usage::new(), HashMap::new(), Vec::new());
     for file in files {
         let path = root.join(file);
         let text = String::from_utf8_lossy(&fs::read(&path).unwrap()).into_owned();
@@ -49,7 +49,9 @@ fn mistakes(root: &Path, files: &[PathBuf]) -> Vec<String> {
         let mut found = BTreeSet::new();
         let links = page.links.into_iter().map(|link| (link, path.parent().unwrap()));
         for ((line, target), base) in links.chain(manual_references(&text).into_iter().map(|link| (link, root))) {
-            found.extend(check_link(&target, base, &path).err().map(|why| (line, format!("{target}: {why}"))));
+            found.extend(
+                check_link(&target, base, &path, &mut pages).err().map(|why| (line, format!("{target}: {why}"))),
+            );
         }
         let examples = page.code.into_iter().map(|code| (code, Style::Example));
         for ((line, code), style) in examples.chain(page.spans.into_iter().map(|span| (span, Style::Mention))) {
@@ -61,21 +63,20 @@ fn mistakes(root: &Path, files: &[PathBuf]) -> Vec<String> {
     all
 }
 
-/// `target` is relative to the folder `base`, and occurs in the file `from`. Links to other sites are not followed.
-fn check_link(target: &str, base: &Path, from: &Path) -> Result<(), &'static str> {
+/// `target` is relative to the folder `base`, and occurs in the file `from`. Links to other sites are not followed. `pages`
+/// keeps those that were read for their headings.
+fn check_link(target: &str, base: &Path, from: &Path, pages: &mut HashMap<PathBuf, Page>) -> Result<(), &'static str> {
     if target.contains("://") || target.starts_with("mailto:") {
         return Ok(());
     }
     let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
     let path = if file.is_empty() { from.to_owned() } else { base.join(file) };
-    if !path.exists() {
-        return Err("there is no such file");
+    let path = path.canonicalize().map_err(|_| "there is no such file")?;
+    if anchor.is_empty() || path.extension().is_none_or(|extension| extension != "md") {
+        return Ok(());
     }
-    let has_headings = path.extension().is_some_and(|extension| extension == "md");
-    if has_headings && !anchor.is_empty() && !Page::parse(&fs::read_to_string(path).unwrap()).anchors.contains(anchor) {
-        return Err("there is no such heading");
-    }
-    Ok(())
+    let page = pages.entry(path).or_insert_with_key(|path| Page::parse(&fs::read_to_string(path).unwrap()));
+    if page.anchors.contains(anchor) { Ok(()) } else { Err("there is no such heading") }
 }
 
 /// Each `docs/PAGE.md` or `docs/PAGE.md#ANCHOR` in any text.
