@@ -47,7 +47,15 @@ rented_machine() { hack/test-pool.sh; }
 
 # The client for machines without the server's parts.
 client_alone() {
-    cargo clippy --locked -p pontoon-cli --no-default-features -- -D warnings
+    local client=(--locked -p pontoon-cli --no-default-features) line said status=0
+    cargo clippy "${client[@]}" -- -D warnings && cargo build "${client[@]}" || return
+    for line in dev 'agent --config a.toml' 'controller --config c.toml' 'controller init --name a' 'controller admin-token'; do
+        # shellcheck disable=SC2086 # a line has several words
+        said=$(cargo run --quiet "${client[@]}" -- $line 2>&1) && status=1
+        [[ $said = *'only the client'* ]] || { echo "pontoon $line: $said"; status=1; }
+    done
+    # The client has taken the place of the whole binary.
+    make program && return $status
 }
 
 package() {

@@ -93,6 +93,14 @@ pub fn parse_advertised(text: &str) -> Result<IpOrName, String> {
     ))
 }
 
+/// Accepts any arguments after a command that the client-only binary lacks.
+#[cfg(not(feature = "server"))]
+#[derive(Debug, Args)]
+pub struct ServerOnly {
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
+    pub ignored: Vec<std::ffi::OsString>,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -40,3 +40,11 @@ pub(crate) fn report(error: &anyhow::Error) {
         }
     }
 }
+
+/// The answer of the client-only binary to a command that it lacks.
+#[cfg(not(feature = "server"))]
+pub fn only_the_client() -> anyhow::Error {
+    let why =
+        "this binary is only the client; to run a cluster, install the full Pontoon on Linux (docs/cluster/install.md)";
+    Usage(why.into()).into()
+}

@@ -8,10 +8,10 @@ mod tests;
 use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::args::GlobalArgs;
+#[cfg(not(feature = "server"))]
+use crate::args::ServerOnly;
 #[cfg(feature = "server")]
 use crate::dev;
-#[cfg(not(feature = "server"))]
-use crate::error::Usage;
 use crate::output;
 use crate::verb::{access, apps, builds, data, machines, observability, scaling, traffic};
 
@@ -63,7 +63,7 @@ enum Other {
     /// Run a whole cluster on this machine, in one process
     #[cfg(feature = "server")]
     Dev(dev::DevArgs),
-    /// Commands that the client-only binary lacks: hidden, and refused with an explanation.
+    /// Needs the full Pontoon; this binary is only the client
     #[cfg(not(feature = "server"))]
     #[command(name = "dev", aliases = ["agent", "balancer", "images", "restore", "setup"], hide = true, disable_help_flag = true)]
     ServerOnly(ServerOnly),
@@ -71,14 +71,6 @@ enum Other {
     Version,
     /// Print the completion script for a shell
     Completions(completions::CompletionsArgs),
-}
-
-/// Accepts any arguments after a command that the client-only binary lacks.
-#[cfg(not(feature = "server"))]
-#[derive(Debug, clap::Args)]
-pub struct ServerOnly {
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-    pub ignored: Vec<std::ffi::OsString>,
 }
 
 impl Cli {
@@ -104,11 +96,7 @@ fn run_other(command: Other, global: &GlobalArgs) -> anyhow::Result<()> {
         #[cfg(feature = "server")]
         Other::Dev(args) => dev::run(args, global.output),
         #[cfg(not(feature = "server"))]
-        Other::ServerOnly(_) => Err(Usage(
-            "this binary is only the client; to run a cluster, install the full Pontoon on Linux (docs/cluster/install.md)"
-                .into(),
-        )
-        .into()),
+        Other::ServerOnly(_) => Err(crate::error::only_the_client()),
         Other::Version => {
             let version = serde_json::json!({ "version": pontoon_model::VERSION });
             Ok(output::print(global.output, &version, |_| format!("pontoon {}", pontoon_model::VERSION))?)

@@ -14,6 +14,8 @@ use pontoon_model::{ControllerName, MachineRole};
 
 #[cfg(feature = "server")]
 use super::{fingerprint, init, reconnect, recover, roles};
+#[cfg(not(feature = "server"))]
+use crate::args::ServerOnly;
 use crate::args::{Format, GlobalArgs};
 use crate::client::ClientError;
 use crate::output;
@@ -30,11 +32,15 @@ const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(600);
 /// Either the options to run a controller, or a subcommand.
 #[derive(Debug, Args)]
 #[cfg_attr(feature = "server", command(args_conflicts_with_subcommands = true))]
-#[cfg_attr(not(feature = "server"), command(subcommand_required = true, arg_required_else_help = true))]
+#[cfg_attr(not(feature = "server"), command(arg_required_else_help = true))]
 pub struct ControllerArgs {
     #[cfg(feature = "server")]
     #[command(flatten)]
     pub role: RoleArgs,
+    /// Only accepted to be refused with an explanation.
+    #[cfg(not(feature = "server"))]
+    #[arg(long, hide = true)]
+    pub config: Option<String>,
     #[command(subcommand)]
     pub verb: Option<Verb>,
 }
@@ -45,6 +51,10 @@ pub enum Verb {
     #[cfg(feature = "server")]
     #[command(flatten)]
     Server(ServerVerb),
+    /// Needs the full Pontoon; this binary is only the client
+    #[cfg(not(feature = "server"))]
+    #[command(name = "init", aliases = ["join", "reconnect", "recover", "fingerprint", "admin-token"], hide = true)]
+    ServerOnly(ServerOnly),
     #[command(flatten)]
     Membership(MembershipVerb),
 }
@@ -105,7 +115,7 @@ pub fn run(args: ControllerArgs, global: &GlobalArgs) -> anyhow::Result<()> {
         #[cfg(feature = "server")]
         None => roles::controller(&args.role),
         #[cfg(not(feature = "server"))]
-        None => unreachable!("clap requires a subcommand"),
+        Some(Verb::ServerOnly(_)) | None => Err(crate::error::only_the_client()),
     }
 }
 
