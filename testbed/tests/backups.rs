@@ -69,7 +69,7 @@ fn a_cluster_stores_backups_of_itself_that_restore_it() -> Result<()> {
     let (code, said) = restore("wrong", "s3://backups/home", "another passphrase")?;
     ensure!(code == 1 && said.contains("the passphrase is wrong"), "{code}: {said}");
     let (code, said) = restore("bucket", "s3://backups/home", passphrase)?;
-    ensure!(code == 0 && said.contains("with 1 apps") && said.contains("2 bundles here"), "{code}: {said}");
+    ensure!(code == 0 && said.contains("with 1 app,") && said.contains("2 bundles here"), "{code}: {said}");
 
     // Another target gets the same passphrase.
     let disk = folder.path().join("disk");
@@ -79,7 +79,7 @@ fn a_cluster_stores_backups_of_itself_that_restore_it() -> Result<()> {
     ensure!(again == set, "{again}");
     cluster.json(&["backups", "now"])?;
     let (code, said) = restore("folder", disk, passphrase)?;
-    ensure!(code == 0 && said.contains("with 1 apps"), "{code}: {said}");
+    ensure!(code == 0 && said.contains("with 1 app,"), "{code}: {said}");
     temporary_keys_and_a_bucket_with_versioning(&cluster, &store, passphrase)?;
     cluster.run(&["backups", "off"])?.ok()?;
     ensure!(cluster.json(&["backups", "show"])?.is_null(), "it is off");
@@ -99,7 +99,7 @@ fn temporary_keys_and_a_bucket_with_versioning(cluster: &Cluster, store: &S3, pa
     let to = folder.path().join("restored");
     let restore = ["restore", "s3://backups/home", "--data-dir", to.to_str().context("path")?];
     let (code, said) = run_with(&keys, cluster, store, passphrase, &restore)?;
-    ensure!(code == 0 && said.contains("with 1 apps"), "{code}: {said}");
+    ensure!(code == 0 && said.contains("with 1 app,"), "{code}: {said}");
     Ok(())
 }
 
@@ -151,6 +151,6 @@ fn a_copy_for_a_drill_leaves_the_backups_of_the_real_cluster_alone() -> Result<(
     let (restored, text) = restore("new", &[])?;
     ensure!(!restored && text.contains("--writer original") && text.contains("--writer restored-"), "{text}");
     let (restored, text) = restore("new", &["--writer", "original"])?;
-    ensure!(restored && text.contains("with 1 apps"), "{text}");
+    ensure!(restored && text.contains("with 1 app,"), "{text}");
     Ok(())
 }

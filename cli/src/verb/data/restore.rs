@@ -168,11 +168,12 @@ fn summary(config: &Path, own: &Member, restored: &Restored, login: &str) -> Str
         false => "",
     };
     format!(
-        "restored cluster {} at index {} with {apps} apps, on controller {} at {} (epoch {epoch})\n\n  \
+        "restored cluster {} at index {} with {}, on controller {} at {} (epoch {epoch})\n\n  \
          {files}\n  {others}\n  the former controllers no longer belong to the cluster: their certificates are revoked\n\n\
          start it with\n\n    {}\n\nand then log in with an existing token:\n\n    {login}{data}{backups}",
         manifest.cluster,
         manifest.index,
+        counted(*apps as u64, "app"),
         own.name,
         own.grpc,
         start::command(Role::Controller, config)
