@@ -201,7 +201,7 @@ impl From<TerminalError> for ApiError {
 pub(crate) async fn no_such_path(request: Request) -> ApiError {
     let uri = request.uri().clone();
     discard_body(request.into_body()).await;
-    ApiError::not_found(format!("there is nothing at {}; the API's paths begin with /v1/", uri.path()))
+    ApiError::not_found(format!("there is nothing at {}; /v1/openapi.json lists the API's paths", uri.path()))
 }
 
 pub(crate) async fn no_such_method(request: Request) -> Response {
