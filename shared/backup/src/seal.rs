@@ -19,7 +19,7 @@ const MOST_WORK: u8 = 22;
 /// Why a file cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    #[error("the passphrase is wrong for this file; nothing was changed")]
+    #[error("the passphrase is wrong for this file, or its first lines are damaged; nothing was changed")]
     Passphrase,
     #[error("this file is not a backup encrypted by `pontoon backup` ({why}); nothing was changed")]
     Foreign { why: String },
