@@ -25,6 +25,9 @@ const STOP_ELECTIONS: u32 = 1;
 /// Interval between checks of who has answered.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
+/// Between extra heartbeats. Each one dials again a controller that is down.
+const EXTRA_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(25);
+
 /// A leader whose disk is full hands over again after this time: the next leader's disk may be full too, and a leader
 /// with a full disk refuses writes.
 const HANDOVER_RETRY: Duration = Duration::from_secs(30);
@@ -66,9 +69,13 @@ pub(super) async fn wait_for_answers(
     patience: Duration,
 ) -> Result<Instant, String> {
     let begun = Instant::now();
+    let mut next_heartbeat = begun;
     loop {
         // An extra heartbeat, so that nobody waits for the next regular one.
-        let _ = raft.trigger().heartbeat().await;
+        if Instant::now() >= next_heartbeat {
+            let _ = raft.trigger().heartbeat().await;
+            next_heartbeat = Instant::now() + EXTRA_HEARTBEAT_INTERVAL;
+        }
         let alive = count_alive(raft, ids.iter().copied(), begun.elapsed());
         if alive >= needed {
             return Ok(begun);
