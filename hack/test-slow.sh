@@ -49,7 +49,8 @@ rented_machine() { hack/test-pool.sh; }
 client_alone() {
     local client=(--locked -p pontoon-cli --no-default-features) line said status=0
     cargo clippy "${client[@]}" -- -D warnings && cargo build "${client[@]}" || return
-    for line in dev 'agent --config a.toml' 'controller --config c.toml' 'controller init --name a' 'controller admin-token'; do
+    for line in dev 'agent --config a.toml' 'controller --config c.toml' 'controller --config c.toml remove a' \
+        'controller init --name a' 'controller admin-token'; do
         # shellcheck disable=SC2086 # a line has several words
         said=$(cargo run --quiet "${client[@]}" -- $line 2>&1) && status=1
         [[ $said = *'only the client'* ]] || { echo "pontoon $line: $said"; status=1; }

@@ -108,6 +108,10 @@ pub enum ServerVerb {
 }
 
 pub fn run(args: ControllerArgs, global: &GlobalArgs) -> anyhow::Result<()> {
+    #[cfg(not(feature = "server"))]
+    if args.config.is_some() {
+        return Err(crate::error::only_the_client());
+    }
     match args.verb {
         Some(Verb::Membership(verb)) => Session::run(global, async |session| change_membership(session, verb).await),
         #[cfg(feature = "server")]
