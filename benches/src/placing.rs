@@ -3,14 +3,14 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use pontoon_core::plan::{PlanInput, plan};
+use pontoon_core::plan::plan;
+use pontoon_core::planner::PlanInput;
 use pontoon_model::Timestamp;
 use pontoon_testbed::until;
 
-use crate::figure;
 use crate::http::Connection;
-use crate::million;
 use crate::settled::{self, Extent};
+use crate::{figure, million};
 
 pub(crate) fn run() -> Result<()> {
     for (name, hosts, apps, servos) in [("place_100_hosts", 100, 10, 100), ("place_10000_hosts", 10_000, 100, 100)] {

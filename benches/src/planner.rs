@@ -4,7 +4,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use pontoon_core::plan::{PlanInput, plan_again, plan_everything};
+use pontoon_core::plan::{plan_again, plan_everything};
+use pontoon_core::planner::PlanInput;
 use pontoon_core::view;
 use pontoon_model::Timestamp;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use pontoon_model::{App, BalancerName, BuildState, Member, Scope, ServoStatus, SideReleaseOrigin, Standing};
 
-use crate::State;
-use crate::apply::tokens::is_lasting_admin;
+use crate::access::tokens::is_lasting_admin;
+use crate::state::State;
 
 /// Every broken invariant, one sentence each; empty for any state that `apply` can produce.
 pub fn violations(state: &State) -> Vec<String> {
@@ -213,7 +213,7 @@ fn projects(state: &State, found: &mut Vec<String>) {
     for servo in state.servos().filter(|servo| servo.desired.is_run()) {
         if state
             .release(&servo.app, servo.release)
-            .is_some_and(|row| !crate::groups::is_granted(state, row, &servo.host))
+            .is_some_and(|row| !crate::placement::groups::is_granted(state, row, &servo.host))
         {
             found.push(format!("{}: it uses its host without a grant", servo.id));
         }

@@ -10,36 +10,40 @@
 //! No IO, no clock, no randomness, no iteration order that differs between replicas: this crate does not depend on
 //! tokio, and its `clippy.toml` bans the rest. Read [`command`], then [`mod@plan`], then a scenario in `tests/scenarios`.
 
-pub mod apply;
-pub mod archive;
-pub mod balance;
-pub mod certificates;
+mod access;
+mod accounts;
+mod apply;
+pub mod apps;
+pub mod builds;
 pub mod check;
 pub mod command;
-pub mod data_folders;
-pub mod drain;
+pub mod data;
 pub mod entry;
-pub mod groups;
-pub mod internal;
+mod git_sync;
 pub mod level;
-pub mod observed;
-pub mod outage;
+mod machines;
+mod observability;
+mod outcome;
 pub mod placement;
 pub mod plan;
-pub mod recovery;
-pub mod replica;
-pub mod replication;
+pub mod planner;
+mod projects;
 pub mod revision;
+mod scaling;
 pub mod state;
+pub mod traffic;
 pub mod view;
-pub mod volumes;
+pub mod what_if;
 
-pub use apply::apps::{MAX_SERVOS, check_env_value};
-pub use apply::trust::CERTIFICATE_LIFE;
+pub use access::trust::CERTIFICATE_LIFE;
+pub use apps::lifecycle::{MAX_SERVOS, check_env_value};
 pub use command::Command;
-pub use entry::{Entry, KeyedCommand, Outcome, Rejected, RejectedKind, Reply, decode_outcome, encode_outcome};
-pub use observed::{BalancerStatus, HostHeartbeat, Observed};
-pub use plan::{Op, Plan, PlanInput, plan};
+pub use entry::{Entry, KeyedCommand};
+pub use outcome::{Outcome, Rejected, RejectedKind, Reply, decode_outcome, encode_outcome};
+pub use plan::plan;
+pub use planner::observed::{BalancerStatus, HostHeartbeat, Observed};
+pub use planner::op::Op;
+pub use planner::{Plan, PlanInput};
 pub use state::{Acme, Change, Edge, Firewall, FirstIdRow, Row, RowKey, Settings, State, Trust};
 
 pontoon_model::kinds!(Core);

@@ -7,8 +7,12 @@ use std::fmt;
 
 use pontoon_model::{AppName, Digest, ProjectName};
 
-use crate::command::{ChangeEnv, ChangeUser, StageEnv, UserChange};
-use crate::{Command, KeyedCommand, Rejected, State};
+use crate::accounts::commands::{ChangeUser, UserChange};
+use crate::apps::commands::{ChangeEnv, StageEnv};
+use crate::command::Command;
+use crate::entry::KeyedCommand;
+use crate::outcome::Rejected;
+use crate::state::State;
 
 /// Settings that people edit together.
 #[derive(Debug, Clone, Copy)]

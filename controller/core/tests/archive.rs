@@ -4,7 +4,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use pontoon_core::command::*;
-use pontoon_core::{Outcome, RejectedKind, archive, level, recovery, volumes};
+use pontoon_core::data::{recovery, volumes, wal_archive};
+use pontoon_core::{Outcome, RejectedKind, level};
 use pontoon_model::*;
 
 use crate::backups;
@@ -125,12 +126,12 @@ fn restore(world: &mut World, snapshot: u32) {
 }
 
 fn expired(world: &World) -> Vec<Range<u64>> {
-    archive::expired(&world.state, &name("db")).into_iter().map(|(_, chunks)| chunks).collect()
+    wal_archive::expired(&world.state, &name("db")).into_iter().map(|(_, chunks)| chunks).collect()
 }
 
 fn delete_expired(world: &mut World) {
     let state = world.state.clone();
-    for (series, chunks) in archive::expired(&state, &name("db")) {
+    for (series, chunks) in wal_archive::expired(&state, &name("db")) {
         advance(world, ArchiveStep::Deleted { series: series.id, before: chunks.end }).unwrap();
     }
 }
@@ -205,7 +206,8 @@ fn wal_is_deleted_once_no_base_backup_needs_it() {
 #[test]
 fn the_first_base_backup_comes_soon_is_retried_and_gives_way() {
     let mut world = world();
-    let is_due = |world: &World, seconds| archive::is_first_base_due(&world.state, &name("db"), later(world, seconds));
+    let is_due =
+        |world: &World, seconds| wal_archive::is_first_base_due(&world.state, &name("db"), later(world, seconds));
     assert!(!is_due(&world, 0) && is_due(&world, 15));
     assert_eq!(volumes::next_task(&world.state, later(&world, 7200)), None);
     advance(&mut world, ArchiveStep::TakeFirstBase).unwrap();
@@ -230,10 +232,10 @@ fn after_a_gap_a_base_backup_follows_when_archiving_works_again() {
         begin(&mut world).unwrap();
     }
     assert!(open(&world).follows_gap && copies(&world).archive.histories.len() == 2);
-    assert!(!archive::is_first_base_due(&world.state, &name("db"), later(&world, 60)));
+    assert!(!wal_archive::is_first_base_due(&world.state, &name("db"), later(&world, 60)));
     begin_series(&mut world, "b");
     append(&mut world, 1);
-    assert!(archive::is_first_base_due(&world.state, &name("db"), later(&world, 60)));
+    assert!(wal_archive::is_first_base_due(&world.state, &name("db"), later(&world, 60)));
 }
 
 #[test]
@@ -286,7 +288,7 @@ fn a_time_outside_the_archive_and_a_service_that_cannot_load_it_are_refused() {
 #[test]
 fn chunks_stay_on_their_host_and_its_loss_brings_a_new_base_backup() {
     let mut world = world();
-    let place = |world: &World| archive::chunk_place(&world.state, world.state.volumes_of(&name("db")).unwrap());
+    let place = |world: &World| wal_archive::chunk_place(&world.state, world.state.volumes_of(&name("db")).unwrap());
     begin_series(&mut world, "c");
     base(&mut world);
     assert_eq!(place(&world), Place::Host(name("c")));

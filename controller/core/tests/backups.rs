@@ -1,7 +1,7 @@
 //! What a cluster may do in a backup target, and what it knows of the files there.
 
 use pontoon_core::command::*;
-use pontoon_core::volumes::{Disposal, disposal};
+use pontoon_core::data::volumes::{Disposal, disposal};
 use pontoon_core::{State, level};
 use pontoon_model::*;
 

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::common::{World, refused};
-use pontoon_core::certificates::{self, Ordering, UPLOADED_ENDS_SOON, renewed_at};
 use pontoon_core::command::*;
+use pontoon_core::traffic::certificates::{self, Ordering, UPLOADED_ENDS_SOON, renewed_at};
 use pontoon_core::{RejectedKind, view};
 use pontoon_model::*;
+
+use crate::common::{World, refused};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use pontoon_core::command::*;
-use pontoon_core::{Outcome, RejectedKind, Reply, internal, level, volumes};
+use pontoon_core::data::volumes;
+use pontoon_core::view::internal_names;
+use pontoon_core::{Outcome, RejectedKind, Reply, level};
 use pontoon_model::*;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -207,8 +209,8 @@ fn snapshots_follow_their_schedule_go_to_another_site_and_keep_a_good_one() {
 
 #[test]
 fn an_outage_counts_on_the_newest_good_snapshot_that_it_leaves() {
-    use pontoon_core::outage::Effect;
-    use pontoon_core::recovery::DataCopy;
+    use pontoon_core::data::recovery::DataCopy;
+    use pontoon_core::what_if::outage::Effect;
     let mut world = world();
     let (host, good) = (world.state.volumes_of(&name("db")).unwrap().host.clone(), world.now);
     for unverified in [None, Some("bad")] {
@@ -309,7 +311,7 @@ fn a_failover_keeps_the_name_and_leaves_the_old_primary_stopped() {
     service(&mut world, "standby", "c");
     link(&mut world, "standby", Link { standby: true, ..Link::to(name("db")) });
     let reached = |world: &World| {
-        let table = internal::table(&world.state, &name(&hosts_of(world, "shop")[0]));
+        let table = internal_names::table(&world.state, &name(&hosts_of(world, "shop")[0]));
         table.apps[&name::<AppName>("shop")].names["db"]
             .iter()
             .map(|target| target.host.to_string())
@@ -324,8 +326,11 @@ fn a_failover_keeps_the_name_and_leaves_the_old_primary_stopped() {
     world.converge();
     assert_eq!(reached(&world), ["c"]);
     assert!(hosts_of(&world, "db").is_empty() && world.state.primary_of(&name("standby")).is_none());
-    let outage = pontoon_core::outage::Outage { hosts: [name("a")].into(), has_quorum: true };
-    assert_eq!(pontoon_core::outage::effects(&world.state, &outage, world.now).get(&name::<AppName>("db")), None);
+    let outage = pontoon_core::what_if::outage::Outage { hosts: [name("a")].into(), has_quorum: true };
+    assert_eq!(
+        pontoon_core::what_if::outage::effects(&world.state, &outage, world.now).get(&name::<AppName>("db")),
+        None
+    );
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! Files that an app means to keep are kept, or its owner is told.
 
 use pontoon_core::RejectedKind::Conflict;
+use pontoon_core::apps::data_folders;
 use pontoon_core::command::*;
-use pontoon_core::{Outcome, Reply, data_folders};
+use pontoon_core::{Outcome, Reply};
 use pontoon_model::*;
 
 use crate::accounts::name;

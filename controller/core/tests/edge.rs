@@ -1,10 +1,11 @@
 //! The edge table: domains, settings, certificates, keys and peers.
 
-use crate::common::{World, refused};
-use pontoon_core::apply::edge::*;
 use pontoon_core::command::*;
+use pontoon_core::traffic::edge::*;
 use pontoon_core::{RejectedKind, Reply, view};
 use pontoon_model::*;
+
+use crate::common::{World, refused};
 
 fn add(app: &str, domain: &str) -> AddDomain {
     AddDomain { app: app.parse().unwrap(), domain: domain.parse().unwrap() }
@@ -171,7 +172,7 @@ fn a_peer_is_in_the_edge_table_until_it_is_removed_or_unregisters() {
     assert_eq!(told(&world), ["lb west 10.0.0.1:7720"]);
     world.apply(peer("pi", None)).unwrap();
     let row = world.state.balancer(&"lb".parse().unwrap()).unwrap();
-    let forget = pontoon_core::plan::Op::ForgetBalancer { name: row.name.clone(), version: row.version };
+    let forget = pontoon_core::planner::op::Op::ForgetBalancer { name: row.name.clone(), version: row.version };
     world.apply(ApplyPlan { ops: vec![forget] }).unwrap();
     assert!(told(&world).is_empty(), "it is gone");
 }

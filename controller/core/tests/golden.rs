@@ -557,7 +557,7 @@ fn deploy_project() -> DeployProject {
 }
 
 fn project_ops() -> Vec<Op> {
-    use pontoon_core::plan::ProjectChange::*;
+    use pontoon_core::planner::op::ProjectChange::*;
     let (deploy, service) = (7, || "web".to_owned());
     let changes = [
         Place { host: name("a") },
@@ -685,7 +685,7 @@ fn replication(at: Timestamp) -> ReplicationRow {
 }
 
 fn replication_ops() -> Vec<Op> {
-    use pontoon_core::plan::ReplicationChange::*;
+    use pontoon_core::planner::op::ReplicationChange::*;
     let (member, why) = (MemberId(2), || "why".into());
     let changes = [
         Begin,

@@ -1,9 +1,9 @@
 //! What an outage is said to do, and that it then does that.
 
 use pontoon_core::command::*;
-use pontoon_core::outage::{self, Effect, Outage};
-use pontoon_core::recovery::DataCopy;
-use pontoon_core::volumes;
+use pontoon_core::data::recovery::DataCopy;
+use pontoon_core::data::volumes;
+use pontoon_core::what_if::outage::{self, Effect, Outage};
 use pontoon_model::*;
 
 use crate::common::World;
@@ -91,7 +91,8 @@ fn a_predicted_loss_is_the_worst_case_and_not_the_age_of_the_copy() {
 
 #[test]
 fn a_drain_that_could_not_end_is_known_beforehand() {
-    let obstacles = |world: &World| pontoon_core::drain::obstacles(&world.state, &name("a"), world.now).join("; ");
+    let obstacles =
+        |world: &World| pontoon_core::what_if::drain::obstacles(&world.state, &name("a"), world.now).join("; ");
     let mut world = cluster(&["a/east"]);
     assert_eq!(obstacles(&world), "");
     deploy(&mut world, "shop", 1, 3000);

@@ -1,10 +1,11 @@
 //! Balancer ports for process types that do not speak HTTP.
 
-use crate::common::{World, assignment, refused};
-use pontoon_core::apply::ports::MAX_PORTS;
 use pontoon_core::command::*;
+use pontoon_core::traffic::ports::MAX_PORTS;
 use pontoon_core::{RejectedKind, view};
 use pontoon_model::*;
+
+use crate::common::{World, assignment, refused};
 
 fn world() -> World {
     let mut world = World::new();

@@ -5,7 +5,8 @@ mod properties;
 use std::collections::BTreeSet;
 
 use pontoon_core::command::*;
-use pontoon_core::{Outcome, RejectedKind, groups};
+use pontoon_core::placement::groups;
+use pontoon_core::{Outcome, RejectedKind};
 use pontoon_model::*;
 
 use crate::common::{World, assignment, refused};

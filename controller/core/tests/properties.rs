@@ -309,7 +309,7 @@ fn acme(world: &mut World, what: u8, n: u8) {
         .into(),
     };
     let _ = world.apply(command);
-    let due = pontoon_core::certificates::due(&world.state, world.now, n.is_multiple_of(2));
+    let due = pontoon_core::traffic::certificates::due(&world.state, world.now, n.is_multiple_of(2));
     assert!(due.next.is_none_or(|next| next > world.now), "what is due is not to come");
 }
 

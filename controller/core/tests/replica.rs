@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pontoon_core::command::*;
-use pontoon_core::{Outcome, RejectedKind, level, replica, volumes};
+use pontoon_core::data::{volume_replica, volumes};
+use pontoon_core::{Outcome, RejectedKind, level};
 use pontoon_model::*;
 use proptest::prelude::Rng;
 use proptest::test_runner::{RngAlgorithm, TestRng};
@@ -60,10 +61,10 @@ fn host(world: &World) -> HostName {
 
 /// Adds, removes and updates the replica as far as that is due. Returns whether it was updated.
 fn advance(world: &mut World) -> bool {
-    while let Some(step) = replica::next_step(&world.state, &app(), world.input().now) {
+    while let Some(step) = volume_replica::next_step(&world.state, &app(), world.input().now) {
         world.apply(AdvanceReplica { app: app(), step }).unwrap();
     }
-    let due = replica::due(&world.state, &app(), world.input().now);
+    let due = volume_replica::due(&world.state, &app(), world.input().now);
     let due = due.filter(|replica| ![&replica.host, &host(world)].iter().any(|host| world.silent.contains(host)));
     let step = due.map(|replica| ReplicaStep::Synced { generation: replica.generation, at: world.input().now });
     step.is_some_and(|step| world.apply(AdvanceReplica { app: app(), step }).is_ok())
@@ -187,7 +188,7 @@ fn without_its_host_a_snapshot_points_to_the_replica() {
 fn a_planned_failover_needs_the_host_and_keeps_its_lease() {
     let mut world = replicated(Failover::Auto);
     start(&mut world, use_replica(Takeover::Planned)).unwrap();
-    assert_eq!(replica::lease_holder(&world.state, &app()), Some(&name("a")));
+    assert_eq!(volume_replica::lease_holder(&world.state, &app()), Some(&name("a")));
     finish(&mut world).unwrap();
     assert_eq!((host(&world), copies(&world).leftovers[0].has_writes_after), (name("c"), None));
     advance(&mut world);
@@ -204,7 +205,7 @@ fn the_cluster_fails_over_only_to_a_recent_replica_of_servos_with_leases() {
     pass(&mut world, 60 * MINUTE);
     advance(&mut world);
     assert!(!fails_over(&world) && start(&mut world, use_replica(Takeover::Forced)).is_ok());
-    assert_eq!(replica::lease_holder(&world.state, &app()), None);
+    assert_eq!(volume_replica::lease_holder(&world.state, &app()), None);
 
     // A servo of the release in between needs no lease, and nobody knows that it has stopped.
     let mut world = replicated(Failover::Auto);
@@ -304,7 +305,7 @@ fn a_failover_without_its_replica_does_not_block_a_restore() {
 
 #[test]
 fn advice_passes_over_a_replica_that_is_older_or_has_failed() {
-    let advice = |world: &World| pontoon_core::recovery::advice(&world.state, &app());
+    let advice = |world: &World| pontoon_core::data::recovery::advice(&world.state, &app());
     let mut world = replicated(Failover::Manual);
     pass(&mut world, MINUTE);
     snapshot(&mut world);
@@ -381,7 +382,7 @@ impl Machines {
         } else if is_connected {
             self.assigned.remove(host);
         }
-        let by_leader = is_connected && replica::lease_holder(&world.state, &app()) == Some(host);
+        let by_leader = is_connected && volume_replica::lease_holder(&world.state, &app()) == Some(host);
         let by_replica = !self.are_apart
             && self.grantors.get(host).is_some_and(|grantor| !self.sealed.contains_key(&grantor.generation));
         if by_leader || by_replica {

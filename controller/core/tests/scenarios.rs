@@ -7,13 +7,14 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::common::World;
 use expect_test::expect_file;
-use pontoon_core::balance::{self, Bounds};
+use pontoon_core::builds::storage;
 use pontoon_core::command::*;
-use pontoon_core::plan::storage;
+use pontoon_core::placement::balance::{self, Bounds};
 use pontoon_core::{Op, Reply, view};
 use pontoon_model::*;
+
+use crate::common::World;
 
 fn op_text(op: &Op) -> String {
     match op {

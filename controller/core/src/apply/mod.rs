@@ -1,56 +1,18 @@
 //! Applies commands to the state. This is deterministic, never fails halfway, and applies or rejects a command as a whole.
 
-mod acme;
-pub(crate) mod apps;
-mod archive;
-mod autoscale;
-mod backups;
-mod deploys;
-mod dns_failover;
-pub mod edge;
-mod firewall;
-mod git;
-mod hooks;
-mod in_place;
-mod jobs;
-mod labels;
-mod limits;
-mod links;
-mod log_drains;
-mod machines;
-mod one_offs;
-pub(crate) mod ops;
-mod pools;
-pub mod ports;
-mod previews;
-mod project_apps;
-mod project_deploys;
-mod projects;
-mod promote;
-mod replica;
-mod replication;
-mod sealing;
-mod side_release;
-mod sign_in;
-mod sign_in_settings;
-mod snapshots;
-pub(crate) mod tokens;
-pub(crate) mod trust;
-mod undo;
-mod users;
-mod version_names;
-mod volume_tasks;
-mod volumes;
-mod webhooks;
+mod ops;
 
-use pontoon_model::{App, AppName, BuildFacts, TokenId};
+use pontoon_model::{AppName, BuildFacts, TokenId};
 
-use crate::command::{
-    AskBackup, BuildSource, EndBuild, ReportBuild, Rollback, RollbackFiles, RunInRelease, RunSideRelease, StartBuild,
-    StartSideBuild,
-};
-use crate::state::KeyStatus;
-use crate::{Command, Entry, KeyedCommand, Outcome, Rejected, Reply, State, level};
+use crate::apps::commands::{Rollback, RollbackFiles, RunInRelease};
+use crate::builds::commands::{BuildSource, EndBuild, RunSideRelease};
+use crate::builds::legacy_commands::{ReportBuild, StartBuild, StartSideBuild};
+use crate::command::Command;
+use crate::data::commands::AskBackup;
+use crate::entry::{Entry, KeyedCommand};
+use crate::level;
+use crate::outcome::{Outcome, Rejected, Reply};
+use crate::state::{KeyStatus, State};
 
 impl State {
     /// Applies the commands of one log entry in order and returns their outcomes. `index` is the entry's Raft index.
@@ -289,16 +251,6 @@ impl State {
         app.note = command.note.clone();
         self.put_app(app);
         Ok(Reply::Done)
-    }
-
-    pub(crate) fn app_or_reject(&self, name: &AppName) -> Result<App, Rejected> {
-        self.apps.get(name).map(|app| App::clone(app)).ok_or_else(|| self.no_such_app(name))
-    }
-
-    fn no_such_app(&self, name: &AppName) -> Rejected {
-        Rejected::not_found(format!(
-            "app {name} does not exist; `pontoon app list` shows the apps, `pontoon app create {name}` creates it"
-        ))
     }
 }
 

@@ -2,14 +2,16 @@
 
 use pontoon_model::{
     App, AppName, Architecture, Build, BuildId, BuildOutcome, BuildState, Deployment, DeploymentId, Desired, Exit,
-    Host, HostName, Live, OtherArchitecture, Phase, ProcessName, ReleaseNumber, ReleaseReason, ReleaseSettings, Servo,
+    Host, HostName, Live, OtherArchitecture, Phase, ProcessName, ReleaseNumber, ReleaseReason, ReleaseSettings,
     ServoId, ServoReport, ServoStatus, SideRelease,
 };
 
-use crate::State;
+use crate::apps::plan::rollout;
+use crate::builds::storage;
 use crate::level::{CAREFUL_DEPLOYS, FACTS, UNDO};
 use crate::placement::{self, RunsOn, Want};
-use crate::plan::{Op, rollout, storage};
+use crate::planner::op::Op;
+use crate::state::State;
 
 impl State {
     /// Applies one op. Returns false if it no longer fits the state.
@@ -229,60 +231,6 @@ impl State {
         Some(())
     }
 
-    pub(super) fn add_servo(
-        &mut self,
-        want: &Want<'_>,
-        host: &Host,
-        release: ReleaseNumber,
-        one_off: Option<Box<str>>,
-    ) -> ServoId {
-        self.claim_volumes(want.app, release, &host.name);
-        let id = ServoId(self.next_id());
-        self.put_servo(Servo {
-            id,
-            app: want.app.clone(),
-            process: want.process.clone(),
-            release,
-            deployment: want.deployment,
-            host: host.name.clone(),
-            site: host.site.clone(),
-            size: want.size,
-            created_at: self.header.time,
-            version: 0,
-            one_off,
-            desired: Desired::Run,
-            status: ServoStatus::Placed,
-            address: None,
-            restarts: 0,
-            last_exit: None,
-            limits_enforced: true,
-            waits_for: None,
-        });
-        id
-    }
-
-    pub(super) fn drain_servo(&mut self, id: ServoId, version: u64) -> Option<()> {
-        let old = self.servos.get(&id).filter(|row| row.version == version && row.desired.is_run())?.clone();
-        // A servo without traffic is in no route, so balancers need no newer version than the current one.
-        let since_version = if self.is_routed(&old) { self.header.index } else { self.header.route_version.0 };
-        let desired = Desired::Drain { since_version, since: self.header.time };
-        self.put_servo(Servo { desired, ..Servo::clone(&old) });
-        Some(())
-    }
-
-    /// Without a drain.
-    pub(super) fn stop_servo_now(&mut self, servo: &Servo) {
-        self.put_servo(Servo { desired: Desired::Stop, ..servo.clone() });
-    }
-
-    fn change_servo(&mut self, id: ServoId, version: u64, change: impl FnOnce(&mut Servo)) -> bool {
-        let Some(old) = self.servos.get(&id).filter(|row| row.version == version) else { return false };
-        let mut servo = Servo::clone(old);
-        change(&mut servo);
-        self.put_servo(servo);
-        true
-    }
-
     fn change_build(&mut self, id: BuildId, version: u64, change: impl FnOnce(&mut Build)) -> bool {
         let Some(old) = self.builds.get(&id).filter(|row| row.version == version) else { return false };
         let mut build = Build::clone(old);
@@ -342,15 +290,5 @@ impl State {
             && release.is_some_and(|release| {
                 !matches!(release.reason, ReleaseReason::Rollback { .. }) && !release.settings.watch().is_zero()
             })
-    }
-
-    pub(super) fn end_deployment(&mut self, row: Deployment, phase: Phase) {
-        if matches!(phase, Phase::Failed { .. }) {
-            self.end_side_releases(&row.app, "it failed", |beside| beside.deployment() == Some(row.id));
-        }
-        if let Some(app) = self.apps.get(&row.app).filter(|app| app.deployment == Some(row.id)).cloned() {
-            self.put_app(App { deployment: None, ..App::clone(&app) });
-        }
-        self.put_deployment(Deployment { phase, ..row });
     }
 }

@@ -1,34 +1,22 @@
 //! Commands: the changes that may enter the Raft log. Each declares its kind and feature level (`pontoon_model::wire`).
 
-mod access;
-mod accounts;
-mod apps;
-mod builds;
 mod cluster;
-mod data;
-mod git;
-mod legacy;
-mod machines;
-mod observability;
-mod projects;
-mod scaling;
-mod traffic;
 
 use pontoon_model::wire::{self, Envelope, Wire, WireError};
 
-pub use access::*;
-pub use accounts::*;
-pub use apps::*;
-pub use builds::*;
+pub use crate::access::commands::*;
+pub use crate::accounts::commands::*;
+pub use crate::apps::commands::*;
+pub use crate::builds::commands::*;
+pub use crate::builds::legacy_commands::*;
+pub use crate::data::commands::*;
+pub use crate::git_sync::commands::*;
+pub use crate::machines::commands::*;
+pub use crate::observability::commands::*;
+pub use crate::projects::commands::*;
+pub use crate::scaling::commands::*;
+pub use crate::traffic::commands::*;
 pub use cluster::*;
-pub use data::*;
-pub use git::*;
-pub use legacy::*;
-pub use machines::*;
-pub use observability::*;
-pub use projects::*;
-pub use scaling::*;
-pub use traffic::*;
 
 use crate::level;
 

@@ -14,8 +14,9 @@ use pontoon_model::wire::WireError;
 use pontoon_model::{IdempotencyKey, Timestamp, wire};
 use serde::{Deserialize, Serialize};
 
+use super::State;
 use super::recent::{Limits, RecentAnswers};
-use crate::{Outcome, Rejected, Reply, State};
+use crate::outcome::{Outcome, Rejected, RejectedKind, Reply};
 
 /// How many answers to keys of controllers are kept. The latest retry comes after a failover, during which only the commands in
 /// flight and those queued behind them are applied. At about 100 bytes each this is at most 6 MB.
@@ -174,6 +175,18 @@ impl Answers {
                 self.forgotten_upto
             )
         })
+    }
+}
+
+impl Rejected {
+    /// There is no room to remember another client's idempotency key.
+    pub(crate) fn no_room() -> Self {
+        let message = format!(
+            "the controllers remember at most {CLIENT_KEPT} changes with an Idempotency-Key, and that limit was \
+             reached in the last {} minutes; send it later, or without the key",
+            CLIENT_KEPT_FOR.as_secs() / 60
+        );
+        Self { kind: RejectedKind::Busy, message }
     }
 }
 

@@ -9,7 +9,7 @@ use pontoon_model::{
 };
 
 use super::State;
-use crate::groups;
+use super::groups::{has_volumes_on, is_left_behind};
 
 impl State {
     /// The volumes of all apps.
@@ -29,8 +29,8 @@ impl State {
 
     /// Whether the servo is to be replaced on another host. It stays on a drained host until its volumes or its group's have moved.
     pub(crate) fn must_leave(&self, servo: &Servo) -> bool {
-        let stays = || self.uses_volumes(servo) || groups::has_volumes_on(self, &servo.app, &servo.host);
-        groups::is_left_behind(self, servo)
+        let stays = || self.uses_volumes(servo) || has_volumes_on(self, &servo.app, &servo.host);
+        is_left_behind(self, servo)
             || self.is_left(&servo.host) && (self.host_is(&servo.host, HostState::Lost) || !stays())
     }
 

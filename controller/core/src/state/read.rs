@@ -10,8 +10,8 @@ use pontoon_model::{
     ReleaseNumber, ReleaseReason, RouteVersion, Scale, Servo, ServoId, SideRelease, Timestamp, TokenId, WebhooksRow,
 };
 
+use super::retention::KEPT_PER_APP;
 use super::{Acme, Edge, Settings, State, Trust};
-use crate::plan::KEPT_PER_APP;
 
 impl State {
     /// Raft index of the last applied entry.

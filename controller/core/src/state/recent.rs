@@ -187,7 +187,7 @@ impl RecentAnswers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Reply;
+    use crate::outcome::Reply;
 
     #[test]
     fn a_clone_has_the_answers_from_before_it_was_made_and_none_from_after() {

@@ -15,8 +15,8 @@ use pontoon_model::{
 };
 
 use super::State;
-use crate::plan::overdue::is_coming_up;
-use crate::plan::{KEPT_PER_APP, surplus_releases};
+use super::progress::is_coming_up;
+use super::retention::{KEPT_PER_APP, surplus_releases};
 
 /// Never serialized; [`State::rebuild_indexes`] recomputes it.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -284,7 +284,7 @@ impl State {
             || self.unsettled.ended_builds(name).count() > KEPT_PER_APP
             || self.unsettled.over_deployments(name).count() > KEPT_PER_APP
             || !self.has_wanted_servos(app)
-            || crate::groups::is_apart(self, name)
+            || super::groups::is_apart(self, name)
     }
 
     /// Whether exactly the wanted servos of the live deployment should run, all on hosts that are not lost.

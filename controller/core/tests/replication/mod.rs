@@ -6,9 +6,10 @@ mod simulation;
 use std::time::Duration;
 
 use pontoon_core::command::*;
-use pontoon_core::plan::ReplicationChange as Change;
-use pontoon_core::replication::Survives;
-use pontoon_core::{RejectedKind, State, check, internal};
+use pontoon_core::data::postgres_replication::Survives;
+use pontoon_core::planner::op::ReplicationChange as Change;
+use pontoon_core::view::internal_names;
+use pontoon_core::{RejectedKind, State, check};
 use pontoon_model::*;
 
 use crate::common::refused;
@@ -64,7 +65,7 @@ fn members_spread_over_sites_and_say_what_they_survive() {
 
 #[test]
 fn an_outage_of_one_member_is_survived_and_one_of_two_is_not() {
-    use pontoon_core::outage::Effect::{ElectsPrimary, LosesMembers, LosesVolumes};
+    use pontoon_core::what_if::outage::Effect::{ElectsPrimary, LosesMembers, LosesVolumes};
     let cluster = settled(&THREE_SITES);
     let (primary, standbys) = (primary(&cluster), standbys(&cluster));
     let [one, other] = [&*standbys[0], &standbys[1]];
@@ -243,7 +244,7 @@ fn a_drained_host_is_emptied_with_or_without_a_spare_one() {
 fn a_link_writes_to_the_primary_and_reads_from_the_nearest_standby() {
     let mut cluster = settled(&THREE_SITES);
     let near: HostName = name(&standbys(&cluster)[1]);
-    let table = internal::table(&cluster.world.state, &near);
+    let table = internal_names::table(&cluster.world.state, &near);
     let ranked = |port| {
         let mut targets = table.apps[&name("db")].targets(ReplicationRow::MEMBERS_NAME, port).unwrap().clone();
         targets.sort_by_key(|target| target.rank);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pontoon_core::command::{DrainHost, Restart};
-use pontoon_core::plan::ReplicationChange;
+use pontoon_core::planner::op::ReplicationChange;
 use proptest::prelude::Rng;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use pontoon_consensus::{Proposer, StateFeed};
-use pontoon_core::balance::{self, Bounds};
 use pontoon_core::command::Restart;
+use pontoon_core::placement::balance::{self, Bounds};
 use pontoon_core::{State, level};
 use pontoon_model::{App, AppName, Host, Release, Timestamp};
 use tokio::time::{Instant, sleep};

@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_api::states::ReleaseState;
 use pontoon_api::{self as api, runtimes};
-use pontoon_core::plan::rollout;
-use pontoon_core::{State, view};
+use pontoon_core::State;
+use pontoon_core::apps::plan::rollout;
+use pontoon_core::state::host_names::default_host;
+use pontoon_core::state::progress::{has_completed, is_finished_job};
 use pontoon_model::{
     App, AppName, Deployment, Exit, MemoryBytes, Phase, ProcessName, Release, Scale, Servo, ServoStatus,
 };
@@ -13,7 +15,7 @@ use pontoon_model::{
 pub(crate) type WaitReasons = BTreeMap<AppName, Vec<String>>;
 
 pub(crate) fn app(state: &State, app: &App, waiting: &WaitReasons) -> api::App {
-    let host = view::default_host(state, app);
+    let host = default_host(state, app);
     let processes: BTreeSet<&ProcessName> = match state.live_release(&app.name) {
         // The scale of a process type that it has dropped is kept for a rollback, but nothing runs by it.
         Some(live) => live.processes.keys().collect(),
@@ -70,10 +72,9 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
         .filter(|servo| state.is_ready(servo))
         .collect();
     let mut servos = state.servos_of(&row.app).filter(|servo| servo.deployment == row.id && servo.one_off.is_none());
-    let completed =
-        servos.find(|servo| rollout::has_completed(state, servo) && !rollout::is_finished_job(state, servo)).map(
-            |servo| format!("servo {} exited with code 0; it is restarted with a backoff of up to a minute", servo.id),
-        );
+    let completed = servos.find(|servo| has_completed(state, servo) && !is_finished_job(state, servo)).map(|servo| {
+        format!("servo {} exited with code 0; it is restarted with a backoff of up to a minute", servo.id)
+    });
     api::Deployment {
         user: row.user.clone(),
         id: row.id,

@@ -6,7 +6,8 @@ use axum::extract::State as Context;
 use pontoon_api::Changed;
 use pontoon_api::projects::NamedProject;
 use pontoon_core::command::{AddToProject, CreateApp};
-use pontoon_core::{State, level, view};
+use pontoon_core::state::host_names::default_host_of;
+use pontoon_core::{State, level};
 use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, ProjectName, Secret, SecretPlace};
 
@@ -40,7 +41,7 @@ pub(crate) fn project_for(caller: &Caller, wanted: Option<ProjectName>) -> ApiRe
 /// A new app gets the data that is kept under its name, and the requests for its host name. Neither may be another project's.
 pub(crate) fn check_name(state: &State, caller: &Caller, name: &AppName) -> ApiResult<()> {
     let is_used = state.app(name).is_some() || state.has_data(name) || state.group_named(name).is_some();
-    let host = view::default_host_of(state, name);
+    let host = default_host_of(state, name);
     let is_project = state.project(&name.into()).is_some_and(|project| !caller.can_read_project(project));
     if (is_used && !caller.can_change(name))
         || is_project

@@ -5,7 +5,7 @@ use std::time::Duration;
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::State;
-use pontoon_core::plan::rollout;
+use pontoon_core::state::progress::is_finished_job;
 use pontoon_model::{App, AppName, ProcessName, Servo};
 use pontoon_proto::RequestCounts;
 
@@ -45,7 +45,7 @@ fn processes_down(state: &State, app: &App) -> Vec<Problem> {
         release.iter().flat_map(|release| release.processes.keys()).filter(|process| **process != ProcessName::web());
     let problem = |process: &ProcessName| {
         let is_ready = |servo: &Servo| {
-            (state.is_ready(servo) || rollout::is_finished_job(state, servo))
+            (state.is_ready(servo) || is_finished_job(state, servo))
                 && servo.process == *process
                 && servo.one_off.is_none()
         };

@@ -4,7 +4,8 @@ use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::side_release::{Promote, SetSideRelease, SideRelease};
 use pontoon_api::states::SideReleaseState;
-use pontoon_core::{State, command, view};
+use pontoon_core::state::host_names::host_of_beside;
+use pontoon_core::{State, command};
 use pontoon_model::{self as model, AppName, ProcessName, ReleaseNumber, SideReleaseOrigin};
 
 use super::convert;
@@ -66,7 +67,7 @@ fn to_response(state: &State, app: &model::App, beside: &model::SideRelease) -> 
     let is_ready = |servo: &&std::sync::Arc<model::Servo>| {
         Some(servo.deployment) == deployment && servo.process == web && state.is_ready(servo)
     };
-    let host = beside.release().map(|release| view::host_of_beside(state, &app.name, release));
+    let host = beside.release().map(|release| host_of_beside(state, &app.name, release));
     SideRelease {
         release: beside.release(),
         build,

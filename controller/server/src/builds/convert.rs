@@ -1,7 +1,8 @@
 //! Converts builds to REST responses.
 
 use pontoon_api::{self as api, runtimes};
-use pontoon_core::{State, data_folders};
+use pontoon_core::State;
+use pontoon_core::apps::data_folders;
 use pontoon_model::{Build, BuildOutcome, BuildState};
 
 use crate::apps::convert::WaitReasons;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pontoon_consensus::{Peers, Proposer, StateFeed};
-use pontoon_core::plan::storage;
+use pontoon_core::builds::storage;
 use pontoon_core::{Plan, level};
 use pontoon_model::ControllerId;
 

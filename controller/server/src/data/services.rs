@@ -7,8 +7,9 @@ use pontoon_api::services::{Attachment, CreateService, CreatedService, Kind, Ser
 use pontoon_api::source::MAX_PACKED;
 use pontoon_api::states::ServiceState;
 use pontoon_api::{Build, SetScale, StartBuild};
-use pontoon_core::replication::{Members, check_room};
-use pontoon_core::{State, command, level, replica, volumes};
+use pontoon_core::data::postgres_replication::{Members, check_room};
+use pontoon_core::data::{volume_replica, volumes};
+use pontoon_core::{State, command, level};
 use pontoon_kit::clock;
 use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, Digest, Failover, HostName, Link, MemoryBytes, ReplicationRow, Runtime, ServiceSettings};
@@ -17,9 +18,8 @@ use pontoon_proto::ReportedUsage;
 use super::recipes::{Additions, Recipe, is_built_in, is_bundle_built_in};
 use super::replication::{self, Replicas};
 use super::volumes::handlers::last_snapshot;
-use crate::apps::env;
 use crate::apps::handlers::set_scale;
-use crate::apps::membership;
+use crate::apps::{env, membership};
 use crate::builds;
 use crate::rest::Api;
 use crate::rest::caller::Caller;
@@ -198,7 +198,7 @@ pub(crate) fn check_new(state: &State, body: &CreateService) -> ApiResult<()> {
     match replicas_of(body)? {
         Replicas::None => {}
         Replicas::Members => check_replicas(state, body)?,
-        Replicas::Volumes(_) => replica::check_sites(state, name)?,
+        Replicas::Volumes(_) => volume_replica::check_sites(state, name)?,
     }
     Ok(())
 }
@@ -374,7 +374,7 @@ pub(crate) async fn update(
     Path(name): Path<AppName>,
     Json(body): Json<UpdateService>,
 ) -> ApiResult<Applied<Build>> {
-    let replica = replica::wanted(&api.feed.snapshot(), &name);
+    let replica = volume_replica::wanted(&api.feed.snapshot(), &name);
     update_recipe(&api, key, &name, &body, replica).await
 }
 

@@ -3,7 +3,9 @@
 use axum::extract::State as Context;
 use pontoon_api::source::MAX_PACKED;
 use pontoon_api::{ErrorCode, StartBuild};
-use pontoon_core::{State, data_folders, view};
+use pontoon_core::State;
+use pontoon_core::apps::data_folders;
+use pontoon_core::state::host_names::default_host;
 use pontoon_model::git::{Attempt, GitRow, Outcome};
 use pontoon_model::{AppName, Build, BuildOutcome, BuildState, Commit, Phase};
 use pontoon_source::packed::secret_warning;
@@ -64,7 +66,7 @@ fn outcome_of(state: &State, build: &Build) -> Option<Outcome> {
 }
 
 pub(super) fn url_of(state: &State, app: &AppName) -> Option<String> {
-    urls(state, &view::default_host(state, state.app(app)?)).into_iter().next()
+    urls(state, &default_host(state, state.app(app)?)).into_iter().next()
 }
 
 /// Makes a refusal the outcome of `attempt`. Errors that may pass are returned, so that the commit is tried again.

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use pontoon_core::plan::{HostsSeen, PlanInput, plan, plan_again, plan_everything};
+use pontoon_consensus::{Proposer, StateFeed};
+use pontoon_core::plan::{HostsSeen, plan, plan_again, plan_everything};
+use pontoon_core::planner::PlanInput;
 use pontoon_core::{Command, KeyedCommand, Plan, State};
 use pontoon_kit::Blocking;
 
 use super::{LeaderMemory, LeaderTask, Term, WaitReasons};
-use pontoon_consensus::{Proposer, StateFeed};
 
 /// Longest pause between plans, in case no event announced a change. Planning a settled cluster is cheap.
 const MAX_PAUSE: Duration = Duration::from_secs(1);

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use pontoon_core::placement::Shortage;
-use pontoon_core::plan::{Plan, PlanInput, plan};
+use pontoon_core::plan::plan;
+use pontoon_core::planner::{Plan, PlanInput};
 use pontoon_core::{BalancerStatus, HostHeartbeat, Observed, State};
 use pontoon_model::{AppName, HostState, MemoryBytes};
 

@@ -6,8 +6,8 @@ use axum::extract::State as Context;
 use axum::response::Response;
 use pontoon_api::query::BalanceQuery;
 use pontoon_api::{ChangeLabels, Changed, DrainCheck, Host, NextToBalance};
-use pontoon_core::balance::{self, Bounds};
 use pontoon_core::command::{DrainHost, LabelHost};
+use pontoon_core::placement::balance::{self, Bounds};
 use pontoon_model::{App, HostName, Release};
 
 use super::convert;
@@ -48,7 +48,8 @@ pub(crate) async fn check_drain(
         return Err(ApiError::not_found(format!("there is no host {host}; `pontoon hosts` lists them")));
     }
     let now = api.feed.now();
-    json_on_worker(move || Json(DrainCheck { obstacles: pontoon_core::drain::obstacles(&state, &host, now) })).await
+    json_on_worker(move || Json(DrainCheck { obstacles: pontoon_core::what_if::drain::obstacles(&state, &host, now) }))
+        .await
 }
 
 pub(crate) async fn drain(

@@ -65,7 +65,8 @@ fn add_apps(all: &mut Metrics, state: &State) {
 
 fn add_volumes(all: &mut Metrics, state: &State, now: Timestamp) {
     for row in state.copies() {
-        let replica = pontoon_core::replica::current(state, &row.app).and_then(|replica| replica.synced_at);
+        let replica =
+            pontoon_core::data::volume_replica::current(state, &row.app).and_then(|replica| replica.synced_at);
         let snapshot = row.copies.snapshots.last().map(|snapshot| snapshot.at);
         for (name, at) in
             [("pontoon_volume_replica_age_seconds", replica), ("pontoon_volume_snapshot_age_seconds", snapshot)]

@@ -2,8 +2,10 @@
 
 use pontoon_api::projects as api;
 use pontoon_api::states::{ProjectDeployState, StepState as Shown};
-use pontoon_core::plan::rollout;
-use pontoon_core::{State, certificates, view};
+use pontoon_core::State;
+use pontoon_core::state::host_names::default_host_of;
+use pontoon_core::state::progress::{has_completed, is_finished_job};
+use pontoon_core::traffic::certificates;
 use pontoon_model::{AppName, Domain, ProcessName, Project, ProjectDeploy, ProjectName, Servo, Step, StepState};
 
 use crate::apps::convert::{WaitReasons, app, urls};
@@ -68,13 +70,13 @@ fn service(state: &State, name: &AppName) -> Option<api::ProjectService> {
 /// Whether the app is a job whose servos have all ended with code 0.
 pub(super) fn has_finished(state: &State, app: &AppName) -> bool {
     let mut servos = state.servos_of(app).filter(|servo| state.is_live(servo) && servo.one_off.is_none()).peekable();
-    servos.peek().is_some() && servos.all(|servo| rollout::is_finished_job(state, servo))
+    servos.peek().is_some() && servos.all(|servo| is_finished_job(state, servo))
 }
 
 /// At one of its own domains, if it has any.
 pub(super) fn url_of_app(state: &State, app: &AppName) -> String {
     let own = state.edge().domains_of(app).map(|row| &row.domain).find(|domain| !domain.host().contains('*'));
-    own.map_or_else(|| format!("{}/", url_of(state, &view::default_host_of(state, app))), |own| url_at(state, own))
+    own.map_or_else(|| format!("{}/", url_of(state, &default_host_of(state, app))), |own| url_at(state, own))
 }
 
 pub(super) fn url_at(state: &State, domain: &Domain) -> String {
@@ -130,7 +132,7 @@ fn awaited(deploy: &ProjectDeploy, step: &Step) -> Option<String> {
 }
 
 fn last_exit(state: &State, step: &Step) -> Option<String> {
-    let is_started_again = |servo: &Servo| servo.one_off.is_none() && !rollout::has_completed(state, servo);
+    let is_started_again = |servo: &Servo| servo.one_off.is_none() && !has_completed(state, servo);
     let mut servos = state.servos_of(&step.app).filter(|servo| Some(servo.deployment) == step.deployment);
     let exit = servos.find_map(|servo| servo.last_exit.as_ref().filter(|_| is_started_again(servo)))?;
     Some(format!("it has exited with code {}, and is started again", exit.code))

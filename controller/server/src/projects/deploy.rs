@@ -148,7 +148,9 @@ fn check_scopes(caller: &Caller, state: &State, project: &Project) -> ApiResult<
     }
     // Its group would get the snapshots that are kept under one of these names.
     let is_new = caller.user().is_some() && state.project(&project.name).is_none_or(|known| known.group.is_none());
-    for name in pontoon_core::groups::names_for(&project.name).filter(|name| is_new && state.app(name).is_none()) {
+    for name in
+        pontoon_core::placement::groups::names_for(&project.name).filter(|name| is_new && state.app(name).is_none())
+    {
         check_name(state, caller, &name)?;
     }
     Ok(())

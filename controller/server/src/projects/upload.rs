@@ -7,7 +7,8 @@ use axum::extract::State as Context;
 use http::HeaderMap;
 use pontoon_api::projects::ProjectPlan;
 use pontoon_api::query::DeployProjectQuery;
-use pontoon_core::{State, groups, level};
+use pontoon_core::placement::groups;
+use pontoon_core::{State, level};
 use pontoon_model::ProjectName;
 use pontoon_source::compose::{self, Options, Project, Tree, Upload};
 

@@ -5,22 +5,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::Stream;
-use pontoon_core::{KeyedCommand, State, command, internal, level, view};
+use pontoon_consensus::{Leadership, Proposer, Reads, StateFeed};
+use pontoon_core::view::{self, internal_names};
+use pontoon_core::{KeyedCommand, State, command, level};
 use pontoon_kit::{CancellationToken, Peer, Role, rpc};
 use pontoon_model::{BuildFacts, HostName, MachineRole, RuntimeKind, wire};
 use pontoon_proto::services::Agents;
 use pontoon_proto::{
     AgentDirective, AgentHello, AgentMessage, AppList, BalancerSources, BlobPart, BlobRequest, BlobStored, LogChunk,
-    LogPushed, TerminalPart, TunnelAnswer, TunnelPart,
+    LogPushed, TerminalPart, TunnelAnswer, TunnelPart, legacy, session,
 };
-use pontoon_proto::{legacy, session};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::agent_blobs::BlobAccess;
+use super::agent_blobs::{self, BlobAccess};
 use super::clones::Newcomer;
 use super::directory::Outbox;
 use super::known::{self, Capabilities};
@@ -29,13 +30,12 @@ use super::runtimes::{self, RuntimesFeed};
 use super::usage::UsageReports;
 use super::{
     AgentDirectory, BalancerSourcesFeed, ConnectedMachines, ControllersFeed, Heartbeats, LEAVE_GRACE, Logs,
-    OUTBOX_CAPACITY, SESSION_TIMEOUT, Terminals, Tunnels, agent_blobs, key_of, members, peering, push_trust, sources,
+    OUTBOX_CAPACITY, SESSION_TIMEOUT, Terminals, Tunnels, key_of, members, peering, push_trust, sources,
     wait_until_leaderless,
 };
 use crate::blobs::{BlobStore, Fetcher, Replicator};
 use crate::sealing::SealingKeys;
 use crate::trust::TrustUpdates;
-use pontoon_consensus::{Leadership, Proposer, Reads, StateFeed};
 
 /// The gRPC service for agents.
 #[derive(Clone)]
@@ -325,7 +325,7 @@ impl AgentsService {
         let (mut feed, mut sent) = (self.feed.clone(), None);
         let mut state = feed.at(index).await;
         loop {
-            let (table, version) = (internal::table(&state, host), state.plan_version());
+            let (table, version) = (internal_names::table(&state, host), state.plan_version());
             if sent.as_ref() != Some(&table) {
                 let pushed = outbox.send_timeout(Ok(AgentDirective::Internal(table.clone())), SESSION_TIMEOUT).await;
                 pushed.map_err(|_| Status::deadline_exceeded("the agent does not read its internal names"))?;

@@ -9,7 +9,8 @@ use pontoon_api::edge::{
     AddDomain, Certificate, ChangeTraffic, Domain, DomainAdded, PutCertificate, SetBaseDomain, Traffic,
 };
 use pontoon_api::query::{AppQuery, DomainQuery};
-use pontoon_core::{State, command, view};
+use pontoon_core::state::host_names::default_host_of;
+use pontoon_core::{State, command};
 use pontoon_kit::clock;
 use pontoon_model::{self as model, AppName, CertificateOrigin, Digest, SecretPlace, Timestamp};
 use serde_json::Value;
@@ -57,7 +58,7 @@ pub(crate) async fn add_domain(
     let domain = parse(&domain)?;
     domain.check_reachable().map_err(|error| ApiError::invalid(error.to_string()))?;
     api.feed.look(|state| check_host(state, &caller, &app, &domain))?;
-    if api.feed.look(|state| state.app(&app).is_some() && view::default_host_of(state, &app) == domain.host()) {
+    if api.feed.look(|state| state.app(&app).is_some() && default_host_of(state, &app) == domain.host()) {
         return Err(ApiError::new(
             ErrorCode::Conflict,
             format!("{} is the default host name of {app}; choose another host name", domain.host()),

@@ -2,7 +2,8 @@
 
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
-use pontoon_core::{State, certificates};
+use pontoon_core::State;
+use pontoon_core::traffic::certificates;
 use pontoon_kit::clock;
 use pontoon_model::{DnsTrouble, Timestamp};
 

@@ -3,7 +3,7 @@
 use pontoon_api::replication::{Member, Replication};
 use pontoon_api::states::{MemberRole, MemberState, Survives};
 use pontoon_core::State;
-use pontoon_core::replication::{self, Members};
+use pontoon_core::data::postgres_replication::{self, Members};
 use pontoon_model::{self as model, AppName, HostState, MemberId, ReplicationRow, ServoStatus, Standing};
 use pontoon_proto::ReportedUsage;
 
@@ -20,9 +20,9 @@ pub(crate) fn replication(state: &State, app: &AppName, usage: &[ReportedUsage])
         failover_possible: members.can_fail_over(),
         settled: members.is_settled(),
         survives: match members.survives() {
-            replication::Survives::Site => Survives::Site,
-            replication::Survives::Host => Survives::Host,
-            replication::Survives::Nothing => Survives::Nothing,
+            postgres_replication::Survives::Site => Survives::Site,
+            postgres_replication::Survives::Host => Survives::Host,
+            postgres_replication::Survives::Nothing => Survives::Nothing,
         },
         members: members.all().map(|(id, row)| member(members, id, row, usage)).collect(),
         survivor: members.survivor().ok(),

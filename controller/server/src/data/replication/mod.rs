@@ -7,7 +7,8 @@ use axum::extract::State as Context;
 use pontoon_api::Changed;
 use pontoon_api::replication::{ForceFailover, ReplicasSet, SetReplicas};
 use pontoon_api::services::UpdateService;
-use pontoon_core::{command, replica};
+use pontoon_core::command;
+use pontoon_core::data::volume_replica;
 use pontoon_model::{AppName, Capability, Failover, ReplicationRow, ServiceSettings};
 
 use super::services;
@@ -63,7 +64,7 @@ pub(crate) async fn set_replicas(
     let service = service
         .ok_or_else(|| ApiError::conflict(format!("{app} is not a running service; see `pontoon service list`")))?;
     let replicas = Replicas::of(&service.kind, body.replicas, body.failover)?;
-    if replicas.of_volumes() != replica::wanted(&state, &app) && replicas != Replicas::Members {
+    if replicas.of_volumes() != volume_replica::wanted(&state, &app) && replicas != Replicas::Members {
         let how = UpdateService::default();
         let Applied { index, body } = services::update_recipe(&api, key, &app, &how, replicas.of_volumes()).await?;
         return Ok(Applied { index, body: ReplicasSet { build: Some(body.id) } });

@@ -6,7 +6,7 @@ use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_api::states::{MemberRole, MemberState, ServiceState};
 use pontoon_core::State;
-use pontoon_core::replication::{Members, Survives};
+use pontoon_core::data::postgres_replication::{Members, Survives};
 use pontoon_model::{AppName, HostState, ReplicationRow, Stage};
 
 use super::describe;

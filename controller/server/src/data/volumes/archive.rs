@@ -7,9 +7,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
+use pontoon_core::State;
 use pontoon_core::command::{AdvanceWalArchive, ArchiveStep};
-use pontoon_core::volumes::{Disposal, disposal};
-use pontoon_core::{State, archive};
+use pontoon_core::data::volumes::{Disposal, disposal};
+use pontoon_core::data::wal_archive;
 use pontoon_kit::next_tick;
 use pontoon_model::{AppName, ArchivePosition, ChunkHeader, ChunkSeries, Place, Servo, Timestamp, WalHistory};
 use pontoon_proto::Transfer;
@@ -50,12 +51,12 @@ pub(super) async fn archive_all(copier: &Copier) {
     loop {
         next_tick(POLL).await;
         let (state, now) = (copier.feed.snapshot(), copier.feed.now());
-        let has_work = |app: &AppName| archive::is_wanted(&state, app) || open_history(&state, app).is_some();
+        let has_work = |app: &AppName| wal_archive::is_wanted(&state, app) || open_history(&state, app).is_some();
         running.retain(|app, _| has_work(app));
         for app in state.volumes().map(|row| &row.app).filter(|app| has_work(app)) {
             let start = || AbortOnDropHandle::new(pontoon_kit::spawn(copier.clone().keep_archiving(app.clone())));
             running.entry(app.clone()).or_insert_with(start);
-            if archive::is_first_base_due(&state, app, now)
+            if wal_archive::is_first_base_due(&state, app, now)
                 && let Err(error) = copier.advance(app, ArchiveStep::TakeFirstBase).await
             {
                 tracing::debug!(%app, %error, "could not start a base backup");
@@ -71,7 +72,7 @@ pub(super) async fn delete_expired(copier: &Copier) {
         failed.retain(|_, at| at.elapsed() < DELETE_BACKOFF);
         let state = copier.feed.snapshot();
         for app in state.copies().map(|row| &row.app) {
-            for (series, chunks) in archive::expired(&state, app) {
+            for (series, chunks) in wal_archive::expired(&state, app) {
                 if !failed.contains_key(&series.id)
                     && let Err(error) = copier.delete_chunks(&state, app, series, chunks).await
                 {
@@ -100,12 +101,12 @@ impl Copier {
             // A new primary has no slot that holds its WAL yet.
             let is_known = known.replace(server.id) == Some(server.id);
             // A switchover waits for that.
-            let is_awaited = failing_since.is_none() && archive::lags_behind_members(&state, &app).is_some();
+            let is_awaited = failing_since.is_none() && wal_archive::lags_behind_members(&state, &app).is_some();
             if is_known && !is_awaited && Instant::now() < due {
                 continue;
             }
             let started = Instant::now();
-            let round = match archive::is_wanted(&state, &app) {
+            let round = match wal_archive::is_wanted(&state, &app) {
                 true => self.archive(server, if is_awaited { Duration::ZERO } else { IDLE_INTERVAL }).await,
                 false => self.stop_archiving(&state, server).await,
             };
@@ -124,7 +125,7 @@ impl Copier {
     }
 
     async fn stop_archiving(&self, state: &State, server: &Servo) -> io::Result<()> {
-        if archive::has_base_backups(state, &server.app) {
+        if wal_archive::has_base_backups(state, &server.app) {
             self.backup_script(server, "release").await?;
         }
         self.advance(&server.app, ArchiveStep::End).await.map(drop)
@@ -169,7 +170,7 @@ impl Copier {
     ) -> io::Result<()> {
         let (app, state, number) = (&server.app, self.feed.snapshot(), history.next_chunk);
         let row = state.volumes_of(app).ok_or_else(|| io::Error::other("the volumes are gone"))?;
-        let place = archive::chunk_place(&state, row);
+        let place = wal_archive::chunk_place(&state, row);
         let series = match history.series.last().filter(|last| Some(last.id) == *own && last.place == place) {
             Some(last) => last.clone(),
             None => {

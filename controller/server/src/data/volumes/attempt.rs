@@ -5,7 +5,8 @@ use std::io;
 use std::time::Duration;
 
 use pontoon_core::command::{AdvanceVolumeTask, TaskStep};
-use pontoon_core::{Reply, State, archive, volumes};
+use pontoon_core::data::{volumes, wal_archive};
+use pontoon_core::{Reply, State};
 use pontoon_kit::clock;
 use pontoon_model::{
     AppName, HostName, HostState, Location, Place, RecoveryTarget, ServoStatus, Timestamp, VolumeAction,
@@ -73,7 +74,7 @@ impl Attempt<'_> {
             Some((kind, servo, command)) => (Some(kind), Transfer::Dump { servo, command }),
             None => (None, Transfer::Pack { app: self.app.clone(), folders: row.folders(), stopped: false }),
         };
-        let base = match server.filter(|_| dump_of.is_some() && archive::has_base_backups(state, self.app)) {
+        let base = match server.filter(|_| dump_of.is_some() && wal_archive::has_base_backups(state, self.app)) {
             Some(server) => Some((server, self.copier.wal_start(server).await)),
             None => None,
         };

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use axum::extract::State as Context;
 use pontoon_api::Changed;
 use pontoon_api::volumes::{AppData, Prune, RunningTask, Volume};
-use pontoon_core::command::TaskStep;
-use pontoon_core::{State, command, replica};
+use pontoon_core::State;
+use pontoon_core::command::{self, TaskStep};
+use pontoon_core::data::volume_replica;
 use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, Copies, Takeover, Timestamp, VolumeAction, VolumeTask, VolumesRow};
 use pontoon_proto::ReportedUsage;
@@ -81,7 +82,7 @@ fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData {
         restorable,
         archive_error: archive.error,
         replica: super::replica::describe(state, app),
-        architecture: pontoon_core::volumes::data_architecture(state, app).cloned(),
+        architecture: pontoon_core::data::volumes::data_architecture(state, app).cloned(),
     }
 }
 
@@ -125,7 +126,7 @@ pub(crate) async fn start(
     }
     if let VolumeAction::UseReplica { how, .. } = action {
         // Controllers of an earlier version could not read the command. They have no replicas.
-        replica::usable(&state, &app, how, api.feed.now())?;
+        volume_replica::usable(&state, &app, how, api.feed.now())?;
     }
     if let VolumeAction::Restore { from: Some(source), .. } = &mut action {
         *source = Owner::of(&state, &caller, source)?.0;

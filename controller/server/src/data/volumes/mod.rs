@@ -22,7 +22,8 @@ use std::time::Duration;
 
 use pontoon_consensus::{Peers, Proposer, Reads, StateFeed};
 use pontoon_core::command::TaskStep;
-use pontoon_core::{Command, Reply, State, volumes};
+use pontoon_core::data::volumes;
+use pontoon_core::{Command, Reply, State};
 use pontoon_model::{AppName, ControllerId, Servo, VolumeTask, VolumesRow};
 use tokio::time::{sleep, timeout};
 

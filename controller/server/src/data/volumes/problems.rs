@@ -4,7 +4,8 @@ use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_api::states::ServiceState;
 use pontoon_api::volumes::Volume;
-use pontoon_core::{State, recovery, replica, volumes};
+use pontoon_core::State;
+use pontoon_core::data::{recovery, volume_replica, volumes};
 use pontoon_kit::clock;
 use pontoon_model::{
     App, AppName, Failover, HostState, Leftover, Loss, Replica, Takeover, Timestamp, VolumeAction, VolumesRow,
@@ -152,11 +153,11 @@ fn replica_behind(state: &State, app: &AppName, now: Timestamp) -> Option<Proble
 
 /// The replica is there, but the app could not run on its host.
 fn replica_unusable(state: &State, VolumesRow { app, host, .. }: &VolumesRow, now: Timestamp) -> Option<Problem> {
-    replica::current(state, app)
+    volume_replica::current(state, app)
         .filter(|replica| replica.synced_at.is_some() && state.host_is(&replica.host, HostState::Up))?;
-    let is_due = state.host_is(host, HostState::Lost) && replica::wanted(state, app) == Some(Failover::Auto);
+    let is_due = state.host_is(host, HostState::Lost) && volume_replica::wanted(state, app) == Some(Failover::Auto);
     let how = if is_due && state.volume_task(app).is_none() { Takeover::Automatic } else { Takeover::Forced };
-    let why = replica::usable(state, app, how, now).err()?.message;
+    let why = volume_replica::usable(state, app, how, now).err()?.message;
     Some(Problem::of_app(Warning, Kind::ReplicaUnusable, app, format!("it cannot fail over: {why}")))
 }
 

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use pontoon_core::archive;
+use pontoon_core::data::wal_archive;
 use pontoon_model::{
     AppName, BaseBackup, BaseReason, Copies, Loss, RecoveryTarget, Servo, Timestamp, VolumeSnapshot, WalStart,
 };
@@ -21,7 +21,7 @@ const OPTIONAL_ROUND: Duration = Duration::from_secs(15);
 impl Copier {
     /// Before a base backup: the first chunk that it will need, or `None` if archiving is turned off.
     pub(super) async fn wal_start(&self, server: &Servo) -> io::Result<Option<WalStart>> {
-        if !self.feed.look(|state| archive::is_wanted(state, &server.app)) {
+        if !self.feed.look(|state| wal_archive::is_wanted(state, &server.app)) {
             return Ok(None);
         }
         self.archive(server, Duration::ZERO).await?;

@@ -5,8 +5,9 @@ use std::io;
 use std::time::Duration;
 
 use pontoon_api::volumes;
+use pontoon_core::State;
 use pontoon_core::command::{AdvanceReplica, ReplicaStep};
-use pontoon_core::{State, replica};
+use pontoon_core::data::volume_replica;
 use pontoon_kit::next_tick;
 use pontoon_model::{AppName, HostName, HostState, Replica, VolumeAction};
 use pontoon_proto::volumes::Reading;
@@ -47,10 +48,11 @@ pub(super) async fn keep_replicas(copier: &Copier) {
     let wanted = |state: &State| {
         let with_replica = state.copies().filter(|row| row.copies.replica.is_some()).map(|row| &row.app);
         let without = state.volumes().map(|row| &row.app).filter(|app| {
-            replica::wanted(state, app).is_some() && state.copies_of(app).is_none_or(|copies| copies.replica.is_none())
+            volume_replica::wanted(state, app).is_some()
+                && state.copies_of(app).is_none_or(|copies| copies.replica.is_none())
         });
         let is_idle = |app: &&AppName| state.volume_task(app).is_none_or(|task| task.action == VolumeAction::Snapshot);
-        let key = |app: &AppName| (app.clone(), replica::current(state, app).map(|replica| replica.generation));
+        let key = |app: &AppName| (app.clone(), volume_replica::current(state, app).map(|replica| replica.generation));
         with_replica.chain(without).filter(is_idle).map(key).collect()
     };
     keep_running(copier, wanted, |copier, (app, _)| async move {
@@ -64,7 +66,7 @@ pub(super) async fn keep_replicas(copier: &Copier) {
 
 pub(super) async fn grant_leases(copier: &Copier) {
     let wanted = |state: &State| {
-        let holder = |app: &AppName| Some((app.clone(), replica::lease_holder(state, app)?.clone()));
+        let holder = |app: &AppName| Some((app.clone(), volume_replica::lease_holder(state, app)?.clone()));
         state.volumes().filter_map(|row| holder(&row.app)).collect()
     };
     keep_running(copier, wanted, |copier, (app, host)| async move {
@@ -80,10 +82,12 @@ impl Copier {
     async fn advance_replica(&self, app: &AppName) -> io::Result<()> {
         let (state, at) = (self.feed.snapshot(), self.feed.now());
         let commit = async |step| self.commit(AdvanceReplica { app: app.clone(), step }).await.map(drop);
-        if let Some(step) = replica::next_step(&state, app, at) {
+        if let Some(step) = volume_replica::next_step(&state, app, at) {
             return commit(step).await;
         }
-        let Some((replica, row)) = replica::due(&state, app, at).zip(state.volumes_of(app)) else { return Ok(()) };
+        let Some((replica, row)) = volume_replica::due(&state, app, at).zip(state.volumes_of(app)) else {
+            return Ok(());
+        };
         let generation = replica.generation;
         match self.update(&Copy::replica(row, replica), Reading::Instant).await {
             Ok(Ok(())) => commit(ReplicaStep::Synced { generation, at }).await,
@@ -101,7 +105,7 @@ impl Copier {
                 // Another leader may have begun a failover.
                 let index = self.reads.index().await.map_err(io::Error::other)?;
                 let state = self.feed.at(index).await;
-                if replica::lease_holder(&state, app) != Some(host) {
+                if volume_replica::lease_holder(&state, app) != Some(host) {
                     return Err(io::Error::other("it no longer has the volumes"));
                 }
                 tunnel.sender.send(TunnelPart::Data(asked)).await
@@ -113,13 +117,13 @@ impl Copier {
 
 /// `None` if the app is to have no replica.
 pub(crate) fn describe(state: &State, app: &AppName) -> Option<volumes::Replica> {
-    let (failover, row) = replica::wanted(state, app).zip(state.volumes_of(app))?;
-    let replica = replica::current(state, app);
+    let (failover, row) = volume_replica::wanted(state, app).zip(state.volumes_of(app))?;
+    let replica = volume_replica::current(state, app);
     let is_down = |host: &&HostName| !state.host_is(host, HostState::Up);
     let down = [Some(&row.host), replica.map(|replica| &replica.host)].into_iter().flatten().find(is_down);
     let error = down.map(|host| format!("{host} is down")).or_else(|| match replica {
         Some(replica) => replica.error.clone(),
-        None => replica::new_host(state, row).err().map(|rejected| rejected.message),
+        None => volume_replica::new_host(state, row).err().map(|rejected| rejected.message),
     });
     Some(volumes::Replica {
         failover,

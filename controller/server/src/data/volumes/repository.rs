@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
+use pontoon_core::State;
 use pontoon_core::command::{NoteDamaged, TaskStep};
-use pontoon_core::{State, volumes};
+use pontoon_core::data::volumes;
 use pontoon_model::{AppName, HostName, Location, Place, Repository, SecretPlace, VolumeSnapshot, VolumesRow};
 use pontoon_proto::tunnels::STALL_TIMEOUT;
 use pontoon_proto::volumes::{Backup, RepositoryJob, RepositoryMessage, StoreRequest};

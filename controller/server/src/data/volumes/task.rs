@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use pontoon_core::State;
 use pontoon_core::command::ForgetLeftover;
-use pontoon_core::volumes::Disposal;
-use pontoon_core::{State, volumes};
+use pontoon_core::data::volumes::{self, Disposal};
 use pontoon_kit::next_tick;
 use pontoon_model::{AppName, Location};
 use tokio::time::{Instant, sleep};

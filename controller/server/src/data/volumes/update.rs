@@ -4,7 +4,8 @@ use std::io;
 use std::time::Duration;
 
 use pontoon_core::command::TaskStep;
-use pontoon_core::{State, level, replica};
+use pontoon_core::data::volume_replica;
+use pontoon_core::{State, level};
 use pontoon_model::{HostName, HostState, Replica, Takeover, VolumesRow, wire};
 use pontoon_proto::tunnels::STALL_TIMEOUT;
 use pontoon_proto::volumes::{CopyState, Folders, Grantor, Reading, Update};
@@ -112,7 +113,8 @@ impl Attempt<'_> {
 
     /// This attempt began after the task was committed, and no leader has granted a lease that was asked for since.
     pub(super) async fn use_replica(&self, state: &State, row: &VolumesRow, how: Takeover) -> io::Result<TaskStep> {
-        let replica = replica::current(state, self.app).ok_or_else(|| io::Error::other("the replica is gone"))?;
+        let replica =
+            volume_replica::current(state, self.app).ok_or_else(|| io::Error::other("the replica is gone"))?;
         let copy = Copy::replica(row, replica);
         if how == Takeover::Planned {
             return self.hand_over(copy).await;

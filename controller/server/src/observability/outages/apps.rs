@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use pontoon_api::outages::Gap;
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::states::GapKind;
-use pontoon_core::outage::Effect;
-use pontoon_core::recovery::DataCopy;
-use pontoon_core::{State, replica};
+use pontoon_core::State;
+use pontoon_core::data::recovery::DataCopy;
+use pontoon_core::data::volume_replica;
+use pontoon_core::what_if::outage::Effect;
 use pontoon_model::{AppName, Failover, ProcessName, ServiceSettings, Timestamp};
 
 use super::{Failure, gap, join};
@@ -120,8 +121,10 @@ fn protection(state: &State, app: &AppName, failure: &Failure<'_>) -> String {
         _ if group.is_some_and(|project| project.pinned_to().is_some()) => {
             "its grants tie it to its host; `pontoon backups set` keeps its snapshots elsewhere".into()
         }
-        _ if replica::check_sites(state, app).is_err() => join("a host", "agent", failure),
-        _ if replica::wanted(state, app) == Some(Failover::Auto) => format!("see `pontoon volume show --app {app}`"),
+        _ if volume_replica::check_sites(state, app).is_err() => join("a host", "agent", failure),
+        _ if volume_replica::wanted(state, app) == Some(Failover::Auto) => {
+            format!("see `pontoon volume show --app {app}`")
+        }
         Some(service) if service.kind == ServiceSettings::POSTGRES => {
             format!("replicate it: `pontoon service replicas {app} 3`")
         }

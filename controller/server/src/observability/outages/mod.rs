@@ -15,7 +15,8 @@ use pontoon_api::outages::{Gap, Outage, Outages};
 use pontoon_api::problems::Problem;
 use pontoon_api::problems::Severity::{self, Critical};
 use pontoon_api::states::{ControllerRole, GapKind};
-use pontoon_core::{State, outage};
+use pontoon_core::State;
+use pontoon_core::what_if::outage;
 use pontoon_model::{HostName, HostState, SiteName, Timestamp};
 
 use super::problems::MachineReports;

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use pontoon_consensus::{Proposer, StateFeed};
 use pontoon_core::command::{Announce, NoteDelivery};
-use pontoon_core::{Command, State, certificates};
+use pontoon_core::traffic::certificates;
+use pontoon_core::{Command, State};
 use pontoon_kit::clock::rfc3339;
 use pontoon_kit::next_tick;
 use pontoon_model::{Notice, Secret, Timestamp, Trouble, Webhook};

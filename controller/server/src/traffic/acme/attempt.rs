@@ -7,8 +7,8 @@ use std::time::Duration;
 use instant_acme::Account;
 use pontoon_consensus::StateFeed;
 use pontoon_core::State;
-use pontoon_core::apply::edge::MAX_CERTIFICATES;
 use pontoon_core::command::{NoteAcmeAccount, NoteOrder, PutCertificate, SetChallenge};
+use pontoon_core::traffic::edge::MAX_CERTIFICATES;
 use pontoon_model::{Certificate, OrderRow, SecretPlace, Trouble};
 use tokio::time::timeout;
 

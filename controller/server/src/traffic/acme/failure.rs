@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use instant_acme::{Error as AcmeError, Problem};
-use pontoon_core::certificates::wait_after;
+use pontoon_consensus::ProposeError;
+use pontoon_core::traffic::certificates::wait_after;
 use pontoon_model::ChallengeKind;
 
 use super::order::ProofMethod;
 use crate::causes::with_causes;
-use pontoon_consensus::ProposeError;
 
 /// First wait after a temporary failure: the authority cannot be reached, or no balancer is connected.
 const FIRST_WAIT: Duration = Duration::from_secs(15);

@@ -5,7 +5,7 @@ use axum::response::IntoResponse;
 use pontoon_api::Changed;
 use pontoon_api::acme::{Acme, HostName, RetryOrders, SetAcme};
 use pontoon_api::edge::{CertificateState, NamedCertificate};
-use pontoon_core::certificates::{self, HostCertificate, Ordering};
+use pontoon_core::traffic::certificates::{self, HostCertificate, Ordering};
 use pontoon_core::{Command, State, command};
 use pontoon_kit::clock;
 use pontoon_model::{AcmeSettings, CertificateOrigin, ExternalAccount, Secret, SecretPlace, Timestamp};

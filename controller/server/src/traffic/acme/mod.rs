@@ -1,7 +1,7 @@
 //! Orders certificates from an ACME directory: the leader orders one for each host name that needs it, and renews it
 //! after two thirds of its life.
 //!
-//! [`pontoon_core::certificates`] decides from the state alone which order is due when, so a new leader continues where
+//! [`pontoon_core::traffic::certificates`] decides from the state alone which order is due when, so a new leader continues where
 //! the former one stopped and starts unfinished orders again. [`attempt`] records the result of an [`order`], [`dns`] and
 //! the balancers answer its challenges, [`failure`] explains why there is no certificate, [`client`] speaks HTTP with the
 //! authority, and [`account`] stores the account.
@@ -23,8 +23,9 @@ use std::time::Duration;
 
 use data_encoding::BASE64URL_NOPAD;
 use instant_acme::{Account, ExternalAccountKey, NewAccount};
-use pontoon_core::certificates::{self, Due};
+use pontoon_consensus::{Peers, Proposer, StateFeed};
 use pontoon_core::command::{NoteAcmeAccount, NoteOrder, RemoveCertificate};
+use pontoon_core::traffic::certificates::{self, Due};
 use pontoon_core::{Acme, Command, Edge, State};
 use pontoon_kit::{SpawnBoxed, next_tick};
 use pontoon_model::{
@@ -38,10 +39,10 @@ use crate::sealing::{SealError, SealingKeys};
 use crate::sessions::Heartbeats;
 use attempt::Ended;
 use client::{AuthorityClient, with_retry_after};
-pub use dns::DnsHook;
 use failure::Failure;
 use order::{OpenOrder, OrderContext};
-use pontoon_consensus::{Peers, Proposer, StateFeed};
+
+pub use dns::DnsHook;
 
 /// How often it is checked whether an order is due: people wait for the first certificate.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

@@ -1,0 +1,16 @@
+//! Apps: their settings, releases and servos.
+
+pub(crate) mod commands;
+pub mod data_folders;
+mod hooks;
+mod in_place;
+mod jobs;
+mod labels;
+pub(crate) mod lifecycle;
+mod limits;
+mod one_offs;
+pub mod plan;
+mod servos;
+pub(crate) mod side_release;
+pub(crate) mod undo;
+mod version_names;

@@ -1,0 +1,45 @@
+//! Watches a new release for a while after the switch. If all its servos end in that time, the previous release goes live again.
+
+use pontoon_model::{App, DeploymentId, Phase, ProcessName, Servo, ServoStatus};
+
+use super::rollout::servos_of_process;
+use crate::planner::Draft;
+use crate::planner::op::Op;
+
+pub(crate) fn step(draft: &mut Draft<'_>, app: &App) {
+    let Some(live) = app.live else { return };
+    let Some(row) = draft.state.deployment(live.deployment).cloned() else { return };
+    let (Phase::Watched { at, before, acknowledged, .. }, Some(release)) =
+        (&row.phase, draft.state.release(&app.name, live.release).cloned())
+    else {
+        return;
+    };
+    let until = at.plus(release.settings.watch());
+    // If another deployment has started, the user has seen the failure, and that deployment may be the fix.
+    let is_newest = app.deployment.is_none_or(|id| id == row.id);
+    if draft.input.now < until
+        && is_newest
+        && draft.state.release(&app.name, *before).is_some()
+        && let Some(servo) = end_of_all(draft, app, row.id)
+        && let ServoStatus::Exited(exit) = &servo.status
+    {
+        let reason = format!(
+            "servo {} ({}) on {} {exit}, soon after {} went live; {before} goes live again",
+            servo.id, servo.process, servo.host, row.release
+        );
+        let last_lines = exit.last_lines.clone();
+        draft.decide(Op::BringBack { deployment: row.id, version: row.version, reason, last_lines });
+    } else if draft.input.now < until {
+        draft.wake(until);
+    } else if *acknowledged {
+        draft.decide(Op::EndWatch { deployment: row.id, version: row.version });
+    }
+}
+
+/// A servo that ended, if no other is left that takes requests.
+fn end_of_all(draft: &Draft<'_>, app: &App, deployment: DeploymentId) -> Option<Servo> {
+    let web = ProcessName::web();
+    let all = || servos_of_process(&draft.state, app, &web, deployment);
+    let ended = all().find(|servo| matches!(servo.status, ServoStatus::Exited(_)))?;
+    (!all().any(|servo| servo.status.is_up())).then_some(ended)
+}

@@ -1,0 +1,218 @@
+//! A deployment that fails restores the settings that were changed for it, and no others.
+//!
+//! Commands do not take part in this: [`State::with_undo`] compares an app's settings before and after a command. If the command
+//! started a deployment, the previous values are stored with it. Otherwise the change is final, and no failure takes it back.
+
+use std::collections::BTreeMap;
+
+use pontoon_model::{
+    App, AppName, AutoscaleRules, Count, Deployment, DeploymentId, Link, Previous, ProcessName, ReleaseReason, Scale,
+    Secret, Size, Undo, UndoRow,
+};
+
+use crate::level::UNDO;
+use crate::state::State;
+
+const ENV_RESTORED: &str = "the environment is as it was";
+const SIZE_RESTORED: &str = "the size is as it was";
+const COUNT_RESTORED: &str = "the number of servos is as it was";
+
+/// The settings of an app that can change together with a deployment.
+pub(crate) struct AppSettings {
+    env: BTreeMap<String, Secret>,
+    links: BTreeMap<String, Link>,
+    counts: BTreeMap<ProcessName, Count>,
+    sizes: BTreeMap<ProcessName, Size>,
+    autoscale: BTreeMap<ProcessName, AutoscaleRules>,
+}
+
+impl AppSettings {
+    fn undo_from(&self, after: &Self) -> Undo {
+        Undo {
+            env: difference(&self.env, &after.env),
+            links: difference(&self.links, &after.links),
+            counts: difference(&self.counts, &after.counts),
+            sizes: difference(&self.sizes, &after.sizes),
+            autoscale: difference(&self.autoscale, &after.autoscale),
+        }
+    }
+}
+
+/// The values in `wanted` of the keys in which `other` differs from it.
+pub(crate) fn difference<K: Ord + Clone, V: PartialEq + Clone>(
+    wanted: &BTreeMap<K, V>,
+    other: &BTreeMap<K, V>,
+) -> Previous<K, V> {
+    let differing = wanted.keys().chain(other.keys()).filter(|key| wanted.get(key) != other.get(key));
+    differing.map(|key| (key.clone(), wanted.get(key).cloned())).collect()
+}
+
+/// Applies a [`difference`].
+pub(crate) fn patch<K: Ord, V>(map: &mut BTreeMap<K, V>, values: Previous<K, V>) {
+    for (key, value) in values {
+        match value {
+            Some(value) => map.insert(key, value),
+            None => map.remove(&key),
+        };
+    }
+}
+
+impl State {
+    /// Runs a command that may change the settings of an app.
+    pub(crate) fn with_undo<T>(&mut self, name: &AppName, command: impl FnOnce(&mut Self) -> T) -> T {
+        let deployment = |state: &Self| state.app(name)?.deployment;
+        let (before, running) = (self.app_settings(name), deployment(self));
+        let result = command(self);
+        match deployment(self).filter(|id| Some(*id) != running) {
+            Some(started) => self.undo_with(started, name, before),
+            None => {
+                if let Some((before, after)) = before.zip(self.app_settings(name)) {
+                    self.make_final(name, &before.undo_from(&after));
+                }
+            }
+        }
+        result
+    }
+
+    /// `None` below the feature level that has undo rows.
+    pub(crate) fn app_settings(&self, name: &AppName) -> Option<AppSettings> {
+        let app = self.app(name).filter(|_| self.header.feature_level >= UNDO)?;
+        Some(AppSettings {
+            env: app.env.clone(),
+            links: self.links.get(name).map(|row| row.links.clone()).unwrap_or_default(),
+            counts: app.scale.iter().map(|(process, scale)| (process.clone(), scale.count.clone())).collect(),
+            sizes: app.scale.iter().map(|(process, scale)| (process.clone(), scale.size)).collect(),
+            autoscale: self.autoscale_of(name).map(|row| row.rules.clone()).unwrap_or_default(),
+        })
+    }
+
+    /// Has a failure of `deployment` take back what has changed since `before`.
+    pub(crate) fn undo_with(&mut self, deployment: DeploymentId, name: &AppName, before: Option<AppSettings>) {
+        if let Some((before, after)) = before.zip(self.app_settings(name)) {
+            self.edit_undo(deployment, name, |undo| undo.merge(before.undo_from(&after)));
+        }
+    }
+
+    /// Keeps the settings that `changed` names, even if a deployment that changed them earlier fails.
+    pub(super) fn make_final(&mut self, name: &AppName, changed: &Undo) {
+        let Some(app) = self.app(name) else { return };
+        for id in [app.deployment, app.live.map(|live| live.deployment)].into_iter().flatten() {
+            if self.undo.contains_key(&id) {
+                self.edit_undo(id, name, |undo| undo.exclude(changed));
+            }
+        }
+    }
+
+    /// A deployment that supersedes another goes live with that one's settings, so it also fails with them.
+    pub(crate) fn inherit_undo(&mut self, from: DeploymentId, to: DeploymentId) {
+        if let Some(row) = self.undo.remove(&from) {
+            self.edit_undo(to, &row.app, |undo| undo.merge(row.undo.clone()));
+        }
+    }
+
+    /// Like [`State::redirect_links`], for the links that a failure would restore.
+    pub(crate) fn redirect_undone_links(&mut self, from: &AppName, to: Option<&AppName>) {
+        for row in self.undo.clone().values() {
+            for (name, link) in row.undo.links.iter().filter_map(|(name, link)| Some((name, link.as_ref()?))) {
+                self.edit_undo(row.deployment, &row.app, |undo| match to {
+                    _ if link.app != *from => {}
+                    Some(to) => drop(undo.links.insert(name.clone(), Some(Link { app: to.clone(), ..link.clone() }))),
+                    None => {
+                        undo.links.insert(name.clone(), None);
+                        undo.env.extend(link.variable.clone().map(|variable| (variable, None)));
+                    }
+                });
+            }
+        }
+    }
+
+    fn edit_undo(&mut self, deployment: DeploymentId, app: &AppName, change: impl FnOnce(&mut Undo)) {
+        let mut undo = self.undo.remove(&deployment).map(|row| row.undo.clone()).unwrap_or_default();
+        change(&mut undo);
+        if undo != Undo::default() {
+            self.undo.insert(deployment, UndoRow { deployment, app: app.clone(), undo }.into());
+        }
+    }
+
+    /// Restores the settings that were changed for a deployment. Returns `reason` with what was restored.
+    pub(crate) fn undo_settings(&mut self, failed: &Deployment, reason: &str) -> String {
+        let restored = match self.header.feature_level >= UNDO {
+            true => self.apply_undo(failed),
+            false => self.guess_undo(failed),
+        };
+        restored.into_iter().fold(reason.to_owned(), |reason, what| format!("{reason}; {what} before"))
+    }
+
+    fn apply_undo(&mut self, failed: &Deployment) -> Vec<&'static str> {
+        let name = &failed.app;
+        let found = self.undo.remove(&failed.id).zip(self.app(name).cloned()).zip(self.app_settings(name));
+        let Some(((row, app), mut settings)) = found else { return Vec::new() };
+        let Undo { env, links, counts, sizes, autoscale } = row.undo.clone();
+        let restored = [
+            (!env.is_empty(), ENV_RESTORED),
+            (!links.is_empty(), "the links are as they were"),
+            (!sizes.is_empty(), SIZE_RESTORED),
+            (counts.iter().any(|(process, count)| count.is_some() || !sizes.contains_key(process)), COUNT_RESTORED),
+            (!autoscale.is_empty(), "the autoscaling rules are as they were"),
+        ];
+        if !links.is_empty() {
+            self.edit_links(name, |all| patch(all, links));
+        }
+        if !autoscale.is_empty() {
+            patch(&mut settings.autoscale, autoscale);
+            self.put_autoscale_rules(name, settings.autoscale);
+        }
+        patch(&mut settings.env, env);
+        patch(&mut settings.counts, counts);
+        patch(&mut settings.sizes, sizes);
+        let mut undone = App { env: settings.env, scale: BTreeMap::new(), ..App::clone(&app) };
+        for process in settings.counts.keys().chain(settings.sizes.keys()) {
+            let Scale { count, size } = Scale::default_of(process);
+            let count = settings.counts.get(process).cloned().unwrap_or(count);
+            undone.scale.insert(process.clone(), Scale { count, size: *settings.sizes.get(process).unwrap_or(&size) });
+        }
+        self.put_app(undone);
+        // Before the first release there is only `[scale]` to take back, which is not worth a mention.
+        restored.into_iter().filter(|(changed, _)| *changed && app.live.is_some()).map(|(_, what)| what).collect()
+    }
+
+    /// Below [`UNDO`], and for entries that were written there: goes back to the variables and sizes of the live servos.
+    fn guess_undo(&mut self, failed: &Deployment) -> Vec<&'static str> {
+        let restored = [(self.undo_env(failed), ENV_RESTORED), (self.undo_size(failed), SIZE_RESTORED)];
+        restored.into_iter().filter(|(changed, _)| *changed).map(|(_, what)| what).collect()
+    }
+
+    /// Reverts a change of the environment whose deployment failed, so that the next deploy does not fail for the same reason.
+    fn undo_env(&mut self, failed: &Deployment) -> bool {
+        let Some(app) = self.apps.get(&failed.app).cloned() else { return false };
+        let Some(release) = self.release(&failed.app, failed.release) else { return false };
+        let made_for_env = matches!(release.reason, ReleaseReason::Env { .. } | ReleaseReason::Rollback { .. });
+        let live = app.live.and_then(|live| self.release(&app.name, live.release));
+        match live {
+            // Only if the environment is still that of the failed release: a later change stays.
+            Some(live) if made_for_env && app.env == release.env && app.env != live.env => {
+                let env = live.env.clone();
+                self.put_app(App { env, ..App::clone(&app) });
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Reverts a change of the size whose deployment failed, so that later servos do not get it.
+    fn undo_size(&mut self, failed: &Deployment) -> bool {
+        let Some(app) = self.apps.get(&failed.app).cloned() else { return false };
+        let Some(live) = app.live.filter(|live| live.release == failed.release) else { return false };
+        let mut undone = App::clone(&app);
+        for servo in self.servos_of(&app.name).filter(|servo| servo.deployment == live.deployment) {
+            if let Some(scale) = undone.scale.get_mut(&servo.process).filter(|_| servo.one_off.is_none()) {
+                scale.size = servo.size;
+            }
+        }
+        let changed = undone != *app;
+        if changed {
+            self.put_app(undone);
+        }
+        changed
+    }
+}

@@ -1,0 +1,67 @@
+//! Commands for builds.
+
+use std::collections::BTreeMap;
+
+use pontoon_model::{
+    AppName, BlobRef, BuildFacts, BuildId, BuildOutcome, HealthCheck, HostName, Language, Process, ProcessName,
+    ReleaseNumber, ReleaseSettings, wire,
+};
+use serde::{Deserialize, Serialize};
+
+/// Builds a stored source. The result goes live or becomes a side release.
+#[wire(kind = 186, level = 4)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BuildSource {
+    pub app: AppName,
+    /// Already stored on a majority of the controllers.
+    pub source: BlobRef,
+    pub language: Language,
+    pub processes: BTreeMap<ProcessName, Process>,
+    pub health: HealthCheck,
+    /// The other settings of the manifest.
+    #[legacy_json]
+    pub settings: Box<ReleaseSettings>,
+    /// `None`: it goes live.
+    pub beside: Option<RunSideRelease>,
+}
+
+/// How a new release runs as a side release.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunSideRelease {
+    /// As in [`SetSideRelease`](crate::apps::commands::SetSideRelease).
+    pub share: u8,
+    /// As in [`SetSideRelease`](crate::apps::commands::SetSideRelease).
+    pub count: Option<u32>,
+}
+
+/// Records how a build ended. Replaces [`ReportBuild`](super::legacy_commands::ReportBuild).
+#[wire(kind = 194, level = 4)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndBuild {
+    /// The host that ran the build.
+    pub host: HostName,
+    pub build: BuildId,
+    /// A bundle named here is already stored on a majority of the controllers.
+    pub outcome: BuildOutcome,
+    #[legacy_json]
+    pub facts: BuildFacts,
+}
+
+/// Ends a build that a user no longer wants.
+#[wire(kind = 195, level = 4)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CancelBuild {
+    pub app: AppName,
+    pub build: BuildId,
+}
+
+/// Deploys the build of another app's release, with the variables of `app`.
+#[wire(kind = 251, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PromoteRelease {
+    pub app: AppName,
+    pub from: AppName,
+    pub release: ReleaseNumber,
+    /// Instead of the release's own version name.
+    pub version: Option<String>,
+}

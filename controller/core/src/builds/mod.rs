@@ -1,0 +1,9 @@
+//! From a source to a release and its deployment.
+
+pub(crate) mod commands;
+mod deploys;
+pub(crate) mod legacy_commands;
+pub(crate) mod plan;
+mod promote;
+mod side_builds;
+pub mod storage;

@@ -1,0 +1,84 @@
+//! The cluster's own backups. The leader makes them.
+
+use pontoon_model::{BackupProgress, BackupsRow};
+
+use super::commands::{NoteBackup, NoteLatestBackup, NoteTargetCheck, SetBackups};
+use crate::outcome::{Outcome, Rejected, Reply};
+use crate::state::State;
+
+impl State {
+    pub(crate) fn set_backups(&mut self, command: &SetBackups) -> Outcome {
+        let Some(target) = &command.target else {
+            self.backups = None;
+            return Ok(Reply::Done);
+        };
+        target.secrets().try_for_each(|secret| self.check_secret(secret))?;
+        // Backups elsewhere say nothing about this target.
+        let known = self.backups.as_ref().filter(|row| row.target.url == target.url);
+        let last = known.and_then(|row| row.progress.last.clone());
+        let progress = BackupProgress { since: self.header.time, asked: None, last, trouble: None };
+        self.backups = Some(BackupsRow::new(target.clone(), progress).into());
+        Ok(Reply::Done)
+    }
+
+    pub(crate) fn ask_backup(&mut self) -> Outcome {
+        let mut row = self.backups.as_deref().cloned().ok_or_else(no_target)?;
+        row.progress.asked = Some(self.header.time);
+        self.backups = Some(row.into());
+        Ok(Reply::Done)
+    }
+
+    pub(crate) fn note_backup(&mut self, command: &NoteBackup) -> Outcome {
+        let NoteBackup { stored, trouble } = command.clone();
+        let mut row = self.backups.as_deref().cloned().ok_or_else(no_target)?;
+        row.progress.last = stored.or(row.progress.last);
+        row.progress.trouble = trouble;
+        self.backups = Some(row.into());
+        Ok(Reply::Done)
+    }
+
+    pub(crate) fn take_over_backups(&mut self) -> Outcome {
+        self.backups().ok_or_else(no_target)?;
+        self.header.backup_writer.took_over_at = Some(self.header.time);
+        Ok(Reply::Done)
+    }
+
+    pub(crate) fn ask_target_check(&mut self) -> Outcome {
+        let mut row = self.backups.as_deref().cloned().ok_or_else(no_target)?;
+        row.check.asked = Some(self.header.time);
+        self.backups = Some(row.into());
+        Ok(Reply::Done)
+    }
+
+    pub(crate) fn note_target_check(&mut self, command: &NoteTargetCheck) -> Outcome {
+        let NoteTargetCheck { url, files_at, findings, losses } = command;
+        let mut row = self.backups.as_deref().cloned().ok_or_else(no_target)?;
+        if row.target.url != *url {
+            return Err(Rejected::conflict("the backup target has changed during its check"));
+        }
+        if row.progress.last.as_ref().is_some_and(|last| findings.missing_backup.as_ref() == Some(&last.name)) {
+            row.progress.asked = Some(self.header.time);
+        }
+        row.check.files_at = files_at.or(row.check.files_at);
+        row.check.findings = findings.clone();
+        self.backups = Some(row.into());
+        for (app, losses) in losses {
+            self.change_copies(app, |copies| {
+                for snapshot in &mut copies.snapshots {
+                    snapshot.loss = losses.get(&snapshot.number).copied().unwrap_or(snapshot.loss);
+                }
+            });
+        }
+        Ok(Reply::Done)
+    }
+
+    pub(crate) fn note_latest_backup(&mut self, command: &NoteLatestBackup) -> Outcome {
+        let row = self.backups.as_deref().cloned().ok_or_else(no_target)?;
+        self.backups = Some(BackupsRow { latest_error: command.error.clone(), ..row }.into());
+        Ok(Reply::Done)
+    }
+}
+
+fn no_target() -> Rejected {
+    Rejected::not_found("scheduled backups are off; turn them on with `pontoon backups set`")
+}

@@ -1,0 +1,282 @@
+//! Commands for volumes and links.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pontoon_model::{
+    AppName, ArchivePosition, BackupTarget, ChunkHeader, HostName, Incarnation, Link, Location, Loss, MemberId,
+    MemberReport, Place, Repository, Secret, ServoId, StoredBackup, TargetFindings, Timestamp, Trouble, VolumeAction,
+    VolumeSnapshot, wire,
+};
+use serde::{Deserialize, Serialize};
+
+/// Sets aside a volume that no servo uses.
+#[wire(kind = 222, level = 4)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveVolume {
+    pub app: AppName,
+    pub volume: String,
+}
+
+/// Chooses the host for the volumes of an app that has none yet.
+#[wire(kind = 223, level = 4)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlaceVolumes {
+    pub app: AppName,
+    pub host: HostName,
+}
+
+/// Asks the leader to do something with the volumes of an app. The task's id is the index of the entry.
+#[wire(kind = 224, level = 4)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartVolumeTask {
+    pub app: AppName,
+    #[legacy_json]
+    pub action: VolumeAction,
+    /// See [`pontoon_model::VolumeTask::scheduled`].
+    #[since(5)]
+    pub scheduled: bool,
+}
+
+impl StartVolumeTask {
+    pub fn new(app: AppName, action: VolumeAction) -> Self {
+        Self { app, action, scheduled: false }
+    }
+}
+
+/// Refused unless `attempt` is the current one of the app's task.
+#[wire(kind = 225, level = 4)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdvanceVolumeTask {
+    pub app: AppName,
+    pub attempt: u64,
+    #[legacy_json]
+    pub step: TaskStep,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TaskStep {
+    /// Begins a new attempt, and discards what the last one wrote.
+    Begin,
+    /// Announces what is about to be written.
+    Reserve(Vec<Location>),
+    /// Stops the app's servos until the task ends.
+    Halt,
+    /// Starts the one-off that loads a dump into the attempt's folders on this host.
+    Load(HostName),
+    /// Ends a snapshot. The state assigns its number.
+    Stored(Box<VolumeSnapshot>),
+    /// Ends a move or restore: the attempt's folders become these volumes.
+    Copied(BTreeSet<String>),
+    /// Ends a failover.
+    Promoted,
+    /// Ends the task, and leaves the volumes as they were.
+    Fail(String),
+    /// Adds the repository that the next snapshots go to.
+    Create(Box<Repository>),
+    /// The host that a failover leaves has returned, and the replica now has all its writes. From feature level 6 on.
+    CaughtUp,
+}
+
+/// Records why a repository gets no more snapshots. A snapshot has found that, or something that read one.
+#[wire(kind = 239, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteDamaged {
+    pub app: AppName,
+    pub location: Location,
+    pub why: String,
+}
+
+/// Records the leader's work on the replica of an app's volumes.
+#[wire(kind = 236, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdvanceReplica {
+    pub app: AppName,
+    pub step: ReplicaStep,
+}
+
+/// A step with a generation is refused unless that is the replica's.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReplicaStep {
+    /// Its generation is the index of the entry.
+    Add(HostName),
+    /// An update that began `at` this time has been applied.
+    Synced {
+        generation: u64,
+        at: Timestamp,
+    },
+    Failed {
+        generation: u64,
+        why: String,
+    },
+    /// Refused unless that is still what [`super::volume_replica::next_step`] says.
+    Remove {
+        generation: u64,
+    },
+    /// Its host says why it takes no more updates.
+    Unusable {
+        generation: u64,
+        why: String,
+    },
+}
+
+/// Reserves the folder that an upload for a volume is unpacked into. Its generation is the index of the entry. It is a leftover until a
+/// task switches to it.
+#[wire(kind = 237, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BeginImport {
+    pub app: AppName,
+    pub volume: String,
+}
+
+/// Has the leader delete an app's leftovers, and with `snapshots` also its snapshots.
+#[wire(kind = 226, level = 4)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PruneVolumes {
+    pub app: AppName,
+    pub snapshots: bool,
+}
+
+/// Records that a leftover was deleted.
+#[wire(kind = 227, level = 4)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForgetLeftover {
+    pub app: AppName,
+    #[legacy_json]
+    pub location: Location,
+}
+
+/// Records the leader's work on the WAL archive of a service.
+#[wire(kind = 235, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdvanceWalArchive {
+    pub app: AppName,
+    pub step: ArchiveStep,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ArchiveStep {
+    /// Begins a history at the position that `server` has reported. `after` is the open one, which that server cannot continue.
+    Begin {
+        server: ServoId,
+        after: Option<u64>,
+        position: ArchivePosition,
+    },
+    /// Begins a series of chunks in the open history. Its id is the index of the entry.
+    BeginSeries {
+        history: u64,
+        place: Place,
+    },
+    /// Adds a stored chunk. Refused unless it continues the newest series of the open history.
+    Append {
+        series: u64,
+        chunk: ChunkHeader,
+    },
+    /// The open history has all that the server had written at this time.
+    Idle {
+        history: u64,
+        at: Timestamp,
+    },
+    Fail(String),
+    /// Ends the open history, because archiving is turned off.
+    End,
+    /// Starts the snapshot that the open history lacks.
+    TakeFirstBase,
+    /// The chunks of a series before this number were deleted. A number beyond its end removes the series.
+    Deleted {
+        series: u64,
+        before: u64,
+    },
+}
+
+/// Changes the links of an app together with their variables, and replaces its servos if they need new names or values.
+#[wire(kind = 228, level = 4)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeLinks {
+    pub app: AppName,
+    #[legacy_json]
+    pub set: BTreeMap<String, Link>,
+    pub unset: Vec<String>,
+    /// The values of the variables of `set`.
+    pub env: BTreeMap<String, Secret>,
+    /// Leaves the running servos as they are.
+    pub stage: bool,
+}
+
+/// Gives a PostgreSQL service three members, or makes it a single server again.
+#[wire(kind = 231, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetReplicated {
+    pub app: AppName,
+    pub replicated: bool,
+}
+
+/// Gives up the members that cannot be reached, and goes on with the data of `member`. Commits may be lost.
+#[wire(kind = 232, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForcePrimary {
+    pub app: AppName,
+    pub member: MemberId,
+}
+
+/// What an agent reports about the members on its host, by their servos.
+#[wire(kind = 233, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportMembers {
+    pub host: HostName,
+    pub incarnation: Incarnation,
+    pub reports: BTreeMap<ServoId, MemberReport>,
+}
+
+/// Sets where the cluster stores its own backups.
+#[wire(kind = 210, level = 4)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetBackups {
+    /// `None`: it makes none.
+    #[legacy_json]
+    pub target: Option<BackupTarget>,
+}
+
+/// Asks for a backup at once.
+#[wire(kind = 211, level = 4)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskBackup {}
+
+/// Records how a backup went.
+#[wire(kind = 212, level = 4)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteBackup {
+    pub stored: Option<StoredBackup>,
+    pub trouble: Option<Trouble>,
+}
+
+/// Records that the latest state cannot be stored in the backup target, or that it can be again.
+#[wire(kind = 238, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteLatestBackup {
+    pub error: Option<String>,
+}
+
+/// Records that all other clusters that wrote to the backup target are gone, so that what this one has inherited may be deleted.
+#[wire(kind = 254, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TakeOverBackups {}
+
+/// Asks for a check of the backup target at once.
+#[wire(kind = 255, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskTargetCheck {}
+
+/// Records a check of the backup target. Refused unless that still has this URL.
+#[wire(kind = 256, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteTargetCheck {
+    pub url: String,
+    /// When it began, if it was to include the stored files.
+    pub files_at: Option<Timestamp>,
+    pub findings: TargetFindings,
+    /// What has changed for snapshots, by their numbers. `None` for one that is whole again.
+    pub losses: BTreeMap<AppName, BTreeMap<u32, Option<Loss>>>,
+}

@@ -1,0 +1,118 @@
+//! Links between apps, and the services that are attached through them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pontoon_model::{App, AppName, Link, Phase, Secret};
+
+use super::commands::ChangeLinks;
+use crate::outcome::{Outcome, Rejected, Reply};
+use crate::state::State;
+
+impl State {
+    pub(crate) fn change_links(&mut self, command: &ChangeLinks) -> Outcome {
+        let ChangeLinks { app: name, set, unset, env, stage } = command;
+        let app = self.app_or_reject(name)?;
+        let before: BTreeMap<String, Link> =
+            self.links_of(name).map(|(name, link)| (name.clone(), link.clone())).collect();
+        let mut links = before.clone();
+        for gone in unset {
+            links.remove(gone).ok_or_else(|| {
+                Rejected::not_found(format!(
+                    "{name} has no link {gone}; `pontoon link list --app {name}` shows its links"
+                ))
+            })?;
+        }
+        for (link_name, link) in set {
+            self.check_link(name, link_name, link)?;
+            // A variable belongs to one link.
+            links.retain(|_, other| other.variable.is_none() || other.variable != link.variable);
+            links.insert(link_name.clone(), link.clone());
+        }
+        if links.len() > Link::MOST {
+            return Err(Rejected::invalid(format!("an app can have {} links; remove one first", Link::MOST)));
+        }
+        if before.iter().any(|(name, link)| link.standby && links.get(name) != Some(link)) {
+            return Err(Rejected::conflict(format!(
+                "{name} is a standby and needs this link; promote or destroy it instead"
+            )));
+        }
+        let variables = |links: &BTreeMap<String, Link>| -> BTreeSet<String> {
+            links.values().filter_map(|link| link.variable.clone()).collect()
+        };
+        let dropped: Vec<String> = variables(&before).difference(&variables(&links)).cloned().collect();
+        self.check_overrides(name, env.keys())?;
+        let has_new_values = self.set_env(name, env, &dropped)?;
+        self.stop_sharing(name, env.keys());
+        let has_new_names = links.keys().any(|name| !before.contains_key(name));
+        self.edit_links(name, |all| *all = links);
+        let Some(live) = app.live.filter(|_| !stage) else { return Ok(Reply::Done) };
+        match self.deploy_env(name, env.keys().cloned().chain(dropped).collect(), has_new_values)? {
+            Reply::Done if has_new_names => {
+                Ok(Reply::Deployment(self.begin_deployment(name, live.release, Phase::Starting)))
+            }
+            reply => Ok(reply),
+        }
+    }
+
+    pub(crate) fn check_link(&self, from: &AppName, name: &str, link: &Link) -> Result<(), Rejected> {
+        Link::check_name(name).map_err(Rejected::invalid)?;
+        let target = self.app_or_reject(&link.app)?;
+        link.process.iter().try_for_each(|process| self.check_process(&target, process))?;
+        if link.standby && self.replication_of(&link.app).is_some() {
+            return Err(Rejected::conflict(format!(
+                "{0} is replicated, so it already has standbys; `pontoon service url {0} --read` reads from them",
+                link.app
+            )));
+        }
+        if link.read && self.replication_of(&link.app).is_none() {
+            return Err(Rejected::conflict(format!(
+                "{0} has no standbys to read from; add them with `pontoon service replicas {0} 3`",
+                link.app
+            )));
+        }
+        if let Some(other) = self.standby_of(&link.app).filter(|other| link.standby && *other != from) {
+            return Err(Rejected::conflict(format!("{} already has the standby {other}", link.app)));
+        }
+        match self.hosts_that_belong().any(|host| host.facts.privileged) {
+            true => Ok(()),
+            false => Err(Rejected::conflict(
+                "links need a host with Docker and an up-to-date agent that runs as root; add one",
+            )),
+        }
+    }
+
+    /// Refuses to destroy a service that is attached or has a standby.
+    pub(crate) fn check_detached(&self, service: &AppName) -> Result<(), Rejected> {
+        let user =
+            self.links_to(service).find(|(app, _, link)| *app != service && (link.standby || link.variable.is_some()));
+        match user {
+            None => Ok(()),
+            Some((app, _, link)) if link.standby => {
+                Err(Rejected::conflict(format!("{service} has the standby {app}; promote or destroy that first")))
+            }
+            Some((app, ..)) => Err(Rejected::conflict(format!(
+                "{service} is attached to {app}; run `pontoon service detach {service} --app {app}` first"
+            ))),
+        }
+    }
+
+    /// Makes the links to `from` lead to another app, or removes them.
+    pub(crate) fn redirect_links(&mut self, from: &AppName, to: Option<&AppName>) {
+        self.redirect_undone_links(from, to);
+        let found: Vec<_> =
+            self.links_to(from).map(|(app, name, link)| (app.clone(), name.clone(), link.clone())).collect();
+        for (app, name, link) in found {
+            self.edit_links(&app, |links| match to.filter(|_| !link.standby) {
+                Some(to) => drop(links.insert(name, Link { app: to.clone(), ..link })),
+                None => drop(links.remove(&name)),
+            });
+        }
+    }
+
+    /// The environment of an older release, with the variables of the services that are attached now: a rollback detaches nothing.
+    pub(crate) fn with_attachments(&self, app: &App, mut env: BTreeMap<String, Secret>) -> BTreeMap<String, Secret> {
+        let attached = self.links_of(&app.name).filter_map(|(_, link)| app.env.get_key_value(link.variable.as_ref()?));
+        env.extend(attached.map(|(name, value)| (name.clone(), value.clone())));
+        env
+    }
+}

@@ -1,0 +1,10 @@
+//! Data that outlives servos: volumes, their replicas and snapshots, replicated PostgreSQL, links to services, and backups.
+
+mod backups;
+pub(crate) mod commands;
+mod links;
+pub mod postgres_replication;
+pub mod recovery;
+pub mod volume_replica;
+pub mod volumes;
+pub mod wal_archive;

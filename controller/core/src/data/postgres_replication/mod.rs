@@ -1,0 +1,258 @@
+//! What the state says about a replicated service: which members can be counted on, where new ones go, and their orders. The
+//! decisions are in `plan/replication`.
+
+mod apply;
+pub(crate) mod plan;
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use pontoon_model::{
+    AppName, Host, HostName, HostState, Member, MemberId, MemberNotes, MemberOrders, MemberState, MemoryBytes,
+    ReplicationRow, Secret, SecretPlace, ServiceSettings, Servo, ServoStatus, SiteName, Stage, Standing, WalPosition,
+};
+
+use super::{recovery, volumes};
+use crate::outcome::Rejected;
+use crate::placement;
+use crate::state::State;
+
+/// A replicated service in a state.
+#[derive(Clone, Copy)]
+pub struct Members<'a> {
+    pub state: &'a State,
+    pub row: &'a ReplicationRow,
+}
+
+/// The largest failure that loses no commit and needs no person.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Survives {
+    Nothing,
+    Host,
+    Site,
+}
+
+impl<'a> Members<'a> {
+    pub fn all(self) -> impl Iterator<Item = (MemberId, &'a Member)> + Clone {
+        self.row.members.iter().map(|(id, member)| (*id, member))
+    }
+
+    /// Those that may have acknowledged a commit.
+    pub fn voters(self) -> impl Iterator<Item = (MemberId, &'a Member)> + Clone {
+        self.all().filter(|(_, member)| member.standing != Standing::Joining)
+    }
+
+    /// The voters other than the primary, or the former one.
+    pub fn standbys(self) -> impl Iterator<Item = (MemberId, &'a Member)> + Clone {
+        self.voters().filter(move |(id, _)| *id != self.row.term.primary)
+    }
+
+    /// The reports that an election needs. A commit is in two voters, so all but one have every commit between them, and the one that
+    /// is left cannot acknowledge another.
+    pub fn quorum(self) -> usize {
+        self.voters().count().saturating_sub(1).max(1)
+    }
+
+    pub fn host(self, member: &Member) -> Option<&'a Arc<Host>> {
+        self.state.host(&member.host)
+    }
+
+    pub fn host_is(self, member: &Member, state: HostState) -> bool {
+        self.host(member).map_or(HostState::Lost, |host| host.state) == state
+    }
+
+    pub fn is_drained(self, member: &Member) -> bool {
+        self.host(member).is_some_and(|host| host.facts.drained_since.is_some())
+    }
+
+    /// Its servo, if that should run.
+    pub fn servo(self, member: &Member) -> Option<&'a Arc<Servo>> {
+        self.state.servo(member.servo?).filter(|servo| servo.desired.is_run())
+    }
+
+    /// Whether its container runs, on a host that is heard from.
+    pub fn is_present(self, member: &Member) -> bool {
+        let runs = |servo: &Arc<Servo>| !matches!(servo.status, ServoStatus::Exited(_));
+        self.host_is(member, HostState::Up) && self.servo(member).is_some_and(runs)
+    }
+
+    /// What it has reported in this epoch, if it is present.
+    pub fn state_of(self, member: &'a Member) -> Option<&'a MemberState> {
+        self.row.state_of(member).filter(|_| self.is_present(member))
+    }
+
+    /// The members that have reported, each with its notes.
+    pub fn notes(self) -> impl Iterator<Item = (&'a Member, &'a MemberNotes)> {
+        self.row.members.values().filter_map(|member| Some((member, &member.report.as_ref()?.notes)))
+    }
+
+    /// Whatever the epoch: it never recovers.
+    pub fn is_broken(self, member: &Member) -> bool {
+        member.report.as_ref().is_some_and(|report| matches!(report.state, MemberState::Broken { .. }))
+    }
+
+    /// Whether it would report its position if an election began now.
+    pub fn can_report(self, member: &Member) -> bool {
+        let is_unable = |state: &MemberState| {
+            state.trouble().is_some() || matches!(state, MemberState::Rewinding | MemberState::Copying)
+        };
+        self.is_present(member) && !member.report.as_ref().is_some_and(|report| is_unable(&report.state))
+    }
+
+    /// Whether it is the serving primary, or a voter that keeps up with it.
+    pub fn is_well(self, member: &'a Member) -> bool {
+        let is_current = matches!(self.state_of(member), Some(MemberState::Serving { .. } | MemberState::Streaming));
+        is_current && member.standing == Standing::Voter
+    }
+
+    pub fn position(self, member: &'a Member) -> Option<WalPosition> {
+        match self.state_of(member)? {
+            MemberState::Detached { position, .. } => Some(*position),
+            _ => None,
+        }
+    }
+
+    /// The newest revision that the primary has confirmed.
+    pub fn confirmed(self) -> Option<u32> {
+        match self.state_of(self.row.primary()?)? {
+            MemberState::Serving { confirmed } => *confirmed,
+            _ => None,
+        }
+    }
+
+    pub fn is_serving(self) -> bool {
+        self.row.primary().is_some_and(|primary| matches!(self.state_of(primary), Some(MemberState::Serving { .. })))
+    }
+
+    /// Whether the standbys could elect a primary among them, and commit.
+    pub fn can_fail_over(self) -> bool {
+        let replicating =
+            self.standbys().filter(|(_, member)| self.state_of(member).is_some_and(MemberState::is_replicating));
+        self.row.term.stage == Stage::Protected && self.is_serving() && replicating.count() >= self.quorum().max(2)
+    }
+
+    /// Whether it has exactly its members, all well, and none is about to be replaced.
+    pub fn is_settled(self) -> bool {
+        let is_final = |(_, member): (_, &'a Member)| self.is_well(member) && !member.standalone;
+        self.can_fail_over() && self.row.members.len() == ReplicationRow::REPLICAS && self.all().all(is_final)
+    }
+
+    pub fn survives(self) -> Survives {
+        match self.can_fail_over() {
+            false => Survives::Nothing,
+            true if self.sites(self.voters()).len() == self.voters().count() => Survives::Site,
+            true => Survives::Host,
+        }
+    }
+
+    pub fn sites(self, members: impl Iterator<Item = (MemberId, &'a Member)>) -> BTreeSet<&'a SiteName> {
+        members.filter_map(|(_, member)| Some(&self.host(member)?.site)).collect()
+    }
+
+    /// The member that a forced failover would keep, or why there is to be none.
+    pub fn survivor(self) -> Result<MemberId, Rejected> {
+        let app = &self.row.app;
+        if self.is_serving() {
+            return Err(Rejected::conflict(format!(
+                "{app} is serving, so there is nothing to force; `pontoon restart --app {app}` switches over to a standby"
+            )));
+        }
+        let left = self.voters().filter(|(_, member)| self.can_report(member));
+        if left.clone().count() >= self.quorum().max(2)
+            && !matches!(self.row.term.stage, Stage::Single | Stage::Securing)
+        {
+            return Err(Rejected::conflict(format!(
+                "{app} has enough members to recover by itself without losing a commit; see `pontoon service show {app}`"
+            )));
+        }
+        let best = left.max_by_key(|(id, member)| (self.position(member), *id == self.row.term.primary));
+        best.map(|(id, _)| id).ok_or_else(|| {
+            Rejected::conflict(format!(
+                "no member of {app} can run; `pontoon service show {app}` says why. If their data is lost, {}",
+                recovery::advice(self.state, app)
+            ))
+        })
+    }
+
+    /// The best host for another member: one in none of these sites. It may be that of a member that is given up.
+    pub(crate) fn host_for_another(
+        self,
+        kept: &BTreeSet<&SiteName>,
+        given_up: &BTreeSet<MemberId>,
+    ) -> Result<&'a Arc<Host>, String> {
+        let app = &self.row.app;
+        let first = self.row.members.get(&self.row.term.primary).and_then(|primary| self.host(primary));
+        let is_taken = |host: &Host| self.all().any(|(id, member)| member.host == host.name && !given_up.contains(&id));
+        let mut hosts = fitting(self.state, app, volumes::loader_size(self.state, app).memory, first)?;
+        hosts.retain(|host| !is_taken(host));
+        let best = hosts.into_iter().min_by_key(|host| kept.contains(&host.site));
+        best.ok_or_else(|| format!("no host without a member has room for {app}"))
+    }
+}
+
+/// The hosts that could run a member beside one on `first`, those with the most free memory first. PostgreSQL does not replicate
+/// between architectures.
+fn fitting<'a>(
+    state: &'a State,
+    app: &AppName,
+    memory: MemoryBytes,
+    first: Option<&Arc<Host>>,
+) -> Result<Vec<&'a Arc<Host>>, String> {
+    let mut hosts = volumes::hosts_for(state, app, memory, None, first.map(|host| &host.name))
+        .map_err(|rejected| rejected.message)?;
+    // Only agents that know members report their instance.
+    hosts.retain(|host| {
+        host.has_level_5() && first.is_none_or(|first| first.facts.architecture == host.facts.architecture)
+    });
+    hosts.sort_by_key(|host| Reverse(placement::free(state, host)));
+    Ok(hosts)
+}
+
+/// Refuses unless a service on `first` could get all its members now.
+pub fn check_room(state: &State, app: &AppName, first: &HostName, memory: MemoryBytes) -> Result<(), Rejected> {
+    let host = state.host(first);
+    if host.is_some_and(|host| !host.has_level_5()) {
+        return Err(Rejected::conflict(format!(
+            "the agent of {first} is too old to run a member of {app}; upgrade it"
+        )));
+    }
+    let (found, why) = match fitting(state, app, memory, host) {
+        Ok(hosts) => (hosts.len() + 1, String::new()),
+        Err(why) => (1, format!(" ({why})")),
+    };
+    match found >= ReplicationRow::REPLICAS {
+        true => Ok(()),
+        false => Err(Rejected::conflict(format!(
+            "{} replicas need as many hosts, but only {found} can run {app}{why}. Each needs {memory} of free memory, the \
+             architecture of {first} and an up-to-date agent; add a host, or see `pontoon hosts`",
+            ReplicationRow::REPLICAS
+        ))),
+    }
+}
+
+/// `None` if the servo is no member. The password is the app's, because the release of the first member may be older than that.
+pub(crate) fn orders<E>(
+    state: &State,
+    servo: &Servo,
+    mut open: impl FnMut(&SecretPlace, &Secret) -> Result<String, E>,
+) -> Result<Option<MemberOrders>, E> {
+    let Some(row) = state.replicated(&servo.app) else { return Ok(None) };
+    let Some((id, member)) = row.member_with(servo.id) else { return Ok(None) };
+    // As in the recipe.
+    let names = [ServiceSettings::REPLICATION_PASSWORD, ServiceSettings::PASSWORD];
+    let sealed = state.app(&servo.app).and_then(|app| names.iter().find_map(|name| app.env.get_key_value(*name)));
+    let password =
+        sealed.map(|(name, value)| open(&SecretPlace::Env { app: servo.app.clone(), name: name.clone() }, value));
+    let stays = |(id, member): &(&MemberId, &Member)| {
+        **id != row.term.primary && !matches!(member.standing, Standing::Leaving { .. })
+    };
+    Ok(Some(MemberOrders {
+        member: id,
+        term: row.term,
+        votes: member.standing == Standing::Voter,
+        standalone: member.standalone,
+        standbys: row.members.iter().filter(stays).map(|(id, _)| *id).collect(),
+        password: password.transpose()?.unwrap_or_default(),
+    }))
+}

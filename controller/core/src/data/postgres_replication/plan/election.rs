@@ -1,0 +1,83 @@
+//! When an epoch ends, and who is the primary of the next one.
+
+use std::time::Duration;
+
+use pontoon_model::{HostState, Member, MemberId, MemberState, Stage, Standing};
+
+use super::{Draft, ReplicationChange as Change, has_passed, servos};
+use crate::data::postgres_replication::Members;
+
+/// How long an election waits for standbys beyond its quorum. Their reports make up for a member whose disk was put back to an
+/// earlier state, which nobody can detect.
+const STRAGGLERS: Duration = Duration::from_secs(3);
+/// How long a primary may be without standbys that are running, before these try without it.
+const ISOLATION: Duration = Duration::from_secs(10);
+
+pub(super) fn next(draft: &mut Draft<'_>, members: Members<'_>) -> Option<Change> {
+    let term = members.row.term;
+    let later = term.epoch + 1..=members.state.index();
+    let is_ahead =
+        |(_, member): (_, &Member)| member.report.as_ref().is_some_and(|report| later.contains(&report.epoch));
+    match term.stage {
+        _ if members.all().any(is_ahead) => {
+            Some(Change::Depose { why: "the cluster was restored from a backup".into() })
+        }
+        Stage::Single => {
+            (members.standbys().filter(|(_, member)| members.is_well(member)).count() >= 2).then_some(Change::Secure)
+        }
+        Stage::Securing => (members.confirmed() == Some(term.revision)).then_some(Change::Protect),
+        Stage::Protected | Stage::HandingOver => why_depose(draft, members).map(|why| Change::Depose { why }),
+        Stage::Electing => elect(draft, members),
+    }
+}
+
+fn why_depose(draft: &mut Draft<'_>, members: Members<'_>) -> Option<String> {
+    let (row, primary) = (members.row, members.row.primary()?);
+    let host = &primary.host;
+    let trouble = row.state_of(primary).and_then(MemberState::trouble);
+    if trouble.is_some()
+        || members.servo(primary).is_none()
+        || (members.host_is(primary, HostState::Up) && !members.is_present(primary))
+    {
+        let failed = || format!("the primary on {host} went down: {}", trouble.unwrap_or("its servo ended"));
+        return Some(row.why.clone().filter(|_| row.term.stage == Stage::HandingOver).unwrap_or_else(failed));
+    }
+    // It may be serving, out of our sight. Only an election that can end is worth stopping that.
+    let able = members.standbys().filter(|(_, member)| members.can_report(member));
+    if able.clone().count() < members.quorum() {
+        return None;
+    }
+    let is_cut_off = able.clone().all(|(_, member)| row.state_of(member) == Some(&MemberState::Connecting));
+    if members.host_is(primary, HostState::Lost) || (members.host_is(primary, HostState::Suspect) && is_cut_off) {
+        return Some(format!("{host}, the host of the primary, went silent"));
+    }
+    let is_isolated = is_cut_off && row.state_of(primary) == Some(&MemberState::Isolated);
+    let since = able.map(|(_, member)| member.reported_at).fold(primary.reported_at, Ord::max);
+    (is_isolated && has_passed(draft, since, ISOLATION))
+        .then(|| format!("the standbys could not reach the primary on {host}"))
+}
+
+fn elect(draft: &mut Draft<'_>, members: Members<'_>) -> Option<Change> {
+    let reported = members.voters().filter_map(|(id, member)| Some((id, member, members.position(member)?)));
+    if reported.clone().count() < members.quorum() {
+        return None;
+    }
+    let is_awaited = |(_, member): (_, _)| members.can_report(member) && members.position(member).is_none();
+    if members.standbys().any(is_awaited) && !has_passed(draft, members.row.since, STRAGGLERS) {
+        return None;
+    }
+    // The former primary may have WAL that was never acknowledged. That must not undo a switchover.
+    let is_eligible = |(id, member, _): &(MemberId, &Member, _)| {
+        let is_leaving = servos::must_hand_over(members, member) || !servos::is_current(members, member);
+        *id != members.row.term.primary || !is_leaving || reported.clone().count() == members.quorum()
+    };
+    let (member, _, fork) = reported.clone().filter(is_eligible).max_by_key(|(id, member, position)| {
+        let stays = member.standing == Standing::Voter && !servos::must_hand_over(members, member);
+        (*position, stays, servos::is_current(members, member), *id != members.row.term.primary)
+    })?;
+    let heard_of = members.all().filter_map(|(_, member)| match members.row.state_of(member)? {
+        MemberState::Detached { newest_timeline, .. } => Some(*newest_timeline),
+        _ => None,
+    });
+    Some(Change::Elect { member, fork, timeline: heard_of.fold(members.row.term.timeline, u32::max) + 1 })
+}

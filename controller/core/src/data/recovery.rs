@@ -1,0 +1,102 @@
+//! The way back after an app's volumes are lost. All advice comes from here, so that it names the copy that loses least.
+
+use std::time::Duration;
+
+use pontoon_model::{
+    AppName, HostName, HostState, Place, Replica, Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
+};
+
+use super::{volume_replica, volumes, wal_archive};
+use crate::state::State;
+
+/// The time between two chunks of WAL, and between two copies of the latest state, which lists them.
+const ARCHIVE_LAG: Duration = Duration::from_secs(60);
+
+/// A copy of an app's data, with the time up to which it has every write.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum DataCopy {
+    Standby(AppName),
+    Replica(Timestamp),
+    Archive(Timestamp),
+    Snapshot(Timestamp),
+}
+
+impl DataCopy {
+    /// `None` for a standby, which follows all the time.
+    pub fn time(&self) -> Option<Timestamp> {
+        match self {
+            Self::Standby(_) => None,
+            Self::Replica(at) | Self::Archive(at) | Self::Snapshot(at) => Some(*at),
+        }
+    }
+
+    /// The longest time whose writes a failure of the volumes' host can cost, as long as copies are made as they are now.
+    pub fn most_lost(&self, state: &State, app: &AppName, now: Timestamp) -> Option<Duration> {
+        let age = now.since(self.time()?);
+        Some(match (self, volume_replica::current(state, app)) {
+            (Self::Replica(_), Some(replica)) => {
+                // An update counts once it has ended, and `took_secs` is rounded down.
+                let oldest = replica.interval() + Duration::from_secs(u64::from(replica.took_secs) + 2);
+                // A host that is cut off accepts writes until its lease ends.
+                age.max(oldest) + if replica.fenced { Replica::LEASE } else { Duration::ZERO }
+            }
+            (Self::Archive(_), _) => age.max(ARCHIVE_LAG),
+            _ => age.max(Duration::from_secs(volumes::schedule(state, app).every_secs.into())),
+        })
+    }
+
+    /// What continues the app on this copy.
+    pub fn command(&self, state: &State, app: &AppName) -> String {
+        match self {
+            Self::Standby(standby) => format!("pontoon service promote {standby}"),
+            Self::Replica(_) => format!("pontoon volume failover --app {app}"),
+            Self::Archive(_) => format!("pontoon service restore {app} --latest"),
+            Self::Snapshot(_) if state.service(app).is_some() => format!("pontoon service restore {app}"),
+            Self::Snapshot(_) => format!("pontoon volume restore --app {app}"),
+        }
+    }
+}
+
+/// A next step for an app that cannot use its volumes.
+pub fn advice(state: &State, app: &AppName) -> String {
+    match state.volumes_of(app).and_then(|row| newest_copy(state, row)) {
+        Some(copy) => format!("`{}` continues on its newest copy", copy.command(state, app)),
+        None => "there is no copy to restore".to_owned(),
+    }
+}
+
+/// The newest copy that is on no lost host.
+pub fn newest_copy(state: &State, row: &VolumesRow) -> Option<DataCopy> {
+    let standby = state.standby_of(&row.app);
+    if let Some(standby) = standby.filter(|app| state.volumes_of(app).is_some_and(|own| is_left(state, &own.host))) {
+        return Some(DataCopy::Standby(standby.clone()));
+    }
+    [restorable(state, row), usable_replica(state, row)].into_iter().flatten().max_by_key(DataCopy::time)
+}
+
+fn is_left(state: &State, host: &HostName) -> bool {
+    state.host(host).is_some_and(|host| host.state != HostState::Lost)
+}
+
+fn usable_replica(state: &State, row: &VolumesRow) -> Option<DataCopy> {
+    let replica = volume_replica::current(state, &row.app).filter(|replica| is_left(state, &replica.host))?;
+    let synced_at = replica.synced_at?;
+    // Its host may have joined again without its files.
+    let failover = VolumeAction::UseReplica { how: Default::default(), synced_at: None };
+    let has_failed = state.copies_of(&row.app)?.failures(&failover).any(|task| task.at > synced_at);
+    (!has_failed).then_some(DataCopy::Replica(synced_at))
+}
+
+fn restorable(state: &State, row: &VolumesRow) -> Option<DataCopy> {
+    let is_there = |place: &Place| match place {
+        Place::Host(host) => is_left(state, host),
+        Place::Storage(_) => volumes::is_apart(state, row, place),
+    };
+    let is_usable = |snapshot: &&VolumeSnapshot| is_there(&snapshot.location.place) && snapshot.is_intact();
+    let copies = state.copies_of(&row.app)?;
+    let snapshot = copies.snapshots.iter().rfind(is_usable)?;
+    match copies.restorable().find(|range| range.snapshot == snapshot.number) {
+        Some(range) if is_there(&wal_archive::chunk_place(state, row)) => Some(DataCopy::Archive(range.until)),
+        _ => Some(DataCopy::Snapshot(snapshot.at)),
+    }
+}

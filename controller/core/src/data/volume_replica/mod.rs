@@ -1,0 +1,148 @@
+//! Decisions about the replicas of volumes: where they are, who gets a lease, and when an app fails over (docs/decisions/0040).
+
+mod apply;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use pontoon_model::{
+    AppName, Failover, Host, HostName, HostState, Replica, Servo, Takeover, Timestamp, VolumeAction, VolumesRow,
+};
+
+use super::commands::ReplicaStep;
+use super::{recovery, volumes};
+use crate::outcome::Rejected;
+use crate::placement::is_automatic;
+use crate::state::State;
+
+/// A replica whose host is down for this long is replaced, if there is another host for it.
+const REPLACED_AFTER: Duration = Duration::from_secs(30 * 60);
+/// The cluster gives up no more writes by itself than those of this time, or of three intervals.
+const MOST_LOST: Duration = Duration::from_secs(10 * 60);
+
+/// `None` if the app is to have no replica. A replicated PostgreSQL service has its members instead.
+pub fn wanted(state: &State, app: &AppName) -> Option<Failover> {
+    state
+        .releases_with_volumes(app)
+        .find_map(|release| release.settings.replica)
+        .filter(|_| state.replication_of(app).is_none())
+}
+
+/// Whether the servo stops without a lease.
+pub fn is_leased(state: &State, servo: &Servo) -> bool {
+    !State::is_loader(servo) && state.release(&servo.app, servo.release).is_some_and(|release| is_automatic(release))
+}
+
+/// The host whose lease the leader renews. `state` must include every entry that was committed before the host asked.
+pub fn lease_holder<'a>(state: &'a State, app: &AppName) -> Option<&'a HostName> {
+    let is_fenced =
+        |action: &VolumeAction| matches!(action, VolumeAction::UseReplica { how, .. } if *how != Takeover::Planned);
+    let is_needed = state.volume_users(app).any(|servo| is_leased(state, servo));
+    let row = state
+        .volumes_of(app)
+        .filter(|_| is_needed && !state.volume_task(app).is_some_and(|task| is_fenced(&task.action)));
+    row.map(|row| &row.host)
+}
+
+/// The replica, if it is one of the volumes as they are now.
+pub fn current<'a>(state: &'a State, app: &AppName) -> Option<&'a Replica> {
+    let replica = state.copies_of(app)?.replica.as_ref()?;
+    state.volumes_of(app).is_some_and(|row| row.host != replica.host && row.folders() == replica.of).then_some(replica)
+}
+
+/// Refuses a replica in a cluster with one site.
+pub fn check_sites(state: &State, app: &AppName) -> Result<(), Rejected> {
+    let sites: BTreeSet<_> = state.hosts_that_belong().map(|host| &host.site).collect();
+    match sites.len() {
+        0 | 1 => Err(Rejected::conflict(format!(
+            "a replica of the volumes of {app} needs a host in a second site; add one, or leave out `replicas`"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// The host for a new replica.
+pub fn new_host(state: &State, row: &VolumesRow) -> Result<HostName, Rejected> {
+    let site = state.host(&row.host).map(|host| &host.site);
+    let mut hosts = volumes::hosts_for(state, &row.app, volumes::total_memory(state, &row.app), None, Some(&row.host))?;
+    hosts.retain(|host| {
+        Some(&host.site) != site && volumes::takes_snapshots(state, host) && volumes::has_updates(state, &host.name)
+    });
+    if hosts.is_empty() {
+        return Err(Rejected::conflict("no host in another site is up, has room, and runs this version of Pontoon"));
+    }
+    let hosts = volumes::of_architecture(hosts, volumes::data_architecture(state, &row.app), &row.app)?;
+    let replicas = |host: &Host| {
+        state.copies().filter(|row| row.copies.replica.as_ref().is_some_and(|one| one.host == host.name)).count()
+    };
+    Ok(hosts.into_iter().min_by_key(|host| replicas(host)).expect("there is one").name.clone())
+}
+
+/// Whether a replica is to be added or removed now. One that is of use is never given up while the volumes' host is down.
+pub fn next_step(state: &State, app: &AppName, now: Timestamp) -> Option<ReplicaStep> {
+    let row = state.volumes_of(app).filter(|row| !row.volumes.is_empty() && wanted(state, app).is_some());
+    let is_up = row.is_some_and(|row| state.host_is(&row.host, HostState::Up));
+    let other_host =
+        || row.filter(|row| is_up && volumes::has_updates(state, &row.host)).and_then(|row| new_host(state, row).ok());
+    if state.volume_task(app).is_some_and(|task| task.action != VolumeAction::Snapshot) {
+        return None;
+    }
+    let Some(replica) = state.copies_of(app).and_then(|copies| copies.replica.as_ref()) else {
+        return other_host().map(ReplicaStep::Add);
+    };
+    let site = |name: &HostName| state.host(name).map(|host| &host.site);
+    let is_misplaced = match state.host(&replica.host).filter(|host| !host.is_shut_out()) {
+        None => is_up,
+        Some(host) => {
+            let is_away =
+                host.state == HostState::Lost && replica.synced_at.is_none_or(|at| now.since(at) > REPLACED_AFTER);
+            let is_drained = host.facts.drained_since.is_some();
+            (is_away || is_drained || row.is_some_and(|row| site(&row.host) == Some(&host.site)))
+                && other_host().is_some()
+        }
+    };
+    (row.is_none() || current(state, app).is_none() || is_misplaced)
+        .then_some(ReplicaStep::Remove { generation: replica.generation })
+}
+
+/// The replica that should be updated now.
+pub fn due<'a>(state: &'a State, app: &AppName, now: Timestamp) -> Option<&'a Replica> {
+    let (replica, row) = current(state, app).zip(state.volumes_of(app))?;
+    let is_due = replica.synced_at.is_none_or(|at| now.since(at) >= replica.interval());
+    let are_up = [&replica.host, &row.host].into_iter().all(|host| state.host_is(host, HostState::Up));
+    (is_due && are_up && row.volumes.values().any(|volume| volume.has_files)).then_some(replica)
+}
+
+/// The replica that the app can continue on, or why there is none.
+pub fn usable<'a>(state: &'a State, app: &AppName, how: Takeover, now: Timestamp) -> Result<&'a Replica, Rejected> {
+    let (Some(replica), Some(row)) = (current(state, app), state.volumes_of(app)) else {
+        return Err(Rejected::conflict(format!(
+            "{app} has no replica of its volumes; {}",
+            recovery::advice(state, app)
+        )));
+    };
+    let refused = |why: String| Err(Rejected::conflict(why));
+    let Some(synced_at) = replica.synced_at else {
+        return refused(format!("the first copy to the replica of {app} on {} has not finished", replica.host));
+    };
+    volumes::hosts_for(state, app, volumes::total_memory(state, app), Some(&replica.host), None)?;
+    let age = now.since(synced_at);
+    match how {
+        Takeover::Planned if !state.host_is(&row.host, HostState::Up) => refused(format!(
+            "{} is down, so its last writes cannot be copied; make sure that it is off, and add --force",
+            row.host
+        )),
+        Takeover::Automatic if wanted(state, app) != Some(Failover::Auto) => refused("its failover is manual".into()),
+        Takeover::Automatic if !replica.fenced => {
+            refused("its replica was not updated since its failover became automatic".into())
+        }
+        Takeover::Automatic if age > MOST_LOST.max(3 * replica.interval()) => refused(format!(
+            "its replica is {} minutes old, which is too old to fail over by itself",
+            age.as_secs() / 60
+        )),
+        Takeover::Automatic if !state.host_is(&row.host, HostState::Lost) => {
+            refused(format!("{} is not lost", row.host))
+        }
+        _ => Ok(replica),
+    }
+}

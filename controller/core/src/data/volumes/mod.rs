@@ -1,0 +1,320 @@
+//! Decisions about volumes: which tasks are due, and which hosts get copies.
+
+mod apply;
+mod snapshots;
+mod tasks;
+
+use std::cmp::Reverse;
+use std::mem::discriminant;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pontoon_model::{
+    AppName, Architecture, DeploymentId, Host, HostName, HostState, Location, MemoryBytes, Place, ProcessName, Release,
+    Repository, ServiceSettings, Size, SnapshotSchedule, Takeover, Timestamp, VolumeAction, VolumeSnapshot, VolumesRow,
+};
+
+use super::commands::StartVolumeTask;
+use super::{volume_replica, wal_archive};
+use crate::level;
+use crate::outcome::Rejected;
+use crate::placement::{self, Refusal, RunsOn, Want, groups};
+use crate::state::State;
+use crate::state::progress::has_started;
+
+/// The first snapshot comes early, so that new data is not without a copy for a whole day.
+const FIRST_SNAPSHOT: Duration = Duration::from_secs(5 * 60);
+/// After an automatic failover has failed.
+const FAILOVER_RETRY: Duration = Duration::from_secs(30);
+/// The planner places the servos of an app within this time after a move.
+const PLACED_WITHIN: Duration = Duration::from_secs(3);
+
+pub fn schedule(state: &State, app: &AppName) -> SnapshotSchedule {
+    let mut live = state.apps_of_owner(app).into_iter().filter_map(|app| state.live_release(app));
+    live.find_map(|release| release.settings.snapshots).unwrap_or_default()
+}
+
+/// The task that the cluster should start by itself. It runs one snapshot and one move at a time: more would share the bandwidth, and
+/// each app would be stopped for longer. The app that has waited longest is next, so one with slow snapshots cannot starve the others.
+/// Failovers wait for nothing.
+pub fn next_task(state: &State, now: Timestamp) -> Option<StartVolumeTask> {
+    if let Some(row) = state.volumes().find(|row| fails_over(state, row, now)) {
+        return Some(StartVolumeTask::new(row.app.clone(), AUTOMATIC));
+    }
+    let running: Vec<_> =
+        state.copies().filter_map(|row| Some(discriminant(&row.copies.task.as_ref()?.action))).collect();
+    let all = state.volumes().filter_map(|row| {
+        let action = due(state, row, now)?;
+        let scheduled = action == VolumeAction::Snapshot && state.feature_level() >= level::SCHEDULED_SNAPSHOTS;
+        Some(StartVolumeTask { app: row.app.clone(), action, scheduled })
+    });
+    let possible = all.filter(|task| !running.contains(&discriminant(&task.action)));
+    possible.min_by_key(|task| Some(state.copies_of(&task.app)?.ended.last()?.id))
+}
+
+const AUTOMATIC: VolumeAction = VolumeAction::UseReplica { how: Takeover::Automatic, synced_at: None };
+
+fn fails_over(state: &State, row: &VolumesRow, now: Timestamp) -> bool {
+    let Some(copies) = state.copies_of(&row.app).filter(|_| state.host_is(&row.host, HostState::Lost)) else {
+        return false;
+    };
+    copies.task.as_ref().is_none_or(|task| task.action == VolumeAction::Snapshot)
+        && copies.failures(&AUTOMATIC).next().is_none_or(|last| now.since(last.at) >= FAILOVER_RETRY)
+        && volume_replica::usable(state, &row.app, Takeover::Automatic, now).is_ok()
+}
+
+/// A lost host without which the running task cannot end. The task would keep a failover or a restore waiting.
+pub fn missing_host<'a>(state: &'a State, app: &AppName) -> Option<&'a HostName> {
+    let source = state.volumes_of(app).map(|row| &row.host);
+    let replica = volume_replica::current(state, app).map(|replica| &replica.host);
+    let needed = match &state.volume_task(app)?.action {
+        VolumeAction::Snapshot | VolumeAction::Destroy | VolumeAction::Import { .. } => [source, None],
+        VolumeAction::Move { to } => [source, to.as_ref()],
+        VolumeAction::Restore { to, .. } => [None, to.as_ref()],
+        VolumeAction::UseReplica { how: Takeover::Planned, .. } => [source, replica],
+        VolumeAction::UseReplica { .. } => [None, replica],
+        // Its standby may already be promoted.
+        VolumeAction::Failover { .. } => [None, None],
+    };
+    needed.into_iter().flatten().find(|host| state.host(host).is_none_or(|host| host.state == HostState::Lost))
+}
+
+/// A move off a drained host, or a scheduled snapshot.
+fn due(state: &State, row: &VolumesRow, now: Timestamp) -> Option<VolumeAction> {
+    let (app, copies) = (&row.app, state.copies_of(&row.app));
+    let every = Duration::from_secs(schedule(state, app).every_secs.into());
+    let next_snapshot = match copies.and_then(|copies| copies.snapshots.last()) {
+        Some(last)
+            if (last.loss.is_some() || is_snapshot_misplaced(state, row, last)) && has_settled(state, app, now) =>
+        {
+            last.at
+        }
+        Some(last) => last.at.plus(every),
+        None => row.volumes.values().map(|volume| volume.created_at).min()?.plus(every.min(FIRST_SNAPSHOT)),
+    };
+    // Also for an app that sleeps or only runs jobs. A standby has the data of its primary.
+    let is_used = state.releases_with_volumes(app).next().is_some();
+    let needs_snapshot = is_used
+        && !every.is_zero()
+        && now >= next_snapshot
+        && state.primary_of(app).is_none()
+        && !wal_archive::awaits_first_base(state, app)
+        && !wal_archive::is_between_primaries(state, app);
+    let wanted =
+        [(state.is_left(&row.host), VolumeAction::Move { to: None }), (needs_snapshot, VolumeAction::Snapshot)];
+    wanted.into_iter().filter(|(is_wanted, _)| *is_wanted).map(|(_, action)| action).find(|action| {
+        copies.is_none_or(|copies| copies.may_retry(action, now)) && state.checked_action(app, action).is_ok()
+    })
+}
+
+/// Whether the volumes have moved to the place of a snapshot or its WAL, or that is gone, and there is a better one.
+fn is_snapshot_misplaced(state: &State, row: &VolumesRow, snapshot: &VolumeSnapshot) -> bool {
+    (!is_apart(state, row, &snapshot.location.place) || wal_archive::is_chain_at_risk(state, row, snapshot))
+        && is_apart(state, row, &snapshot_place(state, row))
+}
+
+/// Whether the app runs again after its last task. A service that is starting cannot make a dump, and pausing a container while its
+/// health command starts can hang Docker.
+pub(crate) fn has_settled(state: &State, app: &AppName, now: Timestamp) -> bool {
+    let last = state.copies_of(app).and_then(|copies| copies.ended.last());
+    last.is_none_or(|task| now.since(task.at) >= PLACED_WITHIN)
+        && state.volume_users(app).all(|servo| servo.one_off.is_some() || has_started(state, servo))
+}
+
+/// Whether the cluster could restore a snapshot in `place` after the host of the volumes is lost.
+pub fn is_apart(state: &State, row: &VolumesRow, place: &Place) -> bool {
+    match place {
+        Place::Host(name) => *name != row.host && state.host(name).is_some_and(|host| !host.is_shut_out()),
+        Place::Storage(url) => state.backups().is_some_and(|backups| backups.target.url == *url),
+    }
+}
+
+/// Whether the app has snapshots, but none that [`is_apart`].
+pub fn has_only_local_snapshots(state: &State, row: &VolumesRow) -> bool {
+    let snapshots = state.copies_of(&row.app).map_or(&[][..], |copies| &copies.snapshots);
+    !snapshots.is_empty() && !snapshots.iter().any(|snapshot| is_apart(state, row, &snapshot.location.place))
+}
+
+/// Where the next snapshot goes: to the backup target, or else as far from the volumes as possible.
+pub fn snapshot_place(state: &State, row: &VolumesRow) -> Place {
+    if let Some(backups) = state.backups() {
+        return Place::Storage(backups.target.url.clone());
+    }
+    let site = state.host(&row.host).map(|host| &host.site);
+    let lacks_chunks = |host: &Host| open_repository(state, &row.app, &Place::Host(host.name.clone())).is_none();
+    // Full copies are spread, so that no host has all of an app's.
+    let held = |host: &Host| {
+        let all = state.copies_of(&row.app).into_iter().flat_map(|copies| &copies.snapshots);
+        all.filter(|snapshot| snapshot.location.place == Place::Host(host.name.clone())).count()
+    };
+    let best = state
+        .hosts()
+        .filter(|host| takes_snapshots(state, host))
+        .min_by_key(|host| (host.name == row.host, Some(&host.site) == site, lacks_chunks(host), held(host)));
+    Place::Host(best.map_or(&row.host, |host| &host.name).clone())
+}
+
+/// The repository in `place` that takes the app's next snapshot.
+pub fn open_repository<'a>(state: &'a State, app: &AppName, place: &Place) -> Option<&'a Repository> {
+    let is_open = |one: &&Repository| one.location.place == *place && !one.damaged && one.epoch == state.epoch();
+    state.copies_of(app)?.repositories.iter().rfind(is_open)
+}
+
+/// What to do about files that the cluster no longer needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Disposal {
+    Delete,
+    /// Their place no longer belongs to the cluster, and keeps them.
+    Forget,
+    /// Their host is down, or the cluster that this one was restored from may need them.
+    Wait,
+}
+
+pub fn disposal(state: &State, Location { place, path }: &Location) -> Disposal {
+    match place {
+        Place::Host(name) => match state.host(name).filter(|host| !host.is_shut_out()) {
+            None => Disposal::Forget,
+            Some(host) if host.state == HostState::Up => Disposal::Delete,
+            Some(_) => Disposal::Wait,
+        },
+        Place::Storage(url) if state.backups().is_none_or(|row| row.target.url != *url) => Disposal::Forget,
+        Place::Storage(_) if state.backup_writer().may_delete(path) => Disposal::Delete,
+        Place::Storage(_) => Disposal::Wait,
+    }
+}
+
+/// Whether the host can work with repositories and updates. Agents of earlier versions report no instance.
+pub fn has_updates(state: &State, host: &HostName) -> bool {
+    state.feature_level() >= level::VOLUME_UPDATES && state.host(host).is_some_and(|host| host.has_level_5())
+}
+
+pub(crate) fn takes_snapshots(state: &State, host: &Host) -> bool {
+    host.state == HostState::Up && !host.is_left() && !host.is_low_on_disk() && unfit_for_data(state, host).is_none()
+}
+
+/// The architecture that the app's volumes were written on, if they have PostgreSQL's files. Before version 18, its trigram indexes miss
+/// rows after going between x86 and ARM.
+pub fn data_architecture<'a>(state: &'a State, app: &AppName) -> Option<&'a Architecture> {
+    let is_postgres = |release: &Release| {
+        release.settings.service.as_ref().is_some_and(|service| service.kind == ServiceSettings::POSTGRES)
+            // As in the images that compose files use.
+            || release.settings.volumes.values().any(|volume| volume.path.contains("/postgresql"))
+    };
+    let has_postgres = state.releases_with_volumes(app).any(|release| is_postgres(release));
+    if !has_postgres || state.feature_level() < level::DATA_ARCHITECTURE {
+        return None;
+    }
+    state.host(&state.volumes_of(app)?.host)?.facts.architecture.as_ref()
+}
+
+/// Leaves the hosts that have `architecture`, if there is one; at least one.
+pub(crate) fn of_architecture<'a>(
+    mut hosts: Vec<&'a Arc<Host>>,
+    architecture: Option<&Architecture>,
+    app: &AppName,
+) -> Result<Vec<&'a Arc<Host>>, Rejected> {
+    let Some(architecture) = architecture else { return Ok(hosts) };
+    hosts.retain(|host| host.facts.architecture.as_ref() == Some(architecture));
+    if hosts.is_empty() {
+        return Err(Rejected::conflict(format!(
+            "the PostgreSQL files of {app} were written on {architecture}, and no host of that architecture can take them; add one. \
+             A move or a restore can also go to another with --to HOST, after which some indexes must be rebuilt"
+        )));
+    }
+    Ok(hosts)
+}
+
+/// Another host with room for all servos of the app: `wanted`, or the best one, preferably in the same site.
+pub fn new_host(state: &State, app: &AppName, wanted: Option<&HostName>) -> Result<HostName, Rejected> {
+    new_host_for(state, app, wanted, data_architecture(state, app))
+}
+
+/// Like [`new_host`], for data of this architecture. That does not limit `wanted`.
+pub(crate) fn new_host_for(
+    state: &State,
+    app: &AppName,
+    wanted: Option<&HostName>,
+    architecture: Option<&Architecture>,
+) -> Result<HostName, Rejected> {
+    let current = state.volumes_of(app).and_then(|row| state.host(&row.host));
+    let hosts = hosts_for(state, app, total_memory(state, app), wanted, current.map(|host| &host.name))?;
+    let hosts = of_architecture(hosts, architecture.filter(|_| wanted.is_none()), app)?;
+    let is_far = |host: &Host| current.is_some_and(|current| current.site != host.site);
+    Ok(best(state, hosts, is_far))
+}
+
+/// The host for the standby of a service: `wanted`, or the best one, preferably in another site.
+pub fn standby_host(state: &State, primary: &AppName, wanted: Option<&HostName>) -> Result<HostName, Rejected> {
+    let current = state.volumes_of(primary).and_then(|row| state.host(&row.host));
+    let hosts = hosts_for(state, primary, total_memory(state, primary), wanted, current.map(|host| &host.name))?;
+    let hosts = of_architecture(hosts, data_architecture(state, primary), primary)?;
+    Ok(best(state, hosts, |host| current.is_some_and(|current| current.site == host.site)))
+}
+
+/// The host for the test restore of a dump: preferably that of the service, which has its image.
+pub fn loader_host(state: &State, app: &AppName) -> Result<HostName, Rejected> {
+    let hosts = hosts_for(state, app, loader_size(state, app).memory, None, None)?;
+    Ok(best(state, hosts, |host| state.volumes_of(app).is_some_and(|row| row.host != host.name)))
+}
+
+/// Loading a dump takes a server like that of the service.
+pub(crate) fn loader_size(state: &State, app: &AppName) -> Size {
+    let process = state.live_release(app).and_then(|release| release.main_process());
+    state.app(app).zip(process).map(|(app, process)| app.scale_of(process).size).unwrap_or_default()
+}
+
+pub(crate) fn total_memory(state: &State, owner: &AppName) -> MemoryBytes {
+    state.apps_of_owner(owner).into_iter().map(|app| memory_of(state, app)).sum()
+}
+
+fn memory_of(state: &State, app: &AppName) -> MemoryBytes {
+    let Some((app, release)) = state.app(app).zip(state.live_release(app)) else { return MemoryBytes(0) };
+    let scales = release.processes.keys().map(|process| app.scale_of(process));
+    MemoryBytes(scales.map(|scale| scale.size.memory.0 * u64::from(scale.count.total())).sum())
+}
+
+fn best(state: &State, mut hosts: Vec<&Arc<Host>>, is_worse: impl Fn(&Host) -> bool) -> HostName {
+    hosts.sort_by_key(|host| (is_worse(host), Reverse(placement::free(state, host))));
+    hosts[0].name.clone()
+}
+
+/// The hosts that could run the app or group if they had its volumes; at least one.
+pub(crate) fn hosts_for<'a>(
+    state: &'a State,
+    app: &AppName,
+    memory: MemoryBytes,
+    only: Option<&HostName>,
+    except: Option<&HostName>,
+) -> Result<Vec<&'a Arc<Host>>, Rejected> {
+    let (process, size) = (ProcessName::web(), Size { memory, ..Size::default() });
+    let any = Want { app, process: &process, deployment: DeploymentId(0), size, site: None, runs_on: RunsOn::Any };
+    let live = state.apps_of_owner(app).into_iter().filter_map(|app| state.live_release(app));
+    let wants: Vec<_> =
+        live.map(|release| Want { app: &release.app, runs_on: RunsOn::Moved(release), ..any }).collect();
+    let group = state.group_named(app);
+    let unfit = |host: &Host| {
+        let is_pinned = group.and_then(|project| project.pinned_to()).is_some_and(|pinned| *pinned != host.name);
+        (wants.iter().skip(1).find_map(|want| placement::refusal(state, host, want)))
+            .or(is_pinned.then_some(Refusal::Ungranted))
+            .or((group.is_some() && !groups::runs_groups(host)).then_some(Refusal::Unprivileged))
+            .or_else(|| unfit_for_data(state, host))
+    };
+    let is_candidate = |host: &&Arc<Host>| only.is_none_or(|only| *only == host.name) && Some(&host.name) != except;
+    let candidates: Vec<_> = state.hosts_that_belong().filter(is_candidate).collect();
+    if candidates.is_empty() {
+        return Err(Rejected::conflict(match only {
+            Some(host) if only == except => format!("the data of {app} is already on {host}; choose another host"),
+            Some(host) => format!("there is no host {host}; see `pontoon hosts`"),
+            None => format!("there is no other host for the data of {app}; add one"),
+        }));
+    }
+    placement::fitting_among(state, candidates, wants.first().unwrap_or(&any), unfit)
+        .map_err(|no_fit| Rejected::conflict(format!("there is no place for the data of {app}: {no_fit}")))
+}
+
+fn unfit_for_data(state: &State, host: &Host) -> Option<Refusal> {
+    match host.facts.privileged {
+        true => placement::is_rented(state, host).then_some(Refusal::Rented),
+        false => Some(Refusal::Unprivileged),
+    }
+}

@@ -1,0 +1,5 @@
+//! Connected repositories, and the previews of their pull requests.
+
+pub(crate) mod commands;
+mod previews;
+mod settings;

@@ -1,0 +1,113 @@
+//! Commands for projects and templates.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pontoon_model::{AppName, CopySettings, Domain, Grant, ProjectName, Secret, ServiceChange, TemplateOrigin, wire};
+use serde::{Deserialize, Serialize};
+
+use crate::builds::commands::BuildSource;
+
+/// Creates what is missing of a project, and queues the builds of the services that change. The deploy's id is the index of the entry.
+#[wire(kind = 240, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeployProject {
+    pub project: ProjectName,
+    /// Refused unless `groups::would_be_group` still says the same.
+    pub is_group: bool,
+    pub services: BTreeMap<String, ServicePlan>,
+    /// Added to those of the project.
+    pub variables: BTreeMap<String, Secret>,
+    pub local_variables: BTreeSet<String>,
+    pub copies: CopySettings,
+    pub template: Option<TemplateOrigin>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServicePlan {
+    pub app: AppName,
+    pub aliases: BTreeSet<String>,
+    pub domains: Vec<Domain>,
+    pub action: ServiceAction,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ServiceAction {
+    Keep,
+    Deploy(Box<(BuildSource, ServiceChange)>),
+    /// The app is one of Pontoon's own services, and the deploy waits until it is live.
+    Managed,
+}
+
+/// Starts no more services, and cancels the builds and deployments that run.
+#[wire(kind = 241, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CancelProjectDeploy {
+    pub project: ProjectName,
+}
+
+/// Creates a project if it is missing, and changes its variables and grants.
+#[wire(kind = 242, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeProject {
+    pub project: ProjectName,
+    /// `None` removes one.
+    pub variables: BTreeMap<String, Option<Secret>>,
+    /// By service: added to its grant.
+    pub grant: BTreeMap<String, Grant>,
+    /// The services that lose their grants.
+    pub revoke: BTreeSet<String>,
+    /// The new values, sealed for each app that shares them.
+    #[since(5)]
+    pub copies: BTreeMap<AppName, BTreeMap<String, Secret>>,
+}
+
+/// Destroys the apps of a project, and revokes its grants.
+#[wire(kind = 243, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DestroyProject {
+    pub project: ProjectName,
+    /// Sets its volumes aside, so that the next project of this name starts empty.
+    pub volumes: bool,
+}
+
+#[wire(kind = 244, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetTemplateSource {
+    pub name: String,
+    /// `None` removes it.
+    pub url: Option<String>,
+}
+
+#[wire(kind = 245, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateProject {
+    pub project: ProjectName,
+    pub copy: Option<ProjectCopy>,
+}
+
+/// The set-up of another project: its quota and members, and its apps without releases, links or domains.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProjectCopy {
+    pub of: ProjectName,
+    pub variables: BTreeMap<String, Secret>,
+    /// By the original: the new name, and the variables sealed for that.
+    pub apps: BTreeMap<AppName, (AppName, BTreeMap<String, Secret>)>,
+}
+
+#[wire(kind = 246, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetQuota {
+    pub project: ProjectName,
+    pub quota: pontoon_model::Quota,
+}
+
+/// Creates an app in a project, or moves one there.
+#[wire(kind = 247, level = 5)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddToProject {
+    pub project: ProjectName,
+    pub app: AppName,
+    pub create: bool,
+    /// The project's shared variables, sealed for the app. They take effect with its next release.
+    pub env: BTreeMap<String, Secret>,
+}

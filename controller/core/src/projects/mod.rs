@@ -1,0 +1,7 @@
+//! Projects: their settings, their apps, and deploys of compose files.
+
+mod apps;
+pub(crate) mod commands;
+mod deploys;
+pub(crate) mod plan;
+mod settings;

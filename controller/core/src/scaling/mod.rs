@@ -1,0 +1,5 @@
+//! Autoscaling and cloud pools.
+
+pub(crate) mod autoscale;
+pub(crate) mod commands;
+mod pools;

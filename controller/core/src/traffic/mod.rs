@@ -1,0 +1,8 @@
+//! How requests reach apps: domains, certificates, settings and ports.
+
+mod acme;
+pub mod certificates;
+pub(crate) mod commands;
+mod dns_failover;
+pub mod edge;
+pub mod ports;
