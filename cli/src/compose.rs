@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 use anyhow::{Context, ensure};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use pontoon_api::source::{MAX_ENTRIES, MAX_IMAGE_PACKED, MAX_IMAGE_UNPACKED};
+use pontoon_api::builds::source::{MAX_ENTRIES, MAX_IMAGE_PACKED, MAX_IMAGE_UNPACKED};
 use pontoon_source::compose::{Entry, FILES, Kind, Project, Selection, Settings, Tree, Values};
 use tar::{Builder, EntryType, Header};
 use tempfile::NamedTempFile;

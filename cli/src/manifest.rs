@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use pontoon_api::{SetScale, manifest as whole, source};
+use pontoon_api::builds::source;
+use pontoon_api::{SetScale, manifest as whole};
 use pontoon_model::AppName;
 use serde::Deserialize;
 

@@ -12,7 +12,8 @@ use std::rc::Rc;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use pontoon_api::source::{MAX_ENTRIES, MAX_PACKED, MAX_UNPACKED};
+use pontoon_api::builds::source::{MAX_ENTRIES, MAX_PACKED, MAX_UNPACKED};
+
 pub use pontoon_source::packed::Packed;
 
 pub use image::pack_image;
@@ -33,7 +34,7 @@ pub enum PackError {
     NoImage { image: String },
     #[error(
         "the image in {} exceeds the size limit of {}: make it smaller, or push it to a registry that the hosts can \
-         reach and give its name", path.display(), pontoon_api::source::MAX_IMAGE_PACKED
+         reach and give its name", path.display(), pontoon_api::builds::source::MAX_IMAGE_PACKED
     )]
     ImageTooLarge { path: PathBuf },
     /// The length of a file has changed meanwhile.

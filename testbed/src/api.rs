@@ -4,7 +4,7 @@ use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
 use anyhow::Result;
-use pontoon_api::client::Request;
+use pontoon_api::endpoint::client::Request;
 use pontoon_api::{App, Call, CreateApp, call};
 use reqwest::{Client, RequestBuilder};
 use serde::de::DeserializeOwned;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use pontoon_api::call;
-use pontoon_api::client::Request;
+use pontoon_api::endpoint::client::Request;
 use pontoon_cli::dev::provision::{self, ControllerLayout, Layout, RoleFile};
 use serde_json::Value;
 use tempfile::TempDir;

@@ -7,7 +7,7 @@ use std::thread;
 
 use anyhow::{Context, Result, ensure};
 use pontoon_api::call;
-use pontoon_api::log_filter::LogFilter;
+use pontoon_api::observability::logs::LogFilter;
 use pontoon_api::query::LogQuery;
 use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::rsyslog::Rsyslog;

@@ -5,10 +5,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use pontoon_api::network::Network;
+use pontoon_api::machines::network::Network;
 use pontoon_testbed::cluster::PATIENCE;
-use pontoon_testbed::lab::Site::{A, B, C};
-use pontoon_testbed::lab::{Home, Lab, Options, Role, Site, images};
+use pontoon_testbed::lab::Site::{self, A, B, C};
+use pontoon_testbed::lab::{Home, Lab, Options, Role, images};
 use pontoon_testbed::{binary, http, skip, until};
 
 const SECRET: &str = "a-secret-in-every-request";

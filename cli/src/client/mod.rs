@@ -19,8 +19,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt};
-use pontoon_api::client::Request;
-use pontoon_api::source::DOWNLOAD_TIMEOUT;
+use pontoon_api::builds::source::DOWNLOAD_TIMEOUT;
+use pontoon_api::endpoint::client::Request;
 use pontoon_api::{CONTROLLERS_HEADER, Endpoint};
 use pontoon_kit::Backoff;
 use reqwest::{Response, StatusCode};
@@ -28,14 +28,14 @@ use tokio_util::io::ReaderStream;
 
 use crate::context::Context;
 use crate::output;
+use known_urls::KnownUrls;
+use tls::{LacksAddress, TrustUpdate};
 
 pub use error::ClientError;
 pub use event_stream::{Event, EventStream};
-use known_urls::KnownUrls;
 pub use log_stream::{LineStream, LogStream};
 pub use service::ServiceSocket;
 pub use terminal::{FromTerminal, TerminalSocket};
-use tls::{LacksAddress, TrustUpdate};
 
 /// Default port of a controller's REST API.
 pub(crate) const REST_PORT: u16 = 7700;

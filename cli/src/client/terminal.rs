@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::stream::SplitStream;
 use futures_util::{SinkExt, StreamExt};
-use pontoon_api::client::Request;
+use pontoon_api::endpoint::client::Request;
 use pontoon_api::{ErrorCode, OpenTerminal, WITHOUT_TERMINALS, call};
 use pontoon_model::{AppName, ServoId};
 use pontoon_terminal::Packet;

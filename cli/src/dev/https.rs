@@ -12,7 +12,7 @@ use std::{fs, io};
 
 use anyhow::Context as _;
 use pontoon_api::call;
-use pontoon_api::edge::PutCertificate;
+use pontoon_api::traffic::edge::PutCertificate;
 use pontoon_kit::file;
 use pontoon_model::Digest;
 use rcgen::{

@@ -3,7 +3,7 @@
 use std::io::BufRead;
 
 use flate2::read::MultiGzDecoder;
-use pontoon_api::source::{MAX_IMAGE_PACKED, MAX_TEXT};
+use pontoon_api::builds::source::{MAX_IMAGE_PACKED, MAX_TEXT};
 use pontoon_source::compose::is_image_name;
 use tar::{Archive, Builder, Header};
 

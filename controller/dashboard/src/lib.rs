@@ -33,7 +33,7 @@ use axum::extract::Request;
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::response::Response;
 use futures_util::future::BoxFuture;
-use pontoon_api::sign_in::{CALLBACK_PAGE, INVITATION_PAGE};
+use pontoon_api::accounts::sign_in::{CALLBACK_PAGE, INVITATION_PAGE};
 use tower::Service;
 
 use crate::routing::{Methods, get, post};

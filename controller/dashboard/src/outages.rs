@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_api::outages::Outages;
+use pontoon_api::observability::outages::Outages;
 use pontoon_kit::clock::unix_millis;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};

@@ -7,7 +7,7 @@ use data_encoding::BASE64URL_NOPAD;
 use http::{HeaderMap, StatusCode};
 use maud::{Markup, html};
 use pontoon_api::accounts::OneTimeCode;
-use pontoon_api::sign_in::{Credentials, EnterApp, INVITATION_PAGE, SignIn};
+use pontoon_api::accounts::sign_in::{Credentials, EnterApp, INVITATION_PAGE, SignIn};
 use pontoon_api::{CreateToken, Token, call};
 use serde::Deserialize;
 

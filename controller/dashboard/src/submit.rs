@@ -15,7 +15,7 @@ use http::header::{CONTENT_TYPE, SET_COOKIE};
 use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode};
 use maud::{Markup, html};
-use pontoon_api::operations::REVISION_HEADER;
+use pontoon_api::access::permissions::REVISION_HEADER;
 use pontoon_api::{Call, Changed, Endpoint};
 use pontoon_model::AppName;
 use serde::de::DeserializeOwned;

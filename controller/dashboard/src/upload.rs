@@ -16,7 +16,7 @@ use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use multer::{Constraints, Field, Multipart, SizeLimit};
-use pontoon_api::source::{MAX_PACKED, MAX_TEXT};
+use pontoon_api::builds::source::{MAX_PACKED, MAX_TEXT};
 use pontoon_kit::text::decode_lossy;
 use tokio::io::AsyncWriteExt as _;
 use tokio_util::io::ReaderStream;

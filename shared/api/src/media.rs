@@ -8,7 +8,7 @@ pub struct List<T>(PhantomData<T>);
 pub struct Progress<T>(PhantomData<T>);
 /// A stream with one JSON object per line.
 pub struct Lines<T>(PhantomData<T>);
-/// [`Lines`] of output that take a [`LogFilter`](crate::log_filter::LogFilter).
+/// [`Lines`] of output that take a [`LogFilter`](crate::observability::logs::LogFilter).
 pub struct Log;
 /// A stream of server-sent events.
 pub struct Events;

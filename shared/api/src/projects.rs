@@ -200,7 +200,7 @@ pub struct NamedProject {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ProjectChanged {
     #[serde(flatten)]
-    pub changed: crate::Changed,
+    pub changed: crate::changed::Changed,
     /// The apps that restart with the new values.
     pub restarted: BTreeMap<AppName, DeploymentId>,
     /// The apps that keep values of their own, with the names of these variables.

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::list::ListQuery;
-use crate::log_filter::LogFilter;
+use crate::observability::logs::LogFilter;
 
 /// A group of parameters that the OpenAPI document describes. Handlers read no others.
 ///

@@ -291,15 +291,15 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::edge::CertificateState;
+    use crate::error::{ErrorBody, ErrorCode};
     use crate::problems::Severity;
-    use crate::{ErrorBody, ErrorCode};
+    use crate::traffic::edge::CertificateState;
 
     #[test]
     fn json_and_schema_have_the_same_words() {
         assert_eq!(json!(HostState::LowDisk), "low-disk");
         assert_eq!(serde_json::from_value::<HostState>(json!("low-disk")).unwrap(), HostState::LowDisk);
-        assert_eq!(crate::openapi::inline_schema::<HostRuntime>()["enum"], json!(["docker", "process"]));
+        assert_eq!(crate::schema::inline_schema::<HostRuntime>()["enum"], json!(["docker", "process"]));
     }
 
     #[test]

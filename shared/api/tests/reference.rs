@@ -9,7 +9,7 @@ use serde_json::Value;
 const INTRODUCTION: &str = "\
 # REST API reference
 
-<!-- Generated from shared/api/src/endpoint.rs. Renew it with `UPDATE_EXPECT=1 cargo nextest run -p pontoon-api`. -->
+<!-- Generated from shared/api/src/endpoint/mod.rs. Renew it with `UPDATE_EXPECT=1 cargo nextest run -p pontoon-api`. -->
 
 [The API guide](../api.md) explains tokens, errors, retries and paging, with examples. `GET /v1/openapi.json` has the same
 content as this page, for client generators. Times are in Unix milliseconds, sizes in bytes, and CPU in thousandths of a core.
@@ -36,7 +36,7 @@ const SHARED: [(&str, &str, Endpoint, &[&str]); 4] = [
 
 #[test]
 fn the_reference_is_current() -> fmt::Result {
-    let mut page = Page { document: &pontoon_api::openapi::document(), text: INTRODUCTION.to_owned() };
+    let mut page = Page { document: &pontoon_api::endpoint::openapi::document(), text: INTRODUCTION.to_owned() };
     page.contents()?;
     page.shared_parameters()?;
     for feature in items(&page.document["tags"]) {

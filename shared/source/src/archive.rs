@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 use flate2::Compression;
 use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
-use pontoon_api::source::MAX_IMAGE_UNPACKED;
+use pontoon_api::builds::source::MAX_IMAGE_UNPACKED;
 use tar::{EntryType, Header};
 use tempfile::NamedTempFile;
 use zip::read::{Config, ZipFile};

@@ -8,7 +8,7 @@ use anyhow::{Context as _, ensure};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use ignore::gitignore::Gitignore;
-use pontoon_api::source::{MAX_ENTRIES, MAX_UNPACKED};
+use pontoon_api::builds::source::{MAX_ENTRIES, MAX_UNPACKED};
 use pontoon_model::Commit;
 use tar::{Archive, Builder, Header};
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pontoon_api::builds::runtimes::{self, Chosen, Known};
 use pontoon_api::manifest::{Manifest, check_packages};
-use pontoon_api::runtimes::{self, Chosen, Known};
 use pontoon_model::{HealthCheck, Language, MemoryBytes, Process, ProcessName, ReleaseSettings, Runtime};
 
 use super::inspect::Inspection;

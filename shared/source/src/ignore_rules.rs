@@ -11,7 +11,7 @@ pub const IGNORE_FILE: &str = ".pontoonignore";
 pub const DOCKER_IGNORE_FILE: &str = ".dockerignore";
 /// Longest file of ignore rules, in bytes: people write a few kilobytes. With a `**` in each rule, this length takes
 /// 200 MB of memory.
-pub const MAX_RULES: u64 = pontoon_api::source::MAX_TEXT.0;
+pub const MAX_RULES: u64 = pontoon_api::builds::source::MAX_TEXT.0;
 /// Files that a build needs, though people leave them out of their images.
 const READ_BY_BUILDS: [&str; 3] = ["Dockerfile", "Procfile", "pontoon.toml"];
 

@@ -5,17 +5,17 @@ mod limited;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, Read};
 
+use pontoon_api::builds::source::{MAX_ENTRIES, MAX_IMAGE_UNPACKED, MAX_TEXT, MAX_UNPACKED};
 use pontoon_api::manifest::is_dockerfile;
-use pontoon_api::source::{MAX_ENTRIES, MAX_IMAGE_UNPACKED, MAX_TEXT, MAX_UNPACKED};
 use pontoon_kit::text;
 use pontoon_model::MemoryBytes;
 use tar::{Archive, Entry, EntryType};
 
-pub(crate) use limited::excess;
-
 use super::path::{inside, link_stays_inside};
 use super::python::MODULES;
 use super::{SourceError, go, java, own_image, platforms};
+
+pub(crate) use limited::excess;
 
 /// Longest first line of a script that Linux reads, in bytes.
 const LONGEST_SHEBANG: u64 = 256;

@@ -1,7 +1,7 @@
 //! Detects the version of a Java app. The build finds out what it starts: only then are there JARs to look into.
 
+use pontoon_api::builds::runtimes;
 use pontoon_api::manifest::Manifest;
-use pontoon_api::runtimes;
 
 use super::SourceError;
 use super::inspect::Inspection;

@@ -1,14 +1,13 @@
 //! The languages that are detected, and which of them a source is written in.
 
+use pontoon_api::builds::runtimes::Known;
 use pontoon_api::manifest::Manifest;
-use pontoon_api::runtimes::Known;
 use pontoon_model::{ProcessName, Runtime};
 
-use super::SourceError;
 use super::inspect::Inspection;
 use super::procfile::Commands;
 use super::versions::Wanted;
-use super::{go, java, node, own_image, php, python, ruby, rust, site};
+use super::{SourceError, go, java, node, own_image, php, python, ruby, rust, site};
 
 /// How apps in one language are recognized and started.
 pub(super) struct Rules {

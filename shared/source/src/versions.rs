@@ -1,7 +1,7 @@
 //! Chooses the version of a language: the one that the source asks for, else that of the app's last release, else the
 //! newest.
 
-use pontoon_api::runtimes::{self, Known};
+use pontoon_api::builds::runtimes::{self, Known};
 use pontoon_model::Runtime;
 
 use super::SourceError;

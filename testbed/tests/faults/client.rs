@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use pontoon_api::call;
-use pontoon_api::client::Request;
+use pontoon_api::endpoint::client::Request;
 use pontoon_testbed::api::{self, create_app, from_json, parsed};
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use pontoon_api::client::Request;
+use pontoon_api::endpoint::client::Request;
 use pontoon_api::query::RemoveControllerQuery;
 use pontoon_api::{Endpoint, call};
 use pontoon_testbed::controllers::{Controllers, Kind};

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use pontoon_api::call;
-use pontoon_api::client::Request;
+use pontoon_api::endpoint::client::Request;
 use pontoon_testbed::api::{self, create_app, from_json};
 use pontoon_testbed::controllers::{Controllers, Kind};
 use pontoon_testbed::until;

@@ -5,8 +5,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use pontoon_api::accounts::sign_in::NewSession;
 use pontoon_api::call;
-use pontoon_api::sign_in::NewSession;
 use pontoon_testbed::{Cluster, Options, api, app, skip, until};
 use serde_json::json;
 

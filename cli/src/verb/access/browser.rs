@@ -5,8 +5,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use pontoon_api::accounts::sign_in::{Credentials, DEVICE_PAGE, SignIn, SignInMethods, device_code};
 use pontoon_api::call;
-use pontoon_api::sign_in::{Credentials, DEVICE_PAGE, SignIn, SignInMethods, device_code};
 use pontoon_model::Digest;
 use pontoon_model::accounts::DashboardAddress;
 

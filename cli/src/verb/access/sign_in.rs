@@ -1,8 +1,8 @@
 //! `pontoon sign-in`: single sign-on, and what signing in requires.
 
 use clap::{Args, Subcommand};
+use pontoon_api::accounts::sign_in::{ChangeSignIn, ConnectProvider, IdentityProvider, SignInSettings};
 use pontoon_api::call;
-use pontoon_api::sign_in::{ChangeSignIn, ConnectProvider, IdentityProvider, SignInSettings};
 use pontoon_model::accounts::{ProviderKind, Roles};
 
 use super::user::RolesArgs;

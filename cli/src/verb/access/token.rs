@@ -6,8 +6,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use pontoon_api::machines::trust::{CreateJoinToken, JoinToken};
 use pontoon_api::states::ControllerRole;
-use pontoon_api::trust::{CreateJoinToken, JoinToken};
 use pontoon_api::{Controller, CreateToken, CreatedToken, Token, call};
 use pontoon_kit::clock;
 use pontoon_model::{self as model, ApiToken, MachineRole, Scope, SiteName, TokenId};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Subcommand;
+use pontoon_api::apps::jobs::{Job, PutJob};
 use pontoon_api::call;
-use pontoon_api::jobs::{Job, PutJob};
 use pontoon_kit::clock;
 use pontoon_model::ProcessName;
 
@@ -96,7 +96,7 @@ fn list(jobs: &[Job]) -> String {
 mod tests {
     use expect_test::expect;
     use pontoon_api::Exit;
-    use pontoon_api::jobs::Run;
+    use pontoon_api::apps::jobs::Run;
     use pontoon_model::ServoId;
 
     use super::*;

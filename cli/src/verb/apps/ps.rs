@@ -1,7 +1,7 @@
 //! `pontoon ps`: an app's servos.
 
 use clap::Args;
-use pontoon_api::usage::{ServoUsage, Usage};
+use pontoon_api::observability::usage::{ServoUsage, Usage};
 use pontoon_api::{Servo, call};
 use pontoon_model::ServoId;
 

@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use anyhow::anyhow;
 use clap::{Args, Subcommand};
-use pontoon_api::side_release::{Promote, PromoteFrom, SetSideRelease, SideRelease};
+use pontoon_api::apps::side_release::{Promote, PromoteFrom, SetSideRelease, SideRelease};
 use pontoon_api::{Changed, Deployment, call};
 use pontoon_model::{AppName, CanaryPlan, ReleaseNumber};
 

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use pontoon_api::apps::side_release::SetSideRelease;
+use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_api::query::{OutputQuery, UploadQuery};
-use pontoon_api::side_release::SetSideRelease;
-use pontoon_api::source::MAX_PACKED;
 use pontoon_api::states::BuildState;
 use pontoon_api::{
     App, AppScale, Build, CreateApp, DownloadSource, ErrorCode, PreviewSettings, Source, StartBuild, call,
@@ -18,9 +18,9 @@ use pontoon_api::{
 use pontoon_model::{AppName, DeploymentId, ProcessName, check_version_name};
 use pontoon_source::packed::secret_warning;
 
-use super::canary::CanaryShare;
+use super::canary::{self, CanaryShare};
 use super::staged::Staged;
-use super::{canary, releases, secrets, which_app};
+use super::{releases, secrets, which_app};
 use crate::args::{AppArg, Format};
 use crate::client::{Client, OnSent};
 use crate::error::{Interrupted, Usage};

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use pontoon_api::{Release, call, runtimes};
+use pontoon_api::builds::runtimes;
+use pontoon_api::{Release, call};
 use pontoon_model::{AppName, ProcessName, Runtime};
 use pontoon_source::{Detected, History};
 use serde_json::json;

@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::{Args, Subcommand};
+use pontoon_api::builds::runtimes;
 use pontoon_api::manifest::check_packages;
-use pontoon_api::runtimes;
 use pontoon_model::Runtime;
 
 /// Packed by build.rs.

@@ -4,8 +4,8 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use pontoon_api::builds::source::MAX_TEXT;
 use pontoon_api::call;
-use pontoon_api::source::MAX_TEXT;
 use pontoon_kit::file;
 use pontoon_model::AppName;
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use pontoon_api::backups::{Backups, SetBackups, TakeOver};
 use pontoon_api::call;
-use pontoon_api::volumes::AppData;
+use pontoon_api::data::backups::{Backups, SetBackups, TakeOver};
+use pontoon_api::data::volumes::AppData;
 use pontoon_model::{AppName, MemoryBytes, Place, StoredBackup};
 use tokio::time::{Instant, sleep};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Subcommand;
 use pontoon_api::call;
-use pontoon_api::services::ChangeLinks;
+use pontoon_api::data::services::ChangeLinks;
 use pontoon_model::{AppName, Link, ProcessName};
 
 use crate::args::{AppArg, WaitArg};

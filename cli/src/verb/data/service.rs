@@ -12,7 +12,7 @@ mod update;
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use pontoon_api::call;
-use pontoon_api::services::{ChangeLinks, Service};
+use pontoon_api::data::services::{ChangeLinks, Service};
 use pontoon_api::states::ServiceState;
 use pontoon_kit::shell::quoted;
 use pontoon_model::{AppName, Capability, ServiceSettings, VolumeAction};

@@ -8,7 +8,7 @@ pub(super) mod task;
 use anyhow::{Context, bail};
 use clap::Subcommand;
 use pontoon_api::call;
-use pontoon_api::volumes::{AppData, Prune, Repository, Volume};
+use pontoon_api::data::volumes::{AppData, Prune, Repository, Volume};
 use pontoon_model::{AppName, HostName, Leftover, Timestamp, VolumeAction, VolumeSnapshot};
 
 use crate::args::AppArg;

@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use pontoon_api::call;
-use pontoon_api::trust::{Ca, RetireAuthority};
+use pontoon_api::machines::trust::{Ca, RetireAuthority};
 
 use crate::output::{self, age, table};
 use crate::session::Session;
@@ -47,7 +47,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 }
 
 fn show(ca: &Ca) -> String {
-    let row = |authority: &pontoon_api::trust::Authority| {
+    let row = |authority: &pontoon_api::machines::trust::Authority| {
         let signs = if authority.signs { "signs" } else { "trusted until no machine uses it" };
         [authority.fingerprint.to_string(), age(authority.made_at), signs.to_owned()]
     };

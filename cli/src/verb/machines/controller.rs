@@ -7,23 +7,24 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
+use pontoon_api::machines::trust::Machine;
 use pontoon_api::query::RemoveControllerQuery;
-use pontoon_api::trust::Machine;
 use pontoon_api::{MembershipChanged, TransferLeader, call};
 use pontoon_model::{ControllerName, MachineRole};
+
+use crate::args::{Format, GlobalArgs};
+use crate::client::ClientError;
+use crate::output;
+use crate::session::Session;
 
 #[cfg(feature = "server")]
 use super::{fingerprint, init, reconnect, recover, roles};
 #[cfg(not(feature = "server"))]
 use crate::args::ServerOnly;
-use crate::args::{Format, GlobalArgs};
-use crate::client::ClientError;
-use crate::output;
 #[cfg(feature = "server")]
 use crate::role::RoleArgs;
 #[cfg(feature = "server")]
 use crate::runtime::block_on;
-use crate::session::Session;
 
 /// How long to wait for a change of the membership. Long, as a new member may have to fetch the whole state and all
 /// bundles over a slow link.

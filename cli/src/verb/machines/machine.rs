@@ -2,7 +2,7 @@
 
 use clap::Args;
 use pontoon_api::call;
-use pontoon_api::trust::Machine;
+use pontoon_api::machines::trust::Machine;
 use pontoon_kit::clock;
 use pontoon_model::MachineRole;
 

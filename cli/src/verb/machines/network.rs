@@ -1,7 +1,7 @@
 //! `pontoon network`: who reaches whom.
 
 use pontoon_api::call;
-use pontoon_api::network::{Network, NetworkMachine, NetworkPath};
+use pontoon_api::machines::network::{Network, NetworkMachine, NetworkPath};
 use pontoon_api::states::NetworkWay;
 use pontoon_model::MachineRole;
 

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use clap::Args;
 use futures_util::StreamExt;
 use futures_util::stream::unfold;
-use pontoon_api::sign_in::SetDashboard;
+use pontoon_api::accounts::sign_in::SetDashboard;
 use pontoon_api::{CreateToken, call};
 use serde_json::json;
 use tokio::io::copy_bidirectional;

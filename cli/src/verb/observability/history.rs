@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use pontoon_api::call;
-use pontoon_api::history::{AppPoint, HostPoint};
+use pontoon_api::observability::history::{AppPoint, HostPoint};
 use pontoon_api::query::HistoryQuery;
 use pontoon_kit::clock::{self, rfc3339};
 use pontoon_model::HostName;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use pontoon_api::call;
-use pontoon_api::log_drains::{LogDrain, PutLogDrain};
+use pontoon_api::observability::log_drains::{LogDrain, PutLogDrain};
 use pontoon_model::AppName;
 
 use crate::output::{self, age, table};

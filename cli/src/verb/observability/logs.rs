@@ -1,10 +1,11 @@
 //! `pontoon logs`: the output of an app's servos.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::try_join_all;
-use pontoon_api::log_filter::LogFilter;
+use pontoon_api::observability::logs::LogFilter;
 use pontoon_api::query::LogQuery;
 use pontoon_api::{LogLine, call};
 use pontoon_kit::{Backoff, clock};
@@ -14,8 +15,6 @@ use crate::args::{AppArg, parse_duration};
 use crate::client::ClientError;
 use crate::follow::print_line;
 use crate::session::{Session, app_of};
-
-use std::time::Duration;
 
 /// Lines per servo that are fetched again after a broken connection, to fill the gap.
 const TAIL_AFTER_BREAK: u32 = 200;

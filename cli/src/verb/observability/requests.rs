@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use clap::Args;
 use pontoon_api::call;
+use pontoon_api::observability::requests::{AppRequests, TailLine, Window};
 use pontoon_api::query::TailQuery;
-use pontoon_api::requests::{AppRequests, TailLine, Window};
 use pontoon_kit::Backoff;
 use pontoon_model::AppName;
 
@@ -126,7 +126,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use expect_test::expect;
-    use pontoon_api::requests::BalancerRequests;
+    use pontoon_api::observability::requests::BalancerRequests;
     use pontoon_model::ServoId;
 
     use super::*;

@@ -2,7 +2,7 @@
 
 use anyhow::bail;
 use clap::Args;
-use pontoon_api::outages::{Gap, Outage, Outages};
+use pontoon_api::observability::outages::{Gap, Outage, Outages};
 use pontoon_api::{Status, call};
 
 use crate::output::{self, or_none, pairs};

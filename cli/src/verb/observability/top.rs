@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use clap::Args;
 use pontoon_api::call;
-use pontoon_api::usage::{HostUsage, ServoUsage, Usage};
+use pontoon_api::observability::usage::{HostUsage, ServoUsage, Usage};
 use pontoon_model::{AppName, MemoryBytes, Pressure};
 
 use crate::output::{self, or_none, table};

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use pontoon_api::call;
-use pontoon_api::webhooks::{PutWebhook, Webhook};
+use pontoon_api::observability::webhooks::{PutWebhook, Webhook};
 use pontoon_model::AppName;
 
 use crate::args::Format;

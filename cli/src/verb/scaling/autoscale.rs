@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use pontoon_api::autoscale::{Autoscale, Forecast};
 use pontoon_api::call;
+use pontoon_api::scaling::autoscale::{Autoscale, Forecast};
 use pontoon_model::{AutoscaleRules, ForecastMode, ProcessName};
 
 use crate::args::{AppArg, parse_duration};

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 use pontoon_api::call;
-use pontoon_api::pools::{Pool, PutPool};
+use pontoon_api::scaling::pools::{Pool, PutPool};
 use pontoon_model::{MachineStage, MachineTemplate, Provider, SiteName};
 
 use crate::aws;

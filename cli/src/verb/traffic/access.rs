@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 use pontoon_api::call;
-use pontoon_api::edge::{Access, ChangeAccess};
+use pontoon_api::traffic::edge::{Access, ChangeAccess};
 use pontoon_model::Www;
 
 use crate::args::AppArg;

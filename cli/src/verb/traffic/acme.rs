@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use pontoon_api::acme::{Acme, HostName, RetryOrders, SetAcme};
 use pontoon_api::call;
-use pontoon_api::edge::{CertificateState, NamedCertificate};
+use pontoon_api::traffic::acme::{Acme, HostName, RetryOrders, SetAcme};
+use pontoon_api::traffic::edge::{CertificateState, NamedCertificate};
 use pontoon_kit::clock;
 use pontoon_model::AcmeSettings;
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
-use pontoon_api::acme::HostName;
 use pontoon_api::call;
-use pontoon_api::edge::{Certificate, CertificateState, PutCertificate};
+use pontoon_api::traffic::acme::HostName;
+use pontoon_api::traffic::edge::{Certificate, CertificateState, PutCertificate};
 use pontoon_kit::clock;
 use pontoon_model::CertificateOrigin;
 

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use pontoon_api::edge::{AddDomain, Domain, SetBaseDomain};
 use pontoon_api::query::{AppQuery, DomainQuery};
+use pontoon_api::traffic::edge::{AddDomain, Domain, SetBaseDomain};
 use pontoon_api::{Balancer, call};
 
 use crate::args::{AppArg, Format, parse_base_domain};

@@ -6,7 +6,7 @@ use std::fs::File;
 use anyhow::Context as _;
 use clap::{Args, Subcommand, ValueEnum};
 use pontoon_api::call;
-use pontoon_api::edge::{ChangeTraffic, Traffic};
+use pontoon_api::traffic::edge::{ChangeTraffic, Traffic};
 use pontoon_model::{AppName, MemoryBytes};
 use serde_json::{Value, json};
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use pontoon_api::call;
-use pontoon_api::ports::{AddPort, Port, PortAt};
 use pontoon_api::query::AppQuery;
+use pontoon_api::traffic::ports::{AddPort, Port, PortAt};
 use pontoon_model::{AppName, PortSettings, ProcessName, ProxyHeader};
 
 use crate::args::{AppArg, Format, parse_duration};

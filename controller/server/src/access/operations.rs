@@ -1,6 +1,6 @@
 //! Tells a client what it may do, by the same checks that its requests will meet.
 
-use pontoon_api::operations::Operations;
+use pontoon_api::access::permissions::Operations;
 use pontoon_api::query::OperationsQuery;
 use pontoon_api::{Endpoint, Needs};
 use pontoon_core::revision::Edited;

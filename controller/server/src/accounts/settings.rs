@@ -2,7 +2,7 @@
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
-use pontoon_api::sign_in::{self as api, ConnectProvider, Dashboard, SetDashboard, SignInSettings};
+use pontoon_api::accounts::sign_in::{self as api, ConnectProvider, Dashboard, SetDashboard, SignInSettings};
 use pontoon_core::command::{ChangeSignIn, SignInChange};
 use pontoon_core::traffic::certificates::{self, Ordering};
 use pontoon_core::{State, level};

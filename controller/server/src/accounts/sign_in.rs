@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::State as Context;
 use pontoon_api::ErrorCode;
 use pontoon_api::accounts::OneTimeCode;
-use pontoon_api::sign_in::{Credentials, NewSession, SignIn, SignInMethods, device_code};
+use pontoon_api::accounts::sign_in::{Credentials, NewSession, SignIn, SignInMethods, device_code};
 use pontoon_core::State;
 use pontoon_core::command::{self, Proof};
 use pontoon_kit::pki::new_api_token;

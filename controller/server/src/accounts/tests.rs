@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use http_body_util::BodyExt;
 use pontoon_api::accounts::OneTimeCode;
-use pontoon_api::sign_in::{NewSession, device_code};
+use pontoon_api::accounts::sign_in::{NewSession, device_code};
 use pontoon_api::{Call, call};
 use pontoon_kit::clock;
 use pontoon_model::accounts::{Email, Pending};

@@ -1,7 +1,7 @@
 //! Tells balancers who a browser is, for apps that are only for members.
 
 use axum::extract::State as Context;
-use pontoon_api::sign_in::EnterApp;
+use pontoon_api::accounts::sign_in::EnterApp;
 use pontoon_core::State;
 use pontoon_kit::signing::SigningKeys;
 use pontoon_model::accounts::Ticket;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
+use pontoon_api::accounts::sign_in::INVITATION_PAGE;
 use pontoon_api::accounts::{self as api, Invitation, InviteUser, LinkOptions, ResetUser};
 use pontoon_api::query::RemoveUserQuery;
-use pontoon_api::sign_in::INVITATION_PAGE;
 use pontoon_core::command::{ChangeUser, UserChange};
 use pontoon_core::{State, level};
 use pontoon_model::accounts::{Email, Method, User};

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pontoon_api as api;
+use pontoon_api::builds::runtimes;
 use pontoon_api::states::ReleaseState;
-use pontoon_api::{self as api, runtimes};
 use pontoon_core::State;
 use pontoon_core::apps::plan::rollout;
 use pontoon_core::state::host_names::default_host;

@@ -2,7 +2,7 @@
 
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
-use pontoon_api::jobs::{Job, PutJob, Run};
+use pontoon_api::apps::jobs::{Job, PutJob, Run};
 use pontoon_api::states::RunState;
 use pontoon_core::{Reply, State, command};
 use pontoon_model::{self as model, AppName, JobRun, ProcessName};

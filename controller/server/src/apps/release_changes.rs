@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pontoon_api::runtimes;
+use pontoon_api::builds::runtimes;
 use pontoon_model::Release;
 
 pub(super) fn between(old: &Release, new: &Release) -> Vec<String> {

@@ -2,7 +2,7 @@
 
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
-use pontoon_api::side_release::{Promote, SetSideRelease, SideRelease};
+use pontoon_api::apps::side_release::{Promote, SetSideRelease, SideRelease};
 use pontoon_api::states::SideReleaseState;
 use pontoon_core::state::host_names::host_of_beside;
 use pontoon_core::{State, command};

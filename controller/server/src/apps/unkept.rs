@@ -1,6 +1,6 @@
 //! The database files that servos have written outside their volumes, as their agents have reported them.
 
-use pontoon_api::usage::UnkeptFiles;
+use pontoon_api::observability::usage::UnkeptFiles;
 use pontoon_core::State;
 use pontoon_model::ProcessName;
 use pontoon_proto::HostUsage;

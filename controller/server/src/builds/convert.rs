@@ -1,6 +1,7 @@
 //! Converts builds to REST responses.
 
-use pontoon_api::{self as api, runtimes};
+use pontoon_api as api;
+use pontoon_api::builds::runtimes;
 use pontoon_core::State;
 use pontoon_core::apps::data_folders;
 use pontoon_model::{Build, BuildOutcome, BuildState};

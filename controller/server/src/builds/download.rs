@@ -24,7 +24,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A server that sends nothing for this long is given up.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// For the whole download.
-const TIMEOUT: Duration = pontoon_api::source::DOWNLOAD_TIMEOUT;
+const TIMEOUT: Duration = pontoon_api::builds::source::DOWNLOAD_TIMEOUT;
 /// As curl and browsers allow at least.
 const MAX_REDIRECTS: usize = 10;
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use axum::extract::State as Context;
+use pontoon_api::apps::side_release::SetSideRelease;
 use pontoon_api::manifest::{Manifest, default_size, initial_scale};
 use pontoon_api::query::AppQuery;
-use pontoon_api::side_release::SetSideRelease;
 use pontoon_api::{Build, Changed, Deployment, PreviewSettings, StartBuild};
 use pontoon_core::{Command, Reply, State, check_env_value, command, level};
 use pontoon_model::{self as model, AppName, BlobRef, BuildId, CanaryPlan, DeploymentId, PreviewPlan, ReleaseSettings};

@@ -2,7 +2,7 @@
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
-use pontoon_api::side_release::PromoteFrom;
+use pontoon_api::apps::side_release::PromoteFrom;
 use pontoon_core::command::PromoteRelease;
 use pontoon_model::AppName;
 use pontoon_model::accounts::Role;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::extract::State as Context;
-use pontoon_api::services::ChangeLinks;
+use pontoon_api::data::services::ChangeLinks;
 use pontoon_api::states::ServiceState;
 use pontoon_core::State;
 use pontoon_core::command::StartVolumeTask;

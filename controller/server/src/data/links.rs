@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
-use pontoon_api::services::ChangeLinks;
+use pontoon_api::data::services::ChangeLinks;
 use pontoon_core::{State, command};
 use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, Link, ReplicationRow};

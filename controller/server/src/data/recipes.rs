@@ -7,7 +7,7 @@ use std::path::Path;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use pontoon_api::services::Kind;
+use pontoon_api::data::services::Kind;
 use pontoon_model::{Digest, Failover, ServiceSettings};
 
 /// An empty file that tells built-in sources from adapted copies.

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use axum::extract::State as Context;
-use pontoon_api::services::{Attachment, CreateService, CreatedService, Kind, Service, ServiceUrl, UpdateService};
-use pontoon_api::source::MAX_PACKED;
+use pontoon_api::builds::source::MAX_PACKED;
+use pontoon_api::data::services::{
+    Attachment, CreateService, CreatedService, Kind, Service, ServiceUrl, UpdateService,
+};
 use pontoon_api::states::ServiceState;
 use pontoon_api::{Build, SetScale, StartBuild};
 use pontoon_core::data::postgres_replication::{Members, check_room};

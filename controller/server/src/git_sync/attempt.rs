@@ -1,7 +1,7 @@
 //! From a fetched commit to a build, and from the build to a commit status. The same for a branch and for a pull request.
 
 use axum::extract::State as Context;
-use pontoon_api::source::MAX_PACKED;
+use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_api::{ErrorCode, StartBuild};
 use pontoon_core::State;
 use pontoon_core::apps::data_folders;

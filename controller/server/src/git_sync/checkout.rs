@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use pontoon_api::ErrorCode;
-use pontoon_api::source::DOWNLOAD_TIMEOUT;
+use pontoon_api::builds::source::DOWNLOAD_TIMEOUT;
 use pontoon_kit::program::{self, ProgramError};
 use pontoon_model::AppName;
 use pontoon_model::git::GitRemote;

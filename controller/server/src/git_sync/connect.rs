@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 
 use axum::extract::State as Context;
 use pontoon_api::Source;
-use pontoon_api::git::{ConnectGit, GitChanged};
-use pontoon_api::source::MAX_PACKED;
+use pontoon_api::builds::source::MAX_PACKED;
+use pontoon_api::git_sync::{ConnectGit, GitChanged};
 use pontoon_core::command::{ChangeGit, GitChange};
 use pontoon_core::{State, level};
 use pontoon_kit::network::is_public;

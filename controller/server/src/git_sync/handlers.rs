@@ -2,7 +2,7 @@
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
-use pontoon_api::git::{ApprovePull, CommitDeploy, GitConnection, GitStatus, Previews, PullRequest, SetPreviews};
+use pontoon_api::git_sync::{ApprovePull, CommitDeploy, GitConnection, GitStatus, Previews, PullRequest, SetPreviews};
 use pontoon_api::states::CommitState;
 use pontoon_core::command::{ChangeGit, GitChange};
 use pontoon_core::{State, check_env_value};

@@ -63,9 +63,9 @@ async fn series<P: Point + Send + 'static>(
 }
 
 impl AppPoint {
-    pub(crate) fn to_response(self, at: u64, step_ms: u64) -> pontoon_api::history::AppPoint {
+    pub(crate) fn to_response(self, at: u64, step_ms: u64) -> pontoon_api::observability::history::AppPoint {
         let millis = |part| self.counts.quantile(part).map(|micros| micros as f64 / 1e3);
-        pontoon_api::history::AppPoint {
+        pontoon_api::observability::history::AppPoint {
             at,
             requests: self.counts.requests,
             errors: self.counts.statuses[4],
@@ -80,7 +80,12 @@ impl AppPoint {
 }
 
 impl HostPoint {
-    pub(crate) fn to_response(self, at: u64) -> pontoon_api::history::HostPoint {
-        pontoon_api::history::HostPoint { at, cpu: self.cpu, memory: self.memory, disk_free: self.disk_free }
+    pub(crate) fn to_response(self, at: u64) -> pontoon_api::observability::history::HostPoint {
+        pontoon_api::observability::history::HostPoint {
+            at,
+            cpu: self.cpu,
+            memory: self.memory,
+            disk_free: self.disk_free,
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::extract::State as Context;
-use pontoon_api::network::{NeededController, Network, NetworkMachine, NetworkPath};
+use pontoon_api::machines::network::{NeededController, Network, NetworkMachine, NetworkPath};
 use pontoon_api::states::NetworkWay;
 use pontoon_core::State;
 use pontoon_model::{MachineRole, SiteName};

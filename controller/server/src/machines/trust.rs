@@ -6,7 +6,8 @@ use std::time::Duration;
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::ErrorCode;
-use pontoon_api::trust::{Authority, Ca, CreateJoinToken, JoinToken, Machine, RetireAuthority};
+use pontoon_api::machines::trust::{Authority, Ca, CreateJoinToken, JoinToken, Machine, RetireAuthority};
+use pontoon_consensus::StateFeed;
 use pontoon_core::{State, command};
 use pontoon_enrol::role_of;
 use pontoon_kit::pki::{Fingerprint, JoinText};
@@ -18,7 +19,6 @@ use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
 use crate::rest::paging::{Paged, Paging};
 use crate::trust::{SignError, next_authority};
-use pontoon_consensus::StateFeed;
 
 /// Default life of a join token: long enough to set up a machine, too short to be misused later.
 const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3600);

@@ -1,7 +1,7 @@
 //! Converts changed rows to the JSON of events: the fields of the REST response that the row itself has. Fields that
 //! are derived from other rows are left out, since they change with those.
 
-use pontoon_api::runtimes;
+use pontoon_api::builds::runtimes;
 use pontoon_core::{Change, Row, RowKey};
 use pontoon_model::{
     App, Build, BuildOutcome, BuildState, Deployment, Desired, Exit, Host, Phase, Release, Scale, Servo, ServoStatus,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::extract::State as Context;
-use pontoon_api::history::{AppPoint, History, HostPoint};
+use pontoon_api::observability::history::{AppPoint, History, HostPoint};
 use pontoon_api::query::HistoryQuery;
 use pontoon_model::{AppName, HostName};
 

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt, stream};
 use http::header::CONTENT_TYPE;
 use pontoon_api::LogLine;
-use pontoon_api::log_filter::LogFilter;
+use pontoon_api::observability::logs::LogFilter;
 use pontoon_api::query::{LogQuery, OutputQuery};
 use pontoon_core::State;
 use pontoon_kit::SpawnBoxed;

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use pontoon_api::Controller;
+use pontoon_api::data::volumes::Volume;
 use pontoon_api::problems::{Problem, ProblemKind};
-use pontoon_api::volumes::Volume;
 use pontoon_core::State;
 use pontoon_model::{App, AppName, Timestamp};
 use pontoon_proto::RequestCounts;
@@ -16,8 +16,8 @@ use pontoon_proto::RequestCounts;
 use super::{log_drain, webhook};
 use crate::data::{backup, replication, volumes};
 use crate::machines::network::Graph;
-use crate::machines::problems::controllers::ThisController;
-use crate::machines::problems::{balancers, controllers, hosts, network};
+use crate::machines::problems::controllers::{self, ThisController};
+use crate::machines::problems::{balancers, hosts, network};
 use crate::scaling::pools;
 use crate::{apps, git_sync, traffic};
 

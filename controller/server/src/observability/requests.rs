@@ -8,8 +8,8 @@ use axum::extract::State as Context;
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
+use pontoon_api::observability::requests::{AppRequests, BalancerRequests, TailLine, Window};
 use pontoon_api::query::TailQuery;
-use pontoon_api::requests::{AppRequests, BalancerRequests, TailLine, Window};
 use pontoon_model::AppName;
 use pontoon_proto::{RequestCounts, RequestLine, RequestsRow, TailChunk, TailRequest};
 

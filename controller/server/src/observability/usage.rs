@@ -1,7 +1,7 @@
 //! What hosts and servos use.
 
 use axum::extract::State as Context;
-use pontoon_api::usage::{HostUsage, ServoUsage, Usage};
+use pontoon_api::observability::usage::{HostUsage, ServoUsage, Usage};
 use pontoon_model::HostState;
 
 use crate::apps::unkept::unkept_in;

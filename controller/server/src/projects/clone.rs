@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use axum::extract::State as Context;
+use pontoon_api::data::services::ChangeLinks;
 use pontoon_api::projects::{CloneProject, ClonedProject};
-use pontoon_api::services::ChangeLinks;
 use pontoon_core::State;
 use pontoon_core::command::{CreateProject, ProjectCopy};
 use pontoon_model::{AppName, Link, ProjectName, Secret};

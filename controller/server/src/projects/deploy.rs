@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufWriter;
 
 use axum::extract::State as Context;
+use pontoon_api::builds::source::MAX_PACKED;
+use pontoon_api::data::services::CreateService;
 use pontoon_api::projects::{PlannedService, ProjectPlan};
-use pontoon_api::services::CreateService;
-use pontoon_api::source::MAX_PACKED;
 use pontoon_core::{State, command};
 use pontoon_model::accounts::Role;
 use pontoon_model::{BlobRef, Domain, ServiceSettings, TemplateOrigin};
@@ -65,8 +65,10 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
     if body.is_update {
         let unkept = crate::apps::unkept::unkept_files(api, &state).await;
         let replaced = body.services.iter().filter(|service| !service.changes.is_empty());
-        body.notes
-            .extend(replaced.filter_map(|service| pontoon_api::usage::UnkeptFiles::warning(&unkept, &service.app)));
+        body.notes.extend(
+            replaced
+                .filter_map(|service| pontoon_api::observability::usage::UnkeptFiles::warning(&unkept, &service.app)),
+        );
     }
     let new_database = wanted.postgres.as_ref().filter(|postgres| state.project_of(&postgres.app).is_none());
     if let Some(postgres) = new_database {

@@ -9,14 +9,13 @@ use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
 use futures_util::future::BoxFuture;
-use pontoon_api::operations::REVISION_HEADER;
+use pontoon_api::access::permissions::REVISION_HEADER;
 use pontoon_api::{Endpoint, ErrorCode, Needs};
 
-use super::Api;
 use super::caller::{Caller, missing_caller};
-use super::controllers_header;
 use super::extract::{discard_body, fingerprint};
 use super::index_header::INDEX_HEADER;
+use super::{Api, controllers_header};
 use crate::audit::ChangeRequest;
 
 type Answering = BoxFuture<'static, Response>;

@@ -9,6 +9,6 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 
 pub(crate) async fn show(_: CaughtUp) -> Response {
-    static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| pontoon_api::openapi::document().to_string().into());
+    static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| pontoon_api::endpoint::openapi::document().to_string().into());
     ([(CONTENT_TYPE, "application/json")], DOCUMENT.clone()).into_response()
 }

@@ -54,7 +54,7 @@ async fn refusal(api: &Fixture, endpoint: Endpoint, query: &[String], headers: &
 
 #[tokio::test]
 async fn every_handler_takes_exactly_the_query_parameters_of_the_document() {
-    let (api, document) = (Fixture::with_apps().await, pontoon_api::openapi::document());
+    let (api, document) = (Fixture::with_apps().await, pontoon_api::endpoint::openapi::document());
     let everywhere: Vec<&Value> = Endpoint::ALL.iter().flat_map(|row| parameters(&document, *row, "query")).collect();
     for &endpoint in Endpoint::ALL {
         let own = parameters(&document, endpoint, "query");
@@ -81,12 +81,12 @@ async fn every_handler_takes_exactly_the_query_parameters_of_the_document() {
 
 #[tokio::test]
 async fn every_handler_takes_exactly_the_headers_of_the_document() {
-    let (api, document) = (Fixture::with_apps().await, pontoon_api::openapi::document());
+    let (api, document) = (Fixture::with_apps().await, pontoon_api::endpoint::openapi::document());
     for &endpoint in Endpoint::ALL {
         let own: Vec<&str> = parameters(&document, endpoint, "header").into_iter().map(name).collect();
         let query = parameters(&document, endpoint, "query");
         let required: Vec<String> = query.into_iter().filter(|one| one["required"] == true).map(example).collect();
-        for header in ["Idempotency-Key", "Last-Event-ID", pontoon_api::operations::REVISION_HEADER] {
+        for header in ["Idempotency-Key", "Last-Event-ID", pontoon_api::access::permissions::REVISION_HEADER] {
             let refused = refusal(&api, endpoint, &required, &[(header, "not valid")]).await;
             assert_eq!(refused.contains(header), own.contains(&header), "{endpoint:?}, {header}: {refused}");
         }

@@ -2,7 +2,7 @@
 
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
-use pontoon_api::edge::{Access, ChangeAccess};
+use pontoon_api::traffic::edge::{Access, ChangeAccess};
 use pontoon_core::command::SetAccess;
 use pontoon_kit::password;
 use pontoon_model::{self as model, AppLimits, AppName, Login};

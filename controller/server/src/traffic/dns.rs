@@ -5,7 +5,7 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use pontoon_api::dns::DnsCheck;
+use pontoon_api::traffic::dns::DnsCheck;
 use pontoon_core::State;
 use pontoon_model::Domain;
 use tokio::net::lookup_host;

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::ErrorCode;
-use pontoon_api::edge::{
+use pontoon_api::query::{AppQuery, DomainQuery};
+use pontoon_api::traffic::edge::{
     AddDomain, Certificate, ChangeTraffic, Domain, DomainAdded, PutCertificate, SetBaseDomain, Traffic,
 };
-use pontoon_api::query::{AppQuery, DomainQuery};
 use pontoon_core::state::host_names::default_host_of;
 use pontoon_core::{State, command};
 use pontoon_kit::clock;

@@ -2,8 +2,8 @@
 
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
-use pontoon_api::ports::{AddPort, Port, PortAt};
 use pontoon_api::query::AppQuery;
+use pontoon_api::traffic::ports::{AddPort, Port, PortAt};
 use pontoon_core::{State, command};
 use pontoon_model::{AppName, PortRow, PortSettings, ProcessName};
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
-use pontoon_api::client::Request;
+use pontoon_api::endpoint::client::Request;
 use pontoon_api::query::UploadQuery;
 use pontoon_api::{App, Call, CreateApp, call};
 use pontoon_controller::ControllerError;

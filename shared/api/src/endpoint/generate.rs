@@ -77,25 +77,26 @@ macro_rules! endpoints {
             }
 
             /// Adds the row's parameters and bodies to `operation`.
-            pub(crate) fn describe(self, operation: &mut $crate::openapi::Operation<'_>) {
+            pub(crate) fn describe(self, operation: &mut $crate::endpoint::openapi::Operation<'_>) {
                 match self {$($(
                     Self::$name => {
                         $(operation.path::<$parameter_type>(stringify!($parameter));)*
                         $(operation.query::<$query>();)?
                         $(operation.body::<$body>(true);)?
                         $(operation.body::<$optional>(false);)?
-                        $(<$upload as $crate::openapi::Upload>::describe(operation);)?
-                        <$answer as $crate::openapi::Answer>::describe(operation);
+                        $(<$upload as $crate::endpoint::openapi::Upload>::describe(operation);)?
+                        <$answer as $crate::endpoint::openapi::Answer>::describe(operation);
                     }
                 )*)*}
             }
         }
 
-        /// One function for each endpoint. It returns a [`Call`], which a transport sends.
+        /// One function for each endpoint. It returns a `Call`, which a transport sends.
         pub mod call {
             use super::*;
-            use $crate::client::{Call, Escaped, Request};
-            use $crate::openapi::Answer;
+            use $crate::endpoint::client::{Call, Request};
+            use $crate::escaped::Escaped;
+            use $crate::endpoint::openapi::Answer;
 
             $($(
                 $(#[doc = $doc])+

@@ -5,8 +5,20 @@ use pontoon_model::{
 };
 
 use super::Listed;
-use crate::client::Escaped;
-use crate::*;
+use crate::access::tokens::Token;
+use crate::apps::App;
+use crate::apps::releases::{Deployment, Release};
+use crate::apps::servos::Servo;
+use crate::builds::Build;
+use crate::data::{services, volumes};
+use crate::escaped::Escaped;
+use crate::machines::balancers::{Balancer, Route};
+use crate::machines::hosts::Host;
+use crate::machines::trust;
+use crate::observability::{log_drains, webhooks};
+use crate::scaling::pools;
+use crate::traffic::{edge, ports};
+use crate::{accounts, projects};
 
 macro_rules! keys {
     ($($item:ty: $key:ty = $of:expr $(, newest_first: $newest_first:literal)?;)*) => {$(

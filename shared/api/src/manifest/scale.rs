@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pontoon_model::{CpuMillis, MemoryBytes, ProcessName, SiteName};
 
-use crate::SetScale;
+use crate::apps::SetScale;
 
 /// The initial scale of an app from `[scale]`: `web = 2` or `web = { count = 1, memory = "1G", cpu = 0.5, sites = { "home.attic" = 1 } }`.
 /// `memory` and `cpu` at the top level apply to all process types.

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use pontoon_api::source::MAX_TEXT;
+use pontoon_api::builds::source::MAX_TEXT;
 
 use super::Repository;
 

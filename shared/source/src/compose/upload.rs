@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use flate2::bufread::MultiGzDecoder;
-use pontoon_api::source::{MAX_ENTRIES, MAX_IMAGE_UNPACKED, MAX_TEXT};
+use pontoon_api::builds::source::{MAX_ENTRIES, MAX_IMAGE_UNPACKED, MAX_TEXT};
 use serde::{Deserialize, Serialize};
 use tar::EntryType;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use anyhow::Context;
+use pontoon_api::builds::runtimes;
 use pontoon_api::manifest::{Encoding, Manifest, Variable};
-use pontoon_api::runtimes;
 use pontoon_model::{ProcessName, VolumeSettings};
 use toml::{Table, Value};
 

@@ -73,7 +73,7 @@ pub(crate) fn notes(files: &Inspection, language: &str, is_site: bool) -> Vec<No
     let mut notes = of(&OTHERS, Note::info);
     for (file, _) in super::FORMATS.iter().filter(|(file, _)| files.has_file(file) && files.text(file).is_none()) {
         if files.text("pontoon.toml").is_none() {
-            let most = pontoon_api::source::MAX_TEXT;
+            let most = pontoon_api::builds::source::MAX_TEXT;
             notes.push(Note::startup(format!(
                 "{file} is not read, because it is a link or larger than {most}; replace it with a plain file"
             )));

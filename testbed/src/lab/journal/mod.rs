@@ -11,7 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use pontoon_api::volumes::AppData;
+use pontoon_api::data::volumes::AppData;
 use pontoon_kit::clock::unix_millis;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use pontoon_api::call;
-use pontoon_api::git::ConnectGit;
+use pontoon_api::git_sync::ConnectGit;
 use pontoon_api::states::CommitState;
 use pontoon_model::AppName;
 use pontoon_model::git::GitSource;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use pontoon_api::call;
-use pontoon_api::git::{ApprovePull, Previews, SetPreviews};
+use pontoon_api::git_sync::{ApprovePull, Previews, SetPreviews};
 use pontoon_model::{AppName, ProcessName};
 
 use super::connect::seconds;

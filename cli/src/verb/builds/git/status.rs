@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
 use pontoon_api::call;
-use pontoon_api::git::{CommitDeploy, GitStatus, Previews, PullRequest};
+use pontoon_api::git_sync::{CommitDeploy, GitStatus, Previews, PullRequest};
 use pontoon_api::states::CommitState;
 use pontoon_model::{AppName, Commit};
 

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use clap::Args;
+use pontoon_api::builds::source::MAX_TEXT;
 use pontoon_api::call;
+use pontoon_api::data::services::{CreateService, Kind};
 use pontoon_api::manifest::Manifest;
-use pontoon_api::services::{CreateService, Kind};
-use pontoon_api::source::MAX_TEXT;
 use pontoon_model::{AppName, Failover, HostName, MemoryBytes};
 
 use super::{AttachArgs, NameArg, attach, find, replicas};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::Args;
-use pontoon_api::services::{Attachment, ChangeLinks, Service};
+use pontoon_api::data::services::{Attachment, ChangeLinks, Service};
 use pontoon_api::states::{ServiceState, ServoState};
 use pontoon_api::{ChangeEnv, Changed, Deployment, Servo, call};
 use pontoon_model::{AppName, Capability, Link, ServiceSettings};

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use clap::Args;
 use pontoon_api::call;
+use pontoon_api::data::replication::{ForceFailover, Member, Replication, SetReplicas};
+use pontoon_api::data::services::{ChangeLinks, Service};
 use pontoon_api::problems::ProblemKind;
-use pontoon_api::replication::{ForceFailover, Member, Replication, SetReplicas};
-use pontoon_api::services::{ChangeLinks, Service};
 use pontoon_api::states::{MemberRole, MemberState, ServiceState, Survives};
 use pontoon_model::{AppName, Failover, Link};
 

@@ -3,8 +3,8 @@
 use anyhow::{Context, bail};
 use clap::Args;
 use pontoon_api::call;
-use pontoon_api::services::{CreateService, Service};
-use pontoon_api::volumes::AppData;
+use pontoon_api::data::services::{CreateService, Service};
+use pontoon_api::data::volumes::AppData;
 use pontoon_kit::clock;
 use pontoon_model::{AppName, BaseReason, HostName, RecoveryTarget, RestorableRange, Timestamp, VolumeAction};
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail};
 use clap::{Args, ValueEnum};
-use pontoon_api::services::Service;
+use pontoon_api::data::services::Service;
 use pontoon_model::{AppName, Capability, Link, ServiceSettings};
 
 use super::{NameArg, find, require};

@@ -3,7 +3,7 @@
 use anyhow::{Context, bail};
 use clap::Args;
 use pontoon_api::call;
-use pontoon_api::services::{Kind, Service, UpdateService};
+use pontoon_api::data::services::{Kind, Service, UpdateService};
 use pontoon_model::AppName;
 use serde::Serialize;
 

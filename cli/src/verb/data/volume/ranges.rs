@@ -1,6 +1,6 @@
 //! The times that a PostgreSQL service can be restored to.
 
-use pontoon_api::volumes::AppData;
+use pontoon_api::data::volumes::AppData;
 use pontoon_kit::clock;
 use pontoon_model::{RestorableRange, Timestamp};
 

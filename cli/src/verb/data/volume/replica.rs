@@ -5,17 +5,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use clap::Args;
 use pontoon_api::call;
-use pontoon_api::volumes::{AppData, Replica};
+use pontoon_api::data::volumes::{AppData, Replica};
 use pontoon_model::{AppName, Takeover, VolumeAction};
 
 use super::ranges::utc;
 use super::{ago, task};
 use crate::args::AppArg;
 use crate::confirm::YesArg;
-use crate::output;
 use crate::progress::Progress;
 use crate::session::{Session, app_of};
-use crate::wait;
+use crate::{output, wait};
 
 /// For the first copy, and for one that keeps failing.
 const COPY_TIMEOUT: Duration = Duration::from_secs(6 * 3600);

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use clap::Args;
 use pontoon_api::call;
+use pontoon_api::data::volumes::AppData;
 use pontoon_api::states::ServoState;
-use pontoon_api::volumes::AppData;
 use pontoon_model::{
     AppName, Architecture, BaseReason, HostName, Place, RecoveryTarget, RestorableRange, Timestamp, VolumeAction,
     VolumeSnapshot,

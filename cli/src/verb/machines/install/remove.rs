@@ -203,8 +203,9 @@ async fn leave(session: &Session, args: &RemoveArgs, roles: &Roles) -> anyhow::R
         let (name, query) = (name.as_str().parse()?, RemoveControllerQuery { force: false, keep_trust: false });
         until_done(true, async || client.send(call::remove_controller(&name, &query)).await).await?;
         // A leader that has removed itself may not have got to revoke its key.
-        let is_it =
-            |one: &pontoon_api::trust::Machine| one.role == MachineRole::Controller && one.name == name.as_str();
+        let is_it = |one: &pontoon_api::machines::trust::Machine| {
+            one.role == MachineRole::Controller && one.name == name.as_str()
+        };
         if client.send(call::list_machines()).await?.iter().any(is_it) {
             client.send(call::revoke_machine(MachineRole::Controller, name.as_str())).await?;
         }

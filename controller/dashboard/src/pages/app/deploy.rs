@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use axum::extract::Request;
+use pontoon_api::apps::side_release::{PromoteFrom, SetSideRelease};
+use pontoon_api::data::services::ChangeLinks;
 use pontoon_api::query::UploadQuery;
-use pontoon_api::services::ChangeLinks;
-use pontoon_api::side_release::{PromoteFrom, SetSideRelease};
 use pontoon_api::{ChangeEnv, Source, StartBuild};
 
 use super::git;

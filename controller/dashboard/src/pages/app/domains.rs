@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use pontoon_api::App;
-use pontoon_api::edge::{AddDomain, CertificateState, Domain, NamedCertificate};
-use pontoon_api::ports::{AddPort, Port};
 use pontoon_api::query::{AppQuery, DomainQuery};
+use pontoon_api::traffic::edge::{AddDomain, CertificateState, Domain, NamedCertificate};
+use pontoon_api::traffic::ports::{AddPort, Port};
 use pontoon_model::ProcessName;
 
 use crate::pages::prelude::*;

@@ -1,6 +1,6 @@
 //! The repository that an app deploys from.
 
-use pontoon_api::git::{CommitDeploy, ConnectGit, GitChanged, GitStatus};
+use pontoon_api::git_sync::{CommitDeploy, ConnectGit, GitChanged, GitStatus};
 use pontoon_api::states::CommitState;
 use pontoon_model::git::GitSource;
 

@@ -1,7 +1,7 @@
 //! Commands that run on a schedule, or once.
 
 use pontoon_api::RunOneOff;
-use pontoon_api::jobs::{Job, PutJob};
+use pontoon_api::apps::jobs::{Job, PutJob};
 use pontoon_model::ProcessName;
 
 use crate::pages::prelude::*;

@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use futures_util::StreamExt as _;
-use pontoon_api::log_filter::LogFilter;
+use pontoon_api::observability::logs::LogFilter;
 use pontoon_api::query::{LogQuery, OutputQuery};
 
 use crate::api::Log;

@@ -104,7 +104,7 @@ async fn restart_effect(api: &Api, app: &AppName) -> Answer<String> {
             "Its servos are replaced. Requests go to the new ones, or wait for them; terminals and long-lived connections end."
         }
     };
-    Ok(match pontoon_api::usage::UnkeptFiles::warning(&usage.unwrap_or_default().unkept_files, app) {
+    Ok(match pontoon_api::observability::usage::UnkeptFiles::warning(&usage.unwrap_or_default().unkept_files, app) {
         Some(warning) => format!("{effect} Warning: {warning}."),
         None => effect.to_owned(),
     })

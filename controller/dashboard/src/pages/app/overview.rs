@@ -1,10 +1,10 @@
 //! The first page of an app: how it does.
 
 use pontoon_api::Servo;
+use pontoon_api::observability::requests::AppRequests;
+use pontoon_api::observability::usage::Usage;
 use pontoon_api::query::AppQuery;
-use pontoon_api::requests::AppRequests;
 use pontoon_api::states::ServoState;
-use pontoon_api::usage::Usage;
 
 use super::{domains, logs, metrics, progress};
 use crate::pages::home::problems;

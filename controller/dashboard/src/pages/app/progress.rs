@@ -1,8 +1,8 @@
 //! A deploy from its build to its outcome.
 
+use pontoon_api::apps::side_release::SideRelease;
 use pontoon_api::list::ListQuery;
 use pontoon_api::query::{AppQuery, OutputQuery};
-use pontoon_api::side_release::SideRelease;
 use pontoon_api::states::{BuildState, DeploymentState, SideReleaseState};
 use pontoon_api::{Build, Deployment};
 use pontoon_kit::clock::unix_millis;

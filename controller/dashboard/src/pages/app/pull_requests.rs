@@ -1,6 +1,6 @@
 //! The previews of an app's pull requests.
 
-use pontoon_api::git::{ApprovePull, GitConnection, Previews, PullRequest, SetPreviews};
+use pontoon_api::git_sync::{ApprovePull, GitConnection, Previews, PullRequest, SetPreviews};
 use pontoon_api::states::CommitState;
 use pontoon_model::git::ForgeKind;
 

@@ -1,7 +1,7 @@
 //! The releases of an app: go back to one, or let a preview go live.
 
+use pontoon_api::apps::side_release::{Promote, SetSideRelease, SideRelease};
 use pontoon_api::query::AppQuery;
-use pontoon_api::side_release::{Promote, SetSideRelease, SideRelease};
 use pontoon_api::states::{BuildState, ReleaseState};
 use pontoon_api::{Build, Release, Rollback};
 

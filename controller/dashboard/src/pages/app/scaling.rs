@@ -1,6 +1,6 @@
 //! The number and size of servos, by hand or by rules.
 
-use pontoon_api::autoscale::{Autoscale, Forecast};
+use pontoon_api::scaling::autoscale::{Autoscale, Forecast};
 use pontoon_api::{AppScale, SetScale};
 use pontoon_kit::clock::unix_millis;
 use pontoon_model::{AutoscaleRules, ForecastMode, ProcessName};
@@ -179,7 +179,7 @@ async fn remove_rules(form: Submitted, Path(app): Path<AppName>) -> Answer<Done>
 
 #[cfg(test)]
 mod tests {
-    use pontoon_api::autoscale::ForecastHour;
+    use pontoon_api::scaling::autoscale::ForecastHour;
 
     use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use pontoon_api::edge::{Access, ChangeAccess, ChangeTraffic};
 use pontoon_api::query::AppQuery;
+use pontoon_api::traffic::edge::{Access, ChangeAccess, ChangeTraffic};
 use pontoon_model::MemoryBytes;
 use serde_json::{Value, json};
 

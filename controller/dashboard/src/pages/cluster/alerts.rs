@@ -1,6 +1,6 @@
 //! Webhooks: who hears of problems and deploys.
 
-use pontoon_api::webhooks::PutWebhook;
+use pontoon_api::observability::webhooks::PutWebhook;
 use pontoon_model::Webhook;
 
 use crate::pages::prelude::*;

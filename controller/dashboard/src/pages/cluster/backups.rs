@@ -1,6 +1,6 @@
 //! The cluster's scheduled backups.
 
-use pontoon_api::backups::{Backups, SetBackups, TakeOver};
+use pontoon_api::data::backups::{Backups, SetBackups, TakeOver};
 use pontoon_model::MemoryBytes;
 
 use crate::pages::prelude::*;

@@ -1,8 +1,8 @@
 //! The base domain, certificates, and the dashboard's own address.
 
-use pontoon_api::acme::{Acme, RetryOrders, SetAcme};
-use pontoon_api::edge::{Certificate, PutCertificate, SetBaseDomain};
-use pontoon_api::sign_in::{Dashboard, SetDashboard};
+use pontoon_api::accounts::sign_in::{Dashboard, SetDashboard};
+use pontoon_api::traffic::acme::{Acme, RetryOrders, SetAcme};
+use pontoon_api::traffic::edge::{Certificate, PutCertificate, SetBaseDomain};
 
 use crate::pages::app::domains;
 use crate::pages::prelude::*;

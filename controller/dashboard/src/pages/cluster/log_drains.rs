@@ -1,6 +1,6 @@
 //! Servers that get a copy of what apps print.
 
-use pontoon_api::log_drains::PutLogDrain;
+use pontoon_api::observability::log_drains::PutLogDrain;
 
 use crate::pages::prelude::*;
 

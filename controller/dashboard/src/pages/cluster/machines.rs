@@ -1,8 +1,8 @@
 //! Hosts, controllers and balancers, and adding a machine.
 
+use pontoon_api::machines::trust::CreateJoinToken;
+use pontoon_api::observability::usage::{HostUsage, Usage};
 use pontoon_api::states::HostState;
-use pontoon_api::trust::CreateJoinToken;
-use pontoon_api::usage::{HostUsage, Usage};
 use pontoon_api::{Balancer, Controller, Host};
 use pontoon_model::{MachineRole, SiteName};
 

@@ -1,6 +1,6 @@
 //! What a failure of a site or host would do, and who reaches whom.
 
-use pontoon_api::outages::{Gap, Outage};
+use pontoon_api::observability::outages::{Gap, Outage};
 use pontoon_api::states::GapKind;
 use pontoon_model::{HostName, SiteName};
 

@@ -1,6 +1,6 @@
 //! Machines that the cluster rents and gives back by itself.
 
-use pontoon_api::pools::{Pool, PutPool};
+use pontoon_api::scaling::pools::{Pool, PutPool};
 use pontoon_model::MachineTemplate;
 
 use crate::pages::prelude::*;

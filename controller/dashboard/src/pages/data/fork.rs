@@ -2,8 +2,8 @@
 //! restored into it. In between, a label of the new one says what it waits for.
 
 use pontoon_api::ChangeLabels;
-use pontoon_api::services::{CreateService, Service};
-use pontoon_api::volumes::AppData;
+use pontoon_api::data::services::{CreateService, Service};
+use pontoon_api::data::volumes::AppData;
 use pontoon_model::{EndedTask, RecoveryTarget, Timestamp, VolumeAction};
 
 use super::action;

@@ -1,6 +1,6 @@
 //! Which apps use which databases, and reach which other apps.
 
-use pontoon_api::services::{ChangeLinks, Service};
+use pontoon_api::data::services::{ChangeLinks, Service};
 use pontoon_model::Link;
 
 use super::{action, link};

@@ -8,8 +8,8 @@ pub(crate) mod service;
 mod transfer;
 mod volumes;
 
+use pontoon_api::data::services::Service;
 use pontoon_api::problems::ProblemKind;
-use pontoon_api::services::Service;
 use pontoon_model::VolumeAction;
 
 use super::app::progress;

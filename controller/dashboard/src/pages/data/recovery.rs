@@ -1,8 +1,8 @@
 //! The way back after the host of an app's volumes is lost. Only the copy that loses least is offered here.
 
 use pontoon_api::Host;
-use pontoon_api::services::Service;
-use pontoon_api::volumes::AppData;
+use pontoon_api::data::services::Service;
+use pontoon_api::data::volumes::AppData;
 use pontoon_model::{Place, RecoveryTarget, Timestamp, VolumeAction, VolumeSnapshot};
 
 use super::{action, service, volumes};

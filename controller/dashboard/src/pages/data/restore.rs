@@ -1,7 +1,7 @@
 //! Snapshots, and restoring to a point in time.
 
-use pontoon_api::services::Service;
-use pontoon_api::volumes::AppData;
+use pontoon_api::data::services::Service;
+use pontoon_api::data::volumes::AppData;
 use pontoon_kit::clock::unix_millis;
 use pontoon_model::{MemoryBytes, RecoveryTarget, RestorableRange, Timestamp, VolumeAction};
 

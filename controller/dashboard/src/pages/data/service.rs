@@ -1,9 +1,9 @@
 //! A database: its state, its members, and its copies in other sites.
 
-use pontoon_api::replication::{ForceFailover, Replication, SetReplicas};
-use pontoon_api::services::{CreateService, Service, UpdateService};
+use pontoon_api::data::replication::{ForceFailover, Replication, SetReplicas};
+use pontoon_api::data::services::{CreateService, Service, UpdateService};
+use pontoon_api::data::volumes::AppData;
 use pontoon_api::states::{MemberRole, Survives};
-use pontoon_api::volumes::AppData;
 use pontoon_model::{MemoryBytes, ServiceSettings, VolumeAction};
 
 use super::action;

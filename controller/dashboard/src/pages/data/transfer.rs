@@ -7,8 +7,8 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt as _, stream};
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use pontoon_api::data::services::Service;
 use pontoon_api::query::{ImportQuery, SnapshotQuery};
-use pontoon_api::services::Service;
 use pontoon_model::{Capability, FileType, MemoryBytes, ServiceSettings};
 
 use super::action;

@@ -1,8 +1,8 @@
 //! An app's volumes, their replica, and the tasks that work on them.
 
 use pontoon_api::Host;
+use pontoon_api::data::volumes::{AppData, Prune, Replica};
 use pontoon_api::states::HostState;
-use pontoon_api::volumes::{AppData, Prune, Replica};
 use pontoon_model::{HostName, Takeover, VolumeAction};
 
 use super::action;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pontoon_api::network::Network;
-use pontoon_api::outages::Outage;
+use pontoon_api::data::services::Service;
+use pontoon_api::machines::network::Network;
+use pontoon_api::observability::outages::Outage;
 use pontoon_api::problems::Problem;
-use pontoon_api::services::Service;
 use pontoon_api::states::{ControllerRole, HostState, NetworkWay};
 use pontoon_api::{Balancer, Controller, Host, Servo};
 use pontoon_model::SiteName;

@@ -1,6 +1,6 @@
 //! A new database.
 
-use pontoon_api::services::{CreateService, Kind};
+use pontoon_api::data::services::{CreateService, Kind};
 
 use crate::pages::data::service::{kind_name, replicas_of};
 use crate::pages::prelude::*;

@@ -1,6 +1,6 @@
 //! The gallery of templates, and the catalogues that they come from.
 
-use pontoon_api::client::Escaped;
+use pontoon_api::escaped::Escaped;
 use pontoon_api::projects::{DeployTemplate, PutTemplateSource, TemplateInput, TemplateSource};
 use pontoon_api::query::TemplateQuery;
 use pontoon_model::ProjectName;

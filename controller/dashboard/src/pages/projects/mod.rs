@@ -3,7 +3,7 @@
 pub(crate) mod members;
 mod settings;
 
-use pontoon_api::client::Escaped;
+use pontoon_api::escaped::Escaped;
 use pontoon_api::projects::{NamedProject, Project, ProjectDeploy};
 use pontoon_api::states::ProjectDeployState;
 use pontoon_model::{MemoryBytes, ProjectName};

@@ -1,7 +1,7 @@
 //! The visitor's own account and sessions, and approving `pontoon login`.
 
+use pontoon_api::accounts::sign_in::DEVICE_PAGE;
 use pontoon_api::accounts::{ChangePassword, OneTimeCode, Session};
-use pontoon_api::sign_in::DEVICE_PAGE;
 use pontoon_model::accounts::{Method, Ticket};
 
 use crate::pages::prelude::*;

@@ -1,6 +1,6 @@
 //! What signing in requires.
 
-use pontoon_api::sign_in::ChangeSignIn;
+use pontoon_api::accounts::sign_in::ChangeSignIn;
 
 use crate::pages::prelude::*;
 

@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use http::Request;
-use pontoon_api::operations::REVISION_HEADER;
+use pontoon_api::access::permissions::REVISION_HEADER;
 use pontoon_api::{Endpoint, call};
 use pontoon_core::command::RegisterHost;
 use pontoon_model::{Capacity, Incarnation, RuntimeKind};

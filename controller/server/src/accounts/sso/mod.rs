@@ -15,7 +15,7 @@ use bytes::Bytes;
 use data_encoding::BASE64URL_NOPAD;
 use http::Response;
 use http_body_util::{BodyExt, Limited};
-use pontoon_api::sign_in::{CALLBACK_PAGE, SsoFlow};
+use pontoon_api::accounts::sign_in::{CALLBACK_PAGE, SsoFlow};
 use pontoon_core::State;
 use pontoon_core::command::Proof;
 use pontoon_model::accounts::{Email, IdentityProvider, ProviderKind};

@@ -259,7 +259,8 @@ impl Repositories {
         let folder = self.scratch().await?;
         let mut command = self.command("sh", folder.path(), settings);
         command.args(["-c", FETCH, "sh", url, reference]);
-        let fetched = pontoon_kit::program::run(&mut command.into(), pontoon_api::source::DOWNLOAD_TIMEOUT).await;
+        let fetched =
+            pontoon_kit::program::run(&mut command.into(), pontoon_api::builds::source::DOWNLOAD_TIMEOUT).await;
         fetched.map_err(|error| ApiError::new(pontoon_api::ErrorCode::BadSource, format!("git {error}")))?;
         Ok(fs::File::open(folder.path().join("files.tar")).map_err(GitError::Disk)?)
     }

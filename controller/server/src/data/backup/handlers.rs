@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::Changed;
-use pontoon_api::backups::{Backups, BackupsSet, SetBackups, TakeOver};
+use pontoon_api::data::backups::{Backups, BackupsSet, SetBackups, TakeOver};
 use pontoon_core::{State, command};
 use pontoon_model::{BackupTarget, BackupsRow, SecretPlace, StoredBackup};
 

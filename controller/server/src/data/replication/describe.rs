@@ -1,6 +1,6 @@
 //! A replicated service as the REST API and the metrics show it.
 
-use pontoon_api::replication::{Member, Replication};
+use pontoon_api::data::replication::{Member, Replication};
 use pontoon_api::states::{MemberRole, MemberState, Survives};
 use pontoon_core::State;
 use pontoon_core::data::postgres_replication::{self, Members};

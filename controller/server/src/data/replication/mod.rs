@@ -5,8 +5,8 @@ pub(crate) mod problems;
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
-use pontoon_api::replication::{ForceFailover, ReplicasSet, SetReplicas};
-use pontoon_api::services::UpdateService;
+use pontoon_api::data::replication::{ForceFailover, ReplicasSet, SetReplicas};
+use pontoon_api::data::services::UpdateService;
 use pontoon_core::command;
 use pontoon_core::data::volume_replica;
 use pontoon_model::{AppName, Capability, Failover, ReplicationRow, ServiceSettings};

@@ -26,7 +26,7 @@ pub(crate) fn all(state: &State, app: &AppName) -> Vec<Problem> {
 /// For example `m2 on pi is lost`, for each member that is not well.
 fn unwell(members: Members<'_>) -> Vec<String> {
     let all = members.all().map(|(id, member)| describe::member(members, id, member, &[]));
-    let sentence = |member: pontoon_api::replication::Member| {
+    let sentence = |member: pontoon_api::data::replication::Member| {
         let reason = member.reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
         format!("{} on {} is {}{reason}", member.id, member.host, member.state)
     };

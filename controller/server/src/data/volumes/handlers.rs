@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
-use pontoon_api::volumes::{AppData, Prune, RunningTask, Volume};
+use pontoon_api::data::volumes::{AppData, Prune, RunningTask, Volume};
 use pontoon_core::State;
 use pontoon_core::command::{self, TaskStep};
 use pontoon_core::data::volume_replica;

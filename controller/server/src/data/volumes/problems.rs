@@ -1,9 +1,9 @@
 //! Problems of volumes and services.
 
+use pontoon_api::data::volumes::Volume;
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_api::states::ServiceState;
-use pontoon_api::volumes::Volume;
 use pontoon_core::State;
 use pontoon_core::data::{recovery, volume_replica, volumes};
 use pontoon_kit::clock;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use pontoon_api::volumes;
+use pontoon_api::data::volumes;
 use pontoon_core::State;
 use pontoon_core::command::{AdvanceReplica, ReplicaStep};
 use pontoon_core::data::volume_replica;

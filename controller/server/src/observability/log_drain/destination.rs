@@ -1,6 +1,6 @@
 //! Checks the URL of a log drain and its token. No error repeats them: they are secret.
 
-use pontoon_api::log_drains::PutLogDrain;
+use pontoon_api::observability::log_drains::PutLogDrain;
 use reqwest::Url;
 
 use crate::sealing::WithToken;

@@ -2,7 +2,7 @@
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
-use pontoon_api::log_drains::{LogDrain, PutLogDrain};
+use pontoon_api::observability::log_drains::{LogDrain, PutLogDrain};
 use pontoon_core::{State, command};
 use pontoon_model::{self as model, SecretPlace, Timestamp};
 

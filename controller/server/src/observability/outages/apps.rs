@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pontoon_api::outages::Gap;
+use pontoon_api::observability::outages::Gap;
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::states::GapKind;
 use pontoon_core::State;

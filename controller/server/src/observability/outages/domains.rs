@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use pontoon_api::outages::Gap;
+use pontoon_api::observability::outages::Gap;
 use pontoon_api::problems::Severity::Warning;
 use pontoon_api::states::GapKind;
 use pontoon_core::State;

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use axum::extract::State as Context;
 use axum::response::Response;
 use pontoon_api::Controller;
-use pontoon_api::outages::{Gap, Outage, Outages};
+use pontoon_api::observability::outages::{Gap, Outage, Outages};
 use pontoon_api::problems::Problem;
 use pontoon_api::problems::Severity::{self, Critical};
 use pontoon_api::states::{ControllerRole, GapKind};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::Changed;
-use pontoon_api::webhooks::{PutWebhook, Webhook, WebhookAdded};
+use pontoon_api::observability::webhooks::{PutWebhook, Webhook, WebhookAdded};
 use pontoon_core::{State, command};
 use pontoon_model::{self as model, Notice, SecretPlace};
 

@@ -6,7 +6,7 @@
 
 use axum::extract::{FromRef, FromRequestParts, Request};
 use http::request::Parts;
-use pontoon_api::operations::REVISION_HEADER;
+use pontoon_api::access::permissions::REVISION_HEADER;
 use pontoon_core::State;
 use pontoon_core::level::SCOPED_KEYS;
 use pontoon_model::{Digest, IdempotencyKey};

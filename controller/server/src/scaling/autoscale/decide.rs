@@ -4,9 +4,10 @@ use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use pontoon_api::autoscale::HoldReason;
-pub use pontoon_api::autoscale::Load;
+use pontoon_api::scaling::autoscale::HoldReason;
 use pontoon_model::{AutoscaleRules, Timestamp};
+
+pub use pontoon_api::scaling::autoscale::Load;
 
 /// A load within this part of its target is good enough: nothing is gained by a change.
 const TOLERANCE: f64 = 0.1;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
-use pontoon_api::autoscale::{Autoscale, Forecast, ForecastHour, HoldReason, Load, ScalingStatus};
+use pontoon_api::scaling::autoscale::{Autoscale, Forecast, ForecastHour, HoldReason, Load, ScalingStatus};
 use pontoon_core::command;
 use pontoon_model::{App, AppName, AutoscaleRow, AutoscaleRules, ForecastMode, ProcessName};
 

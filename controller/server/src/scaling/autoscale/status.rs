@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use pontoon_api::autoscale::ScalingStatus;
+use pontoon_api::scaling::autoscale::ScalingStatus;
 use pontoon_consensus::Peer;
 use pontoon_model::{AppName, ControllerId, ProcessName};
 use pontoon_proto::ScalingReply;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pontoon_api::autoscale::{HoldReason, ScalingStatus};
+use pontoon_api::scaling::autoscale::{HoldReason, ScalingStatus};
 use pontoon_consensus::{Peers, Proposer, StateFeed};
 use pontoon_core::State;
 use pontoon_core::command::ScaleByRules;

@@ -3,8 +3,8 @@
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::Changed;
-use pontoon_api::acme::{Acme, HostName, RetryOrders, SetAcme};
-use pontoon_api::edge::{CertificateState, NamedCertificate};
+use pontoon_api::traffic::acme::{Acme, HostName, RetryOrders, SetAcme};
+use pontoon_api::traffic::edge::{CertificateState, NamedCertificate};
 use pontoon_core::traffic::certificates::{self, HostCertificate, Ordering};
 use pontoon_core::{Command, State, command};
 use pontoon_kit::clock;

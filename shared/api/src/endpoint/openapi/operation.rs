@@ -7,12 +7,13 @@ use pontoon_model::{
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
-use super::{inline_schema, portable};
+use crate::endpoint::Endpoint;
+use crate::error::ErrorBody;
 use crate::list::{ListQuery, Listed};
-use crate::log_filter::LogFilter;
 use crate::media::{Archive, Binary, Events, Git, Lines, List, Log, Progress, PushEvent, Tar, Text, WebSocket};
+use crate::observability::logs::{LogFilter, LogLine};
 use crate::query::{ConsistencyQuery, Parameters};
-use crate::{Endpoint, ErrorBody, LogLine};
+use crate::schema::{inline_schema, portable};
 
 const JSON: &str = "application/json";
 const BYTES: &str = "application/octet-stream";
@@ -39,7 +40,7 @@ pub(super) fn describe(endpoint: Endpoint, schemas: &mut SchemaGenerator) -> Val
     }
     if Endpoint::WITH_REVISION.contains(&endpoint) {
         operation.header(
-            crate::operations::REVISION_HEADER,
+            crate::access::permissions::REVISION_HEADER,
             "From `GET /v1/operations`: the change gets 409 if these settings have changed since.",
         );
     }
@@ -56,7 +57,7 @@ pub(super) fn describe(endpoint: Endpoint, schemas: &mut SchemaGenerator) -> Val
         "parameters": operation.parameters,
         "responses": operation.responses,
     });
-    if matches!(endpoint.needs(), crate::Needs::Signature | crate::Needs::Nothing) {
+    if matches!(endpoint.needs(), crate::endpoint::Needs::Signature | crate::endpoint::Needs::Nothing) {
         described["security"] = json!([]);
     }
     if let Some(body) = operation.body {

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 /// Rewrites a schema and all schemas within it.
-pub(super) fn rewrite(schema: &mut Value) {
+pub(crate) fn rewrite(schema: &mut Value) {
     if *schema == true {
         *schema = json!({});
     }

@@ -4,7 +4,7 @@ use pontoon_model::ServoId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Exit;
+use super::servos::Exit;
 use crate::states::RunState;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

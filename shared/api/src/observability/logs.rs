@@ -3,8 +3,6 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::LogLine;
-
 /// A line must meet every condition that is set. It applies to the lines that `tail` leaves.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogFilter {
@@ -33,6 +31,18 @@ impl LogFilter {
 /// Whether `number` is the servo `id` as the API's JSON has it: 12 for `s12`.
 fn is_id(id: &str, number: &str) -> bool {
     id.strip_prefix('s') == Some(number) && number.parse::<u64>().is_ok()
+}
+
+/// A line of output.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LogLine {
+    /// Unix milliseconds, if known.
+    pub at: Option<u64>,
+    /// The servo or build that wrote it, for example `web.s12` or `build.b3`.
+    pub source: String,
+    pub stderr: bool,
+    /// Without the line end.
+    pub text: String,
 }
 
 #[cfg(test)]

@@ -80,7 +80,7 @@ impl<T: Listed> Selection<T> {
         Ok(Self {
             limit: limit.map(|limit| limit as usize),
             after: after.map(cursor).transpose()?,
-            filter: filter.map(|text| Filter::parse(&text, &crate::openapi::inline_schema::<T>())).transpose()?,
+            filter: filter.map(|text| Filter::parse(&text, &crate::schema::inline_schema::<T>())).transpose()?,
         })
     }
 
@@ -106,7 +106,8 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::{App, Build};
+    use crate::apps::App;
+    use crate::builds::Build;
 
     fn build(id: u64) -> Build {
         let state = if id.is_multiple_of(2) { "failed" } else { "succeeded" };

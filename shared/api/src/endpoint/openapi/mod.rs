@@ -1,15 +1,14 @@
 //! Describes the API in the format OpenAPI 3.1, from the table of endpoints and the types in it.
 
 mod operation;
-mod portable;
 
 use pontoon_model::VERSION;
-use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
-use crate::Endpoint;
+use super::Endpoint;
 use crate::endpoint::Feature;
+use crate::schema::portable;
 
 pub(crate) use operation::Upload;
 pub use operation::{Answer, Operation};
@@ -45,19 +44,6 @@ pub fn document() -> Value {
         },
         "security": [{ "token": [] }],
     })
-}
-
-/// The schema of `T` with all types written in place, for where there are no definitions to refer to.
-pub(crate) fn inline_schema<T: JsonSchema>() -> Value {
-    let settings = SchemaSettings::draft2020_12().with(|settings| {
-        settings.inline_subschemas = true;
-        settings.meta_schema = None;
-    });
-    let mut schema = settings.into_generator().into_root_schema_for::<T>();
-    schema.remove("title");
-    let mut schema = schema.to_value();
-    portable::rewrite(&mut schema);
-    schema
 }
 
 #[cfg(test)]

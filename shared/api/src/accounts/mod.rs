@@ -1,5 +1,7 @@
 //! Accounts, their sessions and second factors. Times are Unix milliseconds.
 
+pub mod sign_in;
+
 use std::collections::BTreeSet;
 
 use pontoon_model::TokenId;

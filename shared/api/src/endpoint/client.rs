@@ -1,4 +1,4 @@
-//! The typed client, without IO. A function in [`call`](crate::call) returns a [`Call`]: a request, and the type of its
+//! The typed client, without IO. A function in [`call`](super::call) returns a [`Call`]: a request, and the type of its
 //! response. A transport sends it: the CLI over the network with retries, the dashboard straight to the router.
 
 use std::fmt;
@@ -7,11 +7,12 @@ use std::marker::PhantomData;
 use serde::Serialize;
 use serde_json::Value;
 
+use super::Endpoint;
+use crate::escaped::Escaped;
 use crate::list::{ListQuery, Listed};
-use crate::log_filter::LogFilter;
 use crate::media::Lines;
+use crate::observability::logs::{LogFilter, LogLine};
 use crate::query::{Consistency, ConsistencyQuery, Parameters};
-use crate::{Endpoint, LogLine};
 
 /// A request whose response is an `A`: a type that is read from JSON, or one of [`media`](crate::media).
 ///
@@ -142,25 +143,14 @@ impl fmt::Display for Request {
     }
 }
 
-/// Writes a path segment or a query value percent-encoded.
-pub struct Escaped<'a>(pub &'a dyn fmt::Display);
-
-impl fmt::Display for Escaped<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.to_string().bytes().try_for_each(|byte| match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            true => write!(f, "{}", char::from(byte)),
-            false => write!(f, "%{byte:02X}"),
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use pontoon_model::{AppName, BuildId};
 
     use super::*;
+    use crate::apps::SetScale;
+    use crate::endpoint::call;
     use crate::query::{DomainQuery, LogQuery, RemoveControllerQuery};
-    use crate::{SetScale, call};
 
     fn shop() -> AppName {
         "shop".parse().unwrap()

@@ -1,13 +1,13 @@
 //! Services, and the links between apps.
 
-use crate::replication::Replication;
-use crate::states::ServiceState;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_model::{AppName, BuildId, Capability, HostName, Link, MemoryBytes, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use super::replication::Replication;
+use crate::states::ServiceState;
 
 /// A kind of service that comes with Pontoon.
 #[derive(Debug, Clone, Copy)]

@@ -6,7 +6,7 @@ use pontoon_model::{AppName, CertificateOrigin, Digest, Www};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Changed;
+use crate::changed::Changed;
 
 /// Adds a domain to an app.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -4,8 +4,10 @@
 //!
 //! The file is long because it is one table.
 
+pub mod client;
 mod generate;
 mod needs;
+pub mod openapi;
 
 use std::collections::BTreeMap;
 
@@ -18,9 +20,27 @@ use pontoon_model::{
 };
 use serde_json::Value;
 
+use crate::access::audit::Audit;
+use crate::access::permissions;
+use crate::access::tokens::{CreateToken, CreatedToken, Token};
+use crate::accounts::{self, sign_in};
+use crate::apps::releases::{Deployment, Release, Rollback};
+use crate::apps::servos::{RunOneOff, Servo};
+use crate::apps::{App, ChangeEnv, ChangeLabels, CreateApp, LabelItem, SetScale, jobs, side_release};
+use crate::builds::{Build, DownloadSource, Source, StartBuild};
+use crate::changed::{Changed, ItemChanged};
+use crate::data::{backups, replication, services, volumes};
+use crate::machines::balancers::{Balancer, Route};
+use crate::machines::controllers::{Controller, MembershipChanged, TransferLeader, Upgrade};
+use crate::machines::hosts::{Host, NextToBalance};
+use crate::machines::{network, trust};
 use crate::media::{Archive, Binary, Events, Git, Lines, List, Log, Progress, PushEvent, Tar, Text, WebSocket};
+use crate::observability::status::Status;
+use crate::observability::{history, log_drains, outages, requests, usage, webhooks};
 use crate::query::*;
-use crate::*;
+use crate::scaling::{autoscale, pools};
+use crate::traffic::{acme, dns, edge, ports};
+use crate::{git_sync, projects};
 
 pub use needs::Needs;
 
@@ -166,34 +186,34 @@ generate::endpoints! {
             pull(app: &AppName), query PullQuery, upload PushEvent => Progress<Text>;
         /// An app's git settings, the newest commit of its repository, and the previews of its pull requests.
         ShowGit: GET "/v1/apps/{app}/git", ReadApp,
-            show_git(app: &AppName) => git::GitStatus;
+            show_git(app: &AppName) => git_sync::GitStatus;
         /// Sets the branch and folder that `git push` deploys, for an app without a connected repository.
         SetGitSource: PUT "/v1/apps/{app}/git/source", OwnApp,
             set_git_source(app: &AppName), body GitSource => Changed;
         /// Says what a new app would be built as from a repository. Nothing is stored.
         InspectGit: POST "/v1/inspections/git", ProjectAdmin,
-            inspect_git(), body git::ConnectGit => Source;
+            inspect_git(), body git_sync::ConnectGit => Source;
         /// Says what a new app would be built as from an archive. Nothing is stored.
         InspectSource: POST "/v1/inspections/source", ProjectAdmin,
             inspect_source(), upload Archive => Source;
         /// Checks that a repository can be read, and from then on deploys the newest commit of its branch.
         ConnectGit: PUT "/v1/apps/{app}/git", OwnApp,
-            connect_git(app: &AppName), body git::ConnectGit => git::GitChanged;
+            connect_git(app: &AppName), body git_sync::ConnectGit => git_sync::GitChanged;
         /// Stops deploying from the repository, and destroys the previews. The app keeps running.
         DisconnectGit: DELETE "/v1/apps/{app}/git", OwnApp,
-            disconnect_git(app: &AppName) => git::GitChanged;
+            disconnect_git(app: &AppName) => git_sync::GitChanged;
         /// Checks the repository now, and retries commits that have failed.
         SyncGit: POST "/v1/apps/{app}/git/sync", OwnApp,
             sync_git(app: &AppName) => Changed;
         /// Gives each pull request a preview. Existing ones are made anew.
         SetPreviews: PUT "/v1/apps/{app}/git/previews", AdminApp,
-            set_previews(app: &AppName), body git::SetPreviews => Changed;
+            set_previews(app: &AppName), body git_sync::SetPreviews => Changed;
         /// Destroys the previews of pull requests with their data, and makes no more.
         EndPreviews: DELETE "/v1/apps/{app}/git/previews", OwnApp,
             end_previews(app: &AppName) => Changed;
         /// Lets one commit of an outsider's pull request run as a preview.
         ApprovePull: POST "/v1/apps/{app}/git/approvals", OwnApp,
-            approve_pull(app: &AppName), body git::ApprovePull => Changed;
+            approve_pull(app: &AppName), body git_sync::ApprovePull => Changed;
         /// The webhook of a connected repository. Any event makes the cluster check the repository. Errors are plain text.
         GitEvent: POST "/git/{app}/events", Signature,
             git_event(app: &AppName), upload PushEvent => Text;
@@ -465,7 +485,7 @@ generate::endpoints! {
             next_to_balance(), query BalanceQuery => NextToBalance;
         /// Whether a drain of the host could end, with the hosts that the cluster has now.
         CheckDrain: GET "/v1/hosts/{host}/drain", Read,
-            check_drain(host: &HostName) => crate::DrainCheck;
+            check_drain(host: &HostName) => crate::machines::hosts::DrainCheck;
         /// Moves a host's servos to other hosts. Its state is `draining`, then `drained`.
         DrainHost: POST "/v1/hosts/{host}/drain", Admin,
             drain_host(host: &HostName) => Changed;
@@ -566,7 +586,7 @@ generate::endpoints! {
             show_own_token() => Token;
         /// The endpoints that the caller may use, and the revisions of the settings that they change.
         ShowOperations: GET "/v1/operations", Any,
-            show_operations(), query OperationsQuery => operations::Operations;
+            show_operations(), query OperationsQuery => permissions::Operations;
         /// The API tokens, without their secrets.
         ListTokens: GET "/v1/tokens", Account,
             list_tokens() => List<Token>;
@@ -692,7 +712,7 @@ generate::endpoints! {
 }
 
 impl Endpoint {
-    /// Those that take [`operations::REVISION_HEADER`].
+    /// Those that take [`permissions::REVISION_HEADER`].
     pub const WITH_REVISION: [Self; 20] = [
         Self::ChangeEnv,
         Self::SetScale,

@@ -32,7 +32,7 @@ const OWN_IMAGE: [Known; 2] = [
 
 /// All runtimes. What new apps get comes first of its language.
 pub fn all() -> impl Iterator<Item = Known> {
-    let lines = include_str!("../../../images/runtimes").lines().filter(|line| !line.starts_with('#'));
+    let lines = include_str!("../../../../images/runtimes").lines().filter(|line| !line.starts_with('#'));
     let with_images = lines.filter_map(|line| {
         let mut words = line.split_whitespace();
         Some(Known { name: words.next()?, language: words.next()?, version: words.next()? })

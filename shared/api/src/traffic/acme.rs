@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::edge::NamedCertificate;
+use super::edge::NamedCertificate;
 
 /// Turns ordering on, or changes its settings.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -46,7 +46,7 @@ pub struct Pool {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SavedPool {
     #[serde(flatten)]
-    pub changed: crate::Changed,
+    pub changed: crate::changed::Changed,
     /// What may keep its machines from working, or could not be checked.
     #[serde(default)]
     pub warnings: Vec<String>,

@@ -19,7 +19,7 @@ use pontoon_model::{
 use serde::Deserialize;
 use serde::de::{self, Deserializer, Visitor};
 
-use crate::runtimes::Chosen;
+use crate::builds::runtimes::Chosen;
 
 pub use container::LONGEST_STOP_GRACE;
 pub use env::{Encoding, Variable};

@@ -1,0 +1,99 @@
+//! Releases, and the deployments that put them live.
+
+use pontoon_model::accounts::Email;
+use pontoon_model::{AppName, DeploymentId, Digest, Language, ReleaseNumber, ServoId};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::states::{DeploymentState, ReleaseState};
+
+/// Deploys an older release again, as a new release.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Rollback {
+    /// Absent: the one that was live before.
+    #[serde(default)]
+    pub to: Option<ReleaseNumber>,
+    /// Whether the environment stays as it is, instead of becoming that of the old release.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_env: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Deployment {
+    pub id: DeploymentId,
+    pub app: AppName,
+    pub release: ReleaseNumber,
+    pub state: DeploymentState,
+    /// Number of new servos that are ready.
+    pub ready: u32,
+    pub wanted: u32,
+    /// What it waits for, or why it failed.
+    pub reason: Option<String>,
+    /// The last output of a servo that failed.
+    pub last_lines: Vec<String>,
+    /// The one-off servo that runs the release command, as long as that runs.
+    #[serde(default)]
+    pub release_servo: Option<ServoId>,
+    /// Whether the release is being watched: if its servos end now, the previous release goes live again.
+    #[serde(default)]
+    pub watched: bool,
+    /// Problems that did not prevent the release from going live, such as status 500 for `/`; one sentence each.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+    /// Whether it is `failed` only because a newer deployment took its place.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub superseded: bool,
+    /// In milliseconds since 1970; 0 if the controller does not say.
+    #[serde(default)]
+    pub started_at: u64,
+    /// When it went live or failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_at: Option<u64>,
+    /// The person who started it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<Email>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Release {
+    pub number: ReleaseNumber,
+    /// The name of its version, such as `1.1.0`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// Unix milliseconds.
+    pub created_at: u64,
+    pub live: bool,
+    /// Older controllers do not send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<ReleaseState>,
+    /// The deployment that is in progress or has failed; it has the last lines of output.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deployment: Option<DeploymentId>,
+    /// Why it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// Why it was made.
+    pub reason: String,
+    /// `python`, `node`, `static` or `procfile`, which all others count as.
+    pub language: Language,
+    /// Its language and version, and extra packages, for example `python-3.13`.
+    #[serde(default)]
+    pub runtime: String,
+    /// sha256 of its bundle.
+    pub bundle: Digest,
+    /// In bytes.
+    pub bundle_size: u64,
+    /// The git commit that it was built from, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<pontoon_model::Commit>,
+    /// Whether files such as `fly.toml` and `bin/post_compile` count. They do not for apps that an earlier version has deployed.
+    #[serde(default)]
+    pub reads_platform_files: bool,
+    /// For people: how it differs from the release before, if that is still kept. It never has the value of a variable.
+    #[serde(default)]
+    pub changes: Vec<String>,
+    /// The person who made it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<Email>,
+}

@@ -1,0 +1,91 @@
+//! Servos, and commands that run in them.
+
+use pontoon_model::{AppName, HostName, MemoryBytes, ProcessName, ReleaseNumber, ServoId, SiteName};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::states::ServoState;
+
+/// Runs a command once, in a new servo.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RunOneOff {
+    /// A line for `/bin/sh -c`; the shell execs a simple command.
+    pub command: String,
+    /// Whether the command runs in a terminal session: the servo waits up to a minute for one that has `ends_servo` set, and
+    /// ends with it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub terminal: bool,
+    /// A preview or canary; absent: the live release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<ReleaseNumber>,
+}
+
+/// Part of each error that says that a host or controller cannot run terminal sessions: of an older version, or because servos are
+/// plain processes there. Clients may then run the command without one. It is no [`ErrorCode`](crate::error::ErrorCode), because
+/// released clients cannot read a new one, and released agents and controllers send only these words.
+pub const WITHOUT_TERMINALS: &str = "without terminals";
+
+/// The first message of a terminal session.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct OpenTerminal {
+    /// 32 hexadecimal digits, chosen at random. Who knows them can take up the session after its connection was lost.
+    pub session: String,
+    /// Whether this takes up the session. It can be done for a minute.
+    #[serde(default)]
+    pub resumes: bool,
+    /// As in [`RunOneOff`].
+    pub command: String,
+    /// Absent: the command gets pipes instead of a terminal.
+    #[serde(default)]
+    pub terminal: Option<TerminalSettings>,
+    /// Whether the servo is a one-off that waits for this session.
+    #[serde(default)]
+    pub ends_servo: bool,
+}
+
+/// The terminal of a client.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TerminalSettings {
+    pub columns: u16,
+    pub rows: u16,
+    /// The value of the environment variable TERM.
+    pub kind: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Servo {
+    pub id: ServoId,
+    pub app: AppName,
+    pub process: ProcessName,
+    pub release: ReleaseNumber,
+    pub host: HostName,
+    pub site: SiteName,
+    pub state: ServoState,
+    /// Whether it is in the routes.
+    pub routed: bool,
+    pub address: Option<String>,
+    /// Memory limit in bytes.
+    pub memory: MemoryBytes,
+    /// Whether the limit is enforced.
+    pub limits_enforced: bool,
+    /// How often it was restarted.
+    pub restarts: u32,
+    /// Unix milliseconds.
+    pub created_at: u64,
+    /// How its process last ended, even if it runs again.
+    pub exit: Option<Exit>,
+    /// The command of a one-off servo.
+    pub one_off: Option<String>,
+}
+
+/// How a process ended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Exit {
+    /// The exit code, or 128 + signal if a signal ended it.
+    pub code: i32,
+    pub reason: String,
+    pub last_lines: Vec<String>,
+}

@@ -1,0 +1,4 @@
+//! Autoscaling and cloud pools.
+
+pub mod autoscale;
+pub mod pools;

@@ -1,0 +1,6 @@
+//! How requests reach apps.
+
+pub mod acme;
+pub mod dns;
+pub mod edge;
+pub mod ports;
