@@ -1,16 +1,13 @@
 //! The agent's configuration file.
 
-use std::fmt;
-use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
+use std::{fmt, fs};
 
 use pontoon_kit::{HostPort, Network};
 use pontoon_model::{HostName, MemoryBytes, SiteName};
 use serde::Deserialize;
-
-use crate::runtime::docker::GROUP_PREFIX;
 
 /// Where Linux distributions have the certificates that programs trust.
 const SYSTEM_CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
@@ -224,6 +221,9 @@ impl Config {
         self.ca_bundle.clone().or_else(|| Some(PathBuf::from(SYSTEM_CA_BUNDLE)).filter(|path| path.is_file()))
     }
 }
+
+/// 61 containers: a group has up to 40 services, and some of them two servos during a deploy.
+pub(crate) const GROUP_PREFIX: u8 = 26;
 
 #[cfg(test)]
 mod tests {

@@ -2,48 +2,26 @@
 //! controller can be reached.
 //!
 //! A single task, the reconciler, owns the state. All other tasks send it notes, or read the board that it publishes.
-//! Start reading with [`diff`], which decides what to do, and [`runtime::Runtime`], which does it.
+//! Start reading with [`apps::diff`], which decides what to do, and [`runtime::Runtime`], which does it.
 
-pub mod archive;
-pub mod config;
-pub mod diff;
-mod disk;
-pub mod journal;
-pub mod node;
-pub mod ports;
-pub mod ready;
-pub mod runtime;
-
-mod base_images;
-mod blobs;
+pub mod apps;
 mod board;
-mod build_log;
 mod builds;
-mod capacity;
+pub mod bundles;
+pub mod config;
 mod controllers;
-mod exec;
-mod firewall;
-mod garbage;
-mod hashing;
-mod instance;
-mod internal;
-mod kept_logs;
-mod layers;
-mod lines;
-mod logs;
-mod mtu;
+mod data;
+mod host;
+mod machines;
 mod neighbours;
-mod reconcile;
-mod replication;
-mod resolver;
+pub mod node;
+mod observability;
+pub mod runtime;
 mod session;
-mod terminals;
 #[cfg(test)]
 mod testing;
+mod traffic;
 mod tunnels;
-mod usage;
-mod volumes;
-mod writers;
 
 pub use config::{Config, ConfigError};
 pub use node::{AgentError, check, remove_everything, run, run_with};

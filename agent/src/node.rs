@@ -1,12 +1,11 @@
 //! Starts an agent: creates its parts and connects them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use futures_util::future::BoxFuture;
 use pontoon_enrol::{ASK_EVERY, Renewal, watch_revocations};
@@ -21,32 +20,31 @@ use pontoon_relay::Relays;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::base_images;
-use crate::blobs::Blobs;
+use crate::apps::journal::{Journal, JournalError};
+use crate::apps::reconcile::{ListenSettings, Outputs, Reconciler};
+use crate::apps::writers;
 use crate::board::Board;
-use crate::builds::Builds;
-use crate::capacity;
+use crate::builds::{Builds, base_images};
+use crate::bundles::blobs::Blobs;
 use crate::config::{Config, ConfigError, RuntimeChoice};
 use crate::controllers::Controllers;
-use crate::disk::Disks;
-use crate::firewall::Firewall;
-use crate::garbage::Garbage;
-use crate::instance::Instance;
-use crate::internal::Internal;
-use crate::journal::{Journal, JournalError};
-use crate::kept_logs::KeptLogs;
-use crate::logs::LogReader;
+use crate::data::replication;
+use crate::data::volumes::{self, Sizes, Volumes};
+use crate::host::capacity;
+use crate::host::disk::Disks;
+use crate::machines::garbage::Garbage;
+use crate::machines::instance::Instance;
 use crate::neighbours;
-use crate::reconcile::{ListenSettings, Outputs, Reconciler};
-use crate::replication;
+use crate::observability::kept_logs::KeptLogs;
+use crate::observability::logs::LogReader;
+use crate::observability::usage::Meter;
 use crate::runtime::docker::{DockerRuntime, DockerSettings};
 use crate::runtime::process::ProcessRuntime;
 use crate::runtime::{Runtime, RuntimeError};
 use crate::session::Session;
+use crate::traffic::firewall::Firewall;
+use crate::traffic::internal::Internal;
 use crate::tunnels::Tunnels;
-use crate::usage::Meter;
-use crate::volumes::{self, Sizes, Volumes};
-use crate::writers;
 
 /// The supervisor `pontoon-init`, PID 1 of every container; built with this crate.
 const INIT: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/pontoon-init"));
@@ -459,7 +457,7 @@ async fn open_runtime(config: &Config, folders: &Folders, in_docker: bool) -> Re
         ca_bundle: config.ca_bundle_path(),
         image_builder: config.image_builder.clone(),
         group_networks: config.group_networks,
-        blocks_metadata: crate::firewall::blocks_metadata(config),
+        blocks_metadata: crate::traffic::firewall::blocks_metadata(config),
     })
     .await?;
     tracing::info!(api = runtime.api_version(), "servos run in Docker");

@@ -18,16 +18,15 @@ use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Streaming};
 
-use crate::base_images;
+use crate::apps::terminals::Terminals;
 use crate::board::BoardFeed;
-use crate::build_log;
-use crate::capacity;
+use crate::builds::{base_images, build_log};
 use crate::controllers::{Client, Controllers};
-use crate::firewall::{FirewallReport, Sources};
-use crate::instance::Instance;
-use crate::logs::LogReader;
-use crate::replication::Reports;
-use crate::terminals::Terminals;
+use crate::data::replication::Reports;
+use crate::host::capacity;
+use crate::machines::instance::Instance;
+use crate::observability::logs::LogReader;
+use crate::traffic::firewall::{FirewallReport, Sources};
 use crate::tunnels::Tunnels;
 
 /// Interval of heartbeats: a third of the time after which a host is suspect.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use pontoon_proto::{Purpose, Tunnel, TunnelPart};
 
 use crate::controllers::Client;
-use crate::internal::Internal;
-use crate::volumes::Volumes;
+use crate::data::volumes::Volumes;
+use crate::traffic::internal::Internal;
 
 #[derive(Clone)]
 pub(crate) struct Tunnels {

@@ -3,16 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::support::controller::Heard;
-use crate::support::{Controller, Host, bundle, servo, taken, until};
 use pontoon_agent::AgentError;
+use pontoon_agent::apps::journal::Journal;
 use pontoon_agent::config::RuntimeChoice;
-use pontoon_agent::journal::Journal;
 use pontoon_agent::runtime::fake::FakeRuntime;
 use pontoon_kit::{Authority, CancellationToken, Identity, LockError};
 use pontoon_model::epoch::beginning_of;
 use pontoon_model::*;
 use pontoon_proto::{AgentDirective, LogSource};
+
+use crate::support::controller::Heard;
+use crate::support::{Controller, Host, bundle, servo, taken, until};
 
 struct Scene {
     authority: Authority,

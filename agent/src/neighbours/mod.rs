@@ -6,12 +6,9 @@
 //! All hosts get a new deployment at the same moment. So a neighbour that is still fetching the blob makes the other host wait, but
 //! only if its own name sorts first. Thus hosts never wait for each other in a circle.
 
-pub(crate) mod frames;
-mod get;
 mod port;
 mod serve;
 mod servos;
 
-pub(crate) use get::Neighbours;
 pub(crate) use port::listen;
 pub(crate) use serve::Server;

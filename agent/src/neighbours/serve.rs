@@ -21,10 +21,11 @@ use tokio_util::io::ReaderStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{frames, servos};
-use crate::blobs::Blobs;
+use super::servos;
 use crate::board::BoardFeed;
+use crate::bundles::blobs::Blobs;
 use crate::controllers::Controllers;
+use crate::host::frames;
 use crate::tunnels::Tunnels;
 
 /// Blobs that are sent at once, including those that are waited for. More would only share the bandwidth, and the others find

@@ -16,8 +16,8 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 
+use super::origin::Origin;
 use super::{BuildJob, Endpoint, Found, FoundState, Launch, Runtime, RuntimeError, RuntimeEvent, Used};
-use crate::diff::Origin;
 
 /// How long a servo takes to stop: enough for the agent to report why.
 const STOP: Duration = Duration::from_millis(100);

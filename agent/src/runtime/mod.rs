@@ -1,8 +1,10 @@
 //! The runtimes that run servos: Docker, plain processes, and a fake one for tests.
 
 pub mod docker;
+pub(crate) mod exec;
 pub mod fake;
 pub(crate) mod lease;
+pub mod origin;
 pub mod process;
 mod shell;
 
@@ -15,6 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
+use origin::Origin;
 use pontoon_model::{
     AppName, BlobRef, BuildSpec, Digest, ImageFacts, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp,
 };
@@ -23,8 +26,7 @@ use tokio::io::AsyncWrite;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::blobs::Blobs;
-use crate::diff::Origin;
+use crate::bundles::blobs::Blobs;
 
 /// A servo that a runtime has found on this host.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,7 +85,7 @@ pub struct Launch {
 impl Launch {
     /// The layers of its bundle, lowest first, and then the bundle itself. Not for images.
     pub(crate) fn layers(&self) -> Result<Vec<BlobRef>, String> {
-        let below = crate::layers::of(&self.bundle).map_err(|error| error.to_string())?;
+        let below = crate::bundles::layers::of(&self.bundle).map_err(|error| error.to_string())?;
         Ok(below.into_iter().chain([self.spec.bundle]).collect())
     }
 

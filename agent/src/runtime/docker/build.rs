@@ -24,7 +24,7 @@ use tokio_util::io::ReaderStream;
 use super::image_builder::Needed;
 use super::servo::{LOG_FILE, limits, log_config};
 use super::{DockerRuntime, USER, caches, describe, labels, logs, network, status, unreachable};
-use crate::archive::{self, APP_ID, ArchiveError};
+use crate::bundles::archive::{self, APP_ID, ArchiveError};
 use crate::runtime::{BuildJob, RuntimeError};
 
 /// Where the certificates are mounted in build containers.
@@ -41,8 +41,6 @@ const OUTPUT_MARGIN: Duration = Duration::from_secs(5);
 const OOM_SCORE: i64 = 1000;
 /// On build images whose script runs `[build] command` and the hooks.
 const STEPS_LABEL: &str = "pontoon.steps";
-/// The default of zstd.
-pub(super) const ZSTD_LEVEL: i32 = 3;
 
 impl DockerRuntime {
     pub(super) async fn run_build(&self, job: BuildJob) -> Result<(), RuntimeError> {

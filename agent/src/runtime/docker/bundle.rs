@@ -11,8 +11,8 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::build::{failed, log, with_causes};
 use super::{DockerRuntime, caches, describe};
-use crate::archive::ArchiveError;
-use crate::layers::{self, Split};
+use crate::bundles::archive::ArchiveError;
+use crate::bundles::layers::{self, Split};
 use crate::runtime::{BuildJob, RuntimeError};
 
 /// Of [`CachedLayers`]. Forgetting one only costs packing it again.

@@ -22,8 +22,9 @@ use super::image::REPOSITORY;
 use super::logins::Logins;
 use super::socket::Failure;
 use super::{DockerRuntime, describe, own_image};
+use crate::bundles::archive;
+use crate::host::lines;
 use crate::runtime::{BuildJob, RuntimeError};
-use crate::{archive, lines};
 
 /// That of Docker 23, whose BuildKit knows heredocs and `cgroup-parent`.
 const RECENT_API: ClientVersion = ClientVersion { major_version: 1, minor_version: 42 };

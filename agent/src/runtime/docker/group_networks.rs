@@ -11,10 +11,8 @@ use bollard::query_parameters::{ListContainersOptionsBuilder, ListNetworksOption
 use pontoon_model::{AppName, Digest};
 
 use super::{DockerRuntime, DockerSettings, RuntimeError, describe, labels, network, unreachable};
-use crate::config::Subnet;
+use crate::config::{GROUP_PREFIX, Subnet};
 
-/// 61 containers: a group has up to 40 services, and some of them two servos during a deploy.
-pub(crate) const GROUP_PREFIX: u8 = 26;
 /// A route this wide is a way out, as a default route is, and not a network whose machines a group would hide.
 const WIDEST_ROUTE: u8 = 8;
 /// Other agents of this machine may take a subnet at the same time.

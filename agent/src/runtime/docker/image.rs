@@ -26,8 +26,8 @@ use tar::{Builder, Header};
 use tokio_util::io::ReaderStream;
 
 use super::{DockerSettings, USER, describe, unreachable};
-use crate::archive;
-use crate::hashing::Hashing;
+use crate::bundles::archive;
+use crate::bundles::hashing::Hashing;
 use crate::runtime::{Launch, RuntimeError};
 
 pub(super) const REPOSITORY: &str = "pontoon/bundle";

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use pontoon_model::{AppName, Digest, ServoId, ServoSpec};
 
 use super::DockerSettings;
-use crate::diff::Origin;
+use crate::runtime::origin::Origin;
 
 pub(super) const CLUSTER: &str = "pontoon.cluster";
 pub(super) const HOST: &str = "pontoon.host";

@@ -9,7 +9,7 @@ use pontoon_kit::clock;
 use pontoon_model::Timestamp;
 use pontoon_proto::LogLine;
 
-use crate::lines;
+use crate::host::lines;
 
 /// Reads the output of a container, line by line.
 pub(super) fn read(

@@ -27,7 +27,6 @@ mod options;
 mod own_image;
 mod pause;
 mod pulled;
-pub(crate) mod saved_image;
 mod servo;
 mod session;
 mod socket;
@@ -52,8 +51,6 @@ use pontoon_model::{
 use pontoon_proto::LogLine;
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, watch};
-
-pub(crate) use group_networks::GROUP_PREFIX;
 
 use super::{BuildJob, Endpoint, Entered, Entry, Found, Launch, Runtime, RuntimeError, RuntimeEvent, Used};
 

@@ -9,7 +9,7 @@ use bollard::models::NetworkCreateRequest;
 use bollard::query_parameters::{ListNetworksOptionsBuilder, StartContainerOptions};
 
 use super::{DockerSettings, EngineError, RuntimeError, describe, labels, status, unreachable};
-use crate::mtu;
+use crate::host::mtu;
 
 const MTU_OPTION: &str = "com.docker.network.driver.mtu";
 /// Before version 25, Docker lets two agents create networks with the same name at the same time, and then cannot start

@@ -19,9 +19,9 @@ use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
 use super::build::failed;
 use super::image::REPOSITORY;
-use super::saved_image::{self, SavedImage};
 use super::servo::Program;
 use super::{DockerRuntime, INSIDE_PORT, describe, status, unreachable};
+use crate::bundles::saved_image::{self, SavedImage};
 use crate::runtime::{BuildJob, Launch, RuntimeError, shell};
 
 /// Docker answers only after it has written or read an image, which takes minutes for gigabytes on a small machine.

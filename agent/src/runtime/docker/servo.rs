@@ -23,7 +23,7 @@ use super::host_access::{self, HOST_NETWORK};
 use super::options::{init_options, with_options};
 use super::volumes::lease_option;
 use super::{DockerRuntime, INSIDE_PORT, SupportedLimits, USER, describe, files, labels, network, status, unreachable};
-use crate::internal::AddressBlock;
+use crate::host::internal_addresses::AddressBlock;
 use crate::runtime::{Endpoint, Found, FoundState, Launch, RuntimeError, shell};
 
 /// The maximum number of processes and threads: enough for a web server, but stops fork bombs.
@@ -257,7 +257,7 @@ impl DockerRuntime {
         let networks = container.and_then(|container| container.network_settings?.networks);
         Found {
             servo: launch.spec.id,
-            origin: Some(crate::diff::Origin::of(&launch.spec)),
+            origin: Some(crate::runtime::origin::Origin::of(&launch.spec)),
             state,
             published: launch.port.map(|port| SocketAddr::new(self.settings.listen_ip, port)),
             probe: address(networks, inside.unwrap_or(INSIDE_PORT)),

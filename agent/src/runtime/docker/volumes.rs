@@ -13,8 +13,8 @@ use bollard::query_parameters::CreateContainerOptionsBuilder;
 use pontoon_model::{ServoSpec, VolumeMount};
 
 use super::{DockerRuntime, UID, describe, files, labels};
+use crate::host::new_folder::NewFolder;
 use crate::runtime::{RuntimeError, lease};
-use crate::volumes::NewFolder;
 
 const LEASE_INSIDE: &str = "/.pontoon/lease";
 

@@ -8,7 +8,7 @@ use flate2::read::GzDecoder;
 use pontoon_model::Language;
 use pontoon_proto::LogLine;
 
-use crate::archive;
+use crate::bundles::archive;
 use crate::runtime::{BuildJob, RuntimeError};
 
 const ZSTD_LEVEL: i32 = 3;

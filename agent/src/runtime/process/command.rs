@@ -8,7 +8,7 @@ use std::process::Stdio;
 use tokio::process::Command;
 
 use super::output;
-use crate::archive::APP_FOLDER;
+use crate::bundles::archive::APP_FOLDER;
 use crate::runtime::{Launch, shell};
 
 /// The web server for static sites, which only exists in their run image.

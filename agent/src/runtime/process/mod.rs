@@ -12,14 +12,13 @@ mod signals;
 mod usage;
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use std::{fs, io};
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
@@ -28,10 +27,10 @@ use pontoon_proto::LogLine;
 use tokio::process::Child;
 use tokio::sync::mpsc;
 
-use self::record::Record;
+use super::origin::Origin;
 use super::{BuildJob, Found, FoundState, Launch, Runtime, RuntimeError, RuntimeEvent, Used};
-use crate::archive;
-use crate::diff::Origin;
+use crate::bundles::archive;
+use record::Record;
 
 /// How often to check processes that an earlier agent has started, as their exit is not reported.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::record::Record;
-use crate::lines;
+use crate::host::lines;
 use crate::runtime::RuntimeError;
 
 pub(super) const OUT: &str = "out.log";

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::messages::{Log, Status};
-use crate::lines::MAX_LINE;
+use crate::host::lines::MAX_LINE;
 
 /// A step is named by its digest.
 #[derive(Default)]

@@ -1,0 +1,366 @@
+//! Health checks of servos: over HTTP, by connecting to the port, or with a command.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use http_body_util::Empty;
+use hyper::Request;
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use pontoon_model::{ServoId, ServoStatus};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::runtime::Runtime;
+use crate::runtime::exec::Exec;
+
+/// First interval between checks. Short, as most servos are ready within a second, and a deployment waits for that.
+const FAST_INTERVAL: Duration = Duration::from_millis(50);
+/// While nothing listens, which costs the app nothing. During an in-place deploy, requests wait for this.
+const CONNECT_INTERVAL: Duration = Duration::from_millis(10);
+/// How long the first interval is used.
+const FAST_PHASE: Duration = Duration::from_secs(3);
+/// Later interval between checks.
+const SLOW_INTERVAL: Duration = Duration::from_millis(500);
+/// A connect on the same machine takes microseconds.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// For a configured path: its handler may query a database.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// For `/`, which may be a slow page, most of all at the first request.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A health command starts a process each time, so it runs less often.
+const COMMAND_INTERVAL: Duration = Duration::from_secs(1);
+/// As in Docker.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long checks must fail until a servo is unhealthy. Garbage collection, a slow query or a restart of a database
+/// take less.
+const UNHEALTHY_AFTER: Duration = Duration::from_secs(60);
+
+/// How to check a servo.
+#[derive(Debug, Clone)]
+pub struct Check {
+    pub address: SocketAddr,
+    /// A GET of this path must return a status from 200 to 399.
+    pub path: Option<String>,
+    /// The `Host` header. With a host but no path, `/` must return a status below 500. With neither, an accepted
+    /// connection is enough.
+    pub host: Option<String>,
+    /// Replaces the other checks.
+    pub command: Option<HealthCommand>,
+}
+
+/// `[health] command`
+#[derive(Clone)]
+pub struct HealthCommand {
+    pub runtime: Arc<dyn Runtime>,
+    pub servo: ServoId,
+    pub line: String,
+}
+
+impl std::fmt::Debug for HealthCommand {
+    /// Without the line, which may contain a password.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "HealthCommand({})", self.servo)
+    }
+}
+
+impl HealthCommand {
+    async fn run(&self) -> Health {
+        let running = async {
+            let mut exec = Exec::start(&*self.runtime, self.servo, &self.line).await?;
+            while exec.output().await?.is_some() {}
+            std::io::Result::Ok(())
+        };
+        match tokio::time::timeout(COMMAND_TIMEOUT, running).await {
+            Ok(Ok(())) => Health::Good,
+            Ok(Err(error)) => Health::Bad(format!("its health check fails: {error}"), None),
+            Err(_) => Health::Bad(format!("its health command took more than {} s", COMMAND_TIMEOUT.as_secs()), None),
+        }
+    }
+}
+
+/// The result of a check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Health {
+    Good,
+    /// `/` returns a server error, and no path is configured. That alone is no failure: the controllers compare it with
+    /// the previous release.
+    ServerError(u16),
+    /// The reason, and the HTTP status if there was a response.
+    Bad(String, Option<u16>),
+}
+
+impl Check {
+    /// Repeats the check until it passes, or until the `timeout`; then returns the last result.
+    pub async fn wait(&self, timeout: Duration) -> Health {
+        let started = Instant::now();
+        loop {
+            let left = timeout.saturating_sub(started.elapsed());
+            let health = match self.run(left.clamp(ANSWER_TIMEOUT, PAGE_TIMEOUT)).await {
+                None if !left.is_zero() => {
+                    tokio::time::sleep(if started.elapsed() < FAST_PHASE { CONNECT_INTERVAL } else { FAST_INTERVAL })
+                        .await;
+                    continue;
+                }
+                health => health.unwrap_or_else(|| self.not_listening()),
+            };
+            let waited = started.elapsed();
+            match health {
+                Health::Good => return Health::Good,
+                Health::Bad(why, status) if waited >= timeout => {
+                    return Health::Bad(format!("not ready within {} s: {why}", timeout.as_secs()), status);
+                }
+                error if waited >= timeout => return error,
+                _ if self.command.is_some() => tokio::time::sleep(COMMAND_INTERVAL).await,
+                _ => tokio::time::sleep(if waited < FAST_PHASE { FAST_INTERVAL } else { SLOW_INTERVAL }).await,
+            }
+        }
+    }
+
+    pub async fn once(&self) -> Health {
+        self.run(PAGE_TIMEOUT).await.unwrap_or_else(|| self.not_listening())
+    }
+
+    fn not_listening(&self) -> Health {
+        let port = self.address.port();
+        Health::Bad(format!("nothing listens on port {port} (the app must listen on 0.0.0.0 and on $PORT)"), None)
+    }
+
+    /// Runs one check; `None` if nothing listens. `page_timeout` is the timeout if no path is configured.
+    async fn run(&self, page_timeout: Duration) -> Option<Health> {
+        Some(match &self.command {
+            Some(command) => command.run().await,
+            None => self.request(self.connect().await?, page_timeout).await,
+        })
+    }
+
+    async fn request(&self, stream: TcpStream, page_timeout: Duration) -> Health {
+        let (path, host) = match (&self.path, &self.host) {
+            (None, None) => return Health::Good,
+            (path, host) => (path.as_deref().unwrap_or("/"), host.as_deref().unwrap_or("localhost")),
+        };
+        let timeout = if self.path.is_some() { ANSWER_TIMEOUT } else { page_timeout };
+        let answer = match tokio::time::timeout(timeout, get(stream, path, host)).await {
+            Ok(answer) => answer,
+            Err(_) => Err(NoAnswer::Nothing(format!("had no answer within {} s", timeout.as_secs()))),
+        };
+        match (answer, self.path.is_some()) {
+            (Ok(200..=399), _) | (Ok(400..=499) | Err(NoAnswer::NotHttp), false) => Health::Good,
+            (Ok(status), false) => Health::ServerError(status),
+            (Ok(status), true) => Health::Bad(format!("GET {path} answered {status}"), Some(status)),
+            (Err(NoAnswer::NotHttp), true) => Health::Bad(format!("the response to GET {path} is not HTTP"), None),
+            // A gRPC server closes connections that do not start with HTTP/2.
+            (Err(NoAnswer::Nothing(_)), false) if self.speaks_http2().await => Health::Good,
+            (Err(NoAnswer::Nothing(why)), strict) => {
+                let next = if strict {
+                    ""
+                } else {
+                    "; if the app does not speak HTTP, set [health] type = \"tcp\" in pontoon.toml"
+                };
+                Health::Bad(format!("GET {path} {why}{next}"), None)
+            }
+        }
+    }
+
+    async fn connect(&self) -> Option<TcpStream> {
+        tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(self.address)).await.ok()?.ok()
+    }
+
+    /// Whether the servo answers the HTTP/2 connection preface (RFC 9113, section 3.4).
+    async fn speaks_http2(&self) -> bool {
+        let exchange = async {
+            let mut stream = self.connect().await?;
+            stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.ok()?;
+            stream.write_all(&[0, 0, 0, SETTINGS, 0, 0, 0, 0, 0]).await.ok()?;
+            let mut frame = [0; 9];
+            stream.read_exact(&mut frame).await.ok()?;
+            Some(frame[3] == SETTINGS)
+        };
+        tokio::time::timeout(ANSWER_TIMEOUT, exchange).await.ok().flatten().unwrap_or(false)
+    }
+}
+
+/// Turns the checks of a running servo into changes of its status.
+#[derive(Debug)]
+pub struct Trend {
+    healthy: bool,
+    failing_since: Option<Instant>,
+}
+
+impl Trend {
+    /// `healthy` is the servo's first status.
+    pub fn new(healthy: bool) -> Self {
+        Self { healthy, failing_since: None }
+    }
+
+    /// Adds the result of a check. Returns the new status, if it has changed.
+    pub fn note(&mut self, health: Health, now: Instant) -> Option<ServoStatus> {
+        let http_status = match health {
+            Health::Good => {
+                self.failing_since = None;
+                return (!std::mem::replace(&mut self.healthy, true)).then_some(ServoStatus::Ready);
+            }
+            Health::ServerError(status) => Some(status),
+            Health::Bad(_, status) => status,
+        };
+        let since = *self.failing_since.get_or_insert(now);
+        if !self.healthy || now.duration_since(since) < UNHEALTHY_AFTER {
+            return None;
+        }
+        self.healthy = false;
+        Some(ServoStatus::Unhealthy { http_status })
+    }
+}
+
+/// Type of the HTTP/2 SETTINGS frame.
+const SETTINGS: u8 = 4;
+
+/// Why a GET gave no status.
+enum NoAnswer {
+    /// The response is not HTTP/1.
+    NotHttp,
+    /// There was no response. The text continues a sentence that begins with the request.
+    Nothing(String),
+}
+
+async fn get(stream: TcpStream, path: &str, host: &str) -> Result<u16, NoAnswer> {
+    let failed = |error: hyper::Error| match error.is_parse() {
+        true => NoAnswer::NotHttp,
+        false => NoAnswer::Nothing(format!("failed: {error}")),
+    };
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
+    let request = Request::get(path)
+        .header("host", host)
+        .header("user-agent", "pontoon-health-check")
+        .header("connection", "close")
+        .body(Empty::<bytes::Bytes>::new())
+        .map_err(|error| NoAnswer::Nothing(format!("cannot be sent: {error}")))?;
+    // On a separate task, as the connection may close at the moment when the response arrives.
+    let driver = pontoon_kit::spawn(connection);
+    let response = sender.send_request(request).await;
+    driver.abort();
+    response.map(|response| response.status().as_u16()).map_err(failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::net::TcpListener;
+
+    /// A server that reads something from each connection, answers with these bytes, and closes it.
+    async fn answering(answer: &'static [u8]) -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        pontoon_kit::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let _ = stream.read(&mut [0; 1024]).await;
+                let _ = stream.write_all(answer).await;
+            }
+        });
+        address
+    }
+
+    fn closed() -> SocketAddr {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.local_addr().unwrap()
+    }
+
+    fn connect_only(address: SocketAddr) -> Check {
+        Check { address, path: None, host: None, command: None }
+    }
+
+    fn root(address: SocketAddr) -> Check {
+        Check { host: Some("shop.localhost".into()), ..connect_only(address) }
+    }
+
+    fn at_path(address: SocketAddr) -> Check {
+        Check { path: Some("/up".into()), ..root(address) }
+    }
+
+    #[tokio::test]
+    async fn the_result_depends_on_whether_a_path_is_configured() {
+        let server_error = Health::ServerError(500);
+        let bad = |why: &str, status| Health::Bad(why.into(), status);
+        let not_http = || bad("the response to GET /up is not HTTP", None);
+        let cases: [(&[u8], Health, Health); 5] = [
+            (b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n", Health::Good, Health::Good),
+            (b"HTTP/1.1 302 Found\r\ncontent-length: 0\r\n\r\n", Health::Good, Health::Good),
+            (b"HTTP/1.1 404 Gone\r\ncontent-length: 0\r\n\r\n", Health::Good, bad("GET /up answered 404", Some(404))),
+            (b"HTTP/1.1 500 Oh\r\ncontent-length: 0\r\n\r\n", server_error, bad("GET /up answered 500", Some(500))),
+            (b"220 mail.example.org ESMTP\r\n", Health::Good, not_http()),
+        ];
+        for (answer, without_path, with_path) in cases {
+            let address = answering(answer).await;
+            assert_eq!(connect_only(address).once().await, Health::Good);
+            assert_eq!(root(address).once().await, without_path, "{}", String::from_utf8_lossy(answer));
+            assert_eq!(at_path(address).once().await, with_path, "{}", String::from_utf8_lossy(answer));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_server_that_speaks_only_http2_is_healthy_and_a_silent_one_is_not() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        pontoon_kit::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut start = [0; 3];
+                if stream.read_exact(&mut start).await.is_ok() && start == *b"PRI" {
+                    let _ = stream.write_all(&[0, 0, 0, SETTINGS, 0, 0, 0, 0, 0]).await;
+                }
+            }
+        });
+        assert_eq!(root(address).once().await, Health::Good);
+        let Health::Bad(why, None) = root(answering(b"").await).once().await else { panic!("it said nothing") };
+        assert!(why.starts_with("GET / failed") && why.contains("type = \"tcp\""), "{why}");
+    }
+
+    #[tokio::test]
+    async fn the_request_has_the_apps_host_name() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let check = root(listener.local_addr().unwrap());
+        let asking = pontoon_kit::spawn(async move { check.once().await });
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let mut request = vec![0; 1024];
+        let length = stream.read(&mut request).await.unwrap();
+        let request = String::from_utf8_lossy(&request[..length]).into_owned();
+        assert!(request.starts_with("GET / HTTP/1.1\r\n") && request.contains("host: shop.localhost\r\n"), "{request}");
+        stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+        assert_eq!(asking.await.unwrap(), Health::Good);
+    }
+
+    #[tokio::test]
+    async fn the_reason_names_what_has_failed() {
+        let Health::Bad(why, _) = connect_only(closed()).wait(Duration::ZERO).await else { panic!("nothing listens") };
+        assert!(why.starts_with("not ready within 0 s: nothing listens on port"), "{why}");
+        let erring = answering(b"HTTP/1.1 503 Busy\r\ncontent-length: 0\r\n\r\n").await;
+        assert_eq!(root(erring).wait(Duration::ZERO).await, Health::ServerError(503));
+    }
+
+    #[test]
+    fn a_minute_of_failures_makes_a_servo_unhealthy_and_one_good_answer_healthy_again() {
+        let begin = Instant::now();
+        let mut trend = Trend::new(true);
+        let mut at = |seconds, health| trend.note(health, begin + Duration::from_secs(seconds));
+        let busy = || Health::Bad("GET /up answered 503".into(), Some(503));
+        assert_eq!(at(0, busy()), None);
+        assert_eq!(at(30, busy()), None);
+        assert_eq!(at(59, Health::Good), None);
+        assert_eq!(at(60, busy()), None, "a good result in between resets the time");
+        assert_eq!(at(120, Health::ServerError(500)), Some(ServoStatus::Unhealthy { http_status: Some(500) }));
+        assert_eq!(at(150, busy()), None, "the status has not changed");
+        assert_eq!(at(180, Health::Good), Some(ServoStatus::Ready));
+        assert_eq!(Trend::new(false).note(Health::Good, begin), Some(ServoStatus::Ready));
+    }
+
+    #[tokio::test]
+    async fn a_servo_may_begin_to_listen_late() {
+        let address = closed();
+        let check = connect_only(address);
+        let waiting = pontoon_kit::spawn(async move { check.wait(Duration::from_secs(10)).await });
+        let listener = TcpListener::bind(address).await.unwrap();
+        assert_eq!(waiting.await.unwrap(), Health::Good);
+        drop(listener);
+    }
+}

@@ -1,0 +1,349 @@
+//! The PostgreSQL server of a member: SQL through psql, and everything else through the functions of `member.sh`.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use pontoon_kit::clock;
+use pontoon_model::{MemberId, MemberOrders, ReplicationRow, ServiceSettings, ServoId, Timestamp, WalPosition};
+use serde::de::DeserializeOwned;
+
+use super::dialog::Dialog;
+use crate::runtime::Runtime;
+
+/// A server that takes longer for a trivial query counts as down.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+/// If the settings do not work, each is tried by itself.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// For a checkpoint, which writes all changed pages.
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+/// For a copy or a rewind. A broken connection ends them much sooner.
+const COPY_TIMEOUT: Duration = Duration::from_secs(48 * 3600);
+/// For finding out why it has failed. A failover waits for that.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(500);
+/// How much of its log is searched for that.
+const LOG_LINES: u32 = 20;
+
+/// The `application_name` of the standbys that a commit waits for.
+pub(super) const VOTER: &str = "pontoon_voter";
+pub(super) const SYNCHRONOUS: &str = "ANY 1 (pontoon_voter)";
+const OTHER: &str = "pontoon_joining";
+
+/// The options keep users' settings from stopping this session, or logging a password. It must not wait for a standby, since it lets them in.
+const PSQL: &str = "PGOPTIONS='-c synchronous_commit=local -c statement_timeout=0 -c lock_timeout=0 -c idle_session_timeout=0 \
+    -c transaction_timeout=0 -c default_transaction_read_only=off -c default_transaction_isolation=read\\ committed \
+    -c log_statement=none -c log_min_duration_statement=-1 -c log_min_error_statement=panic -c client_min_messages=error \
+    -c standard_conforming_strings=on -c search_path=pg_catalog -c session_preload_libraries= -c local_preload_libraries=' \
+    exec psql -XqAt -v ON_ERROR_STOP=1 'host=/tmp user=postgres dbname=postgres application_name=pontoon'";
+
+pub(super) struct Server {
+    runtime: Arc<dyn Runtime>,
+    servo: ServoId,
+    shell: Dialog,
+    psql: Option<Dialog>,
+    /// The one that the shell has.
+    password: Option<String>,
+    /// How many processes of the container had been killed for lack of memory when the agent attached to it.
+    memory_kills: u64,
+    attached_at: Timestamp,
+}
+
+/// What is in a member's volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Data {
+    Missing,
+    /// A rewind was interrupted.
+    Damaged,
+    /// It was copied or rewound, and may need more WAL from the primary before it accepts connections.
+    Incomplete,
+    Whole,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Status {
+    Stopped,
+    Starting,
+    Ready,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Shutdown {
+    /// Sends all WAL to the standbys first, unless that takes seconds.
+    Fast,
+    /// Like a crash. In a fast shutdown, others could still read a commit that has stopped waiting for a standby.
+    Immediate,
+}
+
+pub(super) enum Rewound {
+    Done,
+    Failed(String),
+}
+
+impl Server {
+    pub(super) async fn attach(runtime: Arc<dyn Runtime>, servo: ServoId) -> io::Result<Self> {
+        let mut shell = Dialog::open(&*runtime, servo, "exec bash", "echo").await?;
+        shell
+            .ask(
+                concat!(
+                    include_str!("../../../../images/services/postgres/settings.sh"),
+                    include_str!("member.sh"),
+                    "\nattach"
+                ),
+                ANSWER_TIMEOUT,
+            )
+            .await?;
+        let memory_kills = number(&shell.ask("memory_kills", ANSWER_TIMEOUT).await?)?;
+        let attached_at = Timestamp(clock::unix_millis());
+        Ok(Self { runtime, servo, shell, psql: None, password: None, memory_kills, attached_at })
+    }
+
+    /// Whether the kernel has killed one of its processes since the agent attached to it. No, if that cannot be found out.
+    pub(super) async fn ran_out_of_memory(&mut self) -> bool {
+        let kills = self.call_within(&["memory_kills"], DIAGNOSIS_TIMEOUT).await;
+        kills.and_then(|kills| number::<u64>(&kills)).is_ok_and(|kills| kills > self.memory_kills)
+    }
+
+    /// The error for a server that has exited, with the reason in its log.
+    pub(super) async fn exited(&mut self) -> io::Error {
+        let log = self.runtime.logs(self.servo, Some(LOG_LINES), Some(self.attached_at), false);
+        let lines = tokio::time::timeout(DIAGNOSIS_TIMEOUT, log.collect::<Vec<_>>()).await.unwrap_or_default();
+        let lines = crate::host::lines::last(lines.into_iter().flatten());
+        match lines.iter().rev().find_map(|line| fatal_error(line)) {
+            Some(why) => io::Error::other(format!("PostgreSQL has exited: {why}")),
+            None => io::Error::other("PostgreSQL has exited; its log says why"),
+        }
+    }
+
+    pub(super) async fn ended(&mut self) -> io::Error {
+        self.shell.ended().await
+    }
+
+    async fn call(&mut self, words: &[&str]) -> io::Result<String> {
+        self.call_within(words, ANSWER_TIMEOUT).await
+    }
+
+    async fn call_within(&mut self, words: &[&str], limit: Duration) -> io::Result<String> {
+        let quoted = |word: &&str| format!("'{}' ", word.replace('\'', r"'\''"));
+        self.shell.ask(&format!("{}</dev/null", words.iter().map(quoted).collect::<String>()), limit).await
+    }
+
+    /// Runs statements that may be repeated.
+    pub(super) async fn execute(&mut self, sql: &str) -> io::Result<String> {
+        self.execute_within(sql, ANSWER_TIMEOUT).await
+    }
+
+    async fn execute_within(&mut self, sql: &str, limit: Duration) -> io::Result<String> {
+        loop {
+            let is_new = self.psql.is_none();
+            let mut psql = match self.psql.take() {
+                Some(psql) => psql,
+                None => Dialog::open(&*self.runtime, self.servo, PSQL, r"\echo").await?,
+            };
+            match psql.ask(&format!("{sql};"), limit).await {
+                Ok(answer) => {
+                    self.psql = Some(psql);
+                    return Ok(answer);
+                }
+                // Somebody may have ended all sessions, which is no reason for a failover.
+                Err(error) if !is_new && error.kind() != io::ErrorKind::TimedOut => {}
+                Err(_) if self.status().await? == Status::Stopped => return Err(self.exited().await),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// The only row of a query.
+    pub(super) async fn row<T: DeserializeOwned>(&mut self, query: &str) -> io::Result<T> {
+        let json = self.execute(&format!("SELECT row_to_json(result) FROM ({query}) result")).await?;
+        serde_json::from_str(&json).map_err(|error| unexpected(&format!("{json} ({error})")))
+    }
+
+    pub(super) async fn checkpoint(&mut self) -> io::Result<()> {
+        self.execute_within("CHECKPOINT", CHECKPOINT_TIMEOUT).await.map(drop)
+    }
+
+    pub(super) async fn stored_epoch(&mut self) -> io::Result<u64> {
+        number(&self.call(&["stored_epoch"]).await?)
+    }
+
+    pub(super) async fn store_epoch(&mut self, epoch: u64) -> io::Result<()> {
+        self.call(&["store_epoch", &epoch.to_string()]).await.map(drop)
+    }
+
+    pub(super) async fn set_password(&mut self, password: &str) -> io::Result<()> {
+        if self.password.as_deref() != Some(password) {
+            self.call(&["set_password", &password.replace('\\', r"\\").replace(':', r"\:")]).await?;
+            self.password = Some(password.to_owned());
+        }
+        Ok(())
+    }
+
+    pub(super) async fn data(&mut self) -> io::Result<Data> {
+        match self.call(&["data"]).await?.as_str() {
+            "missing" => Ok(Data::Missing),
+            "damaged" => Ok(Data::Damaged),
+            "incomplete" => Ok(Data::Incomplete),
+            "whole" => Ok(Data::Whole),
+            other => Err(unexpected(other)),
+        }
+    }
+
+    pub(super) async fn status(&mut self) -> io::Result<Status> {
+        match self.call(&["status"]).await?.as_str() {
+            "stopped" => Ok(Status::Stopped),
+            "starting" => Ok(Status::Starting),
+            "ready" => Ok(Status::Ready),
+            other => Err(unexpected(other)),
+        }
+    }
+
+    /// Starts it as a standby, with the settings that were last given to [`Server::configure`]. Returns those of ALTER SYSTEM that it
+    /// has to do without, each with the reason.
+    pub(super) async fn start(&mut self) -> io::Result<BTreeMap<String, String>> {
+        let printed = self.call_within(&["start", SYNCHRONOUS], START_TIMEOUT).await?;
+        let ignored = printed.lines().map(|line| line.split_once(' ').unwrap_or((line, "")));
+        Ok(ignored.map(|(name, why)| (name.to_owned(), why.to_owned())).collect())
+    }
+
+    pub(super) async fn stop(&mut self, how: Shutdown) -> io::Result<()> {
+        self.psql = None;
+        let signal = match how {
+            Shutdown::Fast => "INT",
+            Shutdown::Immediate => "QUIT",
+        };
+        self.call(&["stop", signal]).await.map(drop)
+    }
+
+    /// Replaces the settings that change with its role.
+    pub(super) async fn configure(&mut self, settings: &[(&str, &str)]) -> io::Result<()> {
+        let lines: String = settings.iter().map(|(name, value)| format!("{name} = '{value}'\n")).collect();
+        self.call(&["configure", &lines]).await.map(drop)
+    }
+
+    /// Has it replicate from the primary, or from nobody.
+    pub(super) async fn replicate(&mut self, from: Option<&MemberOrders>) -> io::Result<()> {
+        let Some(orders) = from else { return self.configure(&[("wal_retrieve_retry_interval", "100ms")]).await };
+        let connection = format!("{} application_name={}", primary(orders), if orders.votes { VOTER } else { OTHER });
+        let slot = slot(orders.member);
+        self.configure(&[
+            ("primary_conninfo", &connection),
+            ("primary_slot_name", &slot),
+            ("wal_retrieve_retry_interval", "100ms"),
+        ])
+        .await
+    }
+
+    /// The timeline of its last record, and the highest that it has heard of.
+    pub(super) async fn timelines(&mut self) -> io::Result<(u32, u32)> {
+        let answer = self.call(&["timelines"]).await?;
+        let (own, newest) = answer.split_once(' ').ok_or_else(|| unexpected(&answer))?;
+        Ok((number(own)?, number(newest)?))
+    }
+
+    /// Makes the next promotion choose this timeline.
+    pub(super) async fn reserve_timeline(&mut self, timeline: u32) -> io::Result<()> {
+        self.call(&["reserve_timeline", &timeline.to_string()]).await.map(drop)
+    }
+
+    /// Whether the primary is promoted, and lets this member in. The inner error says why it cannot be asked.
+    pub(super) async fn is_expected(&mut self, orders: &MemberOrders) -> io::Result<Result<bool, String>> {
+        let answer = self.call(&["is_expected", &primary(orders), &slot(orders.member)]).await?;
+        Ok(match answer.lines().last() {
+            None | Some("f") => Ok(false),
+            Some("t") => Ok(true),
+            Some(_) => Err(connection_error(&answer)),
+        })
+    }
+
+    pub(super) async fn copy(&mut self, orders: &MemberOrders) -> io::Result<()> {
+        self.call_within(&["copy", &primary(orders), &slot(orders.member)], COPY_TIMEOUT).await.map(drop)
+    }
+
+    /// Undoes what it has beyond the primary's fork. Its WAL ends at `end`. The server is stopped afterwards.
+    pub(super) async fn rewind(&mut self, orders: &MemberOrders, end: WalPosition) -> io::Result<Rewound> {
+        // With the shutdown's, this makes the control file say where its WAL really ends.
+        self.checkpoint().await?;
+        self.stop(Shutdown::Fast).await?;
+        let from = orders.term.fork.map_or(end.lsn, |fork| fork.lsn.min(end.lsn));
+        self.call(&["set_aside", &end.timeline.to_string(), &from.to_string(), &end.lsn.to_string()]).await?;
+        let failure = self.call_within(&["rewind", &primary(orders)], COPY_TIMEOUT).await?;
+        match failure.is_empty() {
+            true => Ok(Rewound::Done),
+            false if self.is_expected(orders).await? == Ok(true) => Ok(Rewound::Failed(failure)),
+            false => Err(io::Error::other(format!("the primary went away during a rewind: {failure}"))),
+        }
+    }
+
+    /// Takes over what was set with ALTER SYSTEM on the primary, if that answers.
+    pub(super) async fn fetch_settings(&mut self, orders: &MemberOrders) -> io::Result<()> {
+        self.call(&["fetch_settings", &primary(orders)]).await.map(drop)
+    }
+
+    pub(super) async fn write_settings(&mut self, base64: &str) -> io::Result<()> {
+        self.call(&["write_settings", base64]).await.map(drop)
+    }
+
+    /// Has the recipe bring roles and passwords up to date. Returns why that failed.
+    pub(super) async fn set_up_accounts(&mut self) -> io::Result<Option<String>> {
+        let failure = self.call_within(&["accounts"], 2 * ANSWER_TIMEOUT).await?;
+        Ok(Some(failure).filter(|failure| !failure.is_empty()))
+    }
+}
+
+/// The replication slot of a member. The primary refuses a standby without one.
+pub(super) fn slot(member: MemberId) -> String {
+    format!("pontoon_{member}")
+}
+
+/// The connection string for the primary. The agents encrypt it.
+fn primary(orders: &MemberOrders) -> String {
+    let (host, port) = (ReplicationRow::MEMBERS_NAME, ReplicationRow::port_of(orders.term.primary));
+    format!("host={host} port={port} user={} dbname=postgres sslmode=disable", ServiceSettings::REPLICATION_ROLE)
+}
+
+/// The message of a log line that says why the server has ended, and not only a session.
+fn fatal_error(line: &str) -> Option<&str> {
+    let (_, message) = line.split_once("FATAL:").or_else(|| line.split_once("PANIC:"))?;
+    let of_sessions =
+        ["the database system is", "terminating", "connection to client", "could not connect to the primary"];
+    let message = message.trim();
+    (!of_sessions.iter().any(|start| message.starts_with(start))).then_some(message)
+}
+
+/// The reason in psql's error, without the address, which is only the agent's.
+fn connection_error(printed: &str) -> String {
+    let first = printed.lines().next().unwrap_or_default();
+    let reason = first.split_once(" failed: ").map_or(first, |(_, reason)| reason);
+    reason.trim_start_matches("FATAL:").trim().to_owned()
+}
+
+fn number<T: std::str::FromStr>(text: &str) -> io::Result<T> {
+    text.parse().map_err(|_| unexpected(text))
+}
+
+fn unexpected(answer: &str) -> io::Error {
+    io::Error::other(format!("unexpected answer from its container: {answer:?}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reason_is_taken_from_what_postgresql_prints() {
+        let line = |rest: &str| format!("2026-12-29 08:00:00.000 UTC [41] {rest}");
+        let full = line(r#"PANIC:  could not write to file "pg_wal/xlogtemp.41": No space left on device"#);
+        assert_eq!(
+            fatal_error(&full),
+            Some(r#"could not write to file "pg_wal/xlogtemp.41": No space left on device"#)
+        );
+        for other in ["FATAL:  the database system is starting up", "LOG:  database system is shut down"] {
+            assert_eq!(fatal_error(&line(other)), None);
+        }
+        let refused = "psql: error: connection to server at \"server.internal\" (127.0.0.2), port 10002 failed: FATAL:  sorry, too \
+            many clients already";
+        assert_eq!(connection_error(refused), "sorry, too many clients already");
+    }
+}

@@ -1,0 +1,11 @@
+//! What the other modules need of this machine: its disk, memory and network.
+
+pub(crate) mod bridge_rule;
+pub(crate) mod capacity;
+pub(crate) mod disk;
+pub(crate) mod frames;
+pub(crate) mod internal_addresses;
+pub(crate) mod iptables;
+pub(crate) mod lines;
+pub(crate) mod mtu;
+pub(crate) mod new_folder;

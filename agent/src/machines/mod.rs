@@ -1,0 +1,4 @@
+//! The host's identity, and its housekeeping.
+
+pub(crate) mod garbage;
+pub(crate) mod instance;

@@ -1,0 +1,174 @@
+//! Measures what the host and its servos use.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use nix::sys::statvfs::statvfs;
+use pontoon_model::{CpuMillis, MemoryBytes, Pressure, ServoId};
+use pontoon_proto::{HostUsage, ServoUsage, USAGE_EVERY};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use crate::data::replication::Lag;
+use crate::data::volumes::Sizes;
+use crate::host::capacity;
+use crate::runtime::{Runtime, Used};
+
+/// Measures every ten seconds and sends the result.
+pub(crate) struct Meter {
+    pub(crate) runtime: Arc<dyn Runtime>,
+    /// A folder on each disk that servos and builds write to.
+    pub(crate) disks: Vec<PathBuf>,
+    pub(crate) volumes: watch::Receiver<Sizes>,
+    pub(crate) lag: watch::Receiver<Lag>,
+}
+
+/// Counters at one time, which only grow.
+struct Counters {
+    at: Instant,
+    /// CPU time of the whole machine.
+    cpu: Duration,
+    servos: BTreeMap<ServoId, Used>,
+}
+
+impl Meter {
+    pub(crate) async fn run(self, usage: watch::Sender<HostUsage>, shutdown: CancellationToken) {
+        let mut before = self.read().await;
+        while shutdown.run_until_cancelled(tokio::time::sleep(USAGE_EVERY)).await.is_some() {
+            let now = self.read().await;
+            let (disk_free, disk_total) = fullest(&self.disks);
+            let (memory_total, free) = (capacity::whole_memory(), capacity::free_memory());
+            usage.send_replace(HostUsage {
+                cpu: rate(now.cpu.saturating_sub(before.cpu), now.at - before.at),
+                cores: std::thread::available_parallelism().map_or(1, |count| count.get() as u32),
+                memory: memory_total.saturating_sub(free),
+                memory_total,
+                disk_free,
+                disk_total,
+                pressure: pressure(),
+                servos: servos(&before, &now),
+                volumes: self.volumes.borrow().clone(),
+                lag: self.lag.borrow().clone(),
+                unkept: (now.servos.values())
+                    .filter(|used| !used.unkept.is_empty())
+                    .map(|used| (used.servo, used.unkept.clone()))
+                    .collect(),
+            });
+            before = now;
+        }
+    }
+
+    async fn read(&self) -> Counters {
+        // What the machine uses is known even if the runtime does not answer.
+        let servos = tokio::time::timeout(USAGE_EVERY, self.runtime.usage()).await;
+        let servos = servos.unwrap_or_default().into_iter().map(|used| (used.servo, used)).collect();
+        Counters { at: Instant::now(), cpu: busy_time(), servos }
+    }
+}
+
+/// A CPU time over `time` in thousandths of a core.
+fn rate(cpu: Duration, time: Duration) -> CpuMillis {
+    CpuMillis((cpu.as_secs_f64() * 1000.0 / time.as_secs_f64().max(0.001)).round() as u32)
+}
+
+/// Servos that were not there before have no rate yet, and come with the next report.
+fn servos(before: &Counters, now: &Counters) -> Vec<ServoUsage> {
+    let time = now.at - before.at;
+    let per_second = |now: Option<u64>, before: Option<u64>| {
+        Some((now?.saturating_sub(before?) as f64 / time.as_secs_f64().max(0.001)) as u64)
+    };
+    let used = |used: &Used| {
+        let earlier = before.servos.get(&used.servo)?;
+        Some(ServoUsage {
+            servo: used.servo,
+            cpu: rate(used.cpu.saturating_sub(earlier.cpu), time),
+            memory: used.memory,
+            received: per_second(used.received, earlier.received),
+            sent: per_second(used.sent, earlier.sent),
+        })
+    };
+    now.servos.values().filter_map(used).collect()
+}
+
+/// The time that all processors together have worked; zero if the kernel does not tell.
+fn busy_time() -> Duration {
+    busy(&fs::read_to_string("/proc/stat").unwrap_or_default()).unwrap_or_default()
+}
+
+/// From the first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq and steal, in hundredths of a second.
+fn busy(text: &str) -> Option<Duration> {
+    let times: Vec<u64> =
+        text.lines().next()?.strip_prefix("cpu ")?.split_whitespace().map_while(|time| time.parse().ok()).collect();
+    let [user, nice, system, _idle, _waiting, rest @ ..] = &times[..] else { return None };
+    let hundredths = user + nice + system + rest.iter().take(2).sum::<u64>();
+    Some(Duration::from_millis(hundredths * 10))
+}
+
+fn pressure() -> Option<Pressure> {
+    let of = |resource: &str| some_waited(&fs::read_to_string(format!("/proc/pressure/{resource}")).ok()?);
+    Some(Pressure { cpu: of("cpu")?, memory: of("memory")?, io: of("io")? })
+}
+
+/// The percentage of `some avg10=1.23 avg60=…`: how much of the last ten seconds at least one program has waited.
+fn some_waited(text: &str) -> Option<u8> {
+    let figure = text.strip_prefix("some avg10=")?.split_whitespace().next()?;
+    figure.parse::<f64>().ok().map(|percent| percent.round().clamp(0.0, 100.0) as u8)
+}
+
+/// Free and whole space of the disk with the least free part.
+fn fullest(folders: &[PathBuf]) -> (MemoryBytes, MemoryBytes) {
+    let disks = folders.iter().filter_map(|folder| statvfs(folder).ok()).filter(|disk| disk.blocks() > 0);
+    let bytes = |blocks: u64, size: u64| MemoryBytes(blocks.saturating_mul(size));
+    let sizes = disks
+        .map(|disk| (bytes(disk.blocks_available(), disk.fragment_size()), bytes(disk.blocks(), disk.fragment_size())));
+    let free_part = |(free, whole): &(MemoryBytes, MemoryBytes)| free.0 as f64 / whole.0 as f64;
+    sizes.min_by(|one, other| free_part(one).total_cmp(&free_part(other))).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_busy_time_of_a_machine_has_neither_idle_nor_guest_time() {
+        let text = "cpu  100 20 30 9000 700 4 6 50 8 0\ncpu0 1 2 3\n";
+        assert_eq!(busy(text), Some(Duration::from_millis(1600)));
+        assert_eq!((busy(""), busy("cpu  1 2")), (None, None));
+        assert!(busy_time() > Duration::ZERO);
+    }
+
+    #[test]
+    fn the_pressure_is_that_of_the_last_ten_seconds() {
+        let text =
+            "some avg10=12.51 avg60=3.00 avg300=0.10 total=123\nfull avg10=9.99 avg60=0.00 avg300=0.00 total=4\n";
+        assert_eq!((some_waited(text), some_waited("")), (Some(13), None));
+    }
+
+    #[test]
+    fn rates_are_the_difference_of_two_measurements() {
+        let used = |servo, cpu, received| Used {
+            servo: ServoId(servo),
+            cpu: Duration::from_secs(cpu),
+            memory: MemoryBytes(7),
+            received: Some(received),
+            sent: None,
+            unkept: Vec::new(),
+        };
+        let counters = |at, servos: &[Used]| Counters {
+            at,
+            cpu: Duration::ZERO,
+            servos: servos.iter().map(|used| (used.servo, used.clone())).collect(),
+        };
+        let at = Instant::now();
+        let before = counters(at, &[used(1, 5, 1000), used(2, 9, 0)]);
+        // Servo 2 was started again, and 3 is new.
+        let now = counters(at + Duration::from_secs(10), &[used(1, 10, 21_000), used(2, 1, 0), used(3, 1, 0)]);
+        let found = servos(&before, &now);
+        assert_eq!(found.len(), 2);
+        assert_eq!((found[0].cpu, found[0].received, found[0].sent), (CpuMillis(500), Some(2_000), None));
+        assert_eq!((found[1].cpu, found[1].memory), (CpuMillis(0), MemoryBytes(7)));
+    }
+}
