@@ -1,5 +1,5 @@
-//! Checks the layers of modules within the two largest crates. A module may use only those before it in its list, so
-//! there can be no cycle.
+//! Checks the layers of modules within the largest crates. A module may use only those before it in its list, so
+//! there can be no cycle. Tests may use any module.
 
 use std::path::Path;
 
@@ -16,7 +16,7 @@ const SERVER: &[&[&str]] = &[
     &["access", "accounts"],
     &["machines", "apps", "scaling", "builds", "traffic", "data", "projects", "git_sync", "observability"],
     // What wires them.
-    &["peer_service", "router", "node", FIXTURE],
+    &["peer_service", "router", "node", "fixture"],
 ];
 
 /// The modules of `cli`, lowest first.
@@ -34,8 +34,37 @@ const CLI: &[&[&str]] = &[
     &["verb", "dev", "command"],
 ];
 
-/// Starts all layers for the tests of any of them, so all may use it. The compiler keeps other code from doing so.
-const FIXTURE: &str = "fixture";
+/// The modules of `controller/core`, lowest first.
+const CORE: &[&[&str]] = &[
+    // What features build on.
+    &["level", "outcome", "state", "placement", "planner"],
+    // The features.
+    &["access", "accounts", "machines", "traffic", "apps", "scaling", "data", "builds", "projects", "git_sync"],
+    &["observability"],
+    // What joins them.
+    &["command", "entry", "revision", "apply", "plan", "what_if", "view", "check"],
+];
+
+/// The modules of `shared/api`, lowest first.
+const API: &[&[&str]] = &[
+    // What features build on.
+    &["escaped", "schema", "media", "states", "error", "problems", "changed"],
+    // The features.
+    &["access", "accounts", "machines", "apps", "scaling", "builds", "traffic", "data", "projects", "git_sync"],
+    &["observability"],
+    // What joins them.
+    &["manifest", "list", "query", "endpoint"],
+];
+
+/// The modules of `agent`, lowest first.
+const AGENT: &[&[&str]] = &[
+    // What features build on.
+    &["config", "host", "controllers", "bundles", "runtime", "board"],
+    // The features.
+    &["traffic", "builds", "data", "observability", "apps", "machines"],
+    // What wires them.
+    &["tunnels", "neighbours", "session", "node", "testing"],
+];
 
 /// The position of the module that has `path`: the longest that matches. `None` for the crate's root.
 fn position(order: &[&str], path: &[String]) -> Option<usize> {
@@ -61,9 +90,9 @@ fn violations(order: &[&str], files: &[(String, String)]) -> Vec<String> {
             continue;
         };
         has_file[own] = true;
-        for used in uses(text, &module) {
+        for used in uses(text, &module).into_iter().filter(|used| !used.is_in_test) {
             let above = match position(order, &used.path) {
-                Some(at) if at <= own || order[at] == FIXTURE => continue,
+                Some(at) if at <= own => continue,
                 Some(at) => order[at],
                 None => "the crate's root",
             };
@@ -99,6 +128,21 @@ fn modules_of_the_cli_use_only_those_below() {
     check("cli/src", CLI);
 }
 
+#[test]
+fn modules_of_the_core_use_only_those_below() {
+    check("controller/core/src", CORE);
+}
+
+#[test]
+fn modules_of_the_api_use_only_those_below() {
+    check("shared/api/src", API);
+}
+
+#[test]
+fn modules_of_the_agent_use_only_those_below() {
+    check("agent/src", AGENT);
+}
+
 /// The violations of a small crate in which `file` has `text`.
 fn planted(file: &str, text: &str) -> Vec<String> {
     let others = ["lib.rs", "low/mod.rs", "high.rs", "verb/mod.rs", "verb/apps.rs", "verb/data/mod.rs"];
@@ -118,7 +162,7 @@ fn an_upward_use_is_found_in_every_form_with_its_line() {
         ("low/file.rs", "use super::{Own, super::high::{self}};", 1),
         ("low/file.rs", "fn f() {\n    crate::high::call::<u8>();\n}", 2),
         ("low/file.rs", "macro_rules! m { () => { $crate::high::call() } }", 1),
-        ("low/mod.rs", "mod tests {\n    use super::*;\n    use super::super::high;\n}", 3),
+        ("low/mod.rs", "mod inner {\n    use super::*;\n    use super::super::high;\n}", 3),
         ("low/mod.rs", "mod inner { fn f() {} }\nuse super::high;", 2),
         ("low/mod.rs", "fn f<'a>(_: &'a str) -> char { g(\"a\n\\\"\", r#\"\\\"#); '\"' }\nuse crate::high;", 3),
     ] {
@@ -152,11 +196,13 @@ fn the_list_must_match_the_files() {
 }
 
 #[test]
-fn downward_uses_comments_and_strings_are_no_violations() {
+fn downward_uses_tests_comments_and_strings_are_no_violations() {
     for (file, text) in [
         ("verb/data/file.rs", "use super::super::apps;\nuse crate::{high, low::Thing};"),
         ("low/file.rs", "use super::high;"),
-        ("low/mod.rs", "mod tests { use super::high; }"),
+        ("low/mod.rs", "mod inner { use super::high; }"),
+        ("low/mod.rs", "mod tests { use crate::high; }"),
+        ("low/tests/file.rs", "use crate::high;"),
         ("low/mod.rs", "//! See [`crate::high`].\n/* crate::high */"),
         ("low/mod.rs", "const A: &str = \"crate::high\";\nconst B: &str = r#\"\"crate::high\"#;"),
         ("verb/apps.rs", "pub(in crate::verb) fn f() {}\npub(crate) fn g() {}"),

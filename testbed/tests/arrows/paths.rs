@@ -6,6 +6,8 @@ pub struct Use {
     pub line: usize,
     /// From the crate's root, without `crate`.
     pub path: Vec<String>,
+    /// Whether it stands in a module called `tests`.
+    pub is_in_test: bool,
 }
 
 /// `module` is the path of the file's own module.
@@ -25,7 +27,11 @@ pub fn uses(source: &str, module: &[String]) -> Vec<Use> {
             }
             // `pub(in PATH)` uses nothing.
             ("pub", "(", "in") => at += 4,
-            ("crate" | "super" | "self", "::", _) => at = tree(&tokens, at, module.clone(), &mut found),
+            ("crate" | "super" | "self", "::", _) => {
+                let is_in_test = module.iter().any(|name| name == "tests");
+                let mut add = |line, path| found.push(Use { line, path, is_in_test });
+                at = tree(&tokens, at, module.clone(), &mut add);
+            }
             (token, ..) => {
                 if token == "{" {
                     braces.push(false);
@@ -40,7 +46,7 @@ pub fn uses(source: &str, module: &[String]) -> Vec<Use> {
 }
 
 /// Reads a path, or a group of them, below `path`. Returns the position after it.
-fn tree(tokens: &[Token], mut at: usize, mut path: Vec<String>, found: &mut Vec<Use>) -> usize {
+fn tree(tokens: &[Token], mut at: usize, mut path: Vec<String>, add: &mut dyn FnMut(usize, Vec<String>)) -> usize {
     loop {
         match tokens[at].text {
             "{" => {
@@ -49,7 +55,7 @@ fn tree(tokens: &[Token], mut at: usize, mut path: Vec<String>, found: &mut Vec<
                     at = match tokens[at].text {
                         "," => at + 1,
                         "as" => at + 2,
-                        _ => tree(tokens, at, path.clone(), found),
+                        _ => tree(tokens, at, path.clone(), add),
                     };
                 }
                 return at + 1;
@@ -60,7 +66,7 @@ fn tree(tokens: &[Token], mut at: usize, mut path: Vec<String>, found: &mut Vec<
             name => path.push(name.to_owned()),
         }
         if tokens.get(at + 1).is_none_or(|next| next.text != "::") {
-            found.push(Use { line: tokens[at].line, path });
+            add(tokens[at].line, path);
             return at + 1;
         }
         at += 2;
