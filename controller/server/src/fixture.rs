@@ -33,7 +33,7 @@ use crate::leader::{LeaderTask, Runner, WaitReasons};
 use crate::network::Network;
 use crate::rest::extract::{Key, state_at};
 use crate::rest::token_uses::TokenUses;
-use crate::rest::{Api, ApiParts, Failures, Limits, Rest, TokenHash};
+use crate::rest::{Api, ApiParts, Cluster, Failures, Limits, Rest, TokenHash};
 use crate::router::{self, Shared};
 use crate::sealing::{SealingKeeper, SealingKeys};
 use crate::sessions::requests::RequestStats;
@@ -59,7 +59,7 @@ pub(crate) struct Fixture {
 
 impl Fixture {
     pub(crate) async fn until_newest_level(&self) {
-        let mut feed = self.api.feed.clone();
+        let mut feed = self.api.cluster.feed.clone();
         while feed.look(|state| state.feature_level()) < pontoon_core::level::NEWEST {
             tokio::time::timeout(ELECTED, feed.changed()).await.expect("the level rises");
         }
@@ -110,8 +110,7 @@ impl Fixture {
             uses: TokenUses::default(),
             failures: Failures::default(),
             audit: AuditLog::open(folder.path(), "a".parse().unwrap()).unwrap(),
-            feed: consensus.feed(),
-            proposer: consensus.proposer(),
+            cluster: Cluster::new(&consensus, sealing),
             leadership: consensus.leadership(),
             members: Members {
                 own: config_name,
@@ -139,7 +138,6 @@ impl Fixture {
             tcp_ports: (10_000, 10_999),
             acme_by_dns: false,
             voter: true,
-            sealing,
             shutdown: shutdown.clone(),
         });
         let app = router::rest(Shared {
@@ -314,7 +312,7 @@ impl Fixture {
         for app in ["shop", "blog"] {
             assert_eq!(api.run(create_app(app)).await.0, 200);
         }
-        let (mut feed, proposer) = (api.api.feed.clone(), api.api.proposer.clone());
+        let (mut feed, proposer) = (api.api.cluster.feed.clone(), api.api.cluster.proposer.clone());
         api.lead(FirstToken { hash: TokenHash::of(TOKEN).digest(), link: None, feed: feed.clone(), proposer });
         while !feed.look(State::has_api_tokens) {
             tokio::time::timeout(ELECTED, feed.changed()).await.expect("a first token");
@@ -329,9 +327,9 @@ impl Fixture {
         let hash = Digest::of(token.as_bytes());
         let scopes = scopes.iter().map(|scope| scope.parse().unwrap()).collect();
         let command = command::CreateApiToken { hash, name: "test".into(), scopes, ttl };
-        let (outcomes, index) = self.api.propose_all(Key::none(), vec![Command::from(command)]).await.unwrap();
+        let (outcomes, index) = self.api.cluster.propose_all(Key::none(), vec![Command::from(command)]).await.unwrap();
         outcomes[0].as_ref().unwrap();
-        let state = state_at(&self.api.feed, index).await.unwrap();
+        let state = state_at(&self.api.cluster.feed, index).await.unwrap();
         (state.api_token_of(&hash).unwrap().id.to_string(), token)
     }
 
@@ -373,7 +371,7 @@ impl Fixture {
     }
 
     pub(crate) fn state(&self) -> Arc<State> {
-        self.api.feed.snapshot()
+        self.api.cluster.feed.snapshot()
     }
 }
 

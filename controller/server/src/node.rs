@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use pontoon_consensus::joining::members::{self, Members};
 use pontoon_consensus::joining::rejoin::{self, RejoinError};
+use pontoon_consensus::{Consensus, ConsensusConfig, Member, Peers, RaftService};
 use pontoon_enrol::{ControllersFile, Renewal};
 use pontoon_kit::rpc::Guarded;
 use pontoon_kit::{CancellationToken, Credentials, FolderLock, Identity, next_tick};
@@ -22,6 +23,7 @@ use tonic::transport::server::Router;
 
 use crate::audit::AuditLog;
 use crate::blobs::{self, BlobStore, Fetcher, Replicator};
+use crate::builds;
 use crate::builds::download::Downloads;
 use crate::builds::git::{self, Repositories};
 use crate::config::Config;
@@ -35,7 +37,7 @@ use crate::observability::alerts::Alerts;
 use crate::observability::problems::ProblemTimes;
 use crate::peer_service::PeersService;
 use crate::rest::token_uses::TokenUses;
-use crate::rest::{self, Api, ApiParts, Failures, Limits, TokenHash};
+use crate::rest::{self, Api, ApiParts, Cluster, Failures, Limits, TokenHash};
 use crate::rest_tls::Tls;
 use crate::router::{self, Shared};
 use crate::scaling::autoscale::ScalingStatuses;
@@ -48,8 +50,7 @@ use crate::sessions::{
 };
 use crate::tasks::{Tasks, never_fails, once, until};
 use crate::trust::TrustKeeper;
-use crate::{access, apps, builds, data, machines, observability, scaling, traffic};
-use pontoon_consensus::{Consensus, ConsensusConfig, Member, Peers, RaftService};
+use crate::{access, apps, data, machines, observability, scaling, traffic};
 
 /// For in-flight requests when the controller stops. Log streams and sessions end at once.
 const DRAIN: Duration = Duration::from_secs(3);
@@ -664,8 +665,7 @@ impl Parts {
             history: self.history.clone(),
             tails: self.tails.clone(),
             consensus: self.consensus.clone(),
-            feed: self.consensus.feed(),
-            proposer: self.consensus.proposer(),
+            cluster: Cluster::new(&self.consensus, self.sealing.clone()),
             leadership: self.consensus.leadership(),
             store: self.store.clone(),
             fetcher: self.fetcher.clone(),
@@ -679,7 +679,6 @@ impl Parts {
             tcp_ports: self.config.tcp_ports,
             acme_by_dns: self.config.acme_dns_hook.is_some(),
             voter: self.config.voter,
-            sealing: self.sealing.clone(),
             shutdown: self.stopping.clone(),
         })
     }

@@ -18,5 +18,10 @@ pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, config: &Config) 
     let Some(token) = api.token else { return };
     let link = config.token_file.as_deref().map(first_link_file);
     let link = link.and_then(|path| TokenHash::load(&path).ok()).map(TokenHash::digest);
-    runner.add(FirstToken { hash: token.digest(), link, feed: api.feed.clone(), proposer: api.proposer.clone() });
+    runner.add(FirstToken {
+        hash: token.digest(),
+        link,
+        feed: api.cluster.feed.clone(),
+        proposer: api.cluster.proposer.clone(),
+    });
 }

@@ -307,7 +307,7 @@ async fn tokens_expire_on_time_after_a_clock_was_fast() {
             .collect()
     };
     assert_eq!(clock_problems().await, [""; 0]);
-    api.api.feed.run_ahead(Duration::from_secs(30 * 86_400));
+    api.api.cluster.feed.run_ahead(Duration::from_secs(30 * 86_400));
     let asked = json!({"scopes": ["read"], "ttl_seconds": 600});
     let token = api.call(Method::POST, "/v1/tokens", asked).await.1;
     let tokens = api.run(call::list_tokens()).await.1;
@@ -322,7 +322,7 @@ async fn tokens_expire_on_time_after_a_clock_was_fast() {
     let answer = async |secret| api.ask("GET", "/v1/apps", Some(secret), None, fresh_address()).await.status;
     assert_eq!(answer(secret).await, 200);
     assert_eq!(answer(early["token"].as_str().unwrap()).await, 401, "a day has gone by");
-    api.api.feed.run_ahead(Duration::from_secs(600));
+    api.api.cluster.feed.run_ahead(Duration::from_secs(600));
     assert_eq!(answer(secret).await, 401, "and so have ten minutes");
 }
 
@@ -331,18 +331,18 @@ async fn the_use_of_a_token_is_recorded_once_an_hour_without_a_write_of_its_own(
     let api = Fixture::with_apps().await;
     // The writes of a new cluster must not be counted.
     api.until_newest_level().await;
-    api.api.until(Duration::from_secs(30), |state| state.trust().sealing_key().map(drop)).await.unwrap();
+    api.api.cluster.until(Duration::from_secs(30), |state| state.trust().sealing_key().map(drop)).await.unwrap();
     let token = api.token(&["read"], None).await;
     for _ in 0..3 {
         assert_eq!(api.ask("GET", "/v1/token", Some(&token.1), None, HERE).await.status, 200);
     }
     let index = api.state().index();
-    api.api.uses.commit(&api.api.proposer).await;
-    let state = state_at(&api.api.feed, index + 1).await.unwrap();
+    api.api.uses.commit(&api.api.cluster.proposer).await;
+    let state = state_at(&api.api.cluster.feed, index + 1).await.unwrap();
     let noted = |state: &State, token: &str| state.api_token_of(&Digest::of(token.as_bytes())).unwrap().last_used_at;
     assert!(noted(&state, &token.1).is_some());
     assert_eq!(state.index(), index + 1, "one entry for all uses");
     assert_eq!(api.ask("GET", "/v1/token", Some(&token.1), None, HERE).await.status, 200);
-    api.api.uses.commit(&api.api.proposer).await;
+    api.api.uses.commit(&api.api.cluster.proposer).await;
     assert_eq!(api.state().index(), index + 1, "the next use is no news for an hour");
 }

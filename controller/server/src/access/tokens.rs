@@ -6,11 +6,11 @@ use std::time::Duration;
 use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::{CreateToken, CreatedToken, Token};
+use pontoon_consensus::StateFeed;
 use pontoon_core::command;
 use pontoon_kit::pki::new_api_token;
 use pontoon_model::{ApiToken, Scope};
 
-use crate::rest::Api;
 use crate::rest::auth::TokenHash;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
@@ -18,22 +18,22 @@ use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{CaughtUp, Json, Key, Path, Snapshot, state_at};
 use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::parse_id;
-use pontoon_consensus::StateFeed;
+use crate::rest::{Api, Cluster};
 
 const FIRST_TOKEN_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(crate) async fn own(Context(api): Context<Api>, caller: Caller, _: CaughtUp) -> Json<Token> {
-    Json(convert(&api.feed, caller.token()))
+pub(crate) async fn own(Context(cluster): Context<Cluster>, caller: Caller, _: CaughtUp) -> Json<Token> {
+    Json(convert(&cluster.feed, caller.token()))
 }
 
 pub(crate) async fn list(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     caller: Caller,
     paging: Paging<Token>,
     Snapshot(state): Snapshot,
 ) -> Paged<Token> {
     let shown = state.api_tokens().filter(|token| token.session.is_none() && manages(&caller, token));
-    paging.page(shown.map(|token| convert(&api.feed, token)))
+    paging.page(shown.map(|token| convert(&cluster.feed, token)))
 }
 
 /// Whether the caller may see and revoke a token or session.
@@ -63,11 +63,13 @@ pub(crate) async fn create(
     let command = command::CreateApiToken { hash, name, scopes: body.scopes, ttl };
     let (_, index) = match caller.user().cloned() {
         Some(email) => {
-            api.propose(key, command::ChangeUser { email, change: command::UserChange::CreateToken(command) }).await?
+            api.cluster
+                .propose(key, command::ChangeUser { email, change: command::UserChange::CreateToken(command) })
+                .await?
         }
-        None => api.propose(key, command).await?,
+        None => api.cluster.propose(key, command).await?,
     };
-    let state = state_at(&api.feed, index).await?;
+    let state = state_at(&api.cluster.feed, index).await?;
     // An earlier request with this idempotency key created a token with another secret.
     let row = state.api_token_of(&hash).ok_or_else(|| {
         ApiError::conflict(
@@ -75,12 +77,12 @@ pub(crate) async fn create(
              list` shows it) and create another",
         )
     })?;
-    Ok(Applied { index, body: CreatedToken { index, token, row: convert(&api.feed, row) } })
+    Ok(Applied { index, body: CreatedToken { index, token, row: convert(&api.cluster.feed, row) } })
 }
 
 /// Right after a cluster's first start, its leader still stores the token of `token_file`, which must be the first.
 async fn until_first_is_committed(api: &Api) {
-    let mut feed = api.feed.clone();
+    let mut feed = api.cluster.feed.clone();
     let waiting = async {
         while feed.look(|state| !state.has_api_tokens()) {
             feed.changed().await;
@@ -93,7 +95,7 @@ async fn until_first_is_committed(api: &Api) {
 }
 
 pub(crate) async fn revoke(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     caller: Caller,
     key: Key,
     Path(token): Path<String>,
@@ -101,12 +103,12 @@ pub(crate) async fn revoke(
     let id = parse_id(&token)?;
     let is_own =
         |state: &pontoon_core::State| state.api_tokens().any(|token| token.id == id && manages(&caller, token));
-    if !caller.is_admin() && !api.feed.look(is_own) {
+    if !caller.is_admin() && !cluster.feed.look(is_own) {
         return Err(ApiError::not_found(format!(
             "you have no token or session {id}; see `pontoon token list` and `pontoon session list`"
         )));
     }
-    api.change(key, command::RevokeApiToken { id }).await
+    cluster.change(key, command::RevokeApiToken { id }).await
 }
 
 fn default_name(scopes: &std::collections::BTreeSet<Scope>) -> String {

@@ -13,20 +13,21 @@ use pontoon_model::accounts::{Method, User};
 use super::guesses::{Guesses, Limit};
 use super::{hash_of_typed, passwords, users};
 use crate::access::tokens::manages;
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Snapshot, state_at};
 use crate::rest::paging::{Paged, Paging};
+use crate::rest::{Api, Cluster};
 
 /// A terminal that waits asks every second.
 const DEVICE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The account of somebody who has signed in with a password or through the provider. A token cannot take an account over.
-pub(super) fn signed_in(api: &Api, caller: &Caller) -> ApiResult<Arc<User>> {
+pub(super) fn signed_in(cluster: &Cluster, caller: &Caller) -> ApiResult<Arc<User>> {
     let is_browser = caller.token().session.as_ref().is_some_and(|session| session.method != Method::Cli);
-    let user = caller.user().filter(|_| is_browser).and_then(|email| api.feed.look(|state| state.user(email).cloned()));
+    let user =
+        caller.user().filter(|_| is_browser).and_then(|email| cluster.feed.look(|state| state.user(email).cloned()));
     user.ok_or_else(|| ApiError::forbidden("a token cannot do this; sign out, and sign in with your account"))
 }
 
@@ -38,20 +39,24 @@ pub(crate) async fn show(Context(api): Context<Api>, caller: Caller, Snapshot(st
     Json(Account { user, admin: caller.is_admin(), pending: caller.pending() })
 }
 
-pub(crate) async fn sign_out(Context(api): Context<Api>, caller: Caller, key: Key) -> ApiResult<Applied<Changed>> {
+pub(crate) async fn sign_out(
+    Context(cluster): Context<Cluster>,
+    caller: Caller,
+    key: Key,
+) -> ApiResult<Applied<Changed>> {
     if caller.token().session.is_none() {
         return Err(ApiError::forbidden("this is a token and no session; `pontoon token revoke` ends it"));
     }
-    api.change(key, RevokeApiToken { id: caller.token().id }).await
+    cluster.change(key, RevokeApiToken { id: caller.token().id }).await
 }
 
 pub(crate) async fn sessions(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     caller: Caller,
     paging: Paging<Session>,
     Snapshot(state): Snapshot,
 ) -> Paged<Session> {
-    let now = api.feed.now();
+    let now = cluster.feed.now();
     paging.page(state.api_tokens().filter(|token| manages(&caller, token) && !token.is_expired(now)).filter_map(
         |token| {
             let session = token.session.as_ref().filter(|session| !session.needs_code)?;
@@ -61,8 +66,8 @@ pub(crate) async fn sessions(
                 client: token.name.clone(),
                 method: session.method,
                 from: session.from.to_string(),
-                created_at: api.feed.to_local_time(token.created_at),
-                expires_at: api.feed.to_local_time(token.expires_at?),
+                created_at: cluster.feed.to_local_time(token.created_at),
+                expires_at: cluster.feed.to_local_time(token.expires_at?),
                 current: token.id == caller.token().id,
             })
         },
@@ -76,25 +81,25 @@ pub(crate) async fn change_password(
     key: Key,
     Json(ChangePassword { current, new }): Json<ChangePassword>,
 ) -> ApiResult<Applied<Changed>> {
-    let user = signed_in(&api, &caller)?;
+    let user = signed_in(&api.cluster, &caller)?;
     let verifying = async {
         let right = passwords::verify(current, user.password.clone(), true).await?;
         right.ok_or_else(|| ApiError::invalid("the current password is wrong; nothing was changed"))
     };
     guesses.limited(&Limit::of_password(&user.email, caller.from(), true), verifying).await?;
     let change = UserChange::SetPassword { hash: passwords::hash(new, &user.email).await?, keep: caller.token().id };
-    api.change(key, ChangeUser { email: user.email.clone(), change }).await
+    api.cluster.change(key, ChangeUser { email: user.email.clone(), change }).await
 }
 
 /// Succeeds once the terminal has its session.
 pub(crate) async fn approve_device(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     caller: Caller,
     Json(body): Json<OneTimeCode>,
 ) -> ApiResult<Applied<Changed>> {
-    let email = &signed_in(&api, &caller)?.email;
+    let email = &signed_in(&cluster, &caller)?.email;
     let set = |hash| {
-        api.change(
+        cluster.change(
             Key::none().sent_by(&caller),
             ChangeUser { email: email.clone(), change: UserChange::ApproveDevice(hash) },
         )
@@ -105,10 +110,10 @@ pub(crate) async fn approve_device(
             .filter(|token| token.session.as_ref().is_some_and(|session| session.method == Method::Cli));
         sessions.map(|token| token.id).max()
     };
-    let before = api.feed.look(newest);
+    let before = cluster.feed.look(newest);
     let approved = set(Some(hash_of_typed(&body.code))).await?;
-    if api.until(DEVICE_TIMEOUT, |state| (newest(state) > before).then_some(())).await.is_none()
-        && newest(&*state_at(&api.feed, set(None).await?.index).await?) <= before
+    if cluster.until(DEVICE_TIMEOUT, |state| (newest(state) > before).then_some(())).await.is_none()
+        && newest(&*state_at(&cluster.feed, set(None).await?.index).await?) <= before
     {
         return Err(ApiError::not_found(
             "no terminal is waiting with this code; check it, or run `pontoon login` again",

@@ -10,17 +10,17 @@ use pontoon_model::SecretPlace;
 use pontoon_model::accounts::{DashboardAddress, IdentityProvider};
 
 use super::sso;
-use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Snapshot};
+use crate::rest::{Api, Cluster};
 
 /// Of a URL, a client's id or its secret, in bytes.
 const MAX_TEXT: usize = 1_024;
 
-async fn apply(api: &Api, key: Key, change: SignInChange) -> ApiResult<Applied<Changed>> {
-    api.require_level(level::ACCOUNTS, "signing in").await?;
-    api.change(key, ChangeSignIn { change }).await
+async fn apply(cluster: &Cluster, key: Key, change: SignInChange) -> ApiResult<Applied<Changed>> {
+    cluster.require_level(level::ACCOUNTS, "signing in").await?;
+    cluster.change(key, ChangeSignIn { change }).await
 }
 
 pub(crate) async fn show(Snapshot(state): Snapshot) -> Json<SignInSettings> {
@@ -39,7 +39,7 @@ pub(crate) async fn change(
     Json(body): Json<api::ChangeSignIn>,
 ) -> ApiResult<Applied<Changed>> {
     let api::ChangeSignIn { groups, require_sso, require_totp } = body;
-    apply(&api, key, SignInChange::Rules { groups, require_sso, require_totp }).await
+    apply(&api.cluster, key, SignInChange::Rules { groups, require_sso, require_totp }).await
 }
 
 pub(crate) async fn connect(
@@ -58,22 +58,22 @@ pub(crate) async fn connect(
         )));
     }
     let provider = IdentityProvider { kind, url, client_id, client_secret: secret.into(), groups_claim, trust_emails };
-    sso::check(&*api.newest_state().await?, &provider).await?;
+    sso::check(&*api.cluster.newest_state().await?, &provider).await?;
     let command = |state: &State| {
-        let client_secret = api.sealing.seal(state.trust(), &SecretPlace::IdentityProvider, secret)?;
+        let client_secret = api.cluster.sealing.seal(state.trust(), &SecretPlace::IdentityProvider, secret)?;
         Ok(ChangeSignIn {
             change: SignInChange::Provider(Some(IdentityProvider { client_secret, ..provider.clone() })),
         })
     };
-    Ok(api.propose_sealed(key, command).await?.into())
+    Ok(api.cluster.propose_sealed(key, command).await?.into())
 }
 
-pub(crate) async fn disconnect(Context(api): Context<Api>, key: Key) -> ApiResult<Applied<Changed>> {
-    apply(&api, key, SignInChange::Provider(None)).await
+pub(crate) async fn disconnect(Context(cluster): Context<Cluster>, key: Key) -> ApiResult<Applied<Changed>> {
+    apply(&cluster, key, SignInChange::Provider(None)).await
 }
 
 pub(crate) async fn dashboard(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<Option<Dashboard>> {
-    let now = api.feed.now();
+    let now = api.cluster.feed.now();
     Json(state.edge().dashboard().map(|address| {
         let host = certificates::host(&state, &address.host, now, api.acme_by_dns);
         Dashboard {
@@ -89,7 +89,7 @@ pub(crate) async fn set_dashboard(
     key: Key,
     Json(body): Json<SetDashboard>,
 ) -> ApiResult<Applied<Changed>> {
-    let (state, now) = (api.newest_state().await?, api.feed.now());
+    let (state, now) = (api.cluster.newest_state().await?, api.cluster.feed.now());
     let address = body.address.unwrap_or_else(|| format!("pontoon.{}", state.settings().base_domain));
     let address: DashboardAddress = address.parse().map_err(ApiError::invalid)?;
     let host = certificates::host(&state, &address.host, now, api.acme_by_dns);
@@ -103,9 +103,9 @@ pub(crate) async fn set_dashboard(
             address.host
         )));
     }
-    apply(&api, key, SignInChange::Address(Some(address))).await
+    apply(&api.cluster, key, SignInChange::Address(Some(address))).await
 }
 
-pub(crate) async fn end_dashboard(Context(api): Context<Api>, key: Key) -> ApiResult<Applied<Changed>> {
-    apply(&api, key, SignInChange::Address(None)).await
+pub(crate) async fn end_dashboard(Context(cluster): Context<Cluster>, key: Key) -> ApiResult<Applied<Changed>> {
+    apply(&cluster, key, SignInChange::Address(None)).await
 }

@@ -19,7 +19,7 @@ use crate::audit::SignInAttempt;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Snapshot, state_at};
-use crate::rest::{Api, ClientAddress};
+use crate::rest::{Api, ClientAddress, Cluster};
 
 pub(crate) async fn methods(Snapshot(state): Snapshot) -> Json<SignInMethods> {
     let settings = state.sign_in_settings();
@@ -34,22 +34,27 @@ pub(crate) async fn methods(Snapshot(state): Snapshot) -> Json<SignInMethods> {
 }
 
 pub(crate) async fn check_invitation(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     Json(body): Json<OneTimeCode>,
 ) -> ApiResult<Json<Email>> {
-    invited(&api, &*api.newest_state().await?, Digest::of(body.code.as_bytes())).map(Json)
+    invited(&cluster, &*cluster.newest_state().await?, Digest::of(body.code.as_bytes())).map(Json)
 }
 
-fn owner(api: &Api, state: &State, hash: Digest, secret: impl Fn(&User) -> Option<OneTimeSecret>) -> Option<Email> {
-    let now = api.feed.now();
+fn owner(
+    cluster: &Cluster,
+    state: &State,
+    hash: Digest,
+    secret: impl Fn(&User) -> Option<OneTimeSecret>,
+) -> Option<Email> {
+    let now = cluster.feed.now();
     state
         .users()
         .find(|user| secret(user).is_some_and(|secret| secret.accepts(hash, now)))
         .map(|user| user.email.clone())
 }
 
-fn invited(api: &Api, state: &State, hash: Digest) -> ApiResult<Email> {
-    owner(api, state, hash, |user| user.invitation).ok_or_else(|| {
+fn invited(cluster: &Cluster, state: &State, hash: Digest) -> ApiResult<Email> {
+    owner(cluster, state, hash, |user| user.invitation).ok_or_else(|| {
         ApiError::invalid("this invitation has expired, was already used, or was replaced; ask an admin for a new one")
     })
 }
@@ -60,7 +65,7 @@ pub(crate) async fn begin(
     Extension(ClientAddress(from)): Extension<ClientAddress>,
     Json(SignIn { credentials, client }): Json<SignIn>,
 ) -> ApiResult<Applied<NewSession>> {
-    let state = api.newest_state().await?;
+    let state = api.cluster.newest_state().await?;
     let (mut user, mut known, claimed) = (None, false, credentials.clone());
     let limits = match &claimed {
         Credentials::Password { email, .. } => {
@@ -73,9 +78,9 @@ pub(crate) async fn begin(
         Credentials::Device { .. } => Vec::new(),
     };
     let attempt = async {
-        let (email, proof) = verify(&api, &state, credentials, known).await?;
+        let (email, proof) = verify(&api.cluster, &state, credentials, known).await?;
         user = Some(email.clone());
-        new_session(&api, email, proof, &client, from).await
+        new_session(&api.cluster, email, proof, &client, from).await
     };
     let result = guesses.limited(&limits, attempt).await;
     let error = result.as_ref().err().map(ApiError::code);
@@ -86,7 +91,12 @@ pub(crate) async fn begin(
     result
 }
 
-async fn verify(api: &Api, state: &State, credentials: Credentials, is_known: bool) -> ApiResult<(Email, Proof)> {
+async fn verify(
+    cluster: &Cluster,
+    state: &State,
+    credentials: Credentials,
+    is_known: bool,
+) -> ApiResult<(Email, Proof)> {
     match credentials {
         Credentials::Password { email, password } => {
             let stored = state.user(&email).and_then(|user| user.password.clone());
@@ -97,21 +107,21 @@ async fn verify(api: &Api, state: &State, credentials: Credentials, is_known: bo
         }
         Credentials::Invitation { code, password } => {
             let hash = Digest::of(code.as_bytes());
-            let email = invited(api, state, hash)?;
+            let email = invited(cluster, state, hash)?;
             let password = passwords::hash(password, &email).await?;
             Ok((email, Proof::Invitation { hash, password }))
         }
-        Credentials::Sso { flow, state: echoed, code } => sso::finish(api, state, &flow, &echoed, code).await,
+        Credentials::Sso { flow, state: echoed, code } => sso::finish(cluster, state, &flow, &echoed, code).await,
         Credentials::Device { secret } => {
             let hash = hash_of_typed(&device_code(&secret));
-            let email = owner(api, state, hash, |user| user.device);
+            let email = owner(cluster, state, hash, |user| user.device);
             Ok((email.ok_or_else(|| ApiError::not_found("nobody has approved this code yet"))?, Proof::Device(hash)))
         }
     }
 }
 
 pub(super) async fn new_session(
-    api: &Api,
+    cluster: &Cluster,
     email: Email,
     proof: Proof,
     client: &str,
@@ -122,8 +132,8 @@ pub(super) async fn new_session(
     let client = if client.trim().is_empty() { "unknown" } else { client.trim() }.to_owned();
     let token = new_api_token();
     let hash = Digest::of(token.as_bytes());
-    let (_, index) = api.propose(Key::none(), command::SignIn { email, proof, token: hash, client, from }).await?;
-    let state = state_at(&api.feed, index).await?;
+    let (_, index) = cluster.propose(Key::none(), command::SignIn { email, proof, token: hash, client, from }).await?;
+    let state = state_at(&cluster.feed, index).await?;
     let found = state.api_token_of(&hash).and_then(|row| Some((row.owner.clone()?, state.roles_behind(row).err())));
     let (user, pending) = found.ok_or_else(|| ApiError::conflict("the session was ended right away; sign in again"))?;
     Ok(Applied { index, body: NewSession { token, user, pending } })

@@ -176,7 +176,7 @@ async fn a_terminal_gets_one_session_for_its_code_and_an_onlooker_none() {
     let poll = |secret: &str| sign_in(json!({"method": "device", "secret": secret}));
     api.refuses("", poll("secret"), "nobody has approved").await;
     let terminal = async {
-        api.api.until(Duration::from_secs(5), |state| state.user(&email("dev"))?.device).await.unwrap();
+        api.api.cluster.until(Duration::from_secs(5), |state| state.user(&email("dev"))?.device).await.unwrap();
         api.refuses("", poll(&shown), "nobody has approved").await;
         api.ok("", poll("secret")).await
     };
@@ -189,10 +189,10 @@ async fn a_terminal_gets_one_session_for_its_code_and_an_onlooker_none() {
 async fn tickets_go_only_to_the_balancers_of_ones_own_apps() {
     let api = Fixture::with_address().await;
     let rotate = |state: &pontoon_core::State| {
-        let key = api.api.sealing.seal(state.trust(), &pontoon_model::SecretPlace::EdgeKeys, "key")?;
+        let key = api.api.cluster.sealing.seal(state.trust(), &pontoon_model::SecretPlace::EdgeKeys, "key")?;
         Ok(pontoon_core::command::RotateEdgeKeys { follows: None, key })
     };
-    api.api.propose_sealed(crate::rest::extract::Key::none(), rotate).await.unwrap();
+    api.api.cluster.propose_sealed(crate::rest::extract::Key::none(), rotate).await.unwrap();
     api.ok(TOKEN, call::change_access(&parsed("shop"), &from_json(json!({"members": true})))).await;
     let member = api.person("dev", json!({"projects": {"default": "viewer"}})).await;
     let enter = |url: &str| call::enter_app(&from_json(json!({"url": url, "challenge": "0".repeat(64)})));

@@ -20,7 +20,7 @@ pub(crate) async fn issue(
     Snapshot(state): Snapshot,
     Json(EnterApp { url, challenge }): Json<EnterApp>,
 ) -> ApiResult<Json<String>> {
-    let user = signed_in(&api, &caller)?;
+    let user = signed_in(&api.cluster, &caller)?;
     let may_enter = |app: &AppName| state.edge().access_of(app).0.members && caller.can_read(app);
     let url = Url::parse(&url).ok().filter(|url| {
         is_of_balancers(&state, url) && apps_at(&state, url.host_str().unwrap_or_default()).iter().any(may_enter)
@@ -38,7 +38,7 @@ pub(crate) async fn issue(
         challenge,
     };
     let key = state.edge().keys().and_then(|row| row.keys.first());
-    let key = key.map(|key| api.sealing.open_one(&SecretPlace::EdgeKeys, key)).transpose()?;
+    let key = key.map(|key| api.cluster.sealing.open_one(&SecretPlace::EdgeKeys, key)).transpose()?;
     let signature = SigningKeys::derive(key.as_deref(), Ticket::PURPOSE).sign(ticket.signed_text().as_bytes());
     let signature = signature.ok_or_else(|| ApiError::unavailable("the balancers have no key yet; try again"))?;
     let (origin, query) =

@@ -17,7 +17,7 @@ use super::guesses::{Guesses, Limit};
 use super::hash_of_typed;
 use super::own::signed_in;
 use super::sign_in::new_session;
-use crate::rest::Api;
+use crate::rest::Cluster;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
@@ -52,72 +52,76 @@ fn place(user: &User) -> SecretPlace {
     SecretPlace::Totp { user: user.email.clone() }
 }
 
-async fn verify(api: &Api, guesses: &Guesses, user: &User, code: &str) -> ApiResult<Code> {
+async fn verify(cluster: &Cluster, guesses: &Guesses, user: &User, code: &str) -> ApiResult<Code> {
     let totp = user.totp.as_ref().ok_or_else(|| ApiError::conflict("you have no second factor"))?;
     // Nobody guesses 120 bits, so these work while wrong codes are throttled.
     if let Some(hash) = totp.recovery_codes.get(&hash_of_typed(code)) {
         return Ok(Code::Recovery(*hash));
     }
-    let secret = api.sealing.open_one(&place(user), &totp.secret)?;
+    let secret = cluster.sealing.open_one(&place(user), &totp.secret)?;
     guesses
         .limited(&[Limit::SecondFactor(&user.email)], async { step_of(&secret, &user.email, code).map(Code::Step) })
         .await
 }
 
-fn may_set_up(api: &Api, caller: &Caller) -> ApiResult<std::sync::Arc<User>> {
-    let user = signed_in(api, caller)?;
+fn may_set_up(cluster: &Cluster, caller: &Caller) -> ApiResult<std::sync::Arc<User>> {
+    let user = signed_in(cluster, caller)?;
     match caller.pending() {
-        None | Some(Pending::TotpSetup) if api.feed.now().since(caller.token().created_at) < RECENT => Ok(user),
+        None | Some(Pending::TotpSetup) if cluster.feed.now().since(caller.token().created_at) < RECENT => Ok(user),
         _ => Err(ApiError::forbidden(
             "a second factor can be added only in the first 15 minutes of a session; sign out and in again",
         )),
     }
 }
 
-pub(crate) async fn new_key(Context(api): Context<Api>, caller: Caller, _: CaughtUp) -> ApiResult<Json<TotpKey>> {
-    let (user, secret) = (may_set_up(&api, &caller)?, BASE32_NOPAD.encode(&rand::random::<[u8; 20]>()));
-    let issuer = api.feed.look(|state| format!("Pontoon at {}", state.settings().base_domain));
+pub(crate) async fn new_key(
+    Context(cluster): Context<Cluster>,
+    caller: Caller,
+    _: CaughtUp,
+) -> ApiResult<Json<TotpKey>> {
+    let (user, secret) = (may_set_up(&cluster, &caller)?, BASE32_NOPAD.encode(&rand::random::<[u8; 20]>()));
+    let issuer = cluster.feed.look(|state| format!("Pontoon at {}", state.settings().base_domain));
     let url = generator(&secret, &user.email, &issuer)?.to_url().map_err(|error| ApiError::internal(&error))?;
     Ok(Json(TotpKey { secret, url }))
 }
 
 pub(crate) async fn enable(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     caller: Caller,
     Json(body): Json<EnableTotp>,
 ) -> ApiResult<Applied<Vec<String>>> {
-    let user = may_set_up(&api, &caller)?;
+    let user = may_set_up(&cluster, &caller)?;
     let last_step = step_of(&body.secret, &user.email, &body.code)?;
     let new_code = |_| Vec::from_iter(rand::random::<[u8; 15]>().chunks(3).map(|part| HEXLOWER.encode(part))).join("-");
     let codes: Vec<String> = (0..RECOVERY_CODES).map(new_code).collect();
     let command = |state: &State| {
-        let secret = api.sealing.seal(state.trust(), &place(&user), &body.secret)?;
+        let secret = cluster.sealing.seal(state.trust(), &place(&user), &body.secret)?;
         let totp = Totp { secret, last_step, recovery_codes: codes.iter().map(|code| hash_of_typed(code)).collect() };
         Ok(ChangeUser { email: user.email.clone(), change: UserChange::EnableTotp { totp, keep: caller.token().id } })
     };
-    let (_, index) = api.propose_sealed(Key::none().sent_by(&caller), command).await?;
+    let (_, index) = cluster.propose_sealed(Key::none().sent_by(&caller), command).await?;
     Ok(Applied { index, body: codes })
 }
 
 pub(crate) async fn enter(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     Context(guesses): Context<Guesses>,
     caller: Caller,
     Json(body): Json<OneTimeCode>,
 ) -> ApiResult<Applied<NewSession>> {
-    let user = signed_in(&api, &caller)?;
-    let proof = Proof::Code { session: caller.token().id, code: verify(&api, &guesses, &user, &body.code).await? };
-    new_session(&api, user.email.clone(), proof, &caller.token().name, caller.from()).await
+    let user = signed_in(&cluster, &caller)?;
+    let proof = Proof::Code { session: caller.token().id, code: verify(&cluster, &guesses, &user, &body.code).await? };
+    new_session(&cluster, user.email.clone(), proof, &caller.token().name, caller.from()).await
 }
 
 pub(crate) async fn disable(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     Context(guesses): Context<Guesses>,
     caller: Caller,
     key: Key,
     Json(body): Json<OneTimeCode>,
 ) -> ApiResult<Applied<Changed>> {
-    let user = signed_in(&api, &caller)?;
-    let change = UserChange::DisableTotp(verify(&api, &guesses, &user, &body.code).await?);
-    api.change(key, ChangeUser { email: user.email.clone(), change }).await
+    let user = signed_in(&cluster, &caller)?;
+    let change = UserChange::DisableTotp(verify(&cluster, &guesses, &user, &body.code).await?);
+    cluster.change(key, ChangeUser { email: user.email.clone(), change }).await
 }

@@ -15,12 +15,12 @@ use reqwest::Url;
 
 use super::new_secret;
 use crate::mail::{self, Mail};
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Query, Snapshot};
 use crate::rest::paging::{Paged, Paging};
+use crate::rest::{Api, Cluster};
 
 /// A weekend.
 const LINK_LIFE: Duration = Duration::from_hours(72);
@@ -33,9 +33,9 @@ pub(super) fn convert(api: &Api, state: &State, user: &User) -> api::User {
         roles: state.roles_of(user),
         groups: user.groups.clone(),
         method: user.subject.as_ref().map(|_| Method::Sso).or(user.password.as_ref().map(|_| Method::Password)),
-        invitation_expires_at: user.invitation.map(|link| api.feed.to_local_time(link.expires_at)),
+        invitation_expires_at: user.invitation.map(|link| api.cluster.feed.to_local_time(link.expires_at)),
         recovery_codes: user.totp.as_ref().map(|totp| totp.recovery_codes.len() as u32),
-        signed_in_at: user.signed_in_at.map(|at| api.feed.to_local_time(at)),
+        signed_in_at: user.signed_in_at.map(|at| api.cluster.feed.to_local_time(at)),
     }
 }
 
@@ -48,15 +48,20 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn invite(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     caller: Caller,
     Json(body): Json<InviteUser>,
 ) -> ApiResult<Applied<Invitation>> {
     let InviteUser { email, roles, link } = body;
-    if api.newest_state().await?.user(&email).is_some_and(|user| !user.can_sign_in() && !roles.includes(&user.roles)) {
-        api.require_level(level::FRESH_INVITATIONS, "an invitation with fewer roles than the one before").await?;
+    if cluster
+        .newest_state()
+        .await?
+        .user(&email)
+        .is_some_and(|user| !user.can_sign_in() && !roles.includes(&user.roles))
+    {
+        cluster.require_level(level::FRESH_INVITATIONS, "an invitation with fewer roles than the one before").await?;
     }
-    make_link(&api, &caller, email, link, |invitation, ttl| UserChange::Invite { invitation, ttl, roles }).await
+    make_link(&cluster, &caller, email, link, |invitation, ttl| UserChange::Invite { invitation, ttl, roles }).await
 }
 
 pub(crate) async fn reset(
@@ -65,22 +70,22 @@ pub(crate) async fn reset(
     Path(email): Path<Email>,
     Json(ResetUser { totp, link }): Json<ResetUser>,
 ) -> ApiResult<Applied<Invitation>> {
-    make_link(&api, &caller, email, link, |invitation, ttl| UserChange::Reset { invitation, ttl, totp }).await
+    make_link(&api.cluster, &caller, email, link, |invitation, ttl| UserChange::Reset { invitation, ttl, totp }).await
 }
 
 async fn make_link(
-    api: &Api,
+    cluster: &Cluster,
     caller: &Caller,
     email: Email,
     options: LinkOptions,
     change: impl FnOnce(Digest, Duration) -> UserChange,
 ) -> ApiResult<Applied<Invitation>> {
-    api.require_level(level::ACCOUNTS, "an account").await?;
-    let state = api.newest_state().await?;
-    let server = options.mail.then(|| smtp_server(api, &state)).transpose()?;
+    cluster.require_level(level::ACCOUNTS, "an account").await?;
+    let state = cluster.newest_state().await?;
+    let server = options.mail.then(|| smtp_server(cluster, &state)).transpose()?;
     let (code, ttl) = (new_secret(), options.ttl_seconds.map_or(LINK_LIFE, Duration::from_secs));
     let command = ChangeUser { email: email.clone(), change: change(Digest::of(code.as_bytes()), ttl) };
-    let (_, index) = api.propose(Key::none().sent_by(caller), command).await?;
+    let (_, index) = cluster.propose(Key::none().sent_by(caller), command).await?;
     let address = state.edge().dashboard().map(ToString::to_string).unwrap_or_default();
     let (link, mut mail_error) = (format!("{address}{INVITATION_PAGE}?code={code}"), None);
     if let Some(server) = server {
@@ -95,14 +100,14 @@ async fn make_link(
     Ok(Applied { index, body: Invitation { email, link, ttl_seconds: ttl.as_secs(), mail_error } })
 }
 
-fn smtp_server(api: &Api, state: &State) -> ApiResult<Url> {
+fn smtp_server(cluster: &Cluster, state: &State) -> ApiResult<Url> {
     if state.edge().dashboard().is_none() {
         return Err(ApiError::conflict(
             "the link in an e-mail needs an address for the dashboard; run `pontoon dashboard on` first",
         ));
     }
     for (name, hook) in state.webhooks().into_iter().flat_map(|row| &row.hooks) {
-        let url = api.sealing.open_one(&SecretPlace::Webhook { name: name.clone() }, &hook.url)?;
+        let url = cluster.sealing.open_one(&SecretPlace::Webhook { name: name.clone() }, &hook.url)?;
         if let Some(url) = url.parse().ok().filter(mail::is_mail) {
             return Ok(url);
         }
@@ -113,12 +118,12 @@ fn smtp_server(api: &Api, state: &State) -> ApiResult<Url> {
 }
 
 pub(crate) async fn change(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(email): Path<Email>,
     Json(body): Json<api::ChangeUser>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, ChangeUser { email, change: UserChange::SetAdmin(body.admin) }).await
+    cluster.change(key, ChangeUser { email, change: UserChange::SetAdmin(body.admin) }).await
 }
 
 pub(crate) async fn remove(
@@ -128,5 +133,7 @@ pub(crate) async fn remove(
     Path(email): Path<Email>,
     Query(RemoveUserQuery { force }): Query<RemoveUserQuery>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, ChangeUser { email, change: UserChange::Remove { force: force && caller.user().is_none() } }).await
+    api.cluster
+        .change(key, ChangeUser { email, change: UserChange::Remove { force: force && caller.user().is_none() } })
+        .await
 }

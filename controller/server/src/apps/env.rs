@@ -8,24 +8,25 @@ use pontoon_api::{ChangeEnv, Changed};
 use pontoon_core::{Command, State, check_env_value, command};
 use pontoon_model::{AppName, Secret, SecretPlace, ServiceSettings};
 
-use crate::rest::Api;
+use crate::rest::Cluster;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
 use crate::rest::params::find_app;
 
 pub(crate) async fn show(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     Path(app): Path<AppName>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<BTreeMap<String, String>>> {
     let row = find_app(&state, &app)?;
-    let open = |(name, value): (&String, &Secret)| Ok((name.clone(), api.sealing.open_one(&place(&app, name), value)?));
+    let open =
+        |(name, value): (&String, &Secret)| Ok((name.clone(), cluster.sealing.open_one(&place(&app, name), value)?));
     Ok(Json(row.env.iter().map(open).collect::<ApiResult<_>>()?))
 }
 
 pub(crate) async fn change(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(app): Path<AppName>,
     Json(body): Json<ChangeEnv>,
@@ -36,13 +37,13 @@ pub(crate) async fn change(
     body.set.iter().try_for_each(|(name, value)| check_env_value(name, value))?;
     let change = |state: &State| {
         check_password_change(state, &app, &body)?;
-        let (app, set, unset) = (app.clone(), sealed(&api, state, &app, &body.set)?, body.unset.clone());
+        let (app, set, unset) = (app.clone(), sealed(&cluster, state, &app, &body.set)?, body.unset.clone());
         Ok::<Command, ApiError>(match body.stage {
             true => command::StageEnv { app, set, unset }.into(),
             false => command::ChangeEnv { app, set, unset }.into(),
         })
     };
-    Ok(Applied::<Changed>::from(api.propose_sealed(key, change).await?))
+    Ok(Applied::<Changed>::from(cluster.propose_sealed(key, change).await?))
 }
 
 /// A primary and its standby share their accounts, so they must have the same password. A rotation changes both.
@@ -60,7 +61,7 @@ fn check_password_change(state: &State, app: &AppName, change: &ChangeEnv) -> Ap
 /// Encrypts values. One that the app or one of its releases already has keeps its sealed form, so that it compares
 /// equal.
 pub(crate) fn sealed(
-    api: &Api,
+    cluster: &Cluster,
     state: &State,
     app: &AppName,
     set: &BTreeMap<String, String>,
@@ -69,7 +70,7 @@ pub(crate) fn sealed(
     let seal = |(name, value): (&String, &String)| {
         let known = state.releases(app).rev().map(|release| &release.env);
         let known = std::iter::once(&row.env).chain(known).filter_map(|env| env.get(name));
-        Ok((name.clone(), api.sealing.seal_like(state.trust(), &place(app, name), value, known)?))
+        Ok((name.clone(), cluster.sealing.seal_like(state.trust(), &place(app, name), value, known)?))
     };
     set.iter().map(seal).collect()
 }

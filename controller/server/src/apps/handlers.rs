@@ -7,7 +7,6 @@ use pontoon_core::command;
 use pontoon_model::{AppName, ProcessName};
 
 use super::convert;
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
@@ -15,6 +14,7 @@ use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
 use crate::rest::large_response::json_on_worker;
 use crate::rest::paging::Paging;
 use crate::rest::params::find_app;
+use crate::rest::{Api, Cluster};
 
 pub(crate) async fn list(
     Context(api): Context<Api>,
@@ -37,8 +37,8 @@ pub(crate) async fn create(
     Json(body): Json<CreateApp>,
 ) -> ApiResult<impl IntoResponse> {
     let name = body.name;
-    let index = super::membership::create(&api, &caller, key, (&name, body.project), true).await?;
-    let state = state_at(&api.feed, index).await?;
+    let index = super::membership::create(&api.cluster, &caller, key, (&name, body.project), true).await?;
+    let state = state_at(&api.cluster.feed, index).await?;
     let body = convert::app(&state, find_app(&state, &name)?, &api.wait_reasons.by_app(&state));
     Ok(Applied { index, body })
 }
@@ -55,15 +55,15 @@ pub(crate) async fn show(
 }
 
 pub(crate) async fn destroy(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(name): Path<AppName>,
 ) -> ApiResult<impl IntoResponse> {
-    api.change(key, command::DestroyApp { name }).await
+    cluster.change(key, command::DestroyApp { name }).await
 }
 
 pub(crate) async fn scale(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(app): Path<AppName>,
     Json(body): Json<SetScale>,
@@ -71,7 +71,7 @@ pub(crate) async fn scale(
     if body.count.is_none() && body.sites.is_none() && body.memory.is_none() && body.cpu.is_none() {
         return Err(ApiError::invalid("nothing to change: give count, sites, memory or cpu"));
     }
-    api.change(key, set_scale(&app, body)).await
+    cluster.change(key, set_scale(&app, body)).await
 }
 
 /// The command for a new scale.

@@ -10,21 +10,21 @@ use pontoon_source::Schedule;
 
 use super::convert;
 use super::servos::{MAX_COMMAND, command_line_for, find_servo};
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
 use crate::rest::params::find_app;
+use crate::rest::{Api, Cluster};
 
 pub(crate) async fn list(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     caller: Caller,
     Path(app): Path<AppName>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<Vec<Job>>> {
     let row = find_app(&state, &app)?;
-    let now = api.feed.now();
+    let now = cluster.feed.now();
     let to_response = |(name, (job, _)): (&String, (&model::Job, _))| Job {
         editable: row.jobs.contains_key(name),
         timeout_seconds: job.timeout_secs,
@@ -54,15 +54,15 @@ pub(crate) async fn put(
         return Err(ApiError::invalid("the timeout must be from 1 second to 24 hours"));
     }
     Schedule::of(&job).map_err(|why| ApiError::invalid(format!("the job {why}")))?;
-    api.change(key, command::SetJob { app, name: name.to_string(), job: Some(job) }).await
+    api.cluster.change(key, command::SetJob { app, name: name.to_string(), job: Some(job) }).await
 }
 
 pub(crate) async fn remove(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path((app, name)): Path<(AppName, String)>,
 ) -> ApiResult<impl IntoResponse> {
-    api.change(key, command::SetJob { app, name, job: None }).await
+    cluster.change(key, command::SetJob { app, name, job: None }).await
 }
 
 fn run_of(state: &State, run: &JobRun) -> Run {
@@ -85,7 +85,7 @@ fn run_of(state: &State, run: &JobRun) -> Run {
 
 /// Runs a job now, whatever its schedule says.
 pub(crate) async fn run(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path((app, job)): Path<(AppName, String)>,
 ) -> ApiResult<impl IntoResponse> {
@@ -93,15 +93,15 @@ pub(crate) async fn run(
         let why = format!("the last run of {job} is still running; `pontoon logs --app {app}` shows its output");
         ApiError::conflict(why)
     };
-    if api.feed.look(|state| state.running(&app, &job).is_some() && !key.is_answered(state)) {
+    if cluster.feed.look(|state| state.running(&app, &job).is_some() && !key.is_answered(state)) {
         return Err(still_runs());
     }
-    let run = command::RunJob { app: app.clone(), job: job.clone(), planned: api.feed.now() };
-    let (reply, index) = api.propose(key, run).await?;
+    let run = command::RunJob { app: app.clone(), job: job.clone(), planned: cluster.feed.now() };
+    let (reply, index) = cluster.propose(key, run).await?;
     let Reply::Servo(servo) = reply else {
         return Err(still_runs());
     };
-    let state = state_at(&api.feed, index).await?;
+    let state = state_at(&cluster.feed, index).await?;
     let body = convert::servo(&state, find_servo(&state, &app, servo)?);
     Ok(Applied { index, body })
 }

@@ -8,7 +8,7 @@ use pontoon_model::AppName;
 use pontoon_model::accounts::Role;
 use pontoon_model::labels::{InvalidLabel, Labels, check_change};
 
-use crate::rest::Api;
+use crate::rest::Cluster;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
@@ -23,17 +23,17 @@ pub(crate) async fn show(Path(app): Path<AppName>, Snapshot(state): Snapshot) ->
 }
 
 pub(crate) async fn change(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(app): Path<AppName>,
     Json(body): Json<ChangeLabels>,
 ) -> ApiResult<impl IntoResponse> {
     let ChangeLabels { set, unset } = body;
-    api.change(key, checked(LabelItem { app, set, unset })?).await
+    cluster.change(key, checked(LabelItem { app, set, unset })?).await
 }
 
 pub(crate) async fn change_many(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     caller: Caller,
     key: Key,
     Json(items): Json<Vec<LabelItem>>,
@@ -49,7 +49,7 @@ pub(crate) async fn change_many(
     };
     // All are checked before any is proposed, so that an invalid item changes nothing.
     let commands = items.into_iter().enumerate().map(one).collect::<ApiResult<Vec<_>>>()?;
-    let (outcomes, index) = api.propose_all(key, commands).await?;
+    let (outcomes, index) = cluster.propose_all(key, commands).await?;
     let item = |outcome: pontoon_core::Outcome| {
         let error = outcome.err().map(|rejected| ApiError::from(rejected).into_detail());
         ItemChanged { index, error }

@@ -12,11 +12,11 @@ use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, ProjectName, Secret, SecretPlace};
 
 use super::env;
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path};
+use crate::rest::{Api, Cluster};
 
 /// The project for a new app, if the caller may create one there. `None` is `default`.
 pub(crate) fn project_for(caller: &Caller, wanted: Option<ProjectName>) -> ApiResult<Option<ProjectName>> {
@@ -54,22 +54,22 @@ pub(crate) fn check_name(state: &State, caller: &Caller, name: &AppName) -> ApiR
 
 /// Returns the index of the change. `shares`: it gets the project's shared variables.
 pub(crate) async fn create(
-    api: &Api,
+    cluster: &Cluster,
     caller: &Caller,
     key: Key,
     (app, project): (&AppName, Option<ProjectName>),
     shares: bool,
 ) -> ApiResult<u64> {
     let Some(project) = project_for(caller, project)? else {
-        return Ok(api.propose(key, CreateApp { name: app.clone() }).await?.1);
+        return Ok(cluster.propose(key, CreateApp { name: app.clone() }).await?.1);
     };
-    api.require_level(level::PROJECTS, "a project").await?;
+    cluster.require_level(level::PROJECTS, "a project").await?;
     let command = |state: &State| {
         check_name(state, caller, app)?;
-        let env = if shares { shared_variables(api, state, &project, app)? } else { BTreeMap::new() };
+        let env = if shares { shared_variables(cluster, state, &project, app)? } else { BTreeMap::new() };
         Ok(AddToProject { project: project.clone(), app: app.clone(), create: true, env })
     };
-    Ok(api.propose_sealed(key, command).await?.1)
+    Ok(cluster.propose_sealed(key, command).await?.1)
 }
 
 pub(crate) async fn move_app(
@@ -83,14 +83,14 @@ pub(crate) async fn move_app(
             project: project.clone(),
             app: app.clone(),
             create: false,
-            env: shared_variables(&api, state, &project, &app)?,
+            env: shared_variables(&api.cluster, state, &project, &app)?,
         })
     };
-    Ok(api.propose_sealed(key, command).await?.into())
+    Ok(api.cluster.propose_sealed(key, command).await?.into())
 }
 
 fn shared_variables(
-    api: &Api,
+    cluster: &Cluster,
     state: &State,
     project: &ProjectName,
     app: &AppName,
@@ -101,8 +101,8 @@ fn shared_variables(
         .flat_map(|row| row.variables.iter().filter(|(name, _)| row.shared.contains(*name)));
     let copy = |(name, value): (&String, &Secret)| {
         let value =
-            api.sealing.open_one(&SecretPlace::Project { project: project.clone(), name: name.clone() }, value)?;
-        Ok((name.clone(), api.sealing.seal(state.trust(), &env::place(app, name), &value)?))
+            cluster.sealing.open_one(&SecretPlace::Project { project: project.clone(), name: name.clone() }, value)?;
+        Ok((name.clone(), cluster.sealing.seal(state.trust(), &env::place(app, name), &value)?))
     };
     shared.map(copy).collect()
 }

@@ -27,13 +27,17 @@ use canary::CanaryJudge;
 use job_starter::JobStarter;
 
 pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api) {
-    runner.add(JobStarter { feed: api.feed.clone(), proposer: api.proposer.clone() });
-    runner.add(BalanceKeeper { feed: api.feed.clone(), proposer: api.proposer.clone(), moved: Default::default() });
+    runner.add(JobStarter { feed: api.cluster.feed.clone(), proposer: api.cluster.proposer.clone() });
+    runner.add(BalanceKeeper {
+        feed: api.cluster.feed.clone(),
+        proposer: api.cluster.proposer.clone(),
+        moved: Default::default(),
+    });
     runner.add(CanaryJudge {
         own: api.consensus.id(),
         peers: api.consensus.peers(),
-        feed: api.feed.clone(),
-        proposer: api.proposer.clone(),
+        feed: api.cluster.feed.clone(),
+        proposer: api.cluster.proposer.clone(),
         requests: api.requests.clone(),
     });
 }

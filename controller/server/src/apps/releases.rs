@@ -9,7 +9,7 @@ use pontoon_core::{Command, State, command};
 use pontoon_model::{AppName, Process, ProcessName, ReleaseNumber};
 
 use super::convert;
-use crate::rest::Api;
+use crate::rest::Cluster;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
 use crate::rest::paging::{Paged, Paging};
@@ -25,13 +25,13 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn rollback(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(app): Path<AppName>,
     body: Option<Json<Rollback>>,
 ) -> ApiResult<impl IntoResponse> {
     let Rollback { to, keep_env } = body.map(|Json(body)| body).unwrap_or_default();
-    let state = api.feed.snapshot();
+    let state = cluster.feed.snapshot();
     let target = to.or_else(|| state.app(&app)?.rolls_back_to()).and_then(|number| state.release(&app, number));
     if let Some(target) = target
         && let Some(way_out) = removes_web(&state, &app, &target.processes)
@@ -45,9 +45,9 @@ pub(crate) async fn rollback(
         true => command::RollbackFiles { app: app.clone(), to }.into(),
         false => command::Rollback { app: app.clone(), to }.into(),
     };
-    let rolled_back = api.change(key, command).await;
+    let rolled_back = cluster.change(key, command).await;
     rolled_back.map_err(|error| {
-        let state = api.feed.snapshot();
+        let state = cluster.feed.snapshot();
         let was_made = |number: &ReleaseNumber| state.app(&app).is_some_and(|row| number.0 <= row.releases_made);
         match to.filter(|number| was_made(number) && state.release(&app, *number).is_none()) {
             Some(number) => ApiError::not_found(format!(
@@ -74,9 +74,9 @@ pub(crate) fn removes_web(state: &State, app: &AppName, processes: &BTreeMap<Pro
 }
 
 pub(crate) async fn restart(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(app): Path<AppName>,
 ) -> ApiResult<impl IntoResponse> {
-    api.change(key, command::Restart { app }).await
+    cluster.change(key, command::Restart { app }).await
 }

@@ -9,7 +9,7 @@ use pontoon_core::{Command, Reply, State, command};
 use pontoon_model::{self as model, AppName, Host, RuntimeKind, ServoId};
 
 use super::convert;
-use crate::rest::Api;
+use crate::rest::Cluster;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
@@ -73,23 +73,23 @@ pub(crate) async fn show(
 }
 
 pub(crate) async fn end(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path((app, servo)): Path<(AppName, String)>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, command::EndOneOff { app, servo: parse_id(&servo)? }).await
+    cluster.change(key, command::EndOneOff { app, servo: parse_id(&servo)? }).await
 }
 
 pub(crate) async fn restart(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path((app, servo)): Path<(AppName, String)>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, command::RestartServo { app, servo: parse_id(&servo)? }).await
+    cluster.change(key, command::RestartServo { app, servo: parse_id(&servo)? }).await
 }
 
 pub(crate) async fn run(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(app): Path<AppName>,
     Json(body): Json<RunOneOff>,
@@ -98,7 +98,8 @@ pub(crate) async fn run(
         true => {
             check_command(&body.command)?;
             let runs_processes = |host: &Arc<Host>| host.runtime == RuntimeKind::Process;
-            if api.feed.look(|state| state.hosts().map(runs_processes).reduce(|one, other| one && other)) == Some(true)
+            if cluster.feed.look(|state| state.hosts().map(runs_processes).reduce(|one, other| one && other))
+                == Some(true)
             {
                 return Err(ApiError::conflict(format!(
                     "all hosts run servos as plain processes, {WITHOUT_TERMINALS}; add a host with Docker"
@@ -112,11 +113,11 @@ pub(crate) async fn run(
         Some(release) => command::RunInRelease { app: app.clone(), release, command }.into(),
         None => command::RunOneOff { app: app.clone(), command }.into(),
     };
-    let (reply, index) = api.propose(key, run).await?;
+    let (reply, index) = cluster.propose(key, run).await?;
     let Reply::Servo(servo) = reply else {
         return Err(ApiError::invalid("this Idempotency-Key was used for another request"));
     };
-    let state = state_at(&api.feed, index).await?;
+    let state = state_at(&cluster.feed, index).await?;
     let body = convert::servo(&state, find_servo(&state, &app, servo)?);
     Ok(Applied { index, body })
 }

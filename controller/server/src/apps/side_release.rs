@@ -9,10 +9,10 @@ use pontoon_core::{State, command};
 use pontoon_model::{self as model, AppName, ProcessName, ReleaseNumber, SideReleaseOrigin};
 
 use super::convert;
-use crate::rest::Api;
 use crate::rest::error::ApiResult;
 use crate::rest::extract::{Json, Key, Path, Snapshot};
 use crate::rest::params::{find_app, parse_id};
+use crate::rest::{Api, Cluster};
 
 pub(crate) async fn list(Path(app): Path<AppName>, Snapshot(state): Snapshot) -> ApiResult<Json<Vec<SideRelease>>> {
     let row = find_app(&state, &app)?;
@@ -26,11 +26,11 @@ pub(crate) async fn set(
     Json(SetSideRelease { share, servos }): Json<SetSideRelease>,
 ) -> ApiResult<impl IntoResponse> {
     let release: ReleaseNumber = parse_id(&release)?;
-    api.change(key, command::SetSideRelease { app, release, share, count: servos }).await
+    api.cluster.change(key, command::SetSideRelease { app, release, share, count: servos }).await
 }
 
 pub(crate) async fn promote(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path((app, release)): Path<(AppName, String)>,
     body: Option<Json<Promote>>,
@@ -38,17 +38,17 @@ pub(crate) async fn promote(
     let release = parse_id(&release)?;
     if let Some(version) = body.and_then(|Json(body)| body.version) {
         // Naming it twice does no harm, so this needs no key.
-        api.propose(Key::none(), command::NameRelease { app: app.clone(), release, version }).await?;
+        cluster.propose(Key::none(), command::NameRelease { app: app.clone(), release, version }).await?;
     }
-    api.change(key, command::EndSideRelease { app, release, promote: true }).await
+    cluster.change(key, command::EndSideRelease { app, release, promote: true }).await
 }
 
 pub(crate) async fn stop(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path((app, release)): Path<(AppName, String)>,
 ) -> ApiResult<impl IntoResponse> {
-    api.change(key, command::EndSideRelease { app, release: parse_id(&release)?, promote: false }).await
+    cluster.change(key, command::EndSideRelease { app, release: parse_id(&release)?, promote: false }).await
 }
 
 fn to_response(state: &State, app: &model::App, beside: &model::SideRelease) -> SideRelease {

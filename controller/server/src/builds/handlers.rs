@@ -18,13 +18,13 @@ use crate::apps::env::place;
 use crate::apps::handlers::set_scale;
 use crate::apps::releases::removes_web;
 use crate::blobs::BlobError;
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Query, Snapshot, state_at};
 use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::{find_app, parse_id};
+use crate::rest::{Api, Cluster};
 use crate::scaling::autoscale;
 
 /// Finds an app's build.
@@ -40,51 +40,51 @@ pub(crate) async fn start(
     Path(app): Path<AppName>,
     Json(body): Json<StartBuild>,
 ) -> ApiResult<Applied<Build>> {
-    find_app(&api.feed.snapshot(), &app)?;
+    find_app(&api.cluster.feed.snapshot(), &app)?;
     api.fetcher.ensure(&body.source).await?;
     let size = api.store.size(&body.source).await.ok_or(BlobError::Missing { digest: body.source })?;
     let source = BlobRef { digest: body.source, size };
-    let history = history(&api.feed.snapshot(), &app);
+    let history = history(&api.cluster.feed.snapshot(), &app);
     let reads_platform_files = !history.ignores_platform_files;
     let (files, mut detected) = examine(api.store.path(&source.digest), history).await?;
     detected.settings.reads_platform_files = reads_platform_files;
     let commit = body.commit.map(|commit| model::Commit::new(&commit.id, &commit.author, &commit.subject));
     detected.settings.commit = commit.transpose().map_err(ApiError::invalid)?;
-    if api.feed.look(|state| state.feature_level() < level::PLATFORM_FILES) {
+    if api.cluster.feed.look(|state| state.feature_level() < level::PLATFORM_FILES) {
         // Only for people to read, so a push works during an upgrade.
         detected.settings.commit = None;
         check_no_own_steps(&detected)?;
     } else {
         detected.settings.required_env = variables::required(&detected.manifest);
     }
-    if api.feed.look(|state| state.feature_level() >= level::DATA_FOLDERS) {
+    if api.cluster.feed.look(|state| state.feature_level() >= level::DATA_FOLDERS) {
         detected.settings.data_folders = detected.data_folders.take();
     }
     detected.settings.version = body.version;
     detected.settings.canary = body.canary.map(checked).transpose()?;
-    variables::check(&api.feed.snapshot(), &app, &detected.manifest, body.preview.as_ref())?;
+    variables::check(&api.cluster.feed.snapshot(), &app, &detected.manifest, body.preview.as_ref())?;
     if body.beside.is_none() {
-        check_web(&api.feed.snapshot(), &app, &files, &detected)?;
-        check_something_runs(&api.feed.snapshot(), &app, &detected)?;
+        check_web(&api.cluster.feed.snapshot(), &app, &files, &detected)?;
+        check_something_runs(&api.cluster.feed.snapshot(), &app, &detected)?;
     }
     if let Some(service) = &mut detected.settings.service
-        && api.feed.look(|state| state.feature_level() < level::SERVICE_CAPABILITIES)
+        && api.cluster.feed.look(|state| state.feature_level() < level::SERVICE_CAPABILITIES)
     {
         // It runs all the same. Commands that need one say that it must be updated first.
         service.supports.clear();
     }
     let image_for = detected.settings.architecture.take();
-    if api.feed.look(|state| state.feature_level() >= level::FACTS) {
+    if api.cluster.feed.look(|state| state.feature_level() >= level::FACTS) {
         detected.settings.build_memory = Some(detected.build_memory());
         if let Some(wanted) = image_for {
-            let state = api.feed.snapshot();
+            let state = api.cluster.feed.snapshot();
             let hosts = state.hosts_that_belong().map(|host| host.facts.architecture.as_ref());
             detected.settings.architecture = fitting(wanted, hosts)?;
         }
     }
     // Replicated again after the upload, because a controller may have deleted the source since.
     api.replicator.replicate(source).await?;
-    add_scaling(&api, &app, &mut detected, body.beside.is_some()).await?;
+    add_scaling(&api.cluster, &app, &mut detected, body.beside.is_some()).await?;
     let beside = body.beside.map(|SetSideRelease { share, servos: count }| command::RunSideRelease { share, count });
     if body.preview.is_some() && beside.is_none_or(|beside| beside.share > 0) {
         return Err(ApiError::invalid("only a preview can have variables and processes of its own"));
@@ -93,27 +93,27 @@ pub(crate) async fn start(
         let build = |state: &State| {
             let mut detected = detected.clone();
             detected.settings.preview =
-                body.preview.as_ref().map(|own| preview_plan(&api, state, &app, own)).transpose()?;
-            detected.settings.generated_env = variables::generate(&api, state, &app, &detected.manifest)?;
+                body.preview.as_ref().map(|own| preview_plan(&api.cluster, state, &app, own)).transpose()?;
+            detected.settings.generated_env = variables::generate(&api.cluster, state, &app, &detected.manifest)?;
             Ok(build_command(app.clone(), source, detected, beside))
         };
-        api.propose_sealed(key, build).await?
+        api.cluster.propose_sealed(key, build).await?
     } else {
-        api.propose(key, build_command(app.clone(), source, detected, beside)).await?
+        api.cluster.propose(key, build_command(app.clone(), source, detected, beside)).await?
     };
     let Reply::Build(build) = reply else {
         return Err(ApiError::invalid("this Idempotency-Key was used for another request"));
     };
-    let state = state_at(&api.feed, index).await?;
+    let state = state_at(&api.cluster.feed, index).await?;
     let body = convert::build(&state, find_build(&state, &app, build)?, &api.wait_reasons.by_app(&state));
     Ok(Applied { index, body })
 }
 
 /// Encrypts the variables of a preview.
-fn preview_plan(api: &Api, state: &State, app: &AppName, own: &PreviewSettings) -> ApiResult<PreviewPlan> {
+fn preview_plan(cluster: &Cluster, state: &State, app: &AppName, own: &PreviewSettings) -> ApiResult<PreviewPlan> {
     let seal = |(name, value): (&String, &String)| {
         check_env_value(name, value)?;
-        Ok((name.clone(), api.sealing.seal(state.trust(), &place(app, name), value)?))
+        Ok((name.clone(), cluster.sealing.seal(state.trust(), &place(app, name), value)?))
     };
     let env = own.env.iter().map(seal).collect::<ApiResult<_>>()?;
     Ok(PreviewPlan { env, own_variables: own.env.keys().cloned().collect(), processes: own.processes.clone() })
@@ -174,8 +174,8 @@ fn checked(plan: CanaryPlan) -> ApiResult<CanaryPlan> {
 }
 
 /// Adds `[scale]` and `[autoscale]` of pontoon.toml to the build, so that they take effect with its release.
-async fn add_scaling(api: &Api, app: &AppName, detected: &mut Detected, is_side: bool) -> ApiResult<()> {
-    let (manifest, state) = (detected.manifest.clone(), api.feed.snapshot());
+async fn add_scaling(cluster: &Cluster, app: &AppName, detected: &mut Detected, is_side: bool) -> ApiResult<()> {
+    let (manifest, state) = (detected.manifest.clone(), cluster.feed.snapshot());
     let row = find_app(&state, app)?;
     let rules = manifest.autoscale.clone();
     if state.autoscale_of(app).is_none_or(|known| known.rules != rules) {
@@ -190,10 +190,10 @@ async fn add_scaling(api: &Api, app: &AppName, detected: &mut Detected, is_side:
     // During an upgrade, older controllers would ignore these settings of a build.
     scale.retain(|set| !row.scale.contains_key(&set.process));
     for set in scale {
-        api.change(Key::none(), set).await.map_err(|error| error.within("[scale] of pontoon.toml"))?;
+        cluster.change(Key::none(), set).await.map_err(|error| error.within("[scale] of pontoon.toml"))?;
     }
     if !is_side && !rules.is_empty() {
-        api.change(Key::none(), command::SetAutoscale { app: app.clone(), rules }).await?;
+        cluster.change(Key::none(), command::SetAutoscale { app: app.clone(), rules }).await?;
     }
     Ok(())
 }
@@ -262,11 +262,11 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn cancel(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path((app, build)): Path<(AppName, String)>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, command::CancelBuild { app, build: parse_id(&build)? }).await
+    cluster.change(key, command::CancelBuild { app, build: parse_id(&build)? }).await
 }
 
 pub(crate) async fn show(
@@ -291,11 +291,11 @@ pub(crate) async fn deployments(
 }
 
 pub(crate) async fn cancel_deployment(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path((app, deployment)): Path<(AppName, String)>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, command::CancelDeployment { app, deployment: parse_id(&deployment)? }).await
+    cluster.change(key, command::CancelDeployment { app, deployment: parse_id(&deployment)? }).await
 }
 
 pub(crate) async fn deployment(

@@ -21,8 +21,8 @@ pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api) {
     runner.add(StorageKeeper {
         own: api.consensus.id(),
         peers: api.consensus.peers(),
-        feed: api.feed.clone(),
-        proposer: api.proposer.clone(),
+        feed: api.cluster.feed.clone(),
+        proposer: api.cluster.proposer.clone(),
         store: api.store.clone(),
     });
 }

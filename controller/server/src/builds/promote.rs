@@ -25,7 +25,7 @@ pub(crate) async fn from(
     // A build may contain its app's secrets.
     caller.check_app(&from, Role::Developer)?;
     // A controller that lags would promote the release before the one that was just tested.
-    let state = api.newest_state().await?;
+    let state = api.cluster.newest_state().await?;
     let live = find_app(&state, &from)?.live.map(|live| live.release);
     let release =
         release.or(live).ok_or_else(|| ApiError::conflict(format!("{from} has no live release; deploy it first")))?;
@@ -36,5 +36,5 @@ pub(crate) async fn from(
             "{release} of {from} has no web process, so {app} would stop serving requests. To remove web on purpose, {way_out} first"
         )));
     }
-    api.change(key, PromoteRelease { app, from, release, version }).await
+    api.cluster.change(key, PromoteRelease { app, from, release, version }).await
 }

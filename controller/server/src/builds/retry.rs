@@ -25,7 +25,7 @@ pub(crate) async fn start(
     key: Key,
     Path((app, id)): Path<(AppName, String)>,
 ) -> ApiResult<Applied<pontoon_api::Build>> {
-    let state = api.newest_state().await?;
+    let state = api.cluster.newest_state().await?;
     let build = find_build(&state, &app, parse_id(&id)?)?;
     if !is_possible(&state, build) && !key.is_answered(&state) {
         return Err(ApiError::conflict(format!(

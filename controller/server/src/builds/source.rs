@@ -40,7 +40,7 @@ pub(crate) async fn upload(
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<Json<Source>> {
-    let allowed = if dry_run { Ok(()) } else { find_app(&api.feed.snapshot(), &app).map(drop) };
+    let allowed = if dry_run { Ok(()) } else { find_app(&api.cluster.feed.snapshot(), &app).map(drop) };
     let (_permit, incoming) = receive(&api, allowed, &headers, body).await?;
     accept(&api, Some(&app), dry_run, incoming).await.map(Json)
 }
@@ -84,7 +84,7 @@ pub(crate) async fn download(
     Path(app): Path<AppName>,
     Json(DownloadSource { url }): Json<DownloadSource>,
 ) -> ApiResult<Json<Source>> {
-    find_app(&api.feed.snapshot(), &app)?;
+    find_app(&api.cluster.feed.snapshot(), &app)?;
     let _permit = permit(&api)?;
     let mut download = downloads.open(&url).await?;
     let mut incoming = api.store.begin(MAX_IMAGE_PACKED).await?;
@@ -107,7 +107,7 @@ pub(crate) async fn accept(
     mut incoming: Incoming,
 ) -> ApiResult<Source> {
     let path = incoming.flushed().await?.to_owned();
-    let state = api.feed.snapshot();
+    let state = api.cluster.feed.snapshot();
     let of_new_app = History {
         runtime: None,
         live_has_web: None,

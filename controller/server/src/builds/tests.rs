@@ -29,7 +29,7 @@ async fn a_source_is_inspected_stored_and_built() {
     let path = format!("/v1/apps/site/builds/{}", build["id"]);
     assert_eq!(api.call(Method::GET, &path, None).await.1["language"], "static");
     // The build carries the scale and the rules, so that nothing changes if it fails.
-    let (state, web) = (api.api.feed.snapshot(), pontoon_model::ProcessName::web());
+    let (state, web) = (api.api.cluster.feed.snapshot(), pontoon_model::ProcessName::web());
     let carried = &state.builds().next().unwrap().settings;
     assert_eq!((carried.initial_scale[&web].count.total(), carried.autoscale[&web].max), (2, 4));
     let app = state.apps().next().unwrap();
@@ -77,7 +77,7 @@ async fn the_size_at_the_top_of_scale_is_for_every_process_type() {
         [("Procfile", "web: serve\nworker: work\nmail: send"), ("pontoon.toml", "[scale]\nmemory = '64M'\nworker = 1")];
     let (_, source) = api.upload("site", archive(&files)).await;
     api.run(call::start_build(&parsed("site"), &from_json(json!({"source": source["digest"]})))).await;
-    let scale = api.api.feed.look(|state| state.builds().next().unwrap().settings.initial_scale.clone());
+    let scale = api.api.cluster.feed.look(|state| state.builds().next().unwrap().settings.initial_scale.clone());
     let found: Vec<_> =
         scale.iter().map(|(name, one)| format!("{name} {} {}", one.count.total(), one.size.memory)).collect();
     assert_eq!(found, ["mail 0 64M", "web 1 64M", "worker 1 64M"]);

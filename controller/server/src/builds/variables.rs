@@ -9,7 +9,7 @@ use pontoon_core::State;
 use pontoon_model::{App, AppName, Secret, ServiceSettings};
 
 use crate::apps::env::place;
-use crate::rest::Api;
+use crate::rest::Cluster;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::params::find_app;
 
@@ -75,7 +75,7 @@ pub(super) fn generates(manifest: &Manifest) -> bool {
 
 /// A new value for each generated variable. Only the state that applies them knows for sure which ones the app lacks.
 pub(super) fn generate(
-    api: &Api,
+    cluster: &Cluster,
     state: &State,
     app: &AppName,
     manifest: &Manifest,
@@ -88,7 +88,7 @@ pub(super) fn generate(
             _ => continue,
         };
         let value = encoding.encode(&rand::random::<[u8; 32]>());
-        values.insert(name.clone(), api.sealing.seal(state.trust(), &place(app, name), &value)?);
+        values.insert(name.clone(), cluster.sealing.seal(state.trust(), &place(app, name), &value)?);
     }
     Ok(values)
 }

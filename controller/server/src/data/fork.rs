@@ -10,10 +10,10 @@ use pontoon_core::command::StartVolumeTask;
 use pontoon_model::{AppName, Link, RecoveryTarget, VolumeAction};
 
 use crate::data::{links, services};
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, state_at};
+use crate::rest::{Api, Cluster};
 
 /// For each step. The app's other previews wait meanwhile.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -25,59 +25,64 @@ pub(crate) async fn attach(
     (app, service): (&AppName, &AppName),
     (preview, copy): (&AppName, &AppName),
 ) -> ApiResult<()> {
-    let state = api.feed.snapshot();
+    let state = api.cluster.feed.snapshot();
     if state.attachments(preview, copy).is_ok() {
         return Ok(());
     }
     let attached = state.attachments(app, service)?;
     if services::state_of(&state, copy) == ServiceState::Failed {
-        state_at(&api.feed, services::set_up_like(api, copy, service).await?).await?;
+        state_at(&api.cluster.feed, services::set_up_like(api, copy, service).await?).await?;
     }
-    copy_data(api, service, copy).await?;
+    copy_data(&api.cluster, service, copy).await?;
     let set =
         attached.into_iter().map(|(name, link)| (name, Link { app: copy.clone(), read: false, ..link })).collect();
     let change = ChangeLinks { set, unset: Vec::new(), replace: true, stage: true };
-    let changed =
-        links::change(Context(api.clone()), Caller::of_the_cluster(), Key::none(), Path(preview.clone()), Json(change));
-    state_at(&api.feed, changed.await?.index).await.map(drop)
+    let changed = links::change(
+        Context(api.cluster.clone()),
+        Caller::of_the_cluster(),
+        Key::none(),
+        Path(preview.clone()),
+        Json(change),
+    );
+    state_at(&api.cluster.feed, changed.await?.index).await.map(drop)
 }
 
 /// Replaces the data of `copy` with that of `service`.
-pub(crate) async fn copy_data(api: &Api, service: &AppName, copy: &AppName) -> ApiResult<()> {
-    until_ready(api, copy).await?;
-    let copies = || api.feed.look(|state| state.copies_of(service).cloned().unwrap_or_default());
+pub(crate) async fn copy_data(cluster: &Cluster, service: &AppName, copy: &AppName) -> ApiResult<()> {
+    until_ready(cluster, copy).await?;
+    let copies = || cluster.feed.look(|state| state.copies_of(service).cloned().unwrap_or_default());
     let archived = copies().restorable().filter(|range| range.is_open).map(|range| range.snapshot).max();
     if archived.is_none() {
-        run_task(api, service, VolumeAction::Snapshot).await?;
+        run_task(cluster, service, VolumeAction::Snapshot).await?;
     }
     let snapshot = archived.or(copies().snapshots.last().map(|snapshot| snapshot.number));
     let snapshot = snapshot.ok_or_else(|| ApiError::conflict("it has no backup"))?;
     let until = archived.map(|_| RecoveryTarget::Now);
-    run_task(api, copy, VolumeAction::Restore { snapshot, to: None, until, from: Some(service.clone()) }).await?;
-    until_ready(api, copy).await
+    run_task(cluster, copy, VolumeAction::Restore { snapshot, to: None, until, from: Some(service.clone()) }).await?;
+    until_ready(cluster, copy).await
 }
 
-pub(crate) async fn until_ready(api: &Api, service: &AppName) -> ApiResult<()> {
+pub(crate) async fn until_ready(cluster: &Cluster, service: &AppName) -> ApiResult<()> {
     let ended = |state: &State| {
         Some(services::state_of(state, service))
             .filter(|found| matches!(found, ServiceState::Ready | ServiceState::Failed) || state.app(service).is_none())
     };
-    match api.until(STEP_TIMEOUT, ended).await {
+    match cluster.until(STEP_TIMEOUT, ended).await {
         Some(ServiceState::Ready) => Ok(()),
         _ => Err(ApiError::conflict(format!("{service} has not started; see `pontoon deployments --app {service}`"))),
     }
 }
 
-async fn run_task(api: &Api, app: &AppName, action: VolumeAction) -> ApiResult<()> {
+async fn run_task(cluster: &Cluster, app: &AppName, action: VolumeAction) -> ApiResult<()> {
     let late =
         || ApiError::conflict(format!("a task of {app} takes over an hour; see `pontoon volume show --app {app}`"));
     let last = |state: &State| state.copies_of(app).and_then(|copies| copies.ended.iter().map(|task| task.id).max());
-    let before = api
+    let before = cluster
         .until(STEP_TIMEOUT, |state| state.volume_task(app).is_none().then(|| last(state)))
         .await
         .ok_or_else(late)?;
     let kind = std::mem::discriminant(&action);
-    api.propose(Key::none(), StartVolumeTask::new(app.clone(), action)).await?;
+    cluster.propose(Key::none(), StartVolumeTask::new(app.clone(), action)).await?;
     let ended = |state: &State| {
         if state.app(app).is_none() {
             return Some(Some(format!("{app} was destroyed")));
@@ -87,5 +92,5 @@ async fn run_task(api: &Api, app: &AppName, action: VolumeAction) -> ApiResult<(
             .find(|task| Some(task.id) > before && std::mem::discriminant(&task.action) == kind)
             .map(|task| task.error.clone())
     };
-    api.until(STEP_TIMEOUT, ended).await.ok_or_else(late)?.map_or(Ok(()), |why| Err(ApiError::conflict(why)))
+    cluster.until(STEP_TIMEOUT, ended).await.ok_or_else(late)?.map_or(Ok(()), |why| Err(ApiError::conflict(why)))
 }

@@ -11,7 +11,7 @@ use pontoon_model::{AppName, Link, ReplicationRow};
 
 use super::services;
 use crate::apps::env;
-use crate::rest::Api;
+use crate::rest::Cluster;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
@@ -27,7 +27,7 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn change(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     caller: Caller,
     key: Key,
     Path(app): Path<AppName>,
@@ -39,7 +39,7 @@ pub(crate) async fn change(
         return Err(ApiError::invalid("a link cannot make a standby; use `pontoon service standby`"));
     }
     let change = |state: &State| {
-        let env = env::sealed(&api, state, &app, &urls(&api, state, &app, &body)?)?;
+        let env = env::sealed(&cluster, state, &app, &urls(&cluster, state, &app, &body)?)?;
         Ok(command::ChangeLinks {
             app: app.clone(),
             set: body.set.clone(),
@@ -48,11 +48,11 @@ pub(crate) async fn change(
             stage: body.stage,
         })
     };
-    Ok(api.propose_sealed(key, change).await?.into())
+    Ok(cluster.propose_sealed(key, change).await?.into())
 }
 
 /// The variables of the new attachments.
-fn urls(api: &Api, state: &State, app: &AppName, body: &ChangeLinks) -> ApiResult<BTreeMap<String, String>> {
+fn urls(cluster: &Cluster, state: &State, app: &AppName, body: &ChangeLinks) -> ApiResult<BTreeMap<String, String>> {
     let mut urls = BTreeMap::new();
     for (name, link) in &body.set {
         let old = state.links_of(app).find(|(known, _)| *known == name).map(|(_, old)| old);
@@ -75,7 +75,7 @@ fn urls(api: &Api, state: &State, app: &AppName, body: &ChangeLinks) -> ApiResul
                 "{app} already has the variable {variable}; choose another name (--as NAME), or overwrite it (--replace)"
             )));
         }
-        let url = services::url_of(api, state, &link.app, name)?;
+        let url = services::url_of(cluster, state, &link.app, name)?;
         urls.insert(variable.clone(), if link.read { ReplicationRow::read_url(&url) } else { url });
     }
     Ok(urls)

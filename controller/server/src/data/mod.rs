@@ -22,9 +22,9 @@ use volumes::Copier;
 
 pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, tunnels: Tunnels) {
     let maker = BackupMaker {
-        feed: api.feed.clone(),
-        proposer: api.proposer.clone(),
-        sealing: api.sealing.clone(),
+        feed: api.cluster.feed.clone(),
+        proposer: api.cluster.proposer.clone(),
+        sealing: api.cluster.sealing.clone(),
         store: api.store.clone(),
         fetcher: api.fetcher.clone(),
         stopping: api.shutdown.clone(),

@@ -23,13 +23,13 @@ use super::volumes::handlers::last_snapshot;
 use crate::apps::handlers::set_scale;
 use crate::apps::{env, membership};
 use crate::builds;
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
 use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::find_app;
+use crate::rest::{Api, Cluster};
 
 /// In bytes. The limit of some database clients.
 const MAX_PASSWORD: usize = 100;
@@ -91,19 +91,19 @@ pub(crate) fn state_of(state: &State, name: &AppName) -> ServiceState {
 }
 
 pub(crate) async fn url(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     Path(name): Path<AppName>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<ServiceUrl>> {
     let attached =
         state.links_to(&name).filter(|(_, _, link)| link.variable.is_some()).min_by_key(|(_, _, link)| link.read);
-    let url = url_of(&api, &state, &name, attached.map_or(name.as_str(), |(_, link, _)| link))?;
+    let url = url_of(&cluster, &state, &name, attached.map_or(name.as_str(), |(_, link, _)| link))?;
     Ok(Json(ServiceUrl { read_url: state.replication_of(&name).map(|_| ReplicationRow::read_url(&url)), url }))
 }
 
-pub(crate) fn url_of(api: &Api, state: &State, service: &AppName, link: &str) -> ApiResult<String> {
-    let user = variable_of(api, state, service, ServiceSettings::USER)?;
-    Ok(settings_of(state, service)?.with_user(user.as_deref()).url_for(link, &password_of(api, state, service)?))
+pub(crate) fn url_of(cluster: &Cluster, state: &State, service: &AppName, link: &str) -> ApiResult<String> {
+    let user = variable_of(cluster, state, service, ServiceSettings::USER)?;
+    Ok(settings_of(state, service)?.with_user(user.as_deref()).url_for(link, &password_of(cluster, state, service)?))
 }
 
 pub(super) fn settings_of<'a>(state: &'a State, name: &AppName) -> ApiResult<&'a ServiceSettings> {
@@ -112,22 +112,22 @@ pub(super) fn settings_of<'a>(state: &'a State, name: &AppName) -> ApiResult<&'a
         .ok_or_else(|| ApiError::not_found(format!("there is no service {name}; see `pontoon service list`")))
 }
 
-fn password_of(api: &Api, state: &State, name: &AppName) -> ApiResult<String> {
+fn password_of(cluster: &Cluster, state: &State, name: &AppName) -> ApiResult<String> {
     let variable = ServiceSettings::PASSWORD;
-    variable_of(api, state, name, variable)?
+    variable_of(cluster, state, name, variable)?
         .ok_or_else(|| ApiError::conflict(format!("{name} has no {variable}; set it with `pontoon env set`")))
 }
 
-fn variable_of(api: &Api, state: &State, name: &AppName, variable: &str) -> ApiResult<Option<String>> {
+fn variable_of(cluster: &Cluster, state: &State, name: &AppName, variable: &str) -> ApiResult<Option<String>> {
     let sealed = find_app(state, name)?.env.get(variable);
-    Ok(sealed.map(|sealed| api.sealing.open_one(&env::place(name, variable), sealed)).transpose()?)
+    Ok(sealed.map(|sealed| cluster.sealing.open_one(&env::place(name, variable), sealed)).transpose()?)
 }
 
 /// The variables that a standby shares with its primary.
-fn credentials_of(api: &Api, state: &State, name: &AppName) -> ApiResult<BTreeMap<String, String>> {
-    let mut found = BTreeMap::from([(ServiceSettings::PASSWORD.to_owned(), password_of(api, state, name)?)]);
+fn credentials_of(cluster: &Cluster, state: &State, name: &AppName) -> ApiResult<BTreeMap<String, String>> {
+    let mut found = BTreeMap::from([(ServiceSettings::PASSWORD.to_owned(), password_of(cluster, state, name)?)]);
     for variable in [ServiceSettings::USER, ServiceSettings::PREVIOUS_PASSWORD, ServiceSettings::REPLICATION_PASSWORD] {
-        found.extend(variable_of(api, state, name, variable)?.map(|value| (variable.to_owned(), value)));
+        found.extend(variable_of(cluster, state, name, variable)?.map(|value| (variable.to_owned(), value)));
     }
     Ok(found)
 }
@@ -149,7 +149,7 @@ pub(crate) async fn create(
     caller: Caller,
     Json(body): Json<CreateService>,
 ) -> ApiResult<Applied<CreatedService>> {
-    let (name, state) = (&body.name, api.state_to_seal_by().await?);
+    let (name, state) = (&body.name, api.cluster.state_to_seal_by().await?);
     let original = body.standby_of.as_ref().or(body.like.as_ref());
     original.iter().try_for_each(|original| caller.check_app(original, Role::Admin))?;
     let project =
@@ -157,14 +157,14 @@ pub(crate) async fn create(
     let (project, key) = (membership::project_for(&caller, project)?, Key::none().sent_by(&caller));
     check_new(&state, &body)?;
     let plan = match &body.standby_of {
-        Some(primary) => plan_standby(&api, &state, &body, primary)?,
+        Some(primary) => plan_standby(&api.cluster, &state, &body, primary)?,
         None => plan(&api, &state, &body).await?,
     };
     check_source(&api, &body, &plan).await?;
-    membership::create(&api, &caller, key, (name, project), false).await?;
+    membership::create(&api.cluster, &caller, key, (name, project), false).await?;
     let created = set_up(&api, key, &body, plan).await;
     if created.is_err() {
-        api.propose(Key::none(), command::DestroyApp { name: name.clone() }).await?;
+        api.cluster.propose(Key::none(), command::DestroyApp { name: name.clone() }).await?;
     }
     created
 }
@@ -172,7 +172,7 @@ pub(crate) async fn create(
 /// Makes the existing app `name` an empty service like `original`. Returns the index of its build.
 pub(crate) async fn set_up_like(api: &Api, name: &AppName, original: &AppName) -> ApiResult<u64> {
     let body = CreateService { like: Some(original.clone()), ..CreateService::named(name.clone()) };
-    let plan = plan(api, &api.feed.snapshot(), &body).await?;
+    let plan = plan(api, &api.cluster.feed.snapshot(), &body).await?;
     check_source(api, &body, &plan).await?;
     Ok(set_up(api, Key::none(), &body, plan).await?.index)
 }
@@ -290,7 +290,7 @@ async fn store_recipe(api: &Api, kind: Kind, additions: &Additions) -> ApiResult
 }
 
 /// A standby has the source, password and size of its primary.
-fn plan_standby(api: &Api, state: &State, body: &CreateService, primary: &AppName) -> ApiResult<Plan> {
+fn plan_standby(cluster: &Cluster, state: &State, body: &CreateService, primary: &AppName) -> ApiResult<Plan> {
     if body.kind.is_some()
         || body.like.is_some()
         || body.password.is_some()
@@ -312,7 +312,7 @@ fn plan_standby(api: &Api, state: &State, body: &CreateService, primary: &AppNam
         return Err(ApiError::conflict(format!("{primary} is not a running primary; see `pontoon service list`")));
     }
     let host = volumes::standby_host(state, primary, body.host.as_ref())?;
-    plan_like(state, primary, credentials_of(api, state, primary)?, Some(host))
+    plan_like(state, primary, credentials_of(cluster, state, primary)?, Some(host))
 }
 
 /// A service with the source and size of `original`.
@@ -345,25 +345,25 @@ fn plan_like(
 async fn set_up(api: &Api, key: Key, body: &CreateService, plan: Plan) -> ApiResult<Applied<CreatedService>> {
     let app = &body.name;
     if let Some(host) = plan.host {
-        api.propose(Key::none(), command::PlaceVolumes { app: app.clone(), host }).await?;
+        api.cluster.propose(Key::none(), command::PlaceVolumes { app: app.clone(), host }).await?;
     }
     if replicas_of(body)? == Replicas::Members {
-        api.propose(Key::none(), command::SetReplicated { app: app.clone(), replicated: true }).await?;
+        api.cluster.propose(Key::none(), command::SetReplicated { app: app.clone(), replicated: true }).await?;
     }
     if let Some(scale) = plan.scale {
-        api.propose(Key::none(), set_scale(app, scale)).await?;
+        api.cluster.propose(Key::none(), set_scale(app, scale)).await?;
     }
     let configure = |state: &State| {
-        let env = env::sealed(api, state, app, &plan.env)?;
+        let env = env::sealed(&api.cluster, state, app, &plan.env)?;
         let link = body
             .standby_of
             .iter()
             .map(|primary| (primary.to_string(), Link { standby: true, ..Link::to(primary.clone()) }));
         Ok(command::ChangeLinks { app: app.clone(), set: link.collect(), unset: Vec::new(), env, stage: true })
     };
-    let (_, index) = api.propose_sealed(Key::none(), configure).await?;
+    let (_, index) = api.cluster.propose_sealed(Key::none(), configure).await?;
     let Some(source) = plan.source else { return Ok(Applied { index, body: CreatedService { build: None } }) };
-    state_at(&api.feed, index).await?;
+    state_at(&api.cluster.feed, index).await?;
     let build = StartBuild::of(source);
     let Applied { index, body } =
         builds::handlers::start(Context(api.clone()), key, Path(app.clone()), Json(build)).await?;
@@ -376,7 +376,7 @@ pub(crate) async fn update(
     Path(name): Path<AppName>,
     Json(body): Json<UpdateService>,
 ) -> ApiResult<Applied<Build>> {
-    let replica = volume_replica::wanted(&api.feed.snapshot(), &name);
+    let replica = volume_replica::wanted(&api.cluster.feed.snapshot(), &name);
     update_recipe(&api, key, &name, &body, replica).await
 }
 
@@ -388,7 +388,7 @@ pub(crate) async fn update_recipe(
     how: &UpdateService,
     replica: Option<Failover>,
 ) -> ApiResult<Applied<Build>> {
-    let state = api.state_to_seal_by().await?;
+    let state = api.cluster.state_to_seal_by().await?;
     let kind = check_update(api, &state, name, how).await?;
     let runtime = runtime_of(&state, name);
     // By the hour, so that services that are updated together share their images.
@@ -400,7 +400,7 @@ pub(crate) async fn update_recipe(
     };
     additions.add_extensions(kind, &how.extensions).map_err(ApiError::invalid)?;
     if kind.name == ServiceSettings::POSTGRES {
-        stage_replication_password(api, &state, name).await?;
+        stage_replication_password(&api.cluster, &state, name).await?;
     }
     let source = store_recipe(api, kind, &additions).await?;
     let build = StartBuild::of(source);
@@ -440,21 +440,21 @@ async fn check_update(api: &Api, state: &State, name: &AppName, how: &UpdateServ
 }
 
 /// A service of an earlier version has none. A standby gets that of its primary.
-async fn stage_replication_password(api: &Api, state: &State, name: &AppName) -> ApiResult<()> {
+async fn stage_replication_password(cluster: &Cluster, state: &State, name: &AppName) -> ApiResult<()> {
     let variable = ServiceSettings::REPLICATION_PASSWORD;
     if find_app(state, name)?.env.contains_key(variable) {
         return Ok(());
     }
     let password = match state.primary_of(name) {
         None => random_password(),
-        Some(primary) => variable_of(api, state, primary, variable)?.ok_or_else(|| {
+        Some(primary) => variable_of(cluster, state, primary, variable)?.ok_or_else(|| {
             ApiError::conflict(format!("{name} is a standby; `pontoon service update {primary}` updates both"))
         })?,
     };
     let stage = |state: &State| {
-        let set = env::sealed(api, state, name, &[(variable.to_owned(), password.clone())].into())?;
+        let set = env::sealed(cluster, state, name, &[(variable.to_owned(), password.clone())].into())?;
         Ok(command::StageEnv { app: name.clone(), set, unset: Vec::new() })
     };
-    let (_, index) = api.propose_sealed(Key::none(), stage).await?;
-    state_at(&api.feed, index).await.map(drop)
+    let (_, index) = cluster.propose_sealed(Key::none(), stage).await?;
+    state_at(&cluster.feed, index).await.map(drop)
 }

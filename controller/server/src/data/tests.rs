@@ -22,7 +22,7 @@ use crate::rest::extract::{Key, state_at};
 
 async fn found(api: &Fixture) {
     let authority = Authority::create().unwrap();
-    let state = api.api.state_to_seal_by().await.unwrap();
+    let state = api.api.cluster.state_to_seal_by().await.unwrap();
     let fingerprint = Digest(authority.fingerprint().unwrap().0);
     let place = SecretPlace::Authority(fingerprint);
     let command = FoundTrust {
@@ -30,9 +30,9 @@ async fn found(api: &Fixture) {
         certificate_life: 3600,
         fingerprint,
         certificate: authority.certificate().into(),
-        key: api.api.sealing.seal(state.trust(), &place, authority.key()).unwrap(),
+        key: api.api.cluster.sealing.seal(state.trust(), &place, authority.key()).unwrap(),
     };
-    let (outcomes, _) = api.api.propose_all(Key::none(), vec![Command::from(command)]).await.unwrap();
+    let (outcomes, _) = api.api.cluster.propose_all(Key::none(), vec![Command::from(command)]).await.unwrap();
     outcomes[0].as_ref().unwrap();
 }
 
@@ -81,7 +81,7 @@ async fn a_backup_under_load_has_every_acknowledged_change_and_no_partial_one() 
     };
     tokio::join!(writing, reading);
     let quiet = verify(&backup(&api, false).await[..]).unwrap();
-    assert_eq!(quiet.records, records(&api.api.feed.snapshot()));
+    assert_eq!(quiet.records, records(&api.api.cluster.feed.snapshot()));
     api.api.audit.flush().await;
     let audit = std::fs::read_to_string(api.folder.path().join("audit/audit.jsonl")).unwrap();
     assert!(audit.contains("\"Backup\""), "handing out the keys is noted");
@@ -199,7 +199,7 @@ async fn a_single_copy_of_a_store_is_recovered_as_a_new_cluster_under_a_new_id()
     let api = Fixture::with_apps().await;
     found(&api).await;
     let data = api.folder.path();
-    let before = api.api.feed.snapshot();
+    let before = api.api.cluster.feed.snapshot();
     api.api.consensus.shutdown().await;
     let copy = read_store(data, ControllerId(1)).await.unwrap();
     assert_eq!(records(&copy.state), records(&before));

@@ -104,7 +104,7 @@ pub(super) fn summary(app: &AppName, outcome: &Outcome) -> (Verdict, String) {
 
 impl Watcher {
     pub(super) fn attempt(&self, row: &GitRow, commit: Commit, outcome: Outcome) -> Attempt {
-        let at = self.connection.api.feed.now();
+        let at = self.connection.api.cluster.feed.now();
         Attempt { commit, at, asked: row.asked, tree: None, build: None, outcome, notes: Vec::new(), reported: false }
     }
 
@@ -143,7 +143,7 @@ impl Watcher {
                 && Some(build.id) != before.and_then(|before| before.build)
                 && build.settings.commit.as_ref() == Some(&attempt.commit)
         };
-        let newest = api.feed.look(|state| {
+        let newest = api.cluster.feed.look(|state| {
             state.builds().filter(|build| build.app == *app && build.settings.rebuilds.is_none()).last().cloned()
         });
         attempt.build = Some(match newest.filter(|build| is_it(build)) {

@@ -9,7 +9,7 @@ use crate::rest::error::{ApiError, ApiResult};
 
 impl Watcher {
     pub(super) async fn check_branch(&mut self) -> ApiResult<()> {
-        let state = self.connection.api.feed.snapshot();
+        let state = self.connection.api.cluster.feed.snapshot();
         if let Some(attempt) = self.connection.row()?.head.as_ref().and_then(|head| advanced(&state, head)) {
             self.connection.note(GitNote::Head(attempt)).await?;
         }
@@ -48,7 +48,7 @@ impl Watcher {
     async fn report_head(&mut self) -> ApiResult<()> {
         let row = self.connection.row()?;
         let Some(head) = row.head.as_ref().filter(|head| !head.reported && self.forge.is_some()) else { return Ok(()) };
-        let url = self.connection.api.feed.look(|state| url_of(state, &row.app));
+        let url = self.connection.api.cluster.feed.look(|state| url_of(state, &row.app));
         self.set_status(head, &format!("pontoon/{}", row.app), row.branch(), url.as_deref()).await?;
         self.connection.note(GitNote::Head(Attempt { reported: true, ..head.clone() })).await
     }

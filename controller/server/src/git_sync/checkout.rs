@@ -41,7 +41,7 @@ pub(super) struct Credentials {
 impl Credentials {
     pub(super) fn of(api: &Api, app: &AppName, remote: &GitRemote) -> ApiResult<Self> {
         let [token, deploy_key] = [&remote.token, &remote.deploy_key]
-            .map(|sealed| sealed.as_ref().map(|one| open(api, app, one)).transpose());
+            .map(|sealed| sealed.as_ref().map(|one| open(&api.cluster, app, one)).transpose());
         Ok(Self { token: token?, deploy_key: deploy_key?, host_key: remote.host_key.clone() })
     }
 }

@@ -35,8 +35,8 @@ pub(crate) async fn connect(
     Json(body): Json<ConnectGit>,
 ) -> ApiResult<Applied<GitChanged>> {
     let (api, address) = (&sync.api, Address::parse(&body.url)?);
-    api.require_level(level::GIT, "connecting a repository").await?;
-    let state = api.newest_state().await?;
+    api.cluster.require_level(level::GIT, "connecting a repository").await?;
+    let state = api.cluster.newest_state().await?;
     state.check_takes_git(&app)?;
     let before = state.git_of(&app).map_or_else(|| GitRow::new(app.clone()), |row| GitRow::clone(row));
     // Credentials never go to another server than the one that they were given for.
@@ -62,7 +62,7 @@ pub(crate) async fn connect(
     let webhook_url = webhook_url(&app, &address, controller).await;
     let secret = same.map_or_else(
         || Ok(format!("{:032x}", rand::random::<u128>())),
-        |remote| open(api, &app, &remote.webhook_secret),
+        |remote| open(&api.cluster, &app, &remote.webhook_secret),
     )?;
     let host_key = checkout.host_key()?;
     if let Some(line) = host_key.as_ref().filter(|_| credentials.host_key.is_none()) {
@@ -73,20 +73,21 @@ pub(crate) async fn connect(
         ));
     }
     let command = |state: &State| {
-        let sealed = |text: &Option<String>| text.as_ref().map(|text| seal(api, state, &app, text)).transpose();
+        let sealed =
+            |text: &Option<String>| text.as_ref().map(|text| seal(&api.cluster, state, &app, text)).transpose();
         let remote = GitRemote {
             url: address.text.clone(),
             token: sealed(&credentials.token)?,
             deploy_key: sealed(&credentials.deploy_key)?,
             host_key: host_key.clone(),
             forge: forge.clone(),
-            webhook_secret: seal(api, state, &app, &secret)?,
+            webhook_secret: seal(&api.cluster, state, &app, &secret)?,
             webhook_url: webhook_url.clone(),
             poll_secs,
         };
         Ok(ChangeGit { app: app.clone(), change: GitChange::Connect(source.clone(), remote.into()) })
     };
-    let (_, index) = api.propose_sealed(key, command).await?;
+    let (_, index) = api.cluster.propose_sealed(key, command).await?;
     if same.is_none_or(|remote| remote.webhook_url != webhook_url) {
         notes.extend(remove_webhook(&sync, &before).await);
     }
@@ -122,8 +123,8 @@ pub(crate) async fn disconnect(
     key: Key,
     Path(app): Path<AppName>,
 ) -> ApiResult<Applied<GitChanged>> {
-    let before = sync.api.newest_state().await?.git_of(&app).cloned();
-    let (_, index) = sync.api.propose(key, ChangeGit { app, change: GitChange::Disconnect }).await?;
+    let before = sync.api.cluster.newest_state().await?.git_of(&app).cloned();
+    let (_, index) = sync.api.cluster.propose(key, ChangeGit { app, change: GitChange::Disconnect }).await?;
     let mut notes = Vec::new();
     if let Some(row) = before {
         notes.extend(remove_webhook(&sync, &row).await);

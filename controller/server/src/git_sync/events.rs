@@ -34,12 +34,12 @@ pub(crate) async fn receive(
         let message = "the event is not signed with the secret of a connected repository; `pontoon git connect` sets up the webhook";
         ApiError::new(ErrorCode::Unauthorized, message)
     };
-    let row = api.feed.look(|state| state.git_of(&app).cloned());
+    let row = api.cluster.feed.look(|state| state.git_of(&app).cloned());
     let Some((row, remote)) = row.as_ref().and_then(|row| Some((row, row.remote.as_ref()?))) else {
         discard_body(body).await;
         return Err(refused());
     };
-    let secret = open(&api, &app, &remote.webhook_secret)?;
+    let secret = open(&api.cluster, &app, &remote.webhook_secret)?;
     let signature = tokio::time::timeout(READ_TIMEOUT, sign(&secret, body)).await.ok().flatten().ok_or_else(refused)?;
     if !is_signed(&headers, &secret, signature.as_ref()) {
         return Err(refused());
@@ -48,7 +48,7 @@ pub(crate) async fn receive(
     if row.deliveries.iter().any(|(_, known)| *known == digest) {
         return Ok("ignored: this event was received before\n".to_owned());
     }
-    api.propose(Key::none(), ChangeGit { app: app.clone(), change: GitChange::Delivery(digest) }).await?;
+    api.cluster.propose(Key::none(), ChangeGit { app: app.clone(), change: GitChange::Delivery(digest) }).await?;
     Ok(format!("checking the repository; `pontoon git status --app {app}` shows the result\n"))
 }
 

@@ -12,10 +12,10 @@ use pontoon_model::git::{Attempt, Check, GitRow, GitSource, Outcome, Part, Previ
 
 use super::attempt::url_of;
 use super::{GitSync, seal};
-use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
+use crate::rest::{Api, Cluster};
 use crate::traffic::app_access::hashed;
 
 type Answer = ApiResult<Applied<Changed>>;
@@ -95,16 +95,18 @@ fn deploy(attempt: &Attempt) -> CommitDeploy {
 }
 
 pub(crate) async fn set_source(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(app): Path<AppName>,
     Json(source): Json<GitSource>,
 ) -> Answer {
-    api.change(key, ChangeGit { app, change: GitChange::Source(source.checked().map_err(ApiError::invalid)?) }).await
+    cluster
+        .change(key, ChangeGit { app, change: GitChange::Source(source.checked().map_err(ApiError::invalid)?) })
+        .await
 }
 
-pub(crate) async fn sync(Context(api): Context<Api>, key: Key, Path(app): Path<AppName>) -> Answer {
-    api.change(key, ChangeGit { app, change: GitChange::Sync }).await
+pub(crate) async fn sync(Context(cluster): Context<Cluster>, key: Key, Path(app): Path<AppName>) -> Answer {
+    cluster.change(key, ChangeGit { app, change: GitChange::Sync }).await
 }
 
 pub(crate) async fn approve(
@@ -113,11 +115,11 @@ pub(crate) async fn approve(
     Path(app): Path<AppName>,
     Json(ApprovePull { number, commit }): Json<ApprovePull>,
 ) -> Answer {
-    api.change(key, ChangeGit { app, change: GitChange::Approve { number, commit } }).await
+    api.cluster.change(key, ChangeGit { app, change: GitChange::Approve { number, commit } }).await
 }
 
-pub(crate) async fn end_previews(Context(api): Context<Api>, key: Key, Path(app): Path<AppName>) -> Answer {
-    api.change(key, ChangeGit { app, change: GitChange::Previews(None) }).await
+pub(crate) async fn end_previews(Context(cluster): Context<Cluster>, key: Key, Path(app): Path<AppName>) -> Answer {
+    cluster.change(key, ChangeGit { app, change: GitChange::Previews(None) }).await
 }
 
 pub(crate) async fn set_previews(
@@ -130,13 +132,13 @@ pub(crate) async fn set_previews(
     body.fork.iter().try_for_each(|service| caller.check_app(service, Role::Admin))?;
     let (api, login) = (&sync.api, body.login.as_deref().map(hashed).transpose()?);
     body.env.iter().try_for_each(|(name, value)| check_env_value(name, value))?;
-    if let Some(row) = api.newest_state().await?.git_of(&app)
+    if let Some(row) = api.cluster.newest_state().await?.git_of(&app)
         && let Some(mut forge) = sync.forge(row)?
     {
         forge.open_pulls(row.branch()).await.map_err(|error| error.failed_to("list the pull requests"))?;
     }
     let command = |state: &State| {
-        let env = body.env.iter().map(|(name, value)| Ok((name.clone(), seal(api, state, &app, value)?)));
+        let env = body.env.iter().map(|(name, value)| Ok((name.clone(), seal(&api.cluster, state, &app, value)?)));
         let rules = PreviewRules {
             limit: body.limit,
             sleep_after_secs: body.sleep_after_seconds,
@@ -148,5 +150,5 @@ pub(crate) async fn set_previews(
         };
         Ok(ChangeGit { app: app.clone(), change: GitChange::Previews(Some(rules.into())) })
     };
-    Ok(api.propose_sealed(key, command).await?.into())
+    Ok(api.cluster.propose_sealed(key, command).await?.into())
 }

@@ -17,8 +17,8 @@ use pontoon_model::{AppName, Secret, SecretPlace};
 
 use crate::builds::download::Downloads;
 use crate::builds::git::Repositories;
-use crate::rest::Api;
 use crate::rest::error::ApiResult;
+use crate::rest::{Api, Cluster};
 
 /// What the handlers and the leader's task need.
 #[derive(Clone)]
@@ -28,12 +28,12 @@ pub(crate) struct GitSync {
     pub(crate) repositories: Repositories,
 }
 
-fn open(api: &Api, app: &AppName, secret: &Secret) -> ApiResult<String> {
-    Ok(api.sealing.open_one(&SecretPlace::Git { app: app.clone() }, secret)?)
+fn open(cluster: &Cluster, app: &AppName, secret: &Secret) -> ApiResult<String> {
+    Ok(cluster.sealing.open_one(&SecretPlace::Git { app: app.clone() }, secret)?)
 }
 
-fn seal(api: &Api, state: &pontoon_core::State, app: &AppName, text: &str) -> ApiResult<Secret> {
-    Ok(api.sealing.seal(state.trust(), &SecretPlace::Git { app: app.clone() }, text)?)
+fn seal(cluster: &Cluster, state: &pontoon_core::State, app: &AppName, text: &str) -> ApiResult<Secret> {
+    Ok(cluster.sealing.seal(state.trust(), &SecretPlace::Git { app: app.clone() }, text)?)
 }
 
 /// For text that another machine has chosen, and that enters the state.

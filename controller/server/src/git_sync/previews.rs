@@ -25,7 +25,7 @@ const HISTORY: u32 = 50;
 
 impl Watcher {
     pub(super) async fn check_pulls(&mut self) -> ApiResult<()> {
-        let (row, state) = (self.connection.row()?, self.connection.api.feed.snapshot());
+        let (row, state) = (self.connection.row()?, self.connection.api.cluster.feed.snapshot());
         for (number, pull) in &row.pulls {
             if let Some(attempt) = pull.attempt.as_ref().and_then(|attempt| advanced(&state, attempt)) {
                 self.note_attempt(*number, attempt).await?;
@@ -56,7 +56,7 @@ impl Watcher {
         let Some(forge) = self.forge.as_mut().filter(|_| row.previews.is_some()) else { return Ok(BTreeMap::new()) };
         let mut open: BTreeMap<_, _> =
             forge.open_pulls(row.branch()).await?.into_iter().map(|pull| (pull.number, pull)).collect();
-        let state = self.connection.api.feed.snapshot();
+        let state = self.connection.api.cluster.feed.snapshot();
         for number in row.pulls.keys() {
             // It may only have dropped off the page.
             if !open.contains_key(number) && state.preview_apps(&row.app, *number)[0].is_some() {
@@ -100,7 +100,7 @@ impl Watcher {
     }
 
     async fn next_attempt(&mut self, pull: &Pull, before: Option<&Attempt>) -> ApiResult<Option<Attempt>> {
-        let (row, state) = (self.connection.row()?, self.connection.api.feed.snapshot());
+        let (row, state) = (self.connection.row()?, self.connection.api.cluster.feed.snapshot());
         let (has_app, has_room) =
             (state.preview_apps(&row.app, pull.number)[0].is_some(), state.has_room_for_preview(&row, pull.number));
         if let Some(before) = before {
@@ -173,7 +173,11 @@ impl Watcher {
             let sealed = rules.iter().flat_map(|rules| &rules.env).map(|(name, value)| {
                 Ok((
                     name.clone(),
-                    api.sealing.seal(state.trust(), &env::place(&app, name), &open(api, &row.app, value)?)?,
+                    api.cluster.sealing.seal(
+                        state.trust(),
+                        &env::place(&app, name),
+                        &open(&api.cluster, &row.app, value)?,
+                    )?,
                 ))
             });
             Ok(self.connection.command(GitNote::OpenPreview {
@@ -182,7 +186,7 @@ impl Watcher {
                 env: sealed.collect::<ApiResult<_>>()?,
             }))
         };
-        state_at(&api.feed, api.propose_sealed(Key::none(), command).await?.1).await?;
+        state_at(&api.cluster.feed, api.cluster.propose_sealed(Key::none(), command).await?.1).await?;
         if let Some(service) = rules.and_then(|rules| rules.fork.as_ref()) {
             fork::attach(api, (&row.app, service), (&app, &database))
                 .await
@@ -195,7 +199,7 @@ impl Watcher {
     async fn report(&mut self, number: u32, branch: Option<&str>) -> ApiResult<()> {
         let PullRequest { attempt, mut comment } = self.known(number)?;
         let Some(attempt) = attempt.filter(|attempt| !attempt.reported) else { return Ok(()) };
-        let (app, state) = (self.connection.app.clone(), self.connection.api.feed.snapshot());
+        let (app, state) = (self.connection.app.clone(), self.connection.api.cluster.feed.snapshot());
         let url = state.preview_apps(&app, number)[0].and_then(|preview| url_of(&state, &preview.name));
         if let Some(forge) = self.forge.as_mut().filter(|_| comment.is_some() || url.is_some()) {
             let (link, status) =

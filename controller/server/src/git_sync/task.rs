@@ -33,7 +33,7 @@ impl GitSync {
     pub(super) fn forge(&self, row: &GitRow) -> ApiResult<Option<ForgeClient>> {
         let found = row.remote.as_ref().and_then(|remote| remote.forge.clone().zip(remote.token.as_ref()));
         found
-            .map(|(forge, token)| ForgeClient::new(&self.downloads, forge, open(&self.api, &row.app, token)?))
+            .map(|(forge, token)| ForgeClient::new(&self.downloads, forge, open(&self.api.cluster, &row.app, token)?))
             .transpose()
     }
 }
@@ -42,7 +42,7 @@ impl LeaderTask for GitSync {
     const NAME: &'static str = "deploying from repositories";
 
     async fn lead(&mut self, _: &Term) {
-        let (mut feed, mut running) = (self.api.feed.clone(), BTreeMap::new());
+        let (mut feed, mut running) = (self.api.cluster.feed.clone(), BTreeMap::new());
         loop {
             let mut before = std::mem::take(&mut running);
             for row in feed.snapshot().git_rows().filter(|row| row.remote.is_some()) {
@@ -73,6 +73,7 @@ impl Connection {
     pub(super) fn row(&self) -> ApiResult<Arc<GitRow>> {
         let row = self
             .api
+            .cluster
             .feed
             .look(|state| state.git_of(&self.app).filter(|row| row.generation == self.generation).cloned());
         row.ok_or_else(|| ApiError::unavailable("the git settings have changed"))
@@ -84,8 +85,8 @@ impl Connection {
 
     /// Returns when this controller's state has it.
     pub(super) async fn note(&self, note: GitNote) -> ApiResult<()> {
-        let (_, index) = self.api.propose(Key::none(), self.command(note)).await?;
-        state_at(&self.api.feed, index).await.map(drop)
+        let (_, index) = self.api.cluster.propose(Key::none(), self.command(note)).await?;
+        state_at(&self.api.cluster.feed, index).await.map(drop)
     }
 }
 
@@ -128,7 +129,7 @@ async fn follow(sync: GitSync, connection: Connection, part: Part) {
         let has_news = |state: &State| {
             state.git_of(&row.app).is_none_or(|now| now.asked != row.asked || has_advanced(state, now, part))
         };
-        tokio::join!(sync.api.until(pause, |state| has_news(state).then_some(())), sleep(CHECK_PAUSE));
+        tokio::join!(sync.api.cluster.until(pause, |state| has_news(state).then_some(())), sleep(CHECK_PAUSE));
     }
 }
 

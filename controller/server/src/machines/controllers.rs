@@ -158,7 +158,7 @@ pub(crate) async fn remove(
     }
     let revocation = RevokeMachine { role: MachineRole::Controller, name: name.to_string() };
     let must_revoke = |api: &Api| {
-        api.feed.snapshot().trust().machine(MachineRole::Controller, &revocation.name).is_some() && !keep_trust
+        api.cluster.feed.snapshot().trust().machine(MachineRole::Controller, &revocation.name).is_some() && !keep_trust
     };
     match api.members.carry_out(&MembershipRequest::Remove { name, force }, WAIT).await {
         Ok(()) => {}
@@ -170,7 +170,7 @@ pub(crate) async fn remove(
     // A certificate that was issued elsewhere is not recorded until it is renewed, so there may be nothing to revoke.
     let revoked = must_revoke(&api);
     if revoked {
-        api.propose(key, revocation).await?;
+        api.cluster.propose(key, revocation).await?;
     }
     Ok(Json(MembershipChanged { done: true, how_far: None, revoked }).into_response())
 }
@@ -180,7 +180,7 @@ async fn successor_of_only_voter(api: &Api, name: &ControllerName) -> Option<Con
     if !api.consensus.members().iter().all(|member| votes(member) == (member.name == *name)) {
         return None;
     }
-    rows(api, &api.feed.snapshot()).await.into_iter().find(|row| row.wants_vote)?.name.parse().ok()
+    rows(api, &api.cluster.feed.snapshot()).await.into_iter().find(|row| row.wants_vote)?.name.parse().ok()
 }
 
 /// Raft would accept the removal, since the others answer through this controller until it is gone.

@@ -11,7 +11,7 @@ use pontoon_core::placement::balance::{self, Bounds};
 use pontoon_model::{App, HostName, Release};
 
 use super::convert;
-use crate::rest::Api;
+use crate::rest::Cluster;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Query, Snapshot};
@@ -40,28 +40,28 @@ pub(crate) async fn next_to_balance(
 }
 
 pub(crate) async fn check_drain(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     Path(host): Path<HostName>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Response> {
     if state.host(&host).is_none() {
         return Err(ApiError::not_found(format!("there is no host {host}; `pontoon hosts` lists them")));
     }
-    let now = api.feed.now();
+    let now = cluster.feed.now();
     json_on_worker(move || Json(DrainCheck { obstacles: pontoon_core::what_if::drain::obstacles(&state, &host, now) }))
         .await
 }
 
 pub(crate) async fn drain(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(host): Path<HostName>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, DrainHost { host, drain: true }).await
+    cluster.change(key, DrainHost { host, drain: true }).await
 }
 
 pub(crate) async fn label(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(host): Path<HostName>,
     Json(body): Json<ChangeLabels>,
@@ -70,13 +70,13 @@ pub(crate) async fn label(
     if set.is_empty() && unset.is_empty() {
         return Err(ApiError::invalid("nothing to change: give labels to set or unset"));
     }
-    api.change(key, LabelHost { host, set, unset }).await
+    cluster.change(key, LabelHost { host, set, unset }).await
 }
 
 pub(crate) async fn undrain(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(host): Path<HostName>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, DrainHost { host, drain: false }).await
+    cluster.change(key, DrainHost { host, drain: false }).await
 }

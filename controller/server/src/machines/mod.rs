@@ -25,15 +25,15 @@ pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, config: &Config) 
     runner.add(VoterKeeper(Admission {
         queue: api.consensus.membership(),
         consensus: api.consensus.clone(),
-        feed: api.feed.clone(),
-        proposer: api.proposer.clone(),
+        feed: api.cluster.feed.clone(),
+        proposer: api.cluster.proposer.clone(),
     }));
     if let Some(config) = config.founding.clone() {
         runner.add(AuthorityFounder {
             config,
-            feed: api.feed.clone(),
-            proposer: api.proposer.clone(),
-            sealing: api.sealing.clone(),
+            feed: api.cluster.feed.clone(),
+            proposer: api.cluster.proposer.clone(),
+            sealing: api.cluster.sealing.clone(),
         });
     }
 }

@@ -13,31 +13,31 @@ use pontoon_enrol::role_of;
 use pontoon_kit::pki::{Fingerprint, JoinText};
 use pontoon_model::{Digest, MachineRole, SiteName};
 
-use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
 use crate::rest::paging::{Paged, Paging};
+use crate::rest::{Api, Cluster};
 use crate::trust::{SignError, next_authority};
 
 /// Default life of a join token: long enough to set up a machine, too short to be misused later.
 const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3600);
 
 pub(crate) async fn create_token(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Json(body): Json<CreateJoinToken>,
 ) -> ApiResult<impl IntoResponse> {
-    let state = api.feed.snapshot();
+    let state = cluster.feed.snapshot();
     let signing = state.trust().signing().ok_or_else(|| ApiError::from(SignError::NotFounded))?;
     let text = JoinText::make(role_of(body.role), Fingerprint(signing.fingerprint.0));
     let secret = Digest(JoinText::hash_of(&text.secret));
     let life = body.ttl_s.map_or(TOKEN_LIFE, Duration::from_secs);
     let uses = body.uses.unwrap_or(1);
     let create = command::CreateJoinToken { secret, role: body.role, site: body.site.clone(), life, uses };
-    let (_, index) = api.propose(key, create).await?;
-    let made = state_at(&api.feed, index).await?;
-    let row = made.trust().token(&secret).map(|row| token(&api.feed, row));
+    let (_, index) = cluster.propose(key, create).await?;
+    let made = state_at(&cluster.feed, index).await?;
+    let row = made.trust().token(&secret).map(|row| token(&cluster.feed, row));
     let row = row.ok_or_else(|| {
         ApiError::unavailable(
             "the token was created, but its secret was in an earlier response that was lost; create another",
@@ -47,19 +47,19 @@ pub(crate) async fn create_token(
 }
 
 pub(crate) async fn tokens(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     paging: Paging<JoinToken>,
     Snapshot(state): Snapshot,
 ) -> Paged<JoinToken> {
-    paging.page(state.trust().tokens().map(|row| token(&api.feed, row)))
+    paging.page(state.trust().tokens().map(|row| token(&cluster.feed, row)))
 }
 
 pub(crate) async fn revoke_token(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(id): Path<String>,
 ) -> ApiResult<impl IntoResponse> {
-    api.change(key, command::RevokeJoinToken { id }).await
+    cluster.change(key, command::RevokeJoinToken { id }).await
 }
 
 pub(crate) async fn machines(paging: Paging<Machine>, Snapshot(state): Snapshot) -> Paged<Machine> {
@@ -78,7 +78,7 @@ pub(crate) async fn revoke_machine(
             format!("controller {name} is a member of the cluster; `pontoon controller remove {name}` first"),
         ));
     }
-    api.change(key, command::RevokeMachine { role, name }).await
+    api.cluster.change(key, command::RevokeMachine { role, name }).await
 }
 
 pub(crate) async fn ca(Snapshot(state): Snapshot) -> Json<Ca> {
@@ -97,24 +97,24 @@ pub(crate) async fn ca(Snapshot(state): Snapshot) -> Json<Ca> {
     })
 }
 
-pub(crate) async fn rotate_ca(Context(api): Context<Api>, key: Key) -> ApiResult<impl IntoResponse> {
-    let next = next_authority(api.state_to_seal_by().await?.trust(), &api.sealing)?;
-    api.change(key, next).await
+pub(crate) async fn rotate_ca(Context(cluster): Context<Cluster>, key: Key) -> ApiResult<impl IntoResponse> {
+    let next = next_authority(cluster.state_to_seal_by().await?.trust(), &cluster.sealing)?;
+    cluster.change(key, next).await
 }
 
 pub(crate) async fn retire_ca(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Json(body): Json<RetireAuthority>,
 ) -> ApiResult<impl IntoResponse> {
-    let former = api.feed.snapshot().trust().former().map(|row| row.fingerprint);
+    let former = cluster.feed.snapshot().trust().former().map(|row| row.fingerprint);
     let fingerprint = former.ok_or_else(|| {
         ApiError::new(
             ErrorCode::Conflict,
             "there is no former authority to retire; `pontoon ca rotate` creates a new one",
         )
     })?;
-    api.change(key, command::RetireAuthority { fingerprint, force: body.force }).await
+    cluster.change(key, command::RetireAuthority { fingerprint, force: body.force }).await
 }
 
 fn token(feed: &StateFeed, row: &pontoon_model::JoinToken) -> JoinToken {

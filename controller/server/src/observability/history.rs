@@ -8,17 +8,17 @@ use pontoon_api::query::HistoryQuery;
 use pontoon_model::{AppName, HostName};
 
 use crate::history;
-use crate::rest::Api;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Path, Query, Snapshot};
 use crate::rest::params::find_app;
+use crate::rest::{Api, Cluster};
 
 /// The time that is shown unless the request says otherwise.
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const MOST_POINTS: u64 = 1_500;
 
-fn to_query(wanted: &HistoryQuery, api: &Api) -> ApiResult<history::Query> {
-    let now = api.feed.to_local_time(api.feed.now());
+fn to_query(wanted: &HistoryQuery, cluster: &Cluster) -> ApiResult<history::Query> {
+    let now = cluster.feed.to_local_time(cluster.feed.now());
     let until = wanted.until.unwrap_or(now).min(now);
     let since = wanted.since.unwrap_or(until.saturating_sub(DAY.as_millis() as u64));
     if since > until {
@@ -28,7 +28,7 @@ fn to_query(wanted: &HistoryQuery, api: &Api) -> ApiResult<history::Query> {
     if !(1..=MOST_POINTS).contains(&points) {
         return Err(ApiError::invalid(format!("points must be from 1 to {MOST_POINTS}")));
     }
-    let ahead = api.feed.ahead().as_millis() as u64;
+    let ahead = cluster.feed.ahead().as_millis() as u64;
     Ok(history::Query { span: since + ahead..=until + ahead, points })
 }
 
@@ -42,8 +42,9 @@ pub(crate) async fn of_app(
     Query(query): Query<HistoryQuery>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<History<AppPoint>>> {
-    let found = api.history.of_app(find_app(&state, &app)?, to_query(&query, &api)?).await.map_err(unreadable)?;
-    let (step, ahead) = (found.step_ms, api.feed.ahead().as_millis() as u64);
+    let found =
+        api.history.of_app(find_app(&state, &app)?, to_query(&query, &api.cluster)?).await.map_err(unreadable)?;
+    let (step, ahead) = (found.step_ms, api.cluster.feed.ahead().as_millis() as u64);
     let points =
         found.points.into_iter().map(|(at, point)| point.to_response(at.saturating_sub(ahead), step)).collect();
     Ok(Json(History { step_seconds: step / 1000, points }))
@@ -58,8 +59,8 @@ pub(crate) async fn of_host(
     if state.host(&host).is_none() {
         return Err(ApiError::not_found(format!("there is no host {host}; `pontoon hosts` lists the hosts")));
     }
-    let found = api.history.of_host(host, to_query(&query, &api)?).await.map_err(unreadable)?;
-    let ahead = api.feed.ahead().as_millis() as u64;
+    let found = api.history.of_host(host, to_query(&query, &api.cluster)?).await.map_err(unreadable)?;
+    let ahead = api.cluster.feed.ahead().as_millis() as u64;
     let points = found.points.into_iter().map(|(at, point)| point.to_response(at.saturating_sub(ahead))).collect();
     Ok(Json(History { step_seconds: found.step_ms / 1000, points }))
 }

@@ -24,11 +24,11 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::apps::servos::find_servo;
 use crate::builds::handlers::find_build;
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Path, Query, Snapshot};
 use crate::rest::params::{find_app, parse_id};
+use crate::rest::{Api, Cluster};
 
 /// Queued lines per reader, for all servos of an app together.
 const BUFFER: usize = 256;
@@ -76,7 +76,7 @@ pub(crate) async fn build(
     // The build has not started: respond now, and send lines once it has.
     let pending = api.clone();
     let lines = stream::once(async move {
-        let Some(host) = wait_for_host(&pending, id).await else { return stream::empty().left_stream() };
+        let Some(host) = wait_for_host(&pending.cluster, id).await else { return stream::empty().left_stream() };
         match pending.logs.open(request(query, host, LogSource::Build(id))).await {
             Ok(log) => log.flat_map(move |chunk| lines(&name, chunk)).left_stream().right_stream(),
             Err(error) => stream::iter([note(&name, error.to_string())]).right_stream().right_stream(),
@@ -100,8 +100,8 @@ async fn stored_log(api: &Api, digest: Digest, tail: Option<u32>) -> ApiResult<V
 }
 
 /// Waits until a build has a host; `None` if it ends or is removed before.
-async fn wait_for_host(api: &Api, build: BuildId) -> Option<HostName> {
-    let mut feed = api.feed.clone();
+async fn wait_for_host(cluster: &Cluster, build: BuildId) -> Option<HostName> {
+    let mut feed = cluster.feed.clone();
     let mut state = feed.snapshot();
     loop {
         let row = state.build(build)?;
@@ -168,7 +168,7 @@ async fn read_all(
     if query.past {
         read_kept(&api, &app, &state, since, query.tail, &sender).await;
     }
-    let (mut feed, mut read) = (api.feed.clone(), BTreeSet::new());
+    let (mut feed, mut read) = (api.cluster.feed.clone(), BTreeSet::new());
     let mut query = OutputQuery { follow: query.follow, tail: query.tail };
     let mut readers = tokio::task::JoinSet::new();
     loop {
@@ -206,7 +206,8 @@ async fn read_kept(
     let hosts = state.hosts().filter(|host| host.state == HostState::Up).map(|host| host.name.clone());
     join_all(hosts.map(async |host| {
         // What an unreachable host has kept is missing, as its running servos are.
-        let lines = api.logs.kept(&api.feed, host, app, since).await.map(|(source, line)| log_line(&source, line));
+        let lines =
+            api.logs.kept(&api.cluster.feed, host, app, since).await.map(|(source, line)| log_line(&source, line));
         send_tails(lines, tail, sender).await
     }))
     .await;

@@ -35,7 +35,7 @@ pub(crate) async fn show(
     add_hosts(&mut all, &state);
     add_apps(&mut all, &state);
     add_replication(&mut all, &state, &usage);
-    add_volumes(&mut all, &state, api.feed.now());
+    add_volumes(&mut all, &state, api.cluster.feed.now());
     usage.iter().for_each(|report| add_usage(&mut all, &state, report));
     ([(CONTENT_TYPE, metrics::CONTENT_TYPE)], all.into_text()).into_response()
 }

@@ -26,11 +26,15 @@ use webhook::task::WebhookSender;
 
 pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api) {
     runner.add(WebhookSender {
-        feed: api.feed.clone(),
-        proposer: api.proposer.clone(),
-        sealing: api.sealing.clone(),
+        feed: api.cluster.feed.clone(),
+        proposer: api.cluster.proposer.clone(),
+        sealing: api.cluster.sealing.clone(),
         by_dns: api.acme_by_dns,
     });
-    let follower = Follower { feed: api.feed.clone(), logs: api.logs.clone(), tails: api.tails.clone() };
-    runner.add(LogDrainKeeper { follower, proposer: api.proposer.clone(), sealing: api.sealing.clone() });
+    let follower = Follower { feed: api.cluster.feed.clone(), logs: api.logs.clone(), tails: api.tails.clone() };
+    runner.add(LogDrainKeeper {
+        follower,
+        proposer: api.cluster.proposer.clone(),
+        sealing: api.cluster.sealing.clone(),
+    });
 }

@@ -90,7 +90,7 @@ pub(crate) async fn tail(
     let (status_from, status_to) = statuses(query.status.as_deref())?;
     let chunks = api.tails.open(TailRequest { app: app.clone(), status_from, status_to });
     // Balancers know apps by name, and would go on with the requests of a later app.
-    let feed = api.feed.clone();
+    let feed = api.cluster.feed.clone();
     let is_same_app = move || feed.look(|state| state.app(&app).is_some_and(|app| app.created_at == created_at));
     let chunks = chunks.take_while(move |_| std::future::ready(is_same_app()));
     let lines = chunks.flat_map(|chunk| stream::iter(lines(chunk)));

@@ -41,7 +41,7 @@ pub(crate) async fn show(
 
 /// All problems, for alerts and metrics.
 pub(crate) async fn problems(api: &Api, times: &ProblemTimes) -> Vec<Problem> {
-    let state = api.feed.snapshot();
+    let state = api.cluster.feed.snapshot();
     let reports = gather(api, &state).await;
     summary(api, times, &Caller::of_the_cluster(), &state, &reports).problem_details
 }
@@ -80,11 +80,11 @@ fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, repo
     let voters: Vec<_> =
         members.iter().filter(|member| controllers::votes(member)).map(|member| &member.name).collect();
     let mut problems = Vec::from_iter(leader.is_none().then(|| no_leader(&voters)));
-    let now = api.feed.now();
+    let now = api.cluster.feed.now();
     if caller.can_read_all() {
         let this = ThisController {
             name: &api.name,
-            clock_behind: api.feed.ahead(),
+            clock_behind: api.cluster.feed.ahead(),
             timing_warning: api.consensus.timing().warning,
         };
         problems.extend(problems::of_cluster(state, reports, &this, now, api.acme_by_dns));
@@ -94,7 +94,7 @@ fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, repo
     problems.extend(problems::of_apps(state, reports, &facts, now));
     problems.sort_by_key(|problem| Reverse(problem.severity));
     for problem in &mut problems {
-        problem.since = api.feed.to_local_time(times.since(problem, now));
+        problem.since = api.cluster.feed.to_local_time(times.since(problem, now));
     }
     Status {
         version: pontoon_model::VERSION.to_owned(),

@@ -12,12 +12,12 @@ use pontoon_model::{AppName, Link, ProjectName, Secret};
 use super::handlers;
 use crate::apps::env::place;
 use crate::data::{fork, links, services};
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, state_at};
 use crate::rest::params::find_app;
+use crate::rest::{Api, Cluster};
 
 pub(crate) async fn clone(
     Context(api): Context<Api>,
@@ -25,16 +25,18 @@ pub(crate) async fn clone(
     Path(of): Path<ProjectName>,
     Json(CloneProject { to, with_data }): Json<CloneProject>,
 ) -> ApiResult<Applied<ClonedProject>> {
-    let plan = plan(&*api.newest_state().await?, &of, &to, with_data)?;
+    let plan = plan(&*api.cluster.newest_state().await?, &of, &to, with_data)?;
     let command = |state: &State| {
-        let variables = handlers::sealed(&api, state, &to, &handlers::variables(&api, state, &of)?)?;
-        let apps =
-            plan.apps.iter().map(|(old, new)| Ok((old.clone(), (new.clone(), variables_for(&api, state, old, new)?))));
+        let variables = handlers::sealed(&api.cluster, state, &to, &handlers::variables(&api.cluster, state, &of)?)?;
+        let apps = plan
+            .apps
+            .iter()
+            .map(|(old, new)| Ok((old.clone(), (new.clone(), variables_for(&api.cluster, state, old, new)?))));
         let databases = plan.databases.iter().map(|(old, new)| Ok((old.clone(), (new.clone(), BTreeMap::new()))));
         let apps = apps.chain(databases).collect::<ApiResult<_>>()?;
         Ok(CreateProject { project: to.clone(), copy: Some(ProjectCopy { of: of.clone(), variables, apps }) })
     };
-    let (_, index) = api.propose_sealed(Key::none().sent_by(&caller), command).await?;
+    let (_, index) = api.cluster.propose_sealed(Key::none().sent_by(&caller), command).await?;
     // A task of its own, which goes on if the client disconnects.
     let finishing = pontoon_kit::spawn(async move {
         finish(&api, index, &plan, with_data).await.map(|index| Applied { index, body: plan })
@@ -92,12 +94,21 @@ fn plan(state: &State, of: &ProjectName, to: &ProjectName, with_data: bool) -> A
 }
 
 /// Without the URLs of attached databases.
-fn variables_for(api: &Api, state: &State, old: &AppName, new: &AppName) -> ApiResult<BTreeMap<String, Secret>> {
+fn variables_for(
+    cluster: &Cluster,
+    state: &State,
+    old: &AppName,
+    new: &AppName,
+) -> ApiResult<BTreeMap<String, Secret>> {
     let is_attachment = |name: &String| state.links_of(old).any(|(_, link)| link.variable.as_ref() == Some(name));
     let copy = |(name, value): (&String, &Secret)| {
         Ok((
             name.clone(),
-            api.sealing.seal(state.trust(), &place(new, name), &api.sealing.open_one(&place(old, name), value)?)?,
+            cluster.sealing.seal(
+                state.trust(),
+                &place(new, name),
+                &cluster.sealing.open_one(&place(old, name), value)?,
+            )?,
         ))
     };
     find_app(state, old)?.env.iter().filter(|(name, _)| !is_attachment(name)).map(copy).collect()
@@ -105,12 +116,16 @@ fn variables_for(api: &Api, state: &State, old: &AppName, new: &AppName) -> ApiR
 
 /// Starts the databases, and links the apps. Returns the index of the last change.
 async fn finish(api: &Api, mut index: u64, plan: &ClonedProject, with_data: bool) -> ApiResult<u64> {
-    let state = state_at(&api.feed, index).await?;
+    let state = state_at(&api.cluster.feed, index).await?;
     for (old, new) in &plan.databases {
-        state_at(&api.feed, services::set_up_like(api, new, old).await?).await?;
+        state_at(&api.cluster.feed, services::set_up_like(api, new, old).await?).await?;
     }
     for (old, new) in &plan.databases {
-        if with_data { fork::copy_data(api, old, new).await? } else { fork::until_ready(api, new).await? }
+        if with_data {
+            fork::copy_data(&api.cluster, old, new).await?
+        } else {
+            fork::until_ready(&api.cluster, new).await?
+        }
     }
     for (old, new) in &plan.apps {
         let copy = |(name, link): (&String, &Link)| {
@@ -123,10 +138,15 @@ async fn finish(api: &Api, mut index: u64, plan: &ClonedProject, with_data: bool
             replace: true,
             stage: true,
         };
-        index =
-            links::change(Context(api.clone()), Caller::of_the_cluster(), Key::none(), Path(new.clone()), Json(change))
-                .await?
-                .index;
+        index = links::change(
+            Context(api.cluster.clone()),
+            Caller::of_the_cluster(),
+            Key::none(),
+            Path(new.clone()),
+            Json(change),
+        )
+        .await?
+        .index;
     }
     Ok(index)
 }

@@ -57,10 +57,10 @@ pub(super) struct Source {
 }
 
 pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: bool) -> ApiResult<Applied<ProjectPlan>> {
-    check_scopes(caller, &api.feed.snapshot(), &wanted.project)?;
+    check_scopes(caller, &api.cluster.feed.snapshot(), &wanted.project)?;
     let (wanted, sources, files) = pack(api, wanted).await?;
-    let state = api.state_to_seal_by().await?;
-    let plan = Plan::new(api, &state, &wanted, &sources)?;
+    let state = api.cluster.state_to_seal_by().await?;
+    let plan = Plan::new(&api.cluster, &state, &wanted, &sources)?;
     let mut body = describe(&state, &wanted, &plan);
     if body.is_update {
         let unkept = crate::apps::unkept::unkept_files(api, &state).await;
@@ -98,9 +98,9 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
         .await;
         created.map_err(|error| not_replaced(postgres, error))?;
     }
-    let proposed = api.propose_sealed(Key::none().sent_by(caller), |now| {
+    let proposed = api.cluster.propose_sealed(Key::none().sent_by(caller), |now| {
         check_scopes(caller, now, &wanted.project)?;
-        let again = Plan::new(api, now, &wanted, &sources)?;
+        let again = Plan::new(&api.cluster, now, &wanted, &sources)?;
         for service in again.services.values().filter(|_| caller.user().is_some()) {
             service
                 .domains
@@ -114,7 +114,7 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
             project: wanted.project.name.clone(),
             is_group: wanted.is_group,
             services: again.services,
-            variables: handlers::sealed(api, now, &wanted.project.name, &wanted.variables)?,
+            variables: handlers::sealed(&api.cluster, now, &wanted.project.name, &wanted.variables)?,
             local_variables: wanted.local_variables.clone(),
             copies: wanted.project.copies,
             template: wanted.template.clone(),
@@ -126,7 +126,7 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
             Ok(Applied { index, body })
         }
         (Err(error), Some(Postgres { app, .. })) if !error.may_have_been_applied() => {
-            api.propose(Key::none(), command::DestroyApp { name: app.clone() }).await?;
+            api.cluster.propose(Key::none(), command::DestroyApp { name: app.clone() }).await?;
             Err(error)
         }
         (Err(error), _) => Err(error),

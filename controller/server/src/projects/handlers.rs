@@ -11,12 +11,12 @@ use pontoon_model::accounts::Role;
 use pontoon_model::{self as model, ProjectName, Secret, SecretPlace};
 
 use super::convert;
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Query, Snapshot, state_at};
 use crate::rest::paging::{Paged, Paging};
+use crate::rest::{Api, Cluster};
 
 pub(super) fn find<'a>(state: &'a State, name: &ProjectName) -> ApiResult<&'a model::Project> {
     let found = state.project(name).map(|project| &**project);
@@ -56,7 +56,7 @@ pub(crate) async fn show(
 }
 
 pub(crate) async fn change(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     caller: Caller,
     key: Key,
     Path(name): Path<ProjectName>,
@@ -66,17 +66,17 @@ pub(crate) async fn change(
         caller.check_admin("")?;
     }
     body.set.iter().try_for_each(|(name, value)| check_env_value(name, value))?;
-    api.require_level(level::PROJECTS, "a project").await?;
+    cluster.require_level(level::PROJECTS, "a project").await?;
     let change = |state: &State| {
         caller.check_project(state, &name)?;
         if body.set.is_empty() && body.grant.is_empty() {
             find(state, &name)?;
         }
-        let set = sealed(&api, state, &name, &body.set)?.into_iter().map(|(name, value)| (name, Some(value)));
+        let set = sealed(&cluster, state, &name, &body.set)?.into_iter().map(|(name, value)| (name, Some(value)));
         let variables = set.chain(body.unset.iter().map(|name| (name.clone(), None))).collect();
         let copies = sharing(state, &name).map(|app| {
             caller.check_app(&app.name, Role::Developer)?;
-            Ok((app.name.clone(), crate::apps::env::sealed(&api, state, &app.name, &body.set)?))
+            Ok((app.name.clone(), crate::apps::env::sealed(&cluster, state, &app.name, &body.set)?))
         });
         Ok(command::ChangeProject {
             copies: copies.collect::<ApiResult<_>>()?,
@@ -86,9 +86,9 @@ pub(crate) async fn change(
             revoke: body.revoke.clone(),
         })
     };
-    let before = api.newest_state().await?;
-    let Applied { index, body: changed } = api.propose_sealed(key, change).await?.into();
-    let after = state_at(&api.feed, index).await?;
+    let before = cluster.newest_state().await?;
+    let Applied { index, body: changed } = cluster.propose_sealed(key, change).await?.into();
+    let after = state_at(&cluster.feed, index).await?;
     let mut answer = ProjectChanged { changed, restarted: BTreeMap::new(), overridden: BTreeMap::new() };
     for app in sharing(&after, &name) {
         let started = after.deployments().filter(|row| row.app == app.name && before.deployment(row.id).is_none());
@@ -113,32 +113,32 @@ pub(crate) async fn create(
     key: Key,
     Json(NamedProject { project }): Json<NamedProject>,
 ) -> ApiResult<Applied<Changed>> {
-    api.require_level(level::PROJECTS, "a project").await?;
-    api.change(key, command::CreateProject { project, copy: None }).await
+    api.cluster.require_level(level::PROJECTS, "a project").await?;
+    api.cluster.change(key, command::CreateProject { project, copy: None }).await
 }
 
 pub(crate) async fn set_quota(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(project): Path<ProjectName>,
     Json(quota): Json<model::Quota>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, command::SetQuota { project, quota }).await
+    cluster.change(key, command::SetQuota { project, quota }).await
 }
 
 pub(crate) async fn env(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     caller: Caller,
     Path(name): Path<ProjectName>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<BTreeMap<String, String>>> {
     caller.check_project_if_any(&state, &name)?;
     find(&state, &name)?;
-    variables(&api, &state, &name).map(Json)
+    variables(&cluster, &state, &name).map(Json)
 }
 
 pub(crate) async fn cancel(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     caller: Caller,
     key: Key,
     Path(project): Path<ProjectName>,
@@ -146,7 +146,7 @@ pub(crate) async fn cancel(
 ) -> ApiResult<Applied<Changed>> {
     caller.check_project(&state, &project)?;
     find(&state, &project)?;
-    api.change(key, command::CancelProjectDeploy { project }).await
+    cluster.change(key, command::CancelProjectDeploy { project }).await
 }
 
 pub(crate) async fn destroy(
@@ -160,8 +160,8 @@ pub(crate) async fn destroy(
             "the apps of {project} are destroyed one by one, with `pontoon app destroy`"
         )));
     }
-    api.require_level(level::PROJECTS, "a project").await?;
-    api.change(key, command::DestroyProject { project, volumes }).await
+    api.cluster.require_level(level::PROJECTS, "a project").await?;
+    api.cluster.change(key, command::DestroyProject { project, volumes }).await
 }
 
 fn place(project: &ProjectName, name: &str) -> SecretPlace {
@@ -169,19 +169,23 @@ fn place(project: &ProjectName, name: &str) -> SecretPlace {
 }
 
 /// Empty if there is no such project.
-pub(super) fn variables(api: &Api, state: &State, project: &ProjectName) -> ApiResult<BTreeMap<String, String>> {
+pub(super) fn variables(
+    cluster: &Cluster,
+    state: &State,
+    project: &ProjectName,
+) -> ApiResult<BTreeMap<String, String>> {
     let all = state.project(project).into_iter().flat_map(|row| &row.variables);
-    all.map(|(name, value)| Ok((name.clone(), api.sealing.open_one(&place(project, name), value)?))).collect()
+    all.map(|(name, value)| Ok((name.clone(), cluster.sealing.open_one(&place(project, name), value)?))).collect()
 }
 
 pub(super) fn sealed(
-    api: &Api,
+    cluster: &Cluster,
     state: &State,
     project: &ProjectName,
     values: &BTreeMap<String, String>,
 ) -> ApiResult<BTreeMap<String, Secret>> {
     let seal = |(name, value): (&String, &String)| {
-        Ok((name.clone(), api.sealing.seal(state.trust(), &place(project, name), value)?))
+        Ok((name.clone(), cluster.sealing.seal(state.trust(), &place(project, name), value)?))
     };
     values.iter().map(seal).collect()
 }

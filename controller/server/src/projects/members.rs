@@ -8,12 +8,12 @@ use pontoon_model::ProjectName;
 use pontoon_model::accounts::{Email, Role};
 
 use super::handlers::find;
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::ApiResult;
 use crate::rest::extract::{Json, Key, Path, Snapshot};
 use crate::rest::paging::{Paged, Paging};
+use crate::rest::{Api, Cluster};
 
 pub(crate) async fn list(
     caller: Caller,
@@ -42,16 +42,16 @@ pub(crate) async fn set(
     Path(member): Path<(ProjectName, Email)>,
     Json(SetMember { role }): Json<SetMember>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, command(&caller, member, Some(role))?).await
+    api.cluster.change(key, command(&caller, member, Some(role))?).await
 }
 
 pub(crate) async fn remove(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     caller: Caller,
     key: Key,
     Path(member): Path<(ProjectName, Email)>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, command(&caller, member, None)?).await
+    cluster.change(key, command(&caller, member, None)?).await
 }
 
 /// A cluster admin may leave a project without an admin of its own.

@@ -15,7 +15,7 @@ use super::deploy::{Source, Wanted};
 use crate::apps::env::place;
 use crate::apps::handlers::set_scale;
 use crate::apps::releases::removes_web;
-use crate::rest::Api;
+use crate::rest::Cluster;
 use crate::rest::error::{ApiError, ApiResult};
 
 /// Services that start together may exit until the others are up. These restarts take about a minute.
@@ -29,12 +29,13 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn new(api: &Api, state: &State, wanted: &Wanted, sources: &[Source]) -> ApiResult<Self> {
+    pub(super) fn new(cluster: &Cluster, state: &State, wanted: &Wanted, sources: &[Source]) -> ApiResult<Self> {
         let (mut changes, mut steps) = (BTreeMap::<String, Vec<String>>::new(), Vec::new());
         for (service, source) in wanted.project.services.iter().zip(sources) {
             check_app(state, &wanted.project, service, &source.detected)?;
             check_renamed(state, wanted, service)?;
-            let change = change_of(api, state, wanted, service, source).map_err(|error| error.within(&service.name))?;
+            let change =
+                change_of(cluster, state, wanted, service, source).map_err(|error| error.within(&service.name))?;
             let mut own = differences(state, service, &change);
             own.extend((wanted.pulls && own.is_empty()).then(|| "its image is pulled again".into()));
             let is_deployed = |name: &String| changes.get(name).is_some_and(|changes| !changes.is_empty());
@@ -118,7 +119,7 @@ fn build(service: &Service, source: &Source, start_retries: u32, pulls: bool) ->
 }
 
 fn change_of(
-    api: &Api,
+    cluster: &Cluster,
     state: &State,
     wanted: &Wanted,
     service: &Service,
@@ -128,7 +129,7 @@ fn change_of(
     let seal = |(name, value): (&String, &String)| {
         check_env_value(name, value)?;
         let known = app.and_then(|app| app.env.get(name));
-        Ok((name.clone(), api.sealing.seal_like(state.trust(), &place(&service.app, name), value, known)?))
+        Ok((name.clone(), cluster.sealing.seal_like(state.trust(), &place(&service.app, name), value, known)?))
     };
     // What the file does not say gets a default once, and is then left to `pontoon scale`.
     let mut first = Scale::default_of(&service.process);

@@ -20,13 +20,13 @@ use super::upload::{self, GitSources};
 use super::{catalogues, convert, deploy, handlers, refused};
 use crate::builds::download::Downloads;
 use crate::builds::source::permit;
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{CaughtUp, Json, Key, Path, Query, Snapshot};
 use crate::rest::params::check_name;
 use crate::rest::worker::on_worker;
+use crate::rest::{Api, Cluster};
 
 /// Catalogues that one search downloads at the same time.
 const AT_ONCE: usize = 4;
@@ -45,19 +45,19 @@ pub(crate) async fn put_source(
     Json(PutTemplateSource { url }): Json<PutTemplateSource>,
 ) -> ApiResult<Applied<Changed>> {
     check_name("source", &name)?;
-    api.require_level(level::PROJECTS, "a template").await?;
+    api.cluster.require_level(level::PROJECTS, "a template").await?;
     let _permit = permit(&api)?;
     catalogues::read(&downloads, &name, &url).await?;
-    api.change(key, command::SetTemplateSource { name, url: Some(catalogues::url_of(&url)?.into()) }).await
+    api.cluster.change(key, command::SetTemplateSource { name, url: Some(catalogues::url_of(&url)?.into()) }).await
 }
 
 pub(crate) async fn remove_source(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(name): Path<String>,
 ) -> ApiResult<Applied<Changed>> {
-    api.require_level(level::PROJECTS, "a template").await?;
-    api.change(key, command::SetTemplateSource { name, url: None }).await
+    cluster.require_level(level::PROJECTS, "a template").await?;
+    cluster.change(key, command::SetTemplateSource { name, url: None }).await
 }
 
 pub(crate) async fn search(
@@ -69,7 +69,8 @@ pub(crate) async fn search(
     let (_permit, words) = (permit(&api)?, search.unwrap_or_default());
     let downloads = &downloads;
     let read = |(name, url): (String, String)| async move { catalogues::read(downloads, &name, &url).await };
-    let mut all = futures_util::stream::iter(api.feed.look(State::template_sources)).map(read).buffered(AT_ONCE);
+    let mut all =
+        futures_util::stream::iter(api.cluster.feed.look(State::template_sources)).map(read).buffered(AT_ONCE);
     let mut found = FoundTemplates { templates: Vec::new(), errors: Vec::new() };
     while let Some(catalogue) = all.next().await {
         match catalogue {
@@ -105,15 +106,15 @@ pub(crate) async fn deploy(
 ) -> ApiResult<Applied<ProjectPlan>> {
     caller.check_role(&name, Role::Admin)?;
     body.set.iter().try_for_each(|(name, value)| check_env_value(name, value))?;
-    api.require_level(level::PROJECTS, "a template").await?;
-    let (_permit, state) = (permit(&api)?, api.state_to_seal_by().await?);
+    api.cluster.require_level(level::PROJECTS, "a template").await?;
+    let (_permit, state) = (permit(&api)?, api.cluster.state_to_seal_by().await?);
     let origin = origin(&state, &name, &body)?;
     let (_, definition) = catalogues::find(&sources.downloads, &state, &body.source, &body.template).await?;
     let digest = definition.digest();
     if body.digest.is_some_and(|seen| seen != digest) {
         return Err(ApiError::conflict("the template has just changed in its catalogue; try again"));
     }
-    let mut values = handlers::variables(&api, &state, &name)?;
+    let mut values = handlers::variables(&api.cluster, &state, &name)?;
     values.extend(body.set.clone());
     let (filling, given) =
         (Filling { project: name.clone(), values, domains: origin.domains.clone() }, body.set.clone());

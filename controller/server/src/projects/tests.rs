@@ -27,10 +27,10 @@ async fn cluster() -> Fixture {
         capacity: Capacity::default(),
         runtime: RuntimeKind::Docker,
     };
-    api.api.propose(Key::none(), host).await.unwrap();
+    api.api.cluster.propose(Key::none(), host).await.unwrap();
     let facts = HostFacts { privileged: true, ..HostFacts::default() };
     let described = command::DescribeHost { host: parsed("nas"), incarnation: Incarnation(1), facts };
-    api.api.propose(Key::none(), described).await.unwrap();
+    api.api.cluster.propose(Key::none(), described).await.unwrap();
     api
 }
 
@@ -198,7 +198,7 @@ async fn apps_with_volumes_of_their_own_are_not_held_to_the_rules_of_groups() {
     let app: pontoon_model::AppName = parsed("wiki-db");
     api.run(create_app(&app)).await;
     api.run(call::change_labels(&app, &from_json(json!({"set": {Project::LABEL: "wiki"}})))).await;
-    api.api.propose(Key::none(), command::PlaceVolumes { app, host: parsed("nas") }).await.unwrap();
+    api.api.cluster.propose(Key::none(), command::PlaceVolumes { app, host: parsed("nas") }).await.unwrap();
     assert_eq!(code(&upload(&api, TOKEN, "", files).await), (200, "no error"));
     assert_eq!(api.state().project(&parsed("wiki")).unwrap().group, None);
 }

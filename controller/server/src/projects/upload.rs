@@ -33,16 +33,16 @@ pub(crate) async fn deploy(
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<Applied<ProjectPlan>> {
-    let allowed = api.feed.look(|state| caller.check_project_if_any(state, &name));
+    let allowed = api.cluster.feed.look(|state| caller.check_project_if_any(state, &name));
     let (_permit, mut incoming) = source::receive(&api, allowed, &headers, body).await?;
     let path = incoming.flushed().await?.to_owned();
     let mut upload = on_worker(move || Upload::read(&path, file.as_deref()).map_err(refused)).await?;
     drop(incoming);
-    api.require_level(level::PROJECTS, "a compose file").await?;
-    let state = api.state_to_seal_by().await?;
+    api.cluster.require_level(level::PROJECTS, "a compose file").await?;
+    let state = api.cluster.state_to_seal_by().await?;
     caller.check_project_if_any(&state, &name)?;
     check_no_template(&state, &name)?;
-    let mut variables = handlers::variables(&api, &state, &name)?;
+    let mut variables = handlers::variables(&api.cluster, &state, &name)?;
     variables.append(&mut upload.settings.variables);
     let is_of_cli = upload.is_of_cli;
     let mut wanted = load(&state, &sources, upload, Options::new(name, variables)).await?;

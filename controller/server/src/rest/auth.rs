@@ -100,7 +100,7 @@ pub(crate) async fn authenticate(api: &Api, headers: &HeaderMap, from: IpAddr) -
         }
     };
     // Compared with the cluster's time, by which it was set.
-    if token.expires_at.is_some() && token.is_expired(api.feed.now()) {
+    if token.expires_at.is_some() && token.is_expired(api.cluster.feed.now()) {
         let message = match token.session {
             Some(_) => "the session has expired; run `pontoon login` again",
             None => "the token has expired; ask an admin for another (`pontoon token create`)",
@@ -111,12 +111,12 @@ pub(crate) async fn authenticate(api: &Api, headers: &HeaderMap, from: IpAddr) -
     if token.is_use_news(now) {
         api.uses.note(token.id, now);
     }
-    Ok(api.feed.look(|state| Caller::new(token, from, state)))
+    Ok(api.cluster.feed.look(|state| Caller::new(token, from, state)))
 }
 
 fn find(api: &Api, hash: &Digest) -> TokenLookup {
     // Only if the token is not found, check whether there are any, so that nearly every request needs a single lookup.
-    let found = api.feed.look(|state| state.api_token_of(hash).cloned().ok_or_else(|| state.has_api_tokens()));
+    let found = api.cluster.feed.look(|state| state.api_token_of(hash).cloned().ok_or_else(|| state.has_api_tokens()));
     let has_tokens = match found {
         Ok(token) => return TokenLookup::Token(token),
         Err(has_tokens) => has_tokens,
@@ -126,7 +126,7 @@ fn find(api: &Api, hash: &Digest) -> TokenLookup {
     };
     // A voter knows every token that was committed before it became one. Other controllers may not know of a
     // revocation.
-    let caught_up = api.feed.look(State::index) >= api.consensus.recovered_at();
+    let caught_up = api.cluster.feed.look(State::index) >= api.consensus.recovered_at();
     if caught_up && api.consensus.peers().is_voter() {
         return TokenLookup::Token(first.clone());
     }
@@ -137,7 +137,7 @@ fn find(api: &Api, hash: &Digest) -> TokenLookup {
 async fn find_again(api: &Api, hash: &Digest) -> TokenLookup {
     let look = async {
         let index = api.consensus.reads().index().await.ok()?;
-        state_at(&api.feed, index).await.ok()
+        state_at(&api.cluster.feed, index).await.ok()
     };
     // Look again even after a timeout: the state may have moved on.
     let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, look).await;
@@ -156,7 +156,9 @@ impl Api {
                 tokio::time::sleep(RECHECK_EVERY).await;
                 let hash = caller.token().hash;
                 let TokenLookup::Token(token) = find(&api, &hash) else { return };
-                if token.is_expired(api.feed.now()) || !api.feed.look(|state| caller.keeps_access(&token, state)) {
+                if token.is_expired(api.cluster.feed.now())
+                    || !api.cluster.feed.look(|state| caller.keeps_access(&token, state))
+                {
                     return;
                 }
             }

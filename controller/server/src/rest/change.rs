@@ -8,7 +8,7 @@ use pontoon_core::command::{ActAs, IfUnchanged};
 use pontoon_core::{Command, KeyedCommand, Outcome, Reply, State};
 use serde::Serialize;
 
-use super::Api;
+use super::Cluster;
 use super::error::{ApiError, ApiResult};
 use super::extract::{Json, Key, state_at};
 use super::index_header::{INDEX_HEADER, index_value};
@@ -27,10 +27,10 @@ impl<T: Serialize> IntoResponse for Applied<T> {
     }
 }
 
-impl Api {
+impl Cluster {
     /// A state with every change that was acknowledged before this call, by any controller.
     pub(crate) async fn newest_state(&self) -> ApiResult<std::sync::Arc<State>> {
-        state_at(&self.feed, self.consensus.reads().index().await?).await
+        state_at(&self.feed, self.reads.index().await?).await
     }
 
     /// Proposes a command and waits until it is applied by some controller. A rejection becomes an error.

@@ -181,7 +181,7 @@ where
         if consistency == Some(Consistency::Linearizable) {
             index = index.max(api.consensus.reads().index().await?);
         }
-        let state = state_at(&api.feed, index).await?;
+        let state = state_at(&api.cluster.feed, index).await?;
         if let Some(read_index) = parts.extensions.get::<ReadIndex>() {
             read_index.note(state.index());
         }

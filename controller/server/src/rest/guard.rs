@@ -104,7 +104,7 @@ where
             // Cheap clones; only the audit log's writer copies the data.
             let change = self.changes.then(|| (request.method().clone(), request.uri().clone()));
             let permit = || if self.changes { api.limits.change().map(Some) } else { Ok(None) };
-            let allowed = api.feed.look(|state| caller.check(state, self.needs, request.uri().path()));
+            let allowed = api.cluster.feed.look(|state| caller.check(state, self.needs, request.uri().path()));
             let allowed =
                 allowed.and_then(|()| match request.headers().contains_key(REVISION_HEADER) && !self.takes_revision {
                     true => Err(super::error::ApiError::invalid(
@@ -136,7 +136,7 @@ where
                 });
             }
             if wants_controllers {
-                api.feed.look(|state| controllers_header::add(state, &mut answer));
+                api.cluster.feed.look(|state| controllers_header::add(state, &mut answer));
             }
             answer
         })

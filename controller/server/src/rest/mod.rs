@@ -5,6 +5,7 @@
 pub(crate) mod auth;
 pub(crate) mod caller;
 pub(crate) mod change;
+mod cluster;
 mod controllers_header;
 pub(crate) mod error;
 pub(crate) mod extract;
@@ -31,7 +32,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use pontoon_consensus::joining::members::Members;
-use pontoon_consensus::{Consensus, Leadership, Proposer, StateFeed};
+use pontoon_consensus::{Consensus, Leadership};
 use pontoon_kit::CancellationToken;
 use pontoon_model::{ApiToken, ControllerName};
 use tokio::sync::watch;
@@ -41,13 +42,13 @@ use crate::blobs::{BlobStore, Fetcher, Replicator};
 use crate::history::History;
 use crate::leader::WaitReasons;
 use crate::network::Network;
-use crate::sealing::SealingKeys;
 use crate::sessions::requests::RequestStats;
 use crate::sessions::usage::UsageReports;
 use crate::sessions::{ConnectedMachines, Heartbeats, Logs, Tails, Terminals, Tunnels};
 use token_uses::TokenUses;
 
 pub use auth::TokenHash;
+pub use cluster::Cluster;
 pub(crate) use error::code_of;
 pub use failures::Failures;
 pub use limits::Limits;
@@ -103,8 +104,7 @@ pub struct ApiParts {
     /// Changes the membership.
     pub(crate) members: Members,
     pub data_dir: PathBuf,
-    pub feed: StateFeed,
-    pub proposer: Proposer,
+    pub cluster: Cluster,
     pub leadership: watch::Receiver<Leadership>,
     pub store: BlobStore,
     /// Fetches sources that this controller lacks.
@@ -137,7 +137,5 @@ pub struct ApiParts {
     pub acme_by_dns: bool,
     /// Whether this controller is configured as a voter.
     pub voter: bool,
-    /// Encrypts secrets that are set, and decrypts those that are shown.
-    pub sealing: SealingKeys,
     pub shutdown: CancellationToken,
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use pontoon_core::{Command, Reply, State, level};
 use tokio::time::timeout;
 
-use super::Api;
+use super::Cluster;
 use super::error::{ApiError, ApiResult};
 use super::extract::{Key, state_at};
 use crate::sealing::{SealError, WithToken};
@@ -21,7 +21,7 @@ const LEVEL_TIMEOUT: Duration = Duration::from_secs(8);
 /// Number of tries if the sealing key is replaced at the same time.
 const TRIES: usize = 3;
 
-impl Api {
+impl Cluster {
     /// Proposes the command that `make` builds from a state, whose newest key its values must be sealed with.
     pub(crate) async fn propose_sealed<C: Into<Command>>(
         &self,
@@ -69,7 +69,7 @@ impl Api {
     /// A state with every change that was acknowledged before, and with the key to seal with. There is no key while
     /// members of an older version could not read sealed values; then values stay plain until all can.
     pub(crate) async fn state_to_seal_by(&self) -> ApiResult<Arc<State>> {
-        let index = self.consensus.reads().index().await?;
+        let index = self.reads.index().await?;
         let state = state_at(&self.feed, index).await?;
         if state.trust().sealing_key().is_some() {
             return Ok(state);

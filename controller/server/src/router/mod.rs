@@ -15,15 +15,15 @@ use pontoon_api::Endpoint;
 
 use crate::builds::download::Downloads;
 use crate::builds::git::Repositories;
-use crate::data::{backup, volumes};
+use crate::data::{self, backup, volumes};
 use crate::observability::problems::ProblemTimes;
-use crate::observability::{log_drain, webhook};
+use crate::observability::{self, log_drain, webhook};
 use crate::rest::guard::route;
-use crate::rest::{Api, Rest, error};
-use crate::scaling::autoscale::ScalingStatuses;
-use crate::scaling::{autoscale, pools};
-use crate::traffic::acme;
-use crate::{access, accounts, apps, builds, data, git_sync, machines, observability, projects, traffic};
+use crate::rest::{Api, Cluster, Rest, error};
+use crate::scaling::autoscale::{self, ScalingStatuses};
+use crate::scaling::pools;
+use crate::traffic::{self, acme};
+use crate::{access, accounts, apps, builds, git_sync, machines, projects};
 
 /// [`Api`], and what features keep for themselves. A handler extracts the parts that it needs, never the whole.
 pub(crate) struct Shared {
@@ -47,6 +47,12 @@ macro_rules! extractable {
 
 extractable!(api: Api, scaling: ScalingStatuses, repositories: Repositories, downloads: Downloads, problem_times: ProblemTimes);
 extractable!(guesses: accounts::Guesses);
+
+impl FromRef<Arc<Shared>> for Cluster {
+    fn from_ref(shared: &Arc<Shared>) -> Self {
+        shared.api.cluster.clone()
+    }
+}
 
 impl FromRef<Arc<Shared>> for projects::upload::GitSources {
     fn from_ref(shared: &Arc<Shared>) -> Self {

@@ -26,5 +26,5 @@ pub(crate) async fn change(
     Path(app): Path<AppName>,
     Json(Note { note }): Json<Note>,
 ) -> ApiResult<impl IntoResponse> {
-    api.change(key, command::NextLevelProbe { app, note }).await
+    api.cluster.change(key, command::NextLevelProbe { app, note }).await
 }

@@ -15,22 +15,22 @@ pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, config: &Config, 
     runner.add(Autoscaler {
         own: api.consensus.id(),
         peers: api.consensus.peers(),
-        feed: api.feed.clone(),
-        proposer: api.proposer.clone(),
+        feed: api.cluster.feed.clone(),
+        proposer: api.cluster.proposer.clone(),
         requests: api.requests.clone(),
         usage: api.usage.clone(),
         history: api.history.clone(),
         statuses,
     });
     runner.add(MetricCommands {
-        feed: api.feed.clone(),
-        proposer: api.proposer.clone(),
+        feed: api.cluster.feed.clone(),
+        proposer: api.cluster.proposer.clone(),
         terminals: api.terminals.clone(),
     });
     runner.add(PoolKeeper {
-        feed: api.feed.clone(),
-        proposer: api.proposer.clone(),
-        sealing: api.sealing.clone(),
+        feed: api.cluster.feed.clone(),
+        proposer: api.cluster.proposer.clone(),
+        sealing: api.cluster.sealing.clone(),
         wait_reasons: api.wait_reasons.clone(),
         plain_http: config.rest_tls.is_none(),
     });

@@ -7,7 +7,7 @@ use pontoon_core::command::SetAccess;
 use pontoon_kit::password;
 use pontoon_model::{self as model, AppLimits, AppName, Login};
 
-use crate::rest::Api;
+use crate::rest::Cluster;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
 use crate::rest::params::find_app;
@@ -22,7 +22,7 @@ pub(crate) async fn show(Path(app): Path<AppName>, Snapshot(state): Snapshot) ->
 }
 
 pub(crate) async fn change(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(app): Path<AppName>,
     Json(change): Json<ChangeAccess>,
@@ -37,13 +37,13 @@ pub(crate) async fn change(
         None => None,
     };
     // At least as new as any change that was acknowledged before.
-    let state = api.newest_state().await?;
+    let state = cluster.newest_state().await?;
     find_app(&state, &app)?;
     let (mut access, seen): (model::Access, u64) = state.edge().access_of(&app);
     access.members = members.unwrap_or(access.members);
     access.www = www.unwrap_or(access.www);
     access.login = login.unwrap_or(access.login);
-    api.change(key, SetAccess { app, access, after: Some(version.unwrap_or(seen)) }).await
+    cluster.change(key, SetAccess { app, access, after: Some(version.unwrap_or(seen)) }).await
 }
 
 pub(crate) async fn limits(Path(app): Path<AppName>, Snapshot(state): Snapshot) -> ApiResult<Json<AppLimits>> {
@@ -52,16 +52,16 @@ pub(crate) async fn limits(Path(app): Path<AppName>, Snapshot(state): Snapshot) 
 }
 
 pub(crate) async fn set_limits(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(app): Path<AppName>,
     Json(limits): Json<AppLimits>,
 ) -> ApiResult<impl IntoResponse> {
-    let state = api.newest_state().await?;
+    let state = cluster.newest_state().await?;
     find_app(&state, &app)?;
     let (access, seen): (model::Access, u64) = state.edge().access_of(&app);
     let limits = Some(limits).filter(|limits| *limits != AppLimits::default());
-    api.change(key, SetAccess { app, access: model::Access { limits, ..access }, after: Some(seen) }).await
+    cluster.change(key, SetAccess { app, access: model::Access { limits, ..access }, after: Some(seen) }).await
 }
 
 /// Parses `USER:PASSWORD` and hashes the password. The error does not quote the input.

@@ -17,13 +17,13 @@ use serde_json::Value;
 
 use super::acme::handlers::by_host;
 use crate::certificate_chain;
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Query, Snapshot};
 use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::find_app;
+use crate::rest::{Api, Cluster};
 
 /// Number of tries for a change of settings that conflicts with others.
 const TRIES: usize = 5;
@@ -57,15 +57,15 @@ pub(crate) async fn add_domain(
 ) -> ApiResult<impl IntoResponse> {
     let domain = parse(&domain)?;
     domain.check_reachable().map_err(|error| ApiError::invalid(error.to_string()))?;
-    api.feed.look(|state| check_host(state, &caller, &app, &domain))?;
-    if api.feed.look(|state| state.app(&app).is_some() && default_host_of(state, &app) == domain.host()) {
+    api.cluster.feed.look(|state| check_host(state, &caller, &app, &domain))?;
+    if api.cluster.feed.look(|state| state.app(&app).is_some() && default_host_of(state, &app) == domain.host()) {
         return Err(ApiError::new(
             ErrorCode::Conflict,
             format!("{} is the default host name of {app}; choose another host name", domain.host()),
         ));
     }
-    let already = api.feed.look(|state| state.edge().domain(&domain).is_some_and(|row| row.app == app));
-    let Applied { index, body: changed } = api.change(key, command::AddDomain { app, domain }).await?;
+    let already = api.cluster.feed.look(|state| state.edge().domain(&domain).is_some_and(|row| row.app == app));
+    let Applied { index, body: changed } = api.cluster.change(key, command::AddDomain { app, domain }).await?;
     Ok(Applied { index, body: DomainAdded { changed, already } })
 }
 
@@ -103,7 +103,7 @@ pub(crate) async fn remove_domain(
     Path(app): Path<AppName>,
     Query(DomainQuery { domain }): Query<DomainQuery>,
 ) -> ApiResult<impl IntoResponse> {
-    api.change(key, command::RemoveDomain { app, domain: parse(&domain)? }).await
+    api.cluster.change(key, command::RemoveDomain { app, domain: parse(&domain)? }).await
 }
 
 pub(crate) async fn set_base_domain(
@@ -112,7 +112,7 @@ pub(crate) async fn set_base_domain(
     Json(SetBaseDomain { base_domain }): Json<SetBaseDomain>,
 ) -> ApiResult<impl IntoResponse> {
     parse(&base_domain)?.check_base().map_err(|error| ApiError::invalid(error.to_string()))?;
-    api.change(key, command::ChangeSettings { base_domain }).await
+    api.cluster.change(key, command::ChangeSettings { base_domain }).await
 }
 
 fn parse(domain: &str) -> ApiResult<model::Domain> {
@@ -126,7 +126,7 @@ pub(crate) async fn traffic(Path(app): Path<AppName>, Snapshot(state): Snapshot)
 }
 
 pub(crate) async fn change_traffic(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(app): Path<AppName>,
     Json(mut changes): Json<ChangeTraffic>,
@@ -140,12 +140,12 @@ pub(crate) async fn change_traffic(
     loop {
         tries += 1;
         // At least as new as any change that was acknowledged before.
-        let state = api.newest_state().await?;
+        let state = cluster.newest_state().await?;
         find_app(&state, &app)?;
         let (now, version) = state.edge().traffic_of(&app);
         let traffic = merge(&now, &changes)?;
         let after = Some(given_version.unwrap_or(version));
-        let changed = api.change(key, command::SetTraffic { app: app.clone(), traffic, after }).await;
+        let changed = cluster.change(key, command::SetTraffic { app: app.clone(), traffic, after }).await;
         // A request without `version` changes only the settings that it names, whatever the others are, so try again.
         // Not with an idempotency key, which would get the same answer.
         match changed {
@@ -198,7 +198,7 @@ pub(crate) async fn certificates(
 }
 
 pub(crate) async fn put_certificate(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Json(body): Json<PutCertificate>,
 ) -> ApiResult<impl IntoResponse> {
@@ -208,20 +208,20 @@ pub(crate) async fn put_certificate(
     let place = SecretPlace::Certificate(certificate.fingerprint);
     let change = |state: &State| {
         let known = state.edge().certificate(&certificate.fingerprint).map(|row| &row.key);
-        let key = api.sealing.seal_like(state.trust(), &place, &certificate.key.0, known)?;
+        let key = cluster.sealing.seal_like(state.trust(), &place, &certificate.key.0, known)?;
         Ok(command::PutCertificate { certificate: model::Certificate { key, ..certificate.clone() } })
     };
-    let (_, index) = api.propose_sealed(key, change).await?;
+    let (_, index) = cluster.propose_sealed(key, change).await?;
     Ok(Applied { index, body })
 }
 
 pub(crate) async fn remove_certificate(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(fingerprint): Path<String>,
 ) -> ApiResult<impl IntoResponse> {
     let fingerprint: Digest = fingerprint.parse().map_err(ApiError::invalid)?;
-    api.change(key, command::RemoveCertificate { fingerprint }).await
+    cluster.change(key, command::RemoveCertificate { fingerprint }).await
 }
 
 fn to_response(row: &model::Certificate) -> Certificate {

@@ -21,14 +21,18 @@ use edge_keys::EdgeKeyRotator;
 
 pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, config: &Config, memory: LeaderMemory) {
     runner.add(DnsUpdater::new(api, config.dns_failover.clone(), memory));
-    runner.add(EdgeKeyRotator { feed: api.feed.clone(), proposer: api.proposer.clone(), sealing: api.sealing.clone() });
+    runner.add(EdgeKeyRotator {
+        feed: api.cluster.feed.clone(),
+        proposer: api.cluster.proposer.clone(),
+        sealing: api.cluster.sealing.clone(),
+    });
     runner.add(CertificateOrders {
         own: api.consensus.id(),
         peers: api.consensus.peers(),
-        feed: api.feed.clone(),
-        proposer: api.proposer.clone(),
+        feed: api.cluster.feed.clone(),
+        proposer: api.cluster.proposer.clone(),
         heartbeats: api.heartbeats.clone(),
-        sealing: api.sealing.clone(),
+        sealing: api.cluster.sealing.clone(),
         dns: config.acme_dns_hook.clone().map(DnsHook::new),
     });
 }

@@ -7,12 +7,12 @@ use pontoon_api::traffic::ports::{AddPort, Port, PortAt};
 use pontoon_core::{State, command};
 use pontoon_model::{AppName, PortRow, PortSettings, ProcessName};
 
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Query, Snapshot, state_at};
 use crate::rest::paging::{Paged, Paging};
+use crate::rest::{Api, Cluster};
 
 pub(crate) async fn list(
     Context(api): Context<Api>,
@@ -51,21 +51,21 @@ pub(crate) async fn add(
         connections: body.connections.unwrap_or(defaults.connections),
     };
     let command = command::AddPort { app: app.clone(), process: process.clone(), port: body.port, range, settings };
-    let (_, index) = api.propose(key, command).await?;
-    let state = state_at(&api.feed, index).await?;
+    let (_, index) = api.cluster.propose(key, command).await?;
+    let state = state_at(&api.cluster.feed, index).await?;
     let row = state.edge().port_of(&app, &process);
     let row = row.ok_or_else(|| ApiError::unavailable("the port was removed again just now"))?;
     Ok(Applied { index, body: to_response(&api, &state, row) })
 }
 
 pub(crate) async fn remove(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path((app, port)): Path<(AppName, String)>,
 ) -> ApiResult<impl IntoResponse> {
     let port =
         port.parse().map_err(|_| ApiError::invalid(format!("{port:?} is not a port: use a number up to 65535")))?;
-    api.change(key, command::RemovePort { app, port }).await
+    cluster.change(key, command::RemovePort { app, port }).await
 }
 
 fn to_response(api: &Api, state: &State, row: &PortRow) -> Port {

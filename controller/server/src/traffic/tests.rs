@@ -194,7 +194,7 @@ async fn acme_is_configured_and_no_response_contains_a_key() {
         let order = pontoon_model::OrderRow { host: host.into(), trouble, begun_at, next_try };
         pontoon_core::Command::from(pontoon_core::command::NoteOrder { host: host.into(), order: Some(order) })
     };
-    api.api.propose_all(Key::none(), vec![failed("a.example")]).await.unwrap();
+    api.api.cluster.propose_all(Key::none(), vec![failed("a.example")]).await.unwrap();
     let waits = &shown().await["names"][1];
     assert_eq!((&waits["error"], &waits["next"]), (&json!("why not"), &json!(u64::MAX)));
     let other = api.run(call::retry_orders(&from_json(json!({"host": "b.example"})))).await;

@@ -13,7 +13,7 @@ impl Fixture {
     /// Destroys an app and creates another with its name, a millisecond of the cluster's time later.
     pub(crate) async fn recreate(&self, app: &str) {
         assert_eq!(self.run(call::destroy_app(&parsed(app))).await.0, 200);
-        self.api.feed.run_ahead(Duration::from_millis(1));
+        self.api.cluster.feed.run_ahead(Duration::from_millis(1));
         assert_eq!(self.run(create_app(app)).await.0, 200);
     }
 }

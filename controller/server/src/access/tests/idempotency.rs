@@ -58,7 +58,7 @@ async fn a_different_request_with_the_same_key_is_applied_and_a_retry_is_not() {
 #[tokio::test]
 async fn a_retry_of_a_request_from_before_the_upgrade_is_not_applied_again() {
     let api = upgraded().await;
-    api.api.propose(Key::unscoped(KEY), command::CreateApp { name: "once".parse().unwrap() }).await.unwrap();
+    api.api.cluster.propose(Key::unscoped(KEY), command::CreateApp { name: "once".parse().unwrap() }).await.unwrap();
     assert_eq!(keyed(&api, TOKEN, "POST /v1/apps", r#"{"name": "once"}"#).await.0, 200, "not a conflict");
 }
 

@@ -36,7 +36,7 @@ async fn of_two_changes_with_one_revision_exactly_one_is_applied_and_may_be_retr
     api.person("dev", json!({})).await;
     let (incarnation, capacity, runtime) = (Incarnation(1), Capacity::default(), RuntimeKind::Docker);
     let host = RegisterHost { name: parsed("shop"), site: parsed("east"), incarnation, capacity, runtime };
-    api.api.propose(Key::none(), host).await.unwrap();
+    api.api.cluster.propose(Key::none(), host).await.unwrap();
     let read = async |token| {
         api.ok(token, call::show_operations(&from_json(json!({"app": "shop", "project": "team"})))).await.revisions
     };

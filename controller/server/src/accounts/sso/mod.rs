@@ -27,7 +27,7 @@ use tokio::sync::Semaphore;
 
 use super::new_secret;
 use crate::causes::with_causes;
-use crate::rest::Api;
+use crate::rest::Cluster;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::Json;
 use crate::web;
@@ -159,11 +159,11 @@ pub(super) fn redirect_url(state: &State) -> Option<String> {
     state.edge().dashboard().map(|address| format!("{address}{CALLBACK_PAGE}"))
 }
 
-fn provider(api: &Api, state: &State) -> ApiResult<IdentityProvider> {
+fn provider(cluster: &Cluster, state: &State) -> ApiResult<IdentityProvider> {
     let provider = state.sign_in_settings().provider.clone();
     let provider =
         provider.ok_or_else(|| ApiError::conflict("this cluster has no single sign-on; sign in with your password"))?;
-    let client_secret = Secret(api.sealing.open_one(&SecretPlace::IdentityProvider, &provider.client_secret)?);
+    let client_secret = Secret(cluster.sealing.open_one(&SecretPlace::IdentityProvider, &provider.client_secret)?);
     Ok(IdentityProvider { client_secret, ..provider })
 }
 
@@ -175,22 +175,22 @@ pub(super) async fn check(state: &State, provider: &IdentityProvider) -> ApiResu
 
 const TRY_AGAIN: &str = "Try again, or tell an admin";
 
-pub(crate) async fn begin(Context(api): Context<Api>) -> ApiResult<Json<SsoFlow>> {
-    let state = api.newest_state().await?;
-    let (provider, secret) = (provider(&api, &state)?, new_secret());
+pub(crate) async fn begin(Context(cluster): Context<Cluster>) -> ApiResult<Json<SsoFlow>> {
+    let state = cluster.newest_state().await?;
+    let (provider, secret) = (provider(&cluster, &state)?, new_secret());
     let flow = Flow::new(&state, &provider, &secret).await?;
     let url = flow.bounded(flow.authorization_url(), TRY_AGAIN).await?.into();
     Ok(Json(SsoFlow { url, flow: secret }))
 }
 
 pub(super) async fn finish(
-    api: &Api,
+    cluster: &Cluster,
     state: &State,
     secret: &str,
     echoed: &str,
     code: String,
 ) -> ApiResult<(Email, Proof)> {
-    let provider = provider(api, state)?;
+    let provider = provider(cluster, state)?;
     let flow = Flow::new(state, &provider, secret).await?;
     // Without its cookie, a browser has the empty secret, which anybody knows.
     if secret.is_empty() || flow.state() != echoed {

@@ -81,7 +81,7 @@ pub(crate) async fn references(
 
 /// The second request: git sends its commits, and what it shall change.
 pub(crate) async fn push(git: Git, caller: Caller, Path(name): Path<String>, request: Request) -> ApiResult<Response> {
-    let app = owner(&git.api.feed.snapshot(), &app_of(&name)?)?;
+    let app = owner(&git.api.cluster.feed.snapshot(), &app_of(&name)?)?;
     let permit = permit(&git)?;
     // The first request may have gone to another controller.
     let named = app.clone();
@@ -98,7 +98,7 @@ pub(crate) async fn push(git: Git, caller: Caller, Path(name): Path<String>, req
 
 /// Makes the repository of an app ready for new commits.
 async fn open(git: &Git, name: &AppName) -> ApiResult<Arc<App>> {
-    let state = git.api.feed.snapshot();
+    let state = git.api.cluster.feed.snapshot();
     let app = owner(&state, name)?;
     let live = match pushed_project(&state, name) {
         Some(project) => project.deploy.as_ref().map(|deploy| Digest::of(&deploy.id.to_be_bytes())),
@@ -151,10 +151,10 @@ async fn deploy_with(
     let folder = git.repositories.temporary_folder()?;
     command.env("PONTOON_URL", format!("http://{}", listener.local_addr()?));
     command.env("PONTOON_TOKEN", token).env("PONTOON_APP", app.as_str()).env("TMPDIR", folder.path());
-    if git.api.feed.look(|state| pushed_project(state, app).is_some()) {
+    if git.api.cluster.feed.look(|state| pushed_project(state, app).is_some()) {
         command.env("PONTOON_PUSHED_PROJECT", app.as_str());
     }
-    let GitSource { branch, dir } = git.api.feed.look(|state| source_of(state, app));
+    let GitSource { branch, dir } = git.api.cluster.feed.look(|state| source_of(state, app));
     command.envs(branch.map(|branch| ("PONTOON_GIT_BRANCH", branch))).envs(dir.map(|dir| ("PONTOON_GIT_DIR", dir)));
     let stop = git.api.shutdown.child_token();
     running.keep((folder, stop.clone().drop_guard()));

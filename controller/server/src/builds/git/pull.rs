@@ -21,7 +21,7 @@ use crate::builds::download::Downloads;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Path, Query};
 use crate::rest::params::{find_app, pushed_project};
-use crate::rest::{Api, auth};
+use crate::rest::{Cluster, auth};
 
 /// Largest event in bytes. GitHub sends up to 25 MB, but for a push at most 2,048 commits.
 const MAX_EVENT: usize = 8 * 1024 * 1024;
@@ -112,7 +112,7 @@ pub(crate) async fn pull(
     request: Request,
 ) -> ApiResult<(StatusCode, String)> {
     let app = app_of(&name)?;
-    owner(&git.api.feed.snapshot(), &app)?;
+    owner(&git.api.cluster.feed.snapshot(), &app)?;
     let token = auth::bearer(request.headers()).unwrap_or_default().to_owned();
     let body = Limited::new(request.into_body(), MAX_EVENT).collect().await;
     let body = body.map_err(|_| ApiError::new(ErrorCode::TooLarge, "the event is larger than 8 MiB"))?.to_bytes();
@@ -120,7 +120,7 @@ pub(crate) async fn pull(
     let url = event.url().ok_or_else(|| {
         ApiError::invalid("the event names no repository: this URL is for a webhook that reports pushes")
     })?;
-    let branch = branch.or_else(|| git.api.feed.look(|state| source_of(state, &app).branch));
+    let branch = branch.or_else(|| git.api.cluster.feed.look(|state| source_of(state, &app).branch));
     let is_wanted = |pushed: &&str| match &branch {
         Some(branch) => pushed == branch,
         None => ["main", "master"].contains(pushed),
@@ -151,7 +151,7 @@ async fn deploy(
     let mut running = Running::default();
     running.keep(permit(&git)?);
     let row = open(&git, &app).await?;
-    let settings = settings(&git.api, &downloads, &app, &url).await?;
+    let settings = settings(&git.api.cluster, &downloads, &app, &url).await?;
     let command = git.repositories.pull(&row, &url, &branch, &settings);
     let mut command = command.ok_or_else(|| ApiError::unavailable("this controller cannot find its own executable"))?;
     deploy_with(&git, &app, &token, &mut command, &mut running).await.map_err(|error| ApiError::internal(&error))?;
@@ -178,12 +178,12 @@ pub(crate) async fn remote_settings(downloads: &Downloads, url: &str) -> ApiResu
 
 /// With the password of the app or the project.
 async fn settings(
-    api: &Api,
+    cluster: &Cluster,
     downloads: &Downloads,
     app: &AppName,
     url: &str,
 ) -> ApiResult<Vec<(&'static str, String)>> {
-    let (mut settings, state) = (remote_settings(downloads, url).await?, api.feed.snapshot());
+    let (mut settings, state) = (remote_settings(downloads, url).await?, cluster.feed.snapshot());
     let (variables, place) = match pushed_project(&state, app) {
         Some(project) => {
             (&project.variables, SecretPlace::Project { project: project.name.clone(), name: PASSWORD.into() })
@@ -191,7 +191,7 @@ async fn settings(
         None => (&find_app(&state, app)?.env, env::place(app, PASSWORD)),
     };
     if let Some(password) = variables.get(PASSWORD) {
-        settings.push(login_setting(&api.sealing.open_one(&place, password)?));
+        settings.push(login_setting(&cluster.sealing.open_one(&place, password)?));
     }
     Ok(settings)
 }

@@ -35,10 +35,10 @@ pub(crate) async fn make(
     })?;
     // Includes every change that was acknowledged before the request.
     let index = api.consensus.reads().index().await?.max(api.consensus.recovered_at());
-    let state = state_at(&api.feed, index).await?;
+    let state = state_at(&api.cluster.feed, index).await?;
     let index = HeaderValue::from(state.index());
     let bundles = query.bundles.then(|| (api.store.clone(), api.fetcher.clone()));
-    let source = Source::new(state, &api.sealing, bundles, CLIENT_TIMEOUT)?;
+    let source = Source::new(state, &api.cluster.sealing, bundles, CLIENT_TIMEOUT)?;
     api.audit.record(ChangeRequest {
         from: caller.from(),
         token: caller.token().clone(),

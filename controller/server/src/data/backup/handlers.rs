@@ -12,11 +12,11 @@ use pontoon_model::{BackupTarget, BackupsRow, SecretPlace, StoredBackup};
 use super::writers::SILENCE;
 use super::{Access, Deleted, Target, probe, problems};
 use crate::data::volumes::problems::snapshot_missing;
-use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Snapshot, state_at};
 use crate::rest::paging::{Paged, Paging};
+use crate::rest::{Api, Cluster};
 use crate::sealing::WithToken;
 
 /// For the test of a new target. Shorter than the 15 s after which the CLI takes the controller for dead.
@@ -64,7 +64,9 @@ pub(crate) async fn set(
     let access = Access { endpoint, region, access_key, secret_key, session_token };
     let target = Target::open(&url, &access).map_err(ApiError::invalid)?;
     let secret_key = match access.secret_key.clone() {
-        Some(secret) => Some(api.text_to_seal(&WithToken { secret, token: access.session_token.clone() }).await?),
+        Some(secret) => {
+            Some(api.cluster.text_to_seal(&WithToken { secret, token: access.session_token.clone() }).await?)
+        }
         None => None,
     };
     let checking = async {
@@ -74,18 +76,18 @@ pub(crate) async fn set(
     };
     let deleted = in_time(&url, checking).await?;
     // One passphrase for all backups, so that people need to keep only one.
-    let known = api.feed.look(|state| state.backups().map(|row| row.target.passphrase.clone()));
+    let known = api.cluster.feed.look(|state| state.backups().map(|row| row.target.passphrase.clone()));
     let passphrase = match known {
-        Some(known) => api.sealing.open_one(&SecretPlace::Backups, &known)?,
+        Some(known) => api.cluster.sealing.open_one(&SecretPlace::Backups, &known)?,
         None => format!("{:032x}", rand::random::<u128>()),
     };
-    let state = api.feed.snapshot();
+    let state = api.cluster.feed.snapshot();
     if let Some(founding) = state.trust().founding() {
         let checking = target.check_place_is_free(&founding.cluster, state.backup_writer(), passphrase.clone().into());
         in_time(&url, checking).await?;
     }
     let set = |state: &State| {
-        let seal = |value: &str| api.sealing.seal(state.trust(), &SecretPlace::Backups, value);
+        let seal = |value: &str| api.cluster.sealing.seal(state.trust(), &SecretPlace::Backups, value);
         let target = BackupTarget {
             url: url.clone(),
             endpoint: access.endpoint.clone(),
@@ -98,12 +100,12 @@ pub(crate) async fn set(
         };
         Ok(command::SetBackups { target: Some(target) })
     };
-    let (_, index) = api.propose_sealed(key, set).await?;
+    let (_, index) = api.cluster.propose_sealed(key, set).await?;
     // A retry gets the passphrase that its first attempt has stored.
-    let state = state_at(&api.feed, index).await?;
+    let state = state_at(&api.cluster.feed, index).await?;
     let row =
         state.backups().ok_or_else(|| ApiError::conflict("backups were turned on, but turned off again since"))?;
-    let passphrase = api.sealing.open_one(&SecretPlace::Backups, &row.target.passphrase)?;
+    let passphrase = api.cluster.sealing.open_one(&SecretPlace::Backups, &row.target.passphrase)?;
     Ok(Applied { index, body: BackupsSet { passphrase, versioned: deleted == Deleted::Hidden } })
 }
 
@@ -123,8 +125,8 @@ pub(crate) async fn take_over(
     let (Some(row), Some(founding)) = (state.backups(), state.trust().founding()) else {
         return Err(ApiError::conflict("scheduled backups are off, so there is nothing to take over"));
     };
-    let target = Target::of(&row.target, &api.sealing)?.map_err(ApiError::conflict)?;
-    let now = api.feed.now();
+    let target = Target::of(&row.target, &api.cluster.sealing)?.map_err(ApiError::conflict)?;
+    let now = api.cluster.feed.now();
     let others = in_time(&row.target.url, target.recent_writers(&founding.cluster, state.backup_writer(), now)).await?;
     if !force && let Some(other) = others.iter().max_by_key(|other| other.wrote_at) {
         return Err(ApiError::conflict(format!(
@@ -135,9 +137,9 @@ pub(crate) async fn take_over(
             SILENCE.as_secs() / 60
         )));
     }
-    let applied = api.change(key, command::TakeOverBackups {}).await?;
-    let state = state_at(&api.feed, applied.index).await?;
-    let marking = target.mark(&founding.cluster, state.backup_writer(), api.feed.now());
+    let applied = api.cluster.change(key, command::TakeOverBackups {}).await?;
+    let state = state_at(&api.cluster.feed, applied.index).await?;
+    let marking = target.mark(&founding.cluster, state.backup_writer(), api.cluster.feed.now());
     let marked =
         tokio::time::timeout(CHECK_TIMEOUT, marking).await.unwrap_or_else(|_| Err("it did not respond".into()));
     marked.map_err(|why| {
@@ -148,30 +150,30 @@ pub(crate) async fn take_over(
     Ok(applied)
 }
 
-pub(crate) async fn end(Context(api): Context<Api>, key: Key) -> ApiResult<Applied<Changed>> {
-    api.change(key, command::SetBackups { target: None }).await
+pub(crate) async fn end(Context(cluster): Context<Cluster>, key: Key) -> ApiResult<Applied<Changed>> {
+    cluster.change(key, command::SetBackups { target: None }).await
 }
 
 /// Asks the leader for a backup at once. `GET /v1/backups` tells how it went.
-pub(crate) async fn make(Context(api): Context<Api>, key: Key) -> ApiResult<Applied<Changed>> {
-    api.change(key, command::AskBackup {}).await
+pub(crate) async fn make(Context(cluster): Context<Cluster>, key: Key) -> ApiResult<Applied<Changed>> {
+    cluster.change(key, command::AskBackup {}).await
 }
 
 /// Asks the leader to check the target at once. `GET /v1/backups` tells what it has found.
-pub(crate) async fn check(Context(api): Context<Api>, key: Key) -> ApiResult<Applied<Changed>> {
-    api.change(key, command::AskTargetCheck {}).await
+pub(crate) async fn check(Context(cluster): Context<Cluster>, key: Key) -> ApiResult<Applied<Changed>> {
+    cluster.change(key, command::AskTargetCheck {}).await
 }
 
 /// The backups that are there, oldest first.
 pub(crate) async fn stored(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     paging: Paging<StoredBackup>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Paged<StoredBackup>> {
     let (Some(row), Some(founding)) = (state.backups(), state.trust().founding()) else {
         return Ok(paging.page(Vec::new()));
     };
-    let target = Target::of(&row.target, &api.sealing)?.map_err(ApiError::conflict)?;
+    let target = Target::of(&row.target, &cluster.sealing)?.map_err(ApiError::conflict)?;
     let target = target.place_of(&state.backup_writer().folder);
     target.list(Some(&founding.cluster)).await.map(|all| paging.page(all)).map_err(ApiError::conflict)
 }

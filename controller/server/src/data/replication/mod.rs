@@ -12,11 +12,11 @@ use pontoon_core::data::volume_replica;
 use pontoon_model::{AppName, Capability, Failover, ReplicationRow, ServiceSettings};
 
 use super::services;
-use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
 use crate::rest::params::find_app;
+use crate::rest::{Api, Cluster};
 
 /// How a service keeps its data in other places.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,7 +70,7 @@ pub(crate) async fn set_replicas(
         return Ok(Applied { index, body: ReplicasSet { build: Some(body.id) } });
     }
     let replicated = replicas == Replicas::Members;
-    let (_, index) = api.propose(key, command::SetReplicated { app: app.clone(), replicated }).await?;
+    let (_, index) = api.cluster.propose(key, command::SetReplicated { app: app.clone(), replicated }).await?;
     if !replicated || service.supports.contains(&Capability::Replicas) {
         return Ok(Applied { index, body: ReplicasSet { build: None } });
     }
@@ -78,17 +78,17 @@ pub(crate) async fn set_replicas(
     match services::update_recipe(&api, Key::none(), &app, &UpdateService::default(), None).await {
         Ok(Applied { index, body }) => Ok(Applied { index, body: ReplicasSet { build: Some(body.id) } }),
         Err(error) => {
-            api.propose(Key::none(), command::SetReplicated { app, replicated: false }).await?;
+            api.cluster.propose(Key::none(), command::SetReplicated { app, replicated: false }).await?;
             Err(error)
         }
     }
 }
 
 pub(crate) async fn force(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(app): Path<AppName>,
     Json(body): Json<ForceFailover>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, command::ForcePrimary { app, member: body.member }).await
+    cluster.change(key, command::ForcePrimary { app, member: body.member }).await
 }

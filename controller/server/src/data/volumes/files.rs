@@ -68,8 +68,8 @@ async fn receive(
     data: Data,
 ) -> ApiResult<Applied<Changed>> {
     let (_, generation) =
-        api.propose(Key::none(), command::BeginImport { app: app.clone(), volume: volume.clone() }).await?;
-    let state = state_at(&api.feed, generation).await?;
+        api.cluster.propose(Key::none(), command::BeginImport { app: app.clone(), volume: volume.clone() }).await?;
+    let state = state_at(&api.cluster.feed, generation).await?;
     let row = state.volumes_of(app).ok_or_else(|| ApiError::conflict(format!("the volumes of {app} are gone")))?;
     let folder = VolumesRow::folder_of(app, &volume, generation);
     let runtime = state.releases_with_volumes(app).find_map(|release| release.settings.runtime.as_ref());
@@ -79,12 +79,12 @@ async fn receive(
         // The host keeps nothing of an archive that it refuses. Otherwise it is not known how far it has come.
         if error.kind() == io::ErrorKind::Other {
             let location = Location::on(&row.host, folder);
-            api.propose(Key::none(), command::ForgetLeftover { app: app.clone(), location }).await?;
+            api.cluster.propose(Key::none(), command::ForgetLeftover { app: app.clone(), location }).await?;
         }
         return Err(ApiError::invalid(format!("cannot import the archive: {error}. The volume is unchanged")));
     }
     let action = VolumeAction::Import { volume, generation };
-    api.change(Key::none(), command::StartVolumeTask::new(app.clone(), action)).await
+    api.cluster.change(Key::none(), command::StartVolumeTask::new(app.clone(), action)).await
 }
 
 pub(crate) async fn list(

@@ -13,13 +13,13 @@ use pontoon_model::{AppName, Copies, Takeover, Timestamp, VolumeAction, VolumeTa
 use pontoon_proto::ReportedUsage;
 
 use super::owner::Owner;
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
 use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::find_app;
+use crate::rest::{Api, Cluster};
 use crate::sessions::usage::volume_size;
 
 pub(crate) async fn list(
@@ -111,7 +111,7 @@ pub(crate) async fn show(
 }
 
 pub(crate) async fn start(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     caller: Caller,
     key: Key,
     Owner(app): Owner,
@@ -126,16 +126,16 @@ pub(crate) async fn start(
     }
     if let VolumeAction::UseReplica { how, .. } = action {
         // Controllers of an earlier version could not read the command. They have no replicas.
-        volume_replica::usable(&state, &app, how, api.feed.now())?;
+        volume_replica::usable(&state, &app, how, cluster.feed.now())?;
     }
     if let VolumeAction::Restore { from: Some(source), .. } = &mut action {
         *source = Owner::of(&state, &caller, source)?.0;
     }
-    api.change(key, command::StartVolumeTask::new(app, action)).await
+    cluster.change(key, command::StartVolumeTask::new(app, action)).await
 }
 
 pub(crate) async fn cancel(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Owner(app): Owner,
     Snapshot(state): Snapshot,
@@ -145,7 +145,7 @@ pub(crate) async fn cancel(
         return Err(ApiError::conflict("the standby may already be promoted; wait for the failover to finish"));
     }
     let step = TaskStep::Fail("it was cancelled".into());
-    api.change(key, command::AdvanceVolumeTask { app, attempt: task.attempt, step }).await
+    cluster.change(key, command::AdvanceVolumeTask { app, attempt: task.attempt, step }).await
 }
 
 pub(crate) async fn prune(
@@ -154,14 +154,14 @@ pub(crate) async fn prune(
     Owner(app): Owner,
     Json(Prune { snapshots }): Json<Prune>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, command::PruneVolumes { app, snapshots }).await
+    api.cluster.change(key, command::PruneVolumes { app, snapshots }).await
 }
 
 pub(crate) async fn remove(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Owner(app): Owner,
     Path((_, volume)): Path<(AppName, String)>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, command::RemoveVolume { app, volume }).await
+    cluster.change(key, command::RemoveVolume { app, volume }).await
 }

@@ -6,7 +6,7 @@ use pontoon_core::State;
 use pontoon_model::AppName;
 use pontoon_model::accounts::Role;
 
-use crate::rest::Api;
+use crate::rest::Cluster;
 use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
 
@@ -31,7 +31,7 @@ impl Owner {
 
 impl<S: Send + Sync> FromRequestParts<S> for Owner
 where
-    Api: FromRef<S>,
+    Cluster: FromRef<S>,
 {
     type Rejection = ApiError;
 
@@ -41,6 +41,6 @@ where
             RawPathParams::from_request_parts(parts, shared).await.map_err(|why| ApiError::invalid(why.body_text()))?;
         let name = all.iter().next().map(|(_, name)| name).unwrap_or_default();
         let app = name.parse::<AppName>().map_err(|why| ApiError::invalid(why.to_string()))?;
-        Api::from_ref(shared).feed.look(|state| Self::of(state, &caller, &app))
+        Cluster::from_ref(shared).feed.look(|state| Self::of(state, &caller, &app))
     }
 }

@@ -37,13 +37,15 @@ impl Alerts {
                 self.send_directly(is_leaderless).await;
             }
             let problems = status::problems(&self.api, &self.problem_times).await;
-            self.problem_times.record(&problems, self.api.feed.now());
-            let Some(row) = self.api.feed.look(|state| state.webhooks().cloned()).filter(|_| leadership.leading) else {
+            self.problem_times.record(&problems, self.api.cluster.feed.now());
+            let Some(row) =
+                self.api.cluster.feed.look(|state| state.webhooks().cloned()).filter(|_| leadership.leading)
+            else {
                 tracker = Tracker::default();
                 continue;
             };
-            for announce in tracker.due(&problems, &row.told, self.api.feed.now(), Instant::now()) {
-                if let Err(error) = self.api.proposer.propose(announce.into()).await {
+            for announce in tracker.due(&problems, &row.told, self.api.cluster.feed.now(), Instant::now()) {
+                if let Err(error) = self.api.cluster.proposer.propose(announce.into()).await {
                     tracing::debug!(%error, "cannot record an alert; trying again");
                 }
             }
@@ -61,13 +63,13 @@ impl Alerts {
             ),
             false => (Webhook::SOLVED, format!("controller {name} sees a leader again")),
         };
-        let at = self.api.feed.now();
+        let at = self.api.cluster.feed.now();
         let details = details(ProblemKind::NoLeader, Problem::CLUSTER, Severity::Critical);
         let notice = Notice { id: at.0, at, event: event.to_owned(), app: None, text, details };
-        let Some(row) = self.api.feed.look(|state| state.webhooks().cloned()) else { return };
+        let Some(row) = self.api.cluster.feed.look(|state| state.webhooks().cloned()) else { return };
         let wanting = row.hooks.iter().filter(|(_, hook)| hook.wants(&notice.event, None));
         join_all(wanting.map(async |(name, hook)| {
-            if let Err(error) = deliver(&self.api.sealing, name, hook, &notice).await {
+            if let Err(error) = deliver(&self.api.cluster.sealing, name, hook, &notice).await {
                 tracing::warn!(%error, webhook = name, "an alert could not be sent");
             }
         }))

@@ -7,7 +7,7 @@ use pontoon_core::{State, command};
 use pontoon_model::{self as model, SecretPlace, Timestamp};
 
 use super::{check, origin};
-use crate::rest::Api;
+use crate::rest::Cluster;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
@@ -16,7 +16,7 @@ use crate::rest::params::check_name;
 use crate::sealing::WithToken;
 
 pub(crate) async fn list(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     paging: Paging<LogDrain>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Paged<LogDrain>> {
@@ -24,7 +24,7 @@ pub(crate) async fn list(
     let to_response = |(name, drain): (&String, &model::LogDrain)| {
         Ok(LogDrain {
             name: name.clone(),
-            url: origin(&WithToken::from_text(api.sealing.open_one(&place(name), &drain.url)?).secret),
+            url: origin(&WithToken::from_text(cluster.sealing.open_one(&place(name), &drain.url)?).secret),
             app: drain.app.clone(),
             requests: drain.requests,
             upto: drain.upto.0,
@@ -36,17 +36,17 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn put(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(name): Path<String>,
     Json(body): Json<PutLogDrain>,
 ) -> ApiResult<Applied<Changed>> {
     check_name("log drain", &name)?;
     let destination = check(&body).map_err(ApiError::invalid)?;
-    let destination = api.text_to_seal(&destination).await?;
+    let destination = cluster.text_to_seal(&destination).await?;
     let add = |state: &State| {
         let drain = model::LogDrain {
-            url: api.sealing.seal(state.trust(), &place(&name), &destination)?,
+            url: cluster.sealing.seal(state.trust(), &place(&name), &destination)?,
             app: body.app.clone(),
             requests: body.requests,
             upto: Timestamp(0),
@@ -55,15 +55,15 @@ pub(crate) async fn put(
         };
         Ok(command::PutLogDrain { name: name.clone(), drain })
     };
-    Ok(api.propose_sealed(key, add).await?.into())
+    Ok(cluster.propose_sealed(key, add).await?.into())
 }
 
 pub(crate) async fn remove(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(name): Path<String>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, command::RemoveLogDrain { name }).await
+    cluster.change(key, command::RemoveLogDrain { name }).await
 }
 
 fn place(name: &str) -> SecretPlace {

@@ -34,12 +34,12 @@ const MOST_HOSTS: usize = 100;
 
 pub(crate) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) -> ApiResult<Response> {
     let (reports, names) = tokio::join!(status::gather_machines(&api, &state), domains::resolve(&state));
-    let now = api.feed.now();
+    let now = api.cluster.feed.now();
     json_on_worker(move || {
         let mut all = examine(&state, &reports, &names, now);
         let times =
             all.outages.iter_mut().flat_map(|one| &mut one.gaps).filter_map(|gap| gap.loses_writes_since.as_mut());
-        times.filter(|at| **at > 0).for_each(|at| *at = api.feed.to_local_time(Timestamp(*at)));
+        times.filter(|at| **at > 0).for_each(|at| *at = api.cluster.feed.to_local_time(Timestamp(*at)));
         Json(all)
     })
     .await

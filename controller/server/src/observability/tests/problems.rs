@@ -24,7 +24,7 @@ async fn a_problem_is_shown_as_text_as_a_structure_and_as_a_metric() {
         capacity: Capacity::default(),
         runtime: RuntimeKind::Docker,
     };
-    api.api.propose(Key::none(), host).await.unwrap();
+    api.api.cluster.propose(Key::none(), host).await.unwrap();
     let status = status().await;
     let message = "host pi1 in attic has almost no disk space left: it gets no new servos or builds";
     let next_step = "free some space in the agent's or Docker's data folder";
@@ -41,7 +41,11 @@ async fn a_problem_is_shown_as_text_as_a_structure_and_as_a_metric() {
         "{metrics}"
     );
 
-    api.api.propose(Key::none(), command::DrainHost { host: "pi1".parse().unwrap(), drain: true }).await.unwrap();
+    api.api
+        .cluster
+        .propose(Key::none(), command::DrainHost { host: "pi1".parse().unwrap(), drain: true })
+        .await
+        .unwrap();
     let first = api.run(call::show_status()).await.1["problem_details"][0].clone();
     assert_eq!(first["next_step"], "run `pontoon host undrain pi1`", "{first}");
 }

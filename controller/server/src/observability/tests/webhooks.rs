@@ -49,7 +49,7 @@ async fn receiver(works: Arc<AtomicBool>) -> (String, mpsc::UnboundedReceiver<Va
 async fn a_silent_or_failing_webhook_delays_no_other_and_shows_its_error() {
     let fixture = Fixture::with_apps().await;
     let api = &fixture.api;
-    let propose = async |command: pontoon_core::Command| api.proposer.propose(command).await.unwrap().1;
+    let propose = async |command: pontoon_core::Command| api.cluster.proposer.propose(command).await.unwrap().1;
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let is_repaired = Arc::new(AtomicBool::new(false));
     let (healthy, mut at_healthy) = receiver(Arc::new(AtomicBool::new(true))).await;
@@ -64,9 +64,9 @@ async fn a_silent_or_failing_webhook_delays_no_other_and_shows_its_error() {
         propose(command::Announce { key, event, text: text.to_owned(), details }.into()).await;
     }
     let sender = WebhookSender {
-        feed: api.feed.clone(),
-        proposer: api.proposer.clone(),
-        sealing: api.sealing.clone(),
+        feed: api.cluster.feed.clone(),
+        proposer: api.cluster.proposer.clone(),
+        sealing: api.cluster.sealing.clone(),
         by_dns: false,
     };
     fixture.lead(sender);
@@ -74,9 +74,9 @@ async fn a_silent_or_failing_webhook_delays_no_other_and_shows_its_error() {
     for text in ["first", "second"] {
         assert_eq!(timeout(SOON, at_healthy.recv()).await.unwrap().unwrap(), text);
     }
-    let mut state = api.feed.snapshot();
+    let mut state = api.cluster.feed.snapshot();
     while state.webhooks().unwrap().hooks["broken"].trouble.is_none() {
-        state = timeout(SOON, api.feed.at(state.index() + 1)).await.unwrap();
+        state = timeout(SOON, api.cluster.feed.at(state.index() + 1)).await.unwrap();
     }
     let listed = fixture.run(call::list_webhooks()).await.1;
     assert_eq!(
@@ -85,7 +85,7 @@ async fn a_silent_or_failing_webhook_delays_no_other_and_shows_its_error() {
     );
 
     // After many failures it is a problem, and the next retry is an hour away, unless a test succeeds.
-    let trouble = Some(Trouble { failures: 20, error: "it answered 500".into(), at: api.feed.now() });
+    let trouble = Some(Trouble { failures: 20, error: "it answered 500".into(), at: api.cluster.feed.now() });
     let index = propose(command::NoteDelivery { name: "broken".into(), upto: 0, trouble }.into()).await;
     let status = fixture.run(call::show_status().at_index(parsed(index))).await.1;
     let is_it = |problem: &Value| problem["kind"] == "webhook_failing" && problem["subject"] == "broken";

@@ -10,18 +10,18 @@ use pontoon_core::{State, command};
 use pontoon_model::{self as model, Notice, SecretPlace};
 
 use super::{check_url, deliver, new_key, origin};
-use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot, state_at};
 use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::check_name;
+use crate::rest::{Api, Cluster};
 
 /// A test must end before the CLI stops waiting, after 15 s.
 const TEST_TIMEOUT: Duration = Duration::from_secs(12);
 
 pub(crate) async fn list(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     paging: Paging<Webhook>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Paged<Webhook>> {
@@ -30,7 +30,7 @@ pub(crate) async fn list(
         let waits = |notice: &&Notice| notice.id > hook.upto && hook.wants(&notice.event, notice.app.as_ref());
         Ok(Webhook {
             name: name.clone(),
-            url: origin(&api.sealing.open_one(&place(name), &hook.url)?),
+            url: origin(&cluster.sealing.open_one(&place(name), &hook.url)?),
             events: hook.events.clone(),
             app: hook.app.clone(),
             waiting: u32::try_from(row.notices.iter().filter(waits).count()).unwrap_or(u32::MAX),
@@ -41,7 +41,7 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn put(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(name): Path<String>,
     Json(body): Json<PutWebhook>,
@@ -54,7 +54,7 @@ pub(crate) async fn put(
     }
     let signed_with = new_key();
     let add = |state: &State| {
-        let seal = |value: &str| api.sealing.seal(state.trust(), &place(&name), value);
+        let seal = |value: &str| cluster.sealing.seal(state.trust(), &place(&name), value);
         let hook = model::Webhook {
             url: seal(&body.url)?,
             key: seal(&signed_with)?,
@@ -65,21 +65,21 @@ pub(crate) async fn put(
         };
         Ok(command::PutWebhook { name: name.clone(), hook })
     };
-    let (_, index) = api.propose_sealed(key, add).await?;
+    let (_, index) = cluster.propose_sealed(key, add).await?;
     // A retry gets the key that its first attempt has stored.
-    let state = state_at(&api.feed, index).await?;
+    let state = state_at(&cluster.feed, index).await?;
     let hook = state.webhooks().and_then(|row| row.hooks.get(&name));
     let hook = hook.ok_or_else(|| ApiError::conflict(format!("the webhook {name} was added, but removed since")))?;
-    let key = api.sealing.open_one(&place(&name), &hook.key)?;
+    let key = cluster.sealing.open_one(&place(&name), &hook.key)?;
     Ok(Applied { index, body: WebhookAdded { name, key } })
 }
 
 pub(crate) async fn remove(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(name): Path<String>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, command::RemoveWebhook { name }).await
+    cluster.change(key, command::RemoveWebhook { name }).await
 }
 
 /// Sends a test event now, and fails if the webhook does not accept it. Success ends the pause after earlier failures.
@@ -94,7 +94,7 @@ pub(crate) async fn test(
     })?;
     let notice = Notice {
         id: 0,
-        at: api.feed.now(),
+        at: api.cluster.feed.now(),
         event: "test".to_owned(),
         app: hook.app.clone(),
         text: format!("Pontoon can reach the webhook {name}"),
@@ -102,13 +102,13 @@ pub(crate) async fn test(
     };
     let timed_out =
         |_| Err(format!("it did not accept the event within {} s; check its host and port", TEST_TIMEOUT.as_secs()));
-    let delivered = tokio::time::timeout(TEST_TIMEOUT, deliver(&api.sealing, &name, hook, &notice)).await;
+    let delivered = tokio::time::timeout(TEST_TIMEOUT, deliver(&api.cluster.sealing, &name, hook, &notice)).await;
     delivered
         .unwrap_or_else(timed_out)
         .map_err(|why| ApiError::conflict(format!("the webhook {name} does not work: {why}")))?;
     // A test must also work without a leader.
     if hook.trouble.is_some() && api.leadership.borrow().leader.is_some() {
-        api.propose(key, command::NoteDelivery { name, upto: 0, trouble: None }).await?;
+        api.cluster.propose(key, command::NoteDelivery { name, upto: 0, trouble: None }).await?;
     }
     Ok(Json(()))
 }

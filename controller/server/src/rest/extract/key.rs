@@ -116,12 +116,12 @@ where
         // All attempts must use the same key: during an upgrade, one may go to an older controller, or be made before
         // the level rises.
         let is_upgraded = |state: &State| state.feature_level() >= SCOPED_KEYS;
-        if !api.feed.look(is_upgraded) {
+        if !api.cluster.feed.look(is_upgraded) {
             // This controller may only be behind.
-            state_at(&api.feed, api.consensus.reads().index().await?).await?;
+            state_at(&api.cluster.feed, api.consensus.reads().index().await?).await?;
         }
         let unscoped = Self::unscoped(given);
-        match api.feed.look(|state| is_upgraded(state) && !unscoped.is_answered(state)) {
+        match api.cluster.feed.look(|state| is_upgraded(state) && !unscoped.is_answered(state)) {
             true => Ok(Self { given: Some(hash(given, &request.0)), ..key }),
             false => Ok(Self { given: Some(given), ..key }),
         }

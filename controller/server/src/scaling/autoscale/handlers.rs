@@ -10,11 +10,11 @@ use pontoon_model::{App, AppName, AutoscaleRow, AutoscaleRules, ForecastMode, Pr
 
 use super::forecast::hour_of;
 use super::{ByProcess, ScalingStatuses, check, past_of};
-use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
 use crate::rest::params::find_app;
+use crate::rest::{Api, Cluster};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -64,13 +64,13 @@ async fn forecast(
     rules: &AutoscaleRules,
     size: pontoon_model::Size,
 ) -> ApiResult<Option<Forecast>> {
-    let now = api.feed.now();
+    let now = api.cluster.feed.now();
     let past = past_of(&api.history, app, rules, size, now).await.map_err(|error| ApiError::internal(&error))?;
     let this = hour_of(now.0);
     if past.expect(this).is_none() {
         return Ok(None);
     }
-    let ahead = api.feed.ahead().as_millis() as u64;
+    let ahead = api.cluster.feed.ahead().as_millis() as u64;
     let hour = |hour: u64| ForecastHour {
         at: (hour * HOUR_MS).saturating_sub(ahead),
         needed: past.0.get(&hour).copied().filter(|_| hour < this),
@@ -86,21 +86,21 @@ async fn forecast(
 }
 
 pub(crate) async fn set(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(app): Path<AppName>,
     Json(rules): Json<BTreeMap<ProcessName, AutoscaleRules>>,
 ) -> ApiResult<Applied<Changed>> {
-    let processes = api.feed.look(|state| state.live_release(&app).map(|release| release.processes.clone()));
+    let processes = cluster.feed.look(|state| state.live_release(&app).map(|release| release.processes.clone()));
     check(&rules, &processes.unwrap_or_default()).map_err(ApiError::invalid)?;
-    api.change(key, command::SetAutoscale { app, rules }).await
+    cluster.change(key, command::SetAutoscale { app, rules }).await
 }
 
 pub(crate) async fn report(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(app): Path<AppName>,
     Json(values): Json<BTreeMap<String, u64>>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, command::ReportMetric { app, values }).await
+    cluster.change(key, command::ReportMetric { app, values }).await
 }

@@ -14,12 +14,12 @@ use pontoon_model::{HostName, PoolRow, PoolSettings, Provider, Secret, SecretPla
 use tokio_util::io::ReaderStream;
 
 use super::{Machines, check};
-use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{CaughtUp, Json, Key, Path, Query, Snapshot};
 use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::check_name;
+use crate::rest::{Api, Cluster};
 use crate::sealing::WithToken;
 
 pub(crate) async fn list(paging: Paging<Pool>, Snapshot(state): Snapshot) -> Paged<Pool> {
@@ -61,7 +61,7 @@ pub(crate) async fn put(
     }
     template.check().map_err(ApiError::invalid)?;
     let secret = match secret {
-        Some(secret) => Some(api.text_to_seal(&WithToken { secret, token: session_token }).await?),
+        Some(secret) => Some(api.cluster.text_to_seal(&WithToken { secret, token: session_token }).await?),
         None => None,
     };
     let place = SecretPlace::Pool { name: name.clone() };
@@ -78,23 +78,23 @@ pub(crate) async fn put(
     let put = |state: &State| {
         let known = state.pool(&name).map(|row| row.settings.secret.clone());
         let secret = match (&secret, known) {
-            (Some(secret), _) => api.sealing.seal(state.trust(), &place, secret)?,
+            (Some(secret), _) => api.cluster.sealing.seal(state.trust(), &place, secret)?,
             (None, Some(known)) => known,
             (None, None) => return Err(ApiError::invalid("a new pool needs the provider's secret")),
         };
         Ok(command::PutPool { name: name.clone(), settings: settings(secret) })
     };
-    let Applied { index, body: changed } = api.propose_sealed(key, put).await?.into();
+    let Applied { index, body: changed } = api.cluster.propose_sealed(key, put).await?.into();
     Ok(Applied { index, body: SavedPool { changed, warnings } })
 }
 
 /// Returns warnings. A pool can be resized while its provider is down.
 async fn check(api: &Api, name: &str, settings: PoolSettings, secret: Option<String>) -> ApiResult<Vec<String>> {
-    let state = api.state_to_seal_by().await?;
+    let state = api.cluster.state_to_seal_by().await?;
     let secret = match (secret, state.pool(name)) {
         (Some(secret), _) => secret,
         (None, Some(known)) if known.settings.template != settings.template => {
-            api.sealing.open_one(&SecretPlace::Pool { name: name.to_owned() }, &known.settings.secret)?
+            api.cluster.sealing.open_one(&SecretPlace::Pool { name: name.to_owned() }, &known.settings.secret)?
         }
         (None, _) => return Ok(Vec::new()),
     };
@@ -109,11 +109,11 @@ async fn check(api: &Api, name: &str, settings: PoolSettings, secret: Option<Str
 }
 
 pub(crate) async fn remove(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Path(name): Path<String>,
 ) -> ApiResult<Applied<Changed>> {
-    api.change(key, command::RemovePool { name }).await
+    cluster.change(key, command::RemovePool { name }).await
 }
 
 /// This program itself, for a new machine.

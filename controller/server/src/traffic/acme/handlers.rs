@@ -10,10 +10,10 @@ use pontoon_core::{Command, State, command};
 use pontoon_kit::clock;
 use pontoon_model::{AcmeSettings, CertificateOrigin, ExternalAccount, Secret, SecretPlace, Timestamp};
 
-use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Snapshot};
+use crate::rest::{Api, Cluster};
 
 /// Largest number of orders that one request retries, in one log entry.
 const MAX_RETRIED: usize = 500;
@@ -36,7 +36,7 @@ pub(crate) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) 
 }
 
 pub(crate) async fn set(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     key: Key,
     Json(body): Json<SetAcme>,
 ) -> ApiResult<impl IntoResponse> {
@@ -55,15 +55,15 @@ pub(crate) async fn set(
     let mut settings = AcmeSettings { directory, email: body.email, authority: body.authority, external, except };
     crate::traffic::acme::check(&settings).map_err(ApiError::invalid)?;
     if let Some(external) = &mut settings.external {
-        let state = api.state_to_seal_by().await?;
+        let state = cluster.state_to_seal_by().await?;
         let place = SecretPlace::AcmeExternal { kid: external.kid.clone() };
-        external.hmac = api.sealing.seal(state.trust(), &place, &external.hmac.0)?;
+        external.hmac = cluster.sealing.seal(state.trust(), &place, &external.hmac.0)?;
     }
-    api.change(key, command::SetAcme { settings: Some(settings) }).await
+    cluster.change(key, command::SetAcme { settings: Some(settings) }).await
 }
 
-pub(crate) async fn end(Context(api): Context<Api>, key: Key) -> ApiResult<impl IntoResponse> {
-    api.change(key, command::SetAcme { settings: None }).await
+pub(crate) async fn end(Context(cluster): Context<Cluster>, key: Key) -> ApiResult<impl IntoResponse> {
+    cluster.change(key, command::SetAcme { settings: None }).await
 }
 
 pub(crate) async fn retry(
@@ -71,7 +71,7 @@ pub(crate) async fn retry(
     key: Key,
     Json(RetryOrders { host }): Json<RetryOrders>,
 ) -> ApiResult<impl IntoResponse> {
-    let state = api.feed.snapshot();
+    let state = api.cluster.feed.snapshot();
     let failed = state.acme().orders().filter(|order| order.trouble.is_some());
     let selected = failed.filter(|order| host.as_ref().is_none_or(|host| order.host == *host));
     let retry = |host: String| Command::from(command::NoteOrder { host, order: None });
@@ -81,7 +81,7 @@ pub(crate) async fn retry(
             host.map_or_else(|| "no order has failed".to_owned(), |host| format!("no order for {host} has failed"));
         return Err(ApiError::invalid(format!("{which}; `pontoon acme show` lists the names and their status")));
     }
-    let (_, index) = api.propose_all(key, commands).await?;
+    let (_, index) = api.cluster.propose_all(key, commands).await?;
     Ok(Applied { index, body: Changed { index, release: None, deployment: None } })
 }
 

@@ -118,22 +118,22 @@ impl DnsUpdater {
     }
 
     fn wanted(&self, config: &DnsFailover, dialable: &BTreeMap<String, bool>, health: &mut Health) -> BTreeSet<IpAddr> {
-        let (state, observed) = (self.api.feed.snapshot(), self.memory.observed());
+        let (state, observed) = (self.api.cluster.feed.snapshot(), self.memory.observed());
         let is_dialable = |row: &Balancer| dialable.get(row.name.as_str()) != Some(&false);
         let all = state.balancers().map(|row| (&row.name, addresses_of(config, &state, row, is_dialable(row))));
         let published: Vec<_> = all.filter(|(_, addresses)| !addresses.is_empty()).collect();
         let heard = published.iter().map(|(name, _)| (*name, observed.balancers.get(*name).map(|sign| sign.heard_at)));
-        let healthy = health.update(heard, self.api.feed.now());
+        let healthy = health.update(heard, self.api.cluster.feed.now());
         published.into_iter().filter(|(name, _)| healthy.contains(*name)).flat_map(|(_, addresses)| addresses).collect()
     }
 
     /// Makes `trouble` known to all controllers, for `status`.
     async fn record(&self, trouble: Option<DnsTrouble>) {
-        let is_known = self.api.feed.look(|state| state.dns_trouble() == trouble.as_ref());
+        let is_known = self.api.cluster.feed.look(|state| state.dns_trouble() == trouble.as_ref());
         let command = Command::from(NoteDnsFailover { trouble });
         if !is_known
-            && command.level() <= self.api.feed.look(State::feature_level)
-            && let Err(error) = self.api.proposer.propose(command).await
+            && command.level() <= self.api.cluster.feed.look(State::feature_level)
+            && let Err(error) = self.api.cluster.proposer.propose(command).await
         {
             tracing::debug!(%error, "the state of DNS failover was not committed");
         }

@@ -76,7 +76,7 @@ impl Scene {
                 RegisterPeer { name: parsed(name), reach: (name == "home").then_some(Reach::DialsOut) }.into(),
             ];
             for command in commands {
-                api.api.proposer.propose(command).await.unwrap();
+                api.api.cluster.proposer.propose(command).await.unwrap();
             }
         }
         let script =
@@ -86,7 +86,7 @@ impl Scene {
         write.args(["-c", "printf %s \"$0\" >hook && chmod +x hook", script]).current_dir(api.folder.path());
         assert!(write.status().unwrap().success());
         let scene = Self { api, up: Arc::new(Mutex::new("a b home")), memory: LeaderMemory::default() };
-        let (up, memory, feed) = (Arc::clone(&scene.up), scene.memory.clone(), scene.api.api.feed.clone());
+        let (up, memory, feed) = (Arc::clone(&scene.up), scene.memory.clone(), scene.api.api.cluster.feed.clone());
         pontoon_kit::spawn(async move {
             loop {
                 let balancers =
@@ -157,7 +157,14 @@ async fn listed_balancers_are_published_even_if_they_dial_out() {
 #[tokio::test]
 async fn the_problem_goes_with_the_hook() {
     let scene = Scene::start().await;
-    scene.api.api.proposer.propose(NoteDnsFailover { trouble: Some(DnsTrouble::NoAddress) }.into()).await.unwrap();
+    scene
+        .api
+        .api
+        .cluster
+        .proposer
+        .propose(NoteDnsFailover { trouble: Some(DnsTrouble::NoAddress) }.into())
+        .await
+        .unwrap();
     scene.until(&[], Some("left as they are")).await;
     scene.lead(None);
     scene.until(&[], None).await;

@@ -16,7 +16,7 @@ async fn ports_are_added_listed_with_the_status_at_each_balancer_and_removed() {
     let (name, site) = ("lb".parse().unwrap(), "east".parse().unwrap());
     let listen = "127.0.0.1:8000".parse().unwrap();
     let balancer = command::RegisterBalancer { name, site, listen };
-    api.api.propose(Key::none(), balancer).await.unwrap();
+    api.api.cluster.propose(Key::none(), balancer).await.unwrap();
     let add = async |app: &str, body: Value| api.call(Method::POST, &format!("/v1/apps/{app}/ports"), body).await;
     let made = add("shop", json!({})).await;
     assert_eq!((made.0, &made.1["port"], &made.1["process"]), (200, &json!(10_000), &json!("tcp")), "{made:?}");
