@@ -4,9 +4,10 @@ use axum::extract::State as Context;
 use axum::response::{IntoResponse, Response};
 use pontoon_api::{App, CreateApp, SetScale};
 use pontoon_core::command;
-use pontoon_model::{AppName, ProcessName};
+use pontoon_model::AppName;
 
 use super::convert;
+use super::scale::set_scale;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
@@ -72,16 +73,4 @@ pub(crate) async fn scale(
         return Err(ApiError::invalid("nothing to change: give count, sites, memory or cpu"));
     }
     cluster.change(key, set_scale(&app, body)).await
-}
-
-/// The command for a new scale.
-pub(crate) fn set_scale(app: &AppName, scale: SetScale) -> command::SetScale {
-    command::SetScale {
-        app: app.clone(),
-        process: scale.process.unwrap_or_else(ProcessName::web),
-        anywhere: scale.count,
-        in_site: scale.sites,
-        memory: scale.memory,
-        cpu: scale.cpu,
-    }
 }

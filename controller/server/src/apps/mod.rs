@@ -12,6 +12,7 @@ pub(crate) mod membership;
 pub(crate) mod problems;
 mod release_changes;
 pub(crate) mod releases;
+pub(crate) mod scale;
 pub(crate) mod servos;
 pub(crate) mod side_release;
 pub(crate) mod terminals;

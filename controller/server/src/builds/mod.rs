@@ -8,6 +8,7 @@ pub(crate) mod promote;
 mod release_storage;
 pub(crate) mod retry;
 pub(crate) mod source;
+pub(crate) mod start;
 mod variables;
 
 #[cfg(test)]

@@ -7,12 +7,12 @@ use pontoon_api::StartBuild;
 use pontoon_core::State;
 use pontoon_model::{AppName, Build, BuildState};
 
-use super::handlers::{self, find_build};
+use super::handlers;
 use crate::rest::Api;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path};
-use crate::rest::params::parse_id;
+use crate::rest::params::{find_build, parse_id};
 
 pub(super) fn is_possible(state: &State, build: &Build) -> bool {
     state.first_deploy(&build.app).is_some_and(|first| first.id == build.id)

@@ -19,8 +19,8 @@ use pontoon_proto::ReportedUsage;
 
 use super::recipes::{Additions, Recipe, is_built_in, is_bundle_built_in};
 use super::replication::{self, Replicas};
-use super::volumes::handlers::last_snapshot;
-use crate::apps::handlers::set_scale;
+use super::volumes::describe::last_snapshot;
+use crate::apps::scale::set_scale;
 use crate::apps::{env, membership};
 use crate::builds;
 use crate::rest::caller::Caller;

@@ -23,11 +23,10 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::apps::servos::find_servo;
-use crate::builds::handlers::find_build;
 use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Path, Query, Snapshot};
-use crate::rest::params::{find_app, parse_id};
+use crate::rest::params::{find_app, find_build, parse_id};
 use crate::rest::{Api, Cluster};
 
 /// Queued lines per reader, for all servos of an app together.

@@ -59,7 +59,7 @@ async fn gather(api: &Api, state: &State) -> MachineReports {
     let (machines, requests, volumes) = tokio::join!(
         gather_machines(api, state),
         requests_all(api.consensus.id(), &others, None),
-        volumes::handlers::all(api, state)
+        volumes::describe::all(api, state)
     );
     let mut responses: BTreeMap<AppName, RequestCounts> = BTreeMap::new();
     for row in merge(requests.into_iter().chain([api.requests.answer(None)])) {

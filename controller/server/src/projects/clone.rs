@@ -9,14 +9,14 @@ use pontoon_core::State;
 use pontoon_core::command::{CreateProject, ProjectCopy};
 use pontoon_model::{AppName, Link, ProjectName, Secret};
 
-use super::handlers;
+use super::variables::{sealed, variables};
 use crate::apps::env::place;
 use crate::data::{fork, links, services};
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, state_at};
-use crate::rest::params::find_app;
+use crate::rest::params::{find_app, find_project};
 use crate::rest::{Api, Cluster};
 
 pub(crate) async fn clone(
@@ -27,7 +27,7 @@ pub(crate) async fn clone(
 ) -> ApiResult<Applied<ClonedProject>> {
     let plan = plan(&*api.cluster.newest_state().await?, &of, &to, with_data)?;
     let command = |state: &State| {
-        let variables = handlers::sealed(&api.cluster, state, &to, &handlers::variables(&api.cluster, state, &of)?)?;
+        let variables = sealed(&api.cluster, state, &to, &variables(&api.cluster, state, &of)?)?;
         let apps = plan
             .apps
             .iter()
@@ -51,7 +51,7 @@ pub(crate) async fn clone(
 }
 
 fn plan(state: &State, of: &ProjectName, to: &ProjectName, with_data: bool) -> ApiResult<ClonedProject> {
-    let project = handlers::find(state, of)?;
+    let project = find_project(state, of)?;
     let mut plan = ClonedProject { apps: BTreeMap::new(), databases: BTreeMap::new(), notes: Vec::new() };
     if !project.services.is_empty() {
         plan.notes.push(format!(

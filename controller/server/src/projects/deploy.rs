@@ -14,7 +14,8 @@ use pontoon_source::compose::{Postgres, Project, Service, Upload, Values};
 use pontoon_source::{Detected, History};
 
 use super::plan::{self, Plan};
-use super::{convert, handlers, refused};
+use super::variables::sealed;
+use super::{convert, refused};
 use crate::apps::membership::check_name;
 use crate::blobs::Incoming;
 use crate::builds::source::examine;
@@ -114,7 +115,7 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
             project: wanted.project.name.clone(),
             is_group: wanted.is_group,
             services: again.services,
-            variables: handlers::sealed(&api.cluster, now, &wanted.project.name, &wanted.variables)?,
+            variables: sealed(&api.cluster, now, &wanted.project.name, &wanted.variables)?,
             local_variables: wanted.local_variables.clone(),
             copies: wanted.project.copies,
             template: wanted.template.clone(),

@@ -8,20 +8,17 @@ use pontoon_api::projects::{ChangeProject, NamedProject, Project, ProjectChanged
 use pontoon_api::query::DestroyProjectQuery;
 use pontoon_core::{State, check_env_value, command, level};
 use pontoon_model::accounts::Role;
-use pontoon_model::{self as model, ProjectName, Secret, SecretPlace};
+use pontoon_model::{self as model, ProjectName};
 
 use super::convert;
+use super::variables::{sealed, variables};
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Query, Snapshot, state_at};
 use crate::rest::paging::{Paged, Paging};
+use crate::rest::params::find_project;
 use crate::rest::{Api, Cluster};
-
-pub(super) fn find<'a>(state: &'a State, name: &ProjectName) -> ApiResult<&'a model::Project> {
-    let found = state.project(name).map(|project| &**project);
-    found.ok_or_else(|| ApiError::not_found(format!("there is no project {name}; see `pontoon project list`")))
-}
 
 pub(crate) async fn list(
     Context(api): Context<Api>,
@@ -52,7 +49,7 @@ pub(crate) async fn show(
     if !state.project(&name).is_some_and(|row| caller.can_read_project(row)) {
         caller.check_role(&name, Role::Viewer)?;
     }
-    Ok(Json(convert::project(&state, find(&state, &name)?, &api.wait_reasons.by_app(&state), &caller)))
+    Ok(Json(convert::project(&state, find_project(&state, &name)?, &api.wait_reasons.by_app(&state), &caller)))
 }
 
 pub(crate) async fn change(
@@ -70,7 +67,7 @@ pub(crate) async fn change(
     let change = |state: &State| {
         caller.check_project(state, &name)?;
         if body.set.is_empty() && body.grant.is_empty() {
-            find(state, &name)?;
+            find_project(state, &name)?;
         }
         let set = sealed(&cluster, state, &name, &body.set)?.into_iter().map(|(name, value)| (name, Some(value)));
         let variables = set.chain(body.unset.iter().map(|name| (name.clone(), None))).collect();
@@ -133,7 +130,7 @@ pub(crate) async fn env(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<BTreeMap<String, String>>> {
     caller.check_project_if_any(&state, &name)?;
-    find(&state, &name)?;
+    find_project(&state, &name)?;
     variables(&cluster, &state, &name).map(Json)
 }
 
@@ -145,7 +142,7 @@ pub(crate) async fn cancel(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Applied<Changed>> {
     caller.check_project(&state, &project)?;
-    find(&state, &project)?;
+    find_project(&state, &project)?;
     cluster.change(key, command::CancelProjectDeploy { project }).await
 }
 
@@ -162,30 +159,4 @@ pub(crate) async fn destroy(
     }
     api.cluster.require_level(level::PROJECTS, "a project").await?;
     api.cluster.change(key, command::DestroyProject { project, volumes }).await
-}
-
-fn place(project: &ProjectName, name: &str) -> SecretPlace {
-    SecretPlace::Project { project: project.clone(), name: name.to_owned() }
-}
-
-/// Empty if there is no such project.
-pub(super) fn variables(
-    cluster: &Cluster,
-    state: &State,
-    project: &ProjectName,
-) -> ApiResult<BTreeMap<String, String>> {
-    let all = state.project(project).into_iter().flat_map(|row| &row.variables);
-    all.map(|(name, value)| Ok((name.clone(), cluster.sealing.open_one(&place(project, name), value)?))).collect()
-}
-
-pub(super) fn sealed(
-    cluster: &Cluster,
-    state: &State,
-    project: &ProjectName,
-    values: &BTreeMap<String, String>,
-) -> ApiResult<BTreeMap<String, Secret>> {
-    let seal = |(name, value): (&String, &String)| {
-        Ok((name.clone(), cluster.sealing.seal(state.trust(), &place(project, name), value)?))
-    };
-    values.iter().map(seal).collect()
 }

@@ -7,12 +7,12 @@ use pontoon_core::command::{ChangeUser, UserChange};
 use pontoon_model::ProjectName;
 use pontoon_model::accounts::{Email, Role};
 
-use super::handlers::find;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::ApiResult;
 use crate::rest::extract::{Json, Key, Path, Snapshot};
 use crate::rest::paging::{Paged, Paging};
+use crate::rest::params::find_project;
 use crate::rest::{Api, Cluster};
 
 pub(crate) async fn list(
@@ -23,7 +23,7 @@ pub(crate) async fn list(
 ) -> ApiResult<Paged<ProjectMember>> {
     caller.check_role(&project, Role::Viewer)?;
     if project != ProjectName::of_other_apps() {
-        find(&state, &project)?;
+        find_project(&state, &project)?;
     }
     Ok(paging.page(state.users().filter_map(|user| {
         let role = *state.roles_of(user).projects.get(&project)?;

@@ -12,6 +12,7 @@ pub(crate) mod templates;
 #[cfg(test)]
 mod tests;
 pub(crate) mod upload;
+mod variables;
 
 use std::fmt::Display;
 

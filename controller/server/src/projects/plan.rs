@@ -13,8 +13,8 @@ use pontoon_source::compose::{Project, Service, grant_command};
 use super::convert::has_finished;
 use super::deploy::{Source, Wanted};
 use crate::apps::env::place;
-use crate::apps::handlers::set_scale;
 use crate::apps::releases::removes_web;
+use crate::apps::scale::set_scale;
 use crate::rest::Cluster;
 use crate::rest::error::{ApiError, ApiResult};
 

@@ -17,7 +17,8 @@ use pontoon_source::compose::Values;
 use pontoon_source::templates::{Definition, Rendered, Setting};
 
 use super::upload::{self, GitSources};
-use super::{catalogues, convert, deploy, handlers, refused};
+use super::variables::variables;
+use super::{catalogues, convert, deploy, refused};
 use crate::builds::download::Downloads;
 use crate::builds::source::permit;
 use crate::rest::caller::Caller;
@@ -114,7 +115,7 @@ pub(crate) async fn deploy(
     if body.digest.is_some_and(|seen| seen != digest) {
         return Err(ApiError::conflict("the template has just changed in its catalogue; try again"));
     }
-    let mut values = handlers::variables(&api.cluster, &state, &name)?;
+    let mut values = variables(&api.cluster, &state, &name)?;
     values.extend(body.set.clone());
     let (filling, given) =
         (Filling { project: name.clone(), values, domains: origin.domains.clone() }, body.set.clone());

@@ -13,7 +13,8 @@ use pontoon_model::ProjectName;
 use pontoon_source::compose::{self, Options, Project, Tree, Upload};
 
 use super::deploy::{self, Wanted};
-use super::{handlers, plan, refused};
+use super::variables::variables;
+use super::{plan, refused};
 use crate::builds::download::Downloads;
 use crate::builds::git::{Repositories, remote_settings};
 use crate::builds::source;
@@ -42,7 +43,7 @@ pub(crate) async fn deploy(
     let state = api.cluster.state_to_seal_by().await?;
     caller.check_project_if_any(&state, &name)?;
     check_no_template(&state, &name)?;
-    let mut variables = handlers::variables(&api.cluster, &state, &name)?;
+    let mut variables = variables(&api.cluster, &state, &name)?;
     variables.append(&mut upload.settings.variables);
     let is_of_cli = upload.is_of_cli;
     let mut wanted = load(&state, &sources, upload, Options::new(name, variables)).await?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pontoon_core::State;
-use pontoon_model::{App, AppName, Project};
+use pontoon_model::{App, AppName, Build, BuildId, Project, ProjectName};
 
 use super::error::{ApiError, ApiResult};
 
@@ -39,4 +39,16 @@ pub(crate) fn check_name(what: &str, name: &str) -> ApiResult<()> {
             "{name:?} is not a valid {what} name; use up to {MAX_NAME} lower-case letters, digits and -"
         ))),
     }
+}
+
+/// Finds an app's build.
+pub(crate) fn find_build<'a>(state: &'a State, app: &AppName, id: BuildId) -> ApiResult<&'a Arc<Build>> {
+    find_app(state, app)?;
+    let build = state.build(id).filter(|build| build.app == *app);
+    build.ok_or_else(|| ApiError::not_found(format!("app {app} has no build {id}; old ones are deleted")))
+}
+
+pub(crate) fn find_project<'a>(state: &'a State, name: &ProjectName) -> ApiResult<&'a Project> {
+    let found = state.project(name).map(|project| &**project);
+    found.ok_or_else(|| ApiError::not_found(format!("there is no project {name}; see `pontoon project list`")))
 }

@@ -15,7 +15,7 @@ use pontoon_kit::clock;
 use pontoon_model::{self as model, AppName, CertificateOrigin, Digest, SecretPlace, Timestamp};
 use serde_json::Value;
 
-use super::acme::handlers::by_host;
+use super::acme::describe::by_host;
 use crate::certificate_chain;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
@@ -36,7 +36,7 @@ pub(crate) async fn domains(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Paged<Domain>> {
     let is_selected = caller.selector(&query, &state)?;
-    let certificates: BTreeMap<_, _> = by_host(&api, &state).into_iter().collect();
+    let certificates: BTreeMap<_, _> = by_host(&state, api.acme_by_dns).into_iter().collect();
     let shown = state.edge().domains().filter(|row| is_selected(&row.app)).filter_map(|row| {
         Some(Domain {
             domain: row.domain.to_string(),
@@ -188,7 +188,7 @@ pub(crate) async fn certificates(
     paging: Paging<Certificate>,
     Snapshot(state): Snapshot,
 ) -> Paged<Certificate> {
-    let hosts: BTreeMap<_, _> = by_host(&api, &state).into_iter().collect();
+    let hosts: BTreeMap<_, _> = by_host(&state, api.acme_by_dns).into_iter().collect();
     let all = state.edge().certificates().map(|row| {
         let ordered = (row.origin == CertificateOrigin::Ordered).then(|| hosts.get(row.names.first()?)).flatten();
         let (next, error) = ordered.map(|host| (host.next, host.error.clone())).unwrap_or_default();

@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
-use pontoon_api::data::volumes::{AppData, Prune, RunningTask, Volume};
-use pontoon_core::State;
+use pontoon_api::data::volumes::{AppData, Prune, Volume};
 use pontoon_core::command::{self, TaskStep};
 use pontoon_core::data::volume_replica;
 use pontoon_model::accounts::Role;
-use pontoon_model::{AppName, Copies, Takeover, Timestamp, VolumeAction, VolumeTask, VolumesRow};
-use pontoon_proto::ReportedUsage;
+use pontoon_model::{AppName, Takeover, VolumeAction};
 
+use super::describe::{all, data, volumes};
 use super::owner::Owner;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
@@ -20,7 +19,6 @@ use crate::rest::extract::{Json, Key, Path, Snapshot};
 use crate::rest::paging::{Paged, Paging};
 use crate::rest::params::find_app;
 use crate::rest::{Api, Cluster};
-use crate::sessions::usage::volume_size;
 
 pub(crate) async fn list(
     Context(api): Context<Api>,
@@ -29,61 +27,6 @@ pub(crate) async fn list(
     Snapshot(state): Snapshot,
 ) -> Paged<Volume> {
     paging.page(all(&api, &state).await.into_iter().filter(|volume| caller.can_read(&volume.app)))
-}
-
-/// The volumes of all apps.
-pub(crate) async fn all(api: &Api, state: &State) -> Vec<Volume> {
-    if state.volumes().next().is_none() {
-        return Vec::new();
-    }
-    let usage = api.usage.of_all(api.consensus.id(), &api.members.peers).await;
-    state.volumes().flat_map(|row| volumes(state, row, &usage)).collect()
-}
-
-fn volumes(state: &State, row: &VolumesRow, usage: &[ReportedUsage]) -> Vec<Volume> {
-    let volume = |(name, volume): (&String, &pontoon_model::Volume)| {
-        let settings = state.releases_with_volumes(&row.app).find_map(|release| release.settings.volumes.get(name));
-        Volume {
-            app: row.app.clone(),
-            name: name.clone(),
-            host: row.host.clone(),
-            created_at: volume.created_at,
-            folder: format!("volumes/{}", row.folder(name).unwrap_or_default()),
-            in_use: settings.is_some(),
-            used: volume_size(usage, row, name),
-            size: settings.and_then(|settings| settings.size()),
-            last_snapshot: last_snapshot(state, &row.app),
-        }
-    };
-    row.volumes.iter().map(volume).collect()
-}
-
-pub(crate) fn last_snapshot(state: &State, app: &AppName) -> Option<Timestamp> {
-    Some(state.copies_of(app)?.snapshots.last()?.at)
-}
-
-fn data(state: &State, app: &AppName, volumes: &[Volume]) -> AppData {
-    let copies = state.copies_of(app).cloned().unwrap_or_default();
-    // Times are given in whole seconds. Without the WAL after it, a base backup can only be restored as it is.
-    let has_loss = |number| copies.snapshot(number).is_some_and(|snapshot| snapshot.loss.is_some());
-    let restorable =
-        copies.restorable().filter(|range| !has_loss(range.snapshot) || range.until.0 >= range.from.0 + 1000).collect();
-    let Copies { snapshots, leftovers, task, ended, archive, .. } = copies;
-    let task =
-        task.map(|VolumeTask { id, action, started_at, halted, .. }| RunningTask { id, action, started_at, halted });
-    let volumes = volumes.iter().filter(|volume| volume.app == *app).cloned().collect();
-    AppData {
-        app: app.clone(),
-        volumes,
-        snapshots,
-        leftovers,
-        task,
-        ended,
-        restorable,
-        archive_error: archive.error,
-        replica: super::replica::describe(state, app),
-        architecture: pontoon_core::data::volumes::data_architecture(state, app).cloned(),
-    }
 }
 
 pub(crate) async fn list_data(

@@ -4,6 +4,7 @@
 mod archive;
 mod attempt;
 mod chunks;
+pub(crate) mod describe;
 mod failover;
 pub(crate) mod files;
 pub(crate) mod handlers;

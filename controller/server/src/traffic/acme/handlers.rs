@@ -4,12 +4,11 @@ use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::Changed;
 use pontoon_api::traffic::acme::{Acme, HostName, RetryOrders, SetAcme};
-use pontoon_api::traffic::edge::{CertificateState, NamedCertificate};
-use pontoon_core::traffic::certificates::{self, HostCertificate, Ordering};
-use pontoon_core::{Command, State, command};
-use pontoon_kit::clock;
-use pontoon_model::{AcmeSettings, CertificateOrigin, ExternalAccount, Secret, SecretPlace, Timestamp};
+use pontoon_core::traffic::certificates;
+use pontoon_core::{Command, command};
+use pontoon_model::{AcmeSettings, ExternalAccount, Secret, SecretPlace};
 
+use super::describe::{named, now};
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Snapshot};
@@ -83,38 +82,4 @@ pub(crate) async fn retry(
     }
     let (_, index) = api.cluster.propose_all(key, commands).await?;
     Ok(Applied { index, body: Changed { index, release: None, deployment: None } })
-}
-
-fn now() -> Timestamp {
-    Timestamp(clock::unix_millis())
-}
-
-/// The certificate of every host name, for lists of domains and certificates.
-pub(crate) fn by_host(api: &Api, state: &State) -> Vec<(String, NamedCertificate)> {
-    certificates::hosts(state, now(), api.acme_by_dns)
-        .into_iter()
-        .map(|host| (host.host.clone(), named(&host)))
-        .collect()
-}
-
-fn named(host: &HostCertificate) -> NamedCertificate {
-    let origin = host.shown.as_ref().filter(|shown| shown.ends > now()).map(|shown| shown.origin);
-    let state = match (origin, host.ordering) {
-        (Some(CertificateOrigin::Uploaded), _) => CertificateState::Uploaded,
-        (Some(CertificateOrigin::Ordered), _) => CertificateState::Ordered,
-        (None, Ordering::Wildcard) => CertificateState::Wildcard,
-        (None, Ordering::At(_)) => CertificateState::Waits,
-        (None, Ordering::Off | Ordering::Excepted | Ordering::Covered) => CertificateState::None,
-    };
-    let next = match host.ordering {
-        Ordering::At(at) => Some(at.0),
-        _ => None,
-    };
-    NamedCertificate {
-        certificate: state,
-        fingerprint: host.shown.as_ref().map(|shown| shown.fingerprint),
-        ends: host.shown.as_ref().map(|shown| shown.ends.0),
-        next,
-        error: host.order.as_ref().and_then(|order| order.trouble.as_ref()).map(|trouble| trouble.error.clone()),
-    }
 }

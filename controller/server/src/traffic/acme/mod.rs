@@ -9,6 +9,7 @@
 mod account;
 mod attempt;
 mod client;
+pub(super) mod describe;
 mod dns;
 mod failure;
 pub(crate) mod handlers;
