@@ -4,9 +4,15 @@ use pontoon_api as api;
 use pontoon_api::builds::runtimes;
 use pontoon_core::State;
 use pontoon_core::apps::data_folders;
-use pontoon_model::{Build, BuildOutcome, BuildState};
+use pontoon_model::{AppName, Build, BuildId, BuildOutcome, BuildState};
 
 use crate::apps::convert::WaitReasons;
+use crate::leader;
+use crate::rest::Cluster;
+use crate::rest::change::Applied;
+use crate::rest::error::ApiResult;
+use crate::rest::extract::state_at;
+use crate::rest::params::find_build;
 
 pub(crate) fn build(state: &State, build: &Build, waiting: &WaitReasons) -> api::Build {
     let (build_state, reason, last_lines) = match &build.state {
@@ -41,4 +47,15 @@ pub(crate) fn build(state: &State, build: &Build, waiting: &WaitReasons) -> api:
         can_retry: super::retry::is_possible(state, build),
         architecture: build.settings.rebuilds.as_ref().map(|wanted| wanted.architecture.clone()),
     }
+}
+
+/// A build that has just been queued.
+pub(crate) async fn started(
+    cluster: &Cluster,
+    reasons: &leader::WaitReasons,
+    app: &AppName,
+    Applied { index, body: id }: Applied<BuildId>,
+) -> ApiResult<Applied<api::Build>> {
+    let state = state_at(&cluster.feed, index).await?;
+    Ok(Applied { index, body: build(&state, find_build(&state, app, id)?, &reasons.by_app(&state)) })
 }

@@ -7,11 +7,13 @@ use pontoon_api::StartBuild;
 use pontoon_core::State;
 use pontoon_model::{AppName, Build, BuildState};
 
-use super::handlers;
+use super::convert;
+use super::start::Builder;
 use crate::rest::Api;
+use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
-use crate::rest::extract::{Json, Key, Path};
+use crate::rest::extract::{Key, Path};
 use crate::rest::params::{find_build, parse_id};
 
 pub(super) fn is_possible(state: &State, build: &Build) -> bool {
@@ -22,6 +24,7 @@ pub(super) fn is_possible(state: &State, build: &Build) -> bool {
 
 pub(crate) async fn start(
     Context(api): Context<Api>,
+    caller: Caller,
     key: Key,
     Path((app, id)): Path<(AppName, String)>,
 ) -> ApiResult<Applied<pontoon_api::Build>> {
@@ -34,5 +37,6 @@ pub(crate) async fn start(
         )));
     }
     let body = StartBuild { commit: build.settings.commit.clone(), ..StartBuild::of(build.source.digest) };
-    handlers::start(Context(api), key, Path(app), Json(body)).await
+    let started = Builder::of(&api).start(&caller, key, &app, body).await?;
+    convert::started(&api.cluster, &api.wait_reasons, &app, started).await
 }

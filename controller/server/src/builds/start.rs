@@ -1,27 +1,156 @@
 //! Starts builds: checks a stored source against its app, and makes the command.
 
-use pontoon_api::PreviewSettings;
-use pontoon_api::manifest::{Manifest, default_size, initial_scale};
-use pontoon_core::{Command, State, check_env_value, command, level};
-use pontoon_model::{self as model, AppName, BlobRef, CanaryPlan, PreviewPlan, ReleaseSettings};
-use pontoon_source::{Detected, Inspection};
+use pontoon_api::apps::side_release::SetSideRelease;
+use pontoon_api::manifest::{default_size, initial_scale};
+use pontoon_api::{PreviewSettings, StartBuild};
+use pontoon_core::command::{self, BuildSource};
+use pontoon_core::{Command, Reply, State, check_env_value, level};
+use pontoon_model::{self as model, AppName, BlobRef, BuildId, CanaryPlan, Digest, PreviewPlan, ReleaseSettings};
+use pontoon_source::{Detected, Inspection, fitting};
 
+use super::source::{examine, history};
+use super::variables;
 use crate::apps::env::place;
 use crate::apps::releases::removes_web;
 use crate::apps::scale::set_scale;
-use crate::rest::Cluster;
+use crate::blobs::{BlobError, BlobStore, Fetcher, Replicator};
+use crate::rest::caller::Caller;
+use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::Key;
 use crate::rest::params::find_app;
+use crate::rest::{Api, Cluster};
 use crate::scaling::autoscale;
 
+/// What starting a build needs.
+#[derive(Clone)]
+pub(crate) struct Builder {
+    pub(crate) cluster: Cluster,
+    pub(crate) store: BlobStore,
+    pub(crate) fetcher: Fetcher,
+    pub(crate) replicator: Replicator,
+}
+
+impl Builder {
+    pub(crate) fn of(api: &Api) -> Self {
+        Self {
+            cluster: api.cluster.clone(),
+            store: api.store.clone(),
+            fetcher: api.fetcher.clone(),
+            replicator: api.replicator.clone(),
+        }
+    }
+
+    /// Queues a build of a stored source.
+    pub(crate) async fn start(
+        &self,
+        caller: &Caller,
+        key: Key,
+        app: &AppName,
+        wanted: StartBuild,
+    ) -> ApiResult<Applied<BuildId>> {
+        let cluster = &self.cluster;
+        let state = cluster.feed.snapshot();
+        caller.check_change(&state, app)?;
+        let (source, detected) = self.check(&state, app, &wanted).await?;
+        let beside =
+            wanted.beside.map(|SetSideRelease { share, servos: count }| command::RunSideRelease { share, count });
+        if wanted.preview.is_some() && beside.is_none_or(|beside| beside.share > 0) {
+            return Err(ApiError::invalid("only a preview can have variables and processes of its own"));
+        }
+        if state.feature_level() < level::UNDO {
+            set_scaling_at_once(cluster, &state, app, &detected, beside.is_some()).await?;
+        }
+        let (reply, index) = if wanted.preview.is_some() || variables::generates(&detected.manifest) {
+            let build = |state: &State| {
+                let mut detected = detected.clone();
+                detected.settings.preview =
+                    wanted.preview.as_ref().map(|own| preview_plan(cluster, state, app, own)).transpose()?;
+                detected.settings.generated_env = variables::generate(cluster, state, app, &detected.manifest)?;
+                Ok(oldest_form(build_command(app, source, detected, beside)))
+            };
+            cluster.propose_sealed(key, build).await?
+        } else {
+            cluster.propose(key, oldest_form(build_command(app, source, detected, beside))).await?
+        };
+        match reply {
+            Reply::Build(build) => Ok(Applied { index, body: build }),
+            _ => Err(ApiError::invalid("this Idempotency-Key was used for another request")),
+        }
+    }
+
+    /// The command that builds a stored source, for an operation to propose with others. `state` has the app.
+    pub(crate) async fn command(&self, state: &State, app: &AppName, source: Digest) -> ApiResult<BuildSource> {
+        let (source, mut detected) = self.check(state, app, &StartBuild::of(source)).await?;
+        detected.settings.generated_env = variables::generate(&self.cluster, state, app, &detected.manifest)?;
+        Ok(build_command(app, source, detected, None))
+    }
+
+    /// Checks that the source suits the app, and stores it on a majority of the controllers.
+    async fn check(&self, state: &State, app: &AppName, wanted: &StartBuild) -> ApiResult<(BlobRef, Detected)> {
+        find_app(state, app)?;
+        self.fetcher.ensure(&wanted.source).await?;
+        let size = self.store.size(&wanted.source).await.ok_or(BlobError::Missing { digest: wanted.source })?;
+        let source = BlobRef { digest: wanted.source, size };
+        let history = history(state, app);
+        let reads_platform_files = !history.ignores_platform_files;
+        let (files, mut detected) = examine(self.store.path(&source.digest), history).await?;
+        detected.settings.reads_platform_files = reads_platform_files;
+        add_wishes(&mut detected, wanted)?;
+        fit_to_cluster(state, &mut detected)?;
+        variables::check(state, app, &detected.manifest, wanted.preview.as_ref())?;
+        if wanted.beside.is_none() {
+            check_web(state, app, &files, &detected)?;
+            check_something_runs(state, app, &detected)?;
+        }
+        add_scaling(state, app, &mut detected)?;
+        // Replicated again after the upload, because a controller may have deleted the source since.
+        self.replicator.replicate(source).await?;
+        Ok((source, detected))
+    }
+}
+
+/// Adds what the request says about the release.
+fn add_wishes(detected: &mut Detected, wanted: &StartBuild) -> ApiResult<()> {
+    let commit = wanted.commit.as_ref().map(|commit| model::Commit::new(&commit.id, &commit.author, &commit.subject));
+    detected.settings.commit = commit.transpose().map_err(ApiError::invalid)?;
+    detected.settings.version = wanted.version.clone();
+    detected.settings.canary = wanted.canary.clone().map(checked).transpose()?;
+    Ok(())
+}
+
+/// Keeps the settings that all controllers can read, and chooses the architecture.
+fn fit_to_cluster(state: &State, detected: &mut Detected) -> ApiResult<()> {
+    let level = state.feature_level();
+    if level < level::PLATFORM_FILES {
+        // Only for people to read, so a push works during an upgrade.
+        detected.settings.commit = None;
+        check_no_own_steps(detected)?;
+    } else {
+        detected.settings.required_env = variables::required(&detected.manifest);
+    }
+    if level >= level::DATA_FOLDERS {
+        detected.settings.data_folders = detected.data_folders.take();
+    }
+    if let Some(service) = &mut detected.settings.service
+        && level < level::SERVICE_CAPABILITIES
+    {
+        // It runs all the same. Commands that need one say that it must be updated first.
+        service.supports.clear();
+    }
+    let image_for = detected.settings.architecture.take();
+    if level >= level::FACTS {
+        detected.settings.build_memory = Some(detected.build_memory());
+        if let Some(wanted) = image_for {
+            let hosts = state.hosts_that_belong().map(|host| host.facts.architecture.as_ref());
+            detected.settings.architecture = fitting(wanted, hosts)?;
+        }
+    }
+    Ok(())
+}
+
 /// Encrypts the variables of a preview.
-pub(crate) fn preview_plan(
-    cluster: &Cluster,
-    state: &State,
-    app: &AppName,
-    own: &PreviewSettings,
-) -> ApiResult<PreviewPlan> {
+fn preview_plan(cluster: &Cluster, state: &State, app: &AppName, own: &PreviewSettings) -> ApiResult<PreviewPlan> {
     let seal = |(name, value): (&String, &String)| {
         check_env_value(name, value)?;
         Ok((name.clone(), cluster.sealing.seal(state.trust(), &place(app, name), value)?))
@@ -30,7 +159,7 @@ pub(crate) fn preview_plan(
     Ok(PreviewPlan { env, own_variables: own.env.keys().cloned().collect(), processes: own.processes.clone() })
 }
 
-pub(crate) fn check_no_own_steps(detected: &Detected) -> ApiResult<()> {
+fn check_no_own_steps(detected: &Detected) -> ApiResult<()> {
     match model::Runtime::has_own_steps(&detected.settings.build_env) {
         false => Ok(()),
         true => Err(ApiError::conflict(
@@ -40,7 +169,7 @@ pub(crate) fn check_no_own_steps(detected: &Detected) -> ApiResult<()> {
 }
 
 /// Refuses a source that would remove the running `web`, unless it says so.
-pub(crate) fn check_web(state: &State, app: &AppName, files: &Inspection, detected: &Detected) -> ApiResult<()> {
+fn check_web(state: &State, app: &AppName, files: &Inspection, detected: &Detected) -> ApiResult<()> {
     let is_intended = detected.manifest.turns_web_off();
     let Some(way_out) = removes_web(state, app, &detected.processes).filter(|_| !is_intended) else { return Ok(()) };
     let names: Vec<_> = detected.processes.keys().map(model::ProcessName::as_str).collect();
@@ -56,7 +185,7 @@ pub(crate) fn check_web(state: &State, app: &AppName, files: &Inspection, detect
 }
 
 /// Refuses a source with only a release command for an app whose workers run.
-pub(crate) fn check_something_runs(state: &State, app: &AppName, detected: &Detected) -> ApiResult<()> {
+fn check_something_runs(state: &State, app: &AppName, detected: &Detected) -> ApiResult<()> {
     let (row, web) = (find_app(state, app)?, model::ProcessName::web());
     let live = state.live_release(app).filter(|_| model::Release::main_of(&detected.processes).is_none());
     let mut removed =
@@ -70,7 +199,7 @@ pub(crate) fn check_something_runs(state: &State, app: &AppName, detected: &Dete
     }
 }
 
-pub(crate) fn checked(plan: CanaryPlan) -> ApiResult<CanaryPlan> {
+fn checked(plan: CanaryPlan) -> ApiResult<CanaryPlan> {
     let is_ascending = plan.steps.windows(2).all(|two| two[0] < two[1]);
     let is_share = |share: &u8| (1..=model::SideRelease::MOST_SHARE).contains(share);
     if plan.steps.is_empty() || !is_ascending || !plan.steps.iter().all(is_share) {
@@ -85,36 +214,43 @@ pub(crate) fn checked(plan: CanaryPlan) -> ApiResult<CanaryPlan> {
 }
 
 /// Adds `[scale]` and `[autoscale]` of pontoon.toml to the build, so that they take effect with its release.
-pub(crate) async fn add_scaling(
-    cluster: &Cluster,
-    app: &AppName,
-    detected: &mut Detected,
-    is_side: bool,
-) -> ApiResult<()> {
-    let (manifest, state) = (detected.manifest.clone(), cluster.feed.snapshot());
-    let row = find_app(&state, app)?;
-    let rules = manifest.autoscale.clone();
+fn add_scaling(state: &State, app: &AppName, detected: &mut Detected) -> ApiResult<()> {
+    let rules = detected.manifest.autoscale.clone();
     if state.autoscale_of(app).is_none_or(|known| known.rules != rules) {
         autoscale::check(&rules, &detected.processes).map_err(|why| ApiError::invalid(format!("[autoscale] {why}")))?;
     }
-    let mut scale = if row.live.is_none() { wanted_scale(app, &manifest, detected)? } else { Vec::new() };
     if state.feature_level() >= level::UNDO {
-        detected.settings.initial_scale = scale.into_iter().map(with_defaults).collect();
+        detected.settings.initial_scale = wanted_scale(state, app, detected)?.into_iter().map(with_defaults).collect();
         detected.settings.autoscale = rules;
-        return Ok(());
     }
-    // During an upgrade, older controllers would ignore these settings of a build.
-    scale.retain(|set| !row.scale.contains_key(&set.process));
-    for set in scale {
+    Ok(())
+}
+
+/// During an upgrade, older controllers would ignore these settings of a build.
+async fn set_scaling_at_once(
+    cluster: &Cluster,
+    state: &State,
+    app: &AppName,
+    detected: &Detected,
+    is_side: bool,
+) -> ApiResult<()> {
+    let row = find_app(state, app)?;
+    for set in wanted_scale(state, app, detected)?.into_iter().filter(|set| !row.scale.contains_key(&set.process)) {
         cluster.change(Key::none(), set).await.map_err(|error| error.within("[scale] of pontoon.toml"))?;
     }
+    let rules = detected.manifest.autoscale.clone();
     if !is_side && !rules.is_empty() {
         cluster.change(Key::none(), command::SetAutoscale { app: app.clone(), rules }).await?;
     }
     Ok(())
 }
 
-fn wanted_scale(app: &AppName, manifest: &Manifest, detected: &Detected) -> ApiResult<Vec<command::SetScale>> {
+/// `[scale]` counts only until the app has been live.
+fn wanted_scale(state: &State, app: &AppName, detected: &Detected) -> ApiResult<Vec<command::SetScale>> {
+    if find_app(state, app)?.live.is_some() {
+        return Ok(Vec::new());
+    }
+    let manifest = &detected.manifest;
     let mut wanted = initial_scale(&manifest.scale).map_err(ApiError::invalid)?;
     // The size at the top of the section is also for the process types that it does not name.
     let size = default_size(&manifest.scale).map_err(ApiError::invalid)?;
@@ -141,18 +277,22 @@ fn with_defaults(set: command::SetScale) -> (model::ProcessName, model::Scale) {
     (set.process, scale)
 }
 
-/// Uses the newest command only if there are settings, so that builds also work while a cluster is being upgraded.
-pub(crate) fn build_command(
-    app: AppName,
+fn build_command(
+    app: &AppName,
     source: BlobRef,
     detected: Detected,
     beside: Option<command::RunSideRelease>,
-) -> Command {
+) -> BuildSource {
     let Detected { language, processes, health, settings, .. } = detected;
-    if settings != ReleaseSettings::default() {
-        let settings = Box::new(settings);
-        return command::BuildSource { app, source, language, processes, health, settings, beside }.into();
+    BuildSource { app: app.clone(), source, language, processes, health, settings: Box::new(settings), beside }
+}
+
+/// Uses the newest command only if there are settings, so that builds also work while a cluster is being upgraded.
+fn oldest_form(build: BuildSource) -> Command {
+    if *build.settings != ReleaseSettings::default() {
+        return build.into();
     }
+    let BuildSource { app, source, language, processes, health, beside, .. } = build;
     match beside {
         None => command::StartBuild { app, source, language, processes, health }.into(),
         Some(command::RunSideRelease { share, count }) => {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use axum::extract::State as Context;
 use pontoon_api::data::services::ChangeLinks;
 use pontoon_api::states::ServiceState;
 use pontoon_core::State;
@@ -12,7 +11,7 @@ use pontoon_model::{AppName, Link, RecoveryTarget, VolumeAction};
 use crate::data::{links, services};
 use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
-use crate::rest::extract::{Json, Key, Path, state_at};
+use crate::rest::extract::{Key, state_at};
 use crate::rest::{Api, Cluster};
 
 /// For each step. The app's other previews wait meanwhile.
@@ -37,14 +36,10 @@ pub(crate) async fn attach(
     let set =
         attached.into_iter().map(|(name, link)| (name, Link { app: copy.clone(), read: false, ..link })).collect();
     let change = ChangeLinks { set, unset: Vec::new(), replace: true, stage: true };
-    let changed = links::change(
-        Context(api.cluster.clone()),
-        Caller::of_the_cluster(),
-        Key::none(),
-        Path(preview.clone()),
-        Json(change),
-    );
-    state_at(&api.cluster.feed, changed.await?.index).await.map(drop)
+    let caller = Caller::for_apps([preview, copy]);
+    let command = |state: &State| links::command(&api.cluster, &caller, state, preview, &change);
+    let (_, index) = api.cluster.propose_sealed(Key::none(), command).await?;
+    state_at(&api.cluster.feed, index).await.map(drop)
 }
 
 /// Replaces the data of `copy` with that of `service`.

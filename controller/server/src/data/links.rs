@@ -33,22 +33,30 @@ pub(crate) async fn change(
     Path(app): Path<AppName>,
     Json(body): Json<ChangeLinks>,
 ) -> ApiResult<Applied<Changed>> {
+    Ok(cluster.propose_sealed(key, |state| command(&cluster, &caller, state, &app, &body)).await?.into())
+}
+
+/// The command that changes the links of `app`, with the variables of its new attachments.
+pub(crate) fn command(
+    cluster: &Cluster,
+    caller: &Caller,
+    state: &State,
+    app: &AppName,
+    change: &ChangeLinks,
+) -> ApiResult<command::ChangeLinks> {
+    caller.check_change(state, app)?;
     // A link bypasses the other app's password at the balancers, and an attachment reveals that of the service.
-    body.set.values().try_for_each(|link| caller.check_app(&link.app, Role::Developer))?;
-    if body.set.values().any(|link| link.standby) {
+    change.set.values().try_for_each(|link| caller.check_app(&link.app, Role::Developer))?;
+    if change.set.values().any(|link| link.standby) {
         return Err(ApiError::invalid("a link cannot make a standby; use `pontoon service standby`"));
     }
-    let change = |state: &State| {
-        let env = env::sealed(&cluster, state, &app, &urls(&cluster, state, &app, &body)?)?;
-        Ok(command::ChangeLinks {
-            app: app.clone(),
-            set: body.set.clone(),
-            unset: body.unset.clone(),
-            env,
-            stage: body.stage,
-        })
-    };
-    Ok(cluster.propose_sealed(key, change).await?.into())
+    Ok(command::ChangeLinks {
+        app: app.clone(),
+        set: change.set.clone(),
+        unset: change.unset.clone(),
+        env: env::sealed(cluster, state, app, &urls(cluster, state, app, change)?)?,
+        stage: change.stage,
+    })
 }
 
 /// The variables of the new attachments.

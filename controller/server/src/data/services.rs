@@ -23,6 +23,7 @@ use super::volumes::describe::last_snapshot;
 use crate::apps::scale::set_scale;
 use crate::apps::{env, membership};
 use crate::builds;
+use crate::builds::start::Builder;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
@@ -365,9 +366,8 @@ async fn set_up(api: &Api, key: Key, body: &CreateService, plan: Plan) -> ApiRes
     let Some(source) = plan.source else { return Ok(Applied { index, body: CreatedService { build: None } }) };
     state_at(&api.cluster.feed, index).await?;
     let build = StartBuild::of(source);
-    let Applied { index, body } =
-        builds::handlers::start(Context(api.clone()), key, Path(app.clone()), Json(build)).await?;
-    Ok(Applied { index, body: CreatedService { build: Some(body.id) } })
+    let Applied { index, body } = Builder::of(api).start(&Caller::for_apps([app]), key, app, build).await?;
+    Ok(Applied { index, body: CreatedService { build: Some(body) } })
 }
 
 pub(crate) async fn update(
@@ -404,7 +404,8 @@ pub(crate) async fn update_recipe(
     }
     let source = store_recipe(api, kind, &additions).await?;
     let build = StartBuild::of(source);
-    builds::handlers::start(Context(api.clone()), key, Path(name.clone()), Json(build)).await
+    let started = Builder::of(api).start(&Caller::for_apps([name]), key, name, build).await?;
+    builds::convert::started(&api.cluster, &api.wait_reasons, name, started).await
 }
 
 async fn check_update(api: &Api, state: &State, name: &AppName, how: &UpdateService) -> ApiResult<Kind> {

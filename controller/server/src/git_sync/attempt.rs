@@ -1,6 +1,5 @@
 //! From a fetched commit to a build, and from the build to a commit status. The same for a branch and for a pull request.
 
-use axum::extract::State as Context;
 use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_api::{ErrorCode, StartBuild};
 use pontoon_core::State;
@@ -14,9 +13,11 @@ use super::forge::{Status, Verdict};
 use super::shortened;
 use super::task::Watcher;
 use crate::apps::convert::urls;
-use crate::builds::{handlers, source};
+use crate::builds::source;
+use crate::builds::start::Builder;
+use crate::rest::caller::Caller;
 use crate::rest::error::ApiResult;
-use crate::rest::extract::{Json, Key, Path};
+use crate::rest::extract::Key;
 
 /// Where a checkout keeps the commit in question.
 pub(super) const FETCHED: &str = "refs/fetched/head";
@@ -150,7 +151,7 @@ impl Watcher {
             Some(build) => build.id,
             None => {
                 let wanted = StartBuild { commit: Some(attempt.commit.clone()), ..StartBuild::of(source.digest) };
-                handlers::start(Context(api.clone()), Key::none(), Path(app.clone()), Json(wanted)).await?.body.id
+                Builder::of(api).start(&Caller::for_apps([app]), Key::none(), app, wanted).await?.body
             }
         });
         Ok(())

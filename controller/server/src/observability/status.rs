@@ -43,7 +43,7 @@ pub(crate) async fn show(
 pub(crate) async fn problems(api: &Api, times: &ProblemTimes) -> Vec<Problem> {
     let state = api.cluster.feed.snapshot();
     let reports = gather(api, &state).await;
-    summary(api, times, &Caller::of_the_cluster(), &state, &reports).problem_details
+    summary(api, times, &Caller::reader(), &state, &reports).problem_details
 }
 
 /// Only the controllers, the connected balancers and the network.

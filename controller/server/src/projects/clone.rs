@@ -138,15 +138,9 @@ async fn finish(api: &Api, mut index: u64, plan: &ClonedProject, with_data: bool
             replace: true,
             stage: true,
         };
-        index = links::change(
-            Context(api.cluster.clone()),
-            Caller::of_the_cluster(),
-            Key::none(),
-            Path(new.clone()),
-            Json(change),
-        )
-        .await?
-        .index;
+        let caller = Caller::for_apps(plan.apps.values().chain(plan.databases.values()));
+        let command = |state: &State| links::command(&api.cluster, &caller, state, new, &change);
+        (_, index) = api.cluster.propose_sealed(Key::none(), command).await?;
     }
     Ok(index)
 }

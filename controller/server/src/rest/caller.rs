@@ -1,6 +1,7 @@
 //! The authenticated sender of a request, and what its token allows.
 
-use std::net::IpAddr;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
@@ -14,8 +15,9 @@ use pontoon_model::{ApiToken, AppName, Project, ProjectName, Scope};
 use super::auth::{self, TokenHash};
 use super::error::{ApiError, ApiResult};
 use super::params::{find_app, pushed_project};
-
 use super::person::Person;
+
+const NO_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// The sender of a request with a valid token; an extension of the request.
 #[derive(Debug, Clone)]
@@ -44,9 +46,18 @@ impl Caller {
         Self { person: Person::behind(&token, state).map(Arc::new), token, from }
     }
 
-    /// For what a controller asks itself.
-    pub(crate) fn of_the_cluster() -> Self {
-        Self { token: auth::first_token(TokenHash::of("")), from: IpAddr::from([0, 0, 0, 0]), person: None }
+    /// For what the cluster reads by itself, such as the problems for alerts. It can change nothing.
+    pub(crate) fn reader() -> Self {
+        Self::of_the_cluster([Scope::Read].into())
+    }
+
+    /// For what the cluster does by itself with these apps, such as deploying a commit.
+    pub(crate) fn for_apps<'a>(apps: impl IntoIterator<Item = &'a AppName>) -> Self {
+        Self::of_the_cluster(apps.into_iter().cloned().map(Scope::Deploy).collect())
+    }
+
+    fn of_the_cluster(scopes: BTreeSet<Scope>) -> Self {
+        Self { token: Arc::new(stand_in("the cluster", scopes)), from: NO_ADDRESS, person: None }
     }
 
     pub(crate) fn token(&self) -> &Arc<ApiToken> {
@@ -130,6 +141,14 @@ impl Caller {
             (None, Role::Developer) => self.lacks_scope(&format!("deploy:{app}")),
             (None, Role::Admin) => self.lacks_scope("admin"),
         })
+    }
+
+    /// Checks that it may change an app, or the one that this is a preview of.
+    pub(crate) fn check_change(&self, state: &State, app: &AppName) -> ApiResult<()> {
+        match state.app(app).and_then(|row| row.preview_of.as_ref()) {
+            Some(original) if self.can_change(&original.app) => Ok(()),
+            _ => self.check_app(app, Role::Developer),
+        }
     }
 
     /// Checks that it may do what `role` allows with all apps of a project, also later ones.
@@ -250,6 +269,11 @@ impl Caller {
             has.join(" and ")
         ))
     }
+}
+
+/// A token that is stored nowhere, and that no request can present.
+fn stand_in(name: &str, scopes: BTreeSet<Scope>) -> ApiToken {
+    ApiToken { name: name.to_owned(), scopes, ..ApiToken::clone(&auth::first_token(TokenHash::of(""))) }
 }
 
 /// The app in a path: `/v1/apps/APP/…` or `/git/APP.git/…`.

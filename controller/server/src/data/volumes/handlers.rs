@@ -10,7 +10,7 @@ use pontoon_core::data::volume_replica;
 use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, Takeover, VolumeAction};
 
-use super::describe::{all, data, volumes};
+use super::describe::{all, data};
 use super::owner::Owner;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
