@@ -100,3 +100,15 @@ fn members_pass_to_a_copy_but_not_to_the_next_project_of_the_name() {
     world.apply(destroy).unwrap();
     assert_eq!(world.state.user(&email("lead")).unwrap().roles.to_string(), "admin of staging");
 }
+
+#[test]
+fn a_command_that_is_applied_as_a_whole_keeps_the_changes_before_it_in_its_entry() {
+    let mut state = World::with_apps().state;
+    let first = CreateApp { name: "first".parse().unwrap() }.into();
+    let second = CreateProject { project: "team".parse().unwrap(), copy: None }.into();
+    let keyed = |(key, command)| pontoon_core::KeyedCommand { key: IdempotencyKey(key), command };
+    let entry = pontoon_core::Entry { time: state.time(), commands: [(901, first), (902, second)].map(keyed).into() };
+    assert!(state.apply(state.index() + 1, &entry).iter().all(Result::is_ok));
+    let changed = Vec::from_iter(state.take_changes().into_iter().map(|change| change.key));
+    assert_eq!(changed, [pontoon_core::RowKey::App("first".parse().unwrap())]);
+}

@@ -116,7 +116,7 @@ impl State {
         let mut trial = self.clone();
         let reply = change(&mut trial)?;
         self.check_quota(&project, self.usage_of(&project), trial.usage_of(&project))?;
-        *self = trial;
+        self.adopt(trial);
         Ok(reply)
     }
 }

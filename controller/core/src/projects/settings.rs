@@ -29,7 +29,7 @@ impl State {
     pub(crate) fn as_a_whole(&mut self, command: impl FnOnce(&mut Self) -> Result<(), Rejected>) -> Outcome {
         let mut trial = self.clone();
         command(&mut trial)?;
-        *self = trial;
+        self.adopt(trial);
         Ok(Reply::Done)
     }
 

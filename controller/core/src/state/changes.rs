@@ -117,6 +117,13 @@ impl Touched {
 }
 
 impl State {
+    /// Goes on with `trial`, a clone that a command has changed. The rows that earlier commands of the entry wrote stay noted.
+    pub(crate) fn adopt(&mut self, mut trial: Self) {
+        self.touched.0.append(&mut trial.touched.0);
+        trial.touched = std::mem::take(&mut self.touched);
+        *self = trial;
+    }
+
     /// The rows that the newest entry changed, each once, ordered by table and key. Call this before the next entry is applied.
     pub fn take_changes(&mut self) -> Vec<Change> {
         let mut changes = std::mem::take(&mut self.touched).0;
