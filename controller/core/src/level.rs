@@ -105,3 +105,6 @@ pub const FRESH_INVITATIONS: u32 = 6;
 
 /// From this level on a new app gets volumes for its data folders, and a volume that was renamed is refused.
 pub const DATA_FOLDERS: u32 = 6;
+
+/// From this level on there are stored operations.
+pub const OPERATIONS: u32 = 6;

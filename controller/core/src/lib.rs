@@ -23,6 +23,7 @@ mod git_sync;
 pub mod level;
 mod machines;
 mod observability;
+pub mod operations;
 mod outcome;
 pub mod placement;
 pub mod plan;

@@ -1,7 +1,7 @@
 //! The outcome of a command: what it has created, or why it was rejected.
 
 use pontoon_model::wire::WireError;
-use pontoon_model::{BuildId, DeploymentId, ReleaseNumber, ServoId, wire};
+use pontoon_model::{BuildId, DeploymentId, OperationId, ReleaseNumber, ServoId, wire};
 use serde::{Deserialize, Serialize};
 
 /// The result of one command.
@@ -27,6 +27,8 @@ pub enum Reply {
         /// Ops that no longer fit the state.
         dropped: u32,
     },
+    /// An operation was started. From feature level 6 on.
+    Operation(OperationId),
 }
 
 /// Why a command changed nothing. The user reads the message.

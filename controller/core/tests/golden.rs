@@ -453,7 +453,58 @@ fn commands() -> Vec<Command> {
         .into(),
         #[cfg(feature = "next-level")]
         NextLevelProbe { app, note: "n".into() }.into(),
+        StartOperation { plan: operation().plan, commands: Some(vec![CreateApp { name: name("db") }.into()]) }.into(),
+        AdvanceOperation { operation: OperationId(1), step: 2, advance: Advance::Begin(Vec::new()) }.into(),
+        CancelOperation { operation: OperationId(1) }.into(),
     ]
+}
+
+fn operation() -> operations::Operation {
+    use operations::{Author, Backup, Begun, ImportSource, Kind, Plan, ServiceUpdate, Step, Stop};
+    let service = || name::<AppName>("db");
+    let backup = Some(Backup { snapshot: 3, until: Some(RecoveryTarget::Latest) });
+    let steps = vec![
+        Step::Create { service: service(), like: Some(name("old")) },
+        Step::Update { service: service(), how: ServiceUpdate::default() },
+        Step::Replicate { service: service() },
+        Step::BackUp { service: service() },
+        Step::Restore { service: service(), from: name("old"), backup, host: Some(name("h")) },
+        Step::Start { service: service() },
+        Step::Link { app: name("web"), links: [("db".into(), link())].into(), replace: true, stage: false },
+        Step::AddPassword { service: service() },
+        Step::UpdateRoles { service: service() },
+        Step::GivePassword { service: service() },
+        Step::AwaitOldServos { service: service() },
+        Step::RevokePassword { service: service() },
+        Step::Import { service: service(), source: ImportSource::Service(name("old")), replace: true },
+        Step::Volumes { app: service(), action: VolumeAction::Snapshot },
+        Step::CopyProject { of: name("team") },
+        Step::DeployProject { project: name("team") },
+    ];
+    let author = Author::Person { email: user().email, scopes: [Scope::Admin].into() };
+    let begun =
+        Begun { index: 8, build: Some(BuildId(1)), deployments: vec![DeploymentId(2)], servo: Some(ServoId(3)) };
+    operations::Operation {
+        id: OperationId(1),
+        started_at: Timestamp(5),
+        plan: Plan {
+            kind: Kind::ForkService,
+            app: Some(service()),
+            project: name("team"),
+            author,
+            steps,
+            created: vec![service()],
+        },
+        step: 0,
+        since: Timestamp(5),
+        begun: vec![begun],
+        interrupted: Some("old was destroyed".into()),
+        outcome: Some(operations::Outcome {
+            at: Timestamp(6),
+            stop: Some(Stop::failed("no")),
+            left: Some("db".into()),
+        }),
+    }
 }
 
 fn user() -> accounts::User {
@@ -1351,6 +1402,7 @@ fn golden_bytes_of_every_row() {
     let (shared, quota, former_apps) =
         (["A".into()].into(), Quota { apps: Some(1), ..Quota::default() }, [name("db")].into());
     row(&mut text, "Project.quota", &Project { shared, quota, former_apps, ..Project::new(name("team"), at) });
+    row(&mut text, "Operation", &operation());
     expect_file!["golden/rows.txt"].assert_eq(&text.lowest);
     expect_file!["golden/rows-json.txt"].assert_eq(&text.json);
     revisions(&State::default()).iter().for_each(|one| writeln!(text.revisions, "no rows: {one}").unwrap());
@@ -1376,6 +1428,7 @@ fn golden_bytes_of_an_entry_and_of_outcomes() {
         Err(Rejected { kind: RejectedKind::Expired, message: "no".into() }),
         Err(Rejected { kind: RejectedKind::Busy, message: "no".into() }),
         Err(Rejected { kind: RejectedKind::NeedsLevel, message: "no".into() }),
+        Ok(Reply::Operation(OperationId(4))),
     ] {
         let bytes = encode_outcome(&outcome).unwrap();
         assert_eq!(decode_outcome(&bytes).unwrap(), outcome);

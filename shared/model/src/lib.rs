@@ -15,6 +15,7 @@ mod data;
 pub mod legacy;
 mod machines;
 mod observability;
+pub mod operations;
 mod projects;
 mod scaling;
 mod traffic;
@@ -35,8 +36,8 @@ pub use apps::undo::{Previous, Undo, UndoRow};
 pub use base::architecture::Architecture;
 pub use base::digest::{BlobRef, Digest};
 pub use base::ids::{
-    BuildId, ControllerId, DeploymentId, IdempotencyKey, Incarnation, MemberId, ReleaseNumber, RouteVersion, ServoId,
-    TokenId,
+    BuildId, ControllerId, DeploymentId, IdempotencyKey, Incarnation, MemberId, OperationId, ReleaseNumber,
+    RouteVersion, ServoId, TokenId,
 };
 pub use base::names::{
     AppName, BalancerName, ControllerName, HostName, InvalidName, ProcessName, ProjectName, SiteName, slug,
@@ -63,6 +64,7 @@ pub use data::snapshot::{
     Copies, CopiesRow, EndedTask, FileType, Leftover, Location, Loss, Place, Repository, SnapshotFile,
     SnapshotSchedule, VolumeAction, VolumeSnapshot, VolumeTask,
 };
+pub use data::transfer::{DumpFormat, TransferCommand};
 pub use data::volume::{Volume, VolumeSettings, VolumesRow};
 pub use machines::assignment::{Assignment, BuildSpec, ServoSpec, VolumeMount};
 pub use machines::balancer::Balancer;

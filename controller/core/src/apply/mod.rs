@@ -11,6 +11,7 @@ use crate::command::Command;
 use crate::data::commands::AskBackup;
 use crate::entry::{Entry, KeyedCommand};
 use crate::level;
+use crate::operations::commands::StepCommand;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::{KeyStatus, State};
 
@@ -71,8 +72,15 @@ impl State {
             return Err(Rejected::needs_level(command.level(), self.header.feature_level));
         }
         let outcome = self.apply_command(command);
+        if let Some(app) = may_start_volume_task(command) {
+            self.record_volume_task(app);
+        }
         self.answers.remember(*key, self.header.index, self.header.time, &outcome);
         outcome
+    }
+
+    pub(crate) fn apply_step_command(&mut self, command: &StepCommand) -> Outcome {
+        self.apply_command(&command.clone().into_command())
     }
 
     fn apply_command(&mut self, command: &Command) -> Outcome {
@@ -145,6 +153,9 @@ impl State {
             Command::CreateProject(command) => self.as_a_whole(|state| state.create_project(command)),
             Command::SetQuota(command) => self.set_quota(command),
             Command::AddToProject(command) => self.as_a_whole(|state| state.add_to_project(command)),
+            Command::StartOperation(command) => self.start_operation(command),
+            Command::AdvanceOperation(command) => self.advance_operation(command),
+            Command::CancelOperation(command) => self.cancel_operation(command),
             Command::StageEnv(command) => self.stage_env(command),
             Command::BuildSource(command) => self.build_source(command),
             Command::StartBuild(command) => {
@@ -270,6 +281,14 @@ fn changes_settings_of(command: &Command) -> Option<&AppName> {
     })
 }
 
+fn may_start_volume_task(command: &Command) -> Option<&AppName> {
+    match command {
+        Command::StartVolumeTask(command) => Some(&command.app),
+        Command::AdvanceWalArchive(command) => Some(&command.app),
+        _ => None,
+    }
+}
+
 /// Whether a command may change sessions, roles, or the project of an app.
 fn may_change_visitors(command: &Command) -> bool {
     matches!(
@@ -283,6 +302,8 @@ fn may_change_visitors(command: &Command) -> bool {
             | Command::DeployProject(_)
             | Command::DestroyProject(_)
             | Command::AddToProject(_)
+            | Command::AdvanceOperation(_)
+            | Command::CancelOperation(_)
     )
 }
 

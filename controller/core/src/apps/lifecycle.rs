@@ -80,6 +80,7 @@ impl State {
     }
 
     pub(crate) fn remove_app_with_rows(&mut self, app: &App) {
+        self.interrupt_operations_of(&app.name);
         self.close_previews(&app.name);
         self.git.remove(&app.name);
         if self.group_of(&app.name).is_none() {

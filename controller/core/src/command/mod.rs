@@ -13,6 +13,7 @@ pub use crate::data::commands::*;
 pub use crate::git_sync::commands::*;
 pub use crate::machines::commands::*;
 pub use crate::observability::commands::*;
+pub use crate::operations::commands::*;
 pub use crate::projects::commands::*;
 pub use crate::scaling::commands::*;
 pub use crate::traffic::commands::*;
@@ -200,6 +201,9 @@ commands! {
     TakeOverBackups,
     AskTargetCheck,
     NoteTargetCheck,
+    StartOperation,
+    AdvanceOperation,
+    CancelOperation,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

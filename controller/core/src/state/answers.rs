@@ -78,6 +78,11 @@ impl State {
     pub fn has_answered(&self, key: IdempotencyKey) -> bool {
         self.answers.to_clients.contains_key(&key)
     }
+
+    /// That outcome.
+    pub fn answer_to(&self, key: IdempotencyKey) -> Option<Outcome> {
+        self.answers.to_clients.get(&key).map(outcome_of)
+    }
 }
 
 impl Answers {

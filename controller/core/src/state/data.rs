@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pontoon_model::{
-    AppName, Copies, CopiesRow, HostState, Link, LinksRow, ProcessName, ReplicationRow, ServiceSettings, Servo,
+    AppName, Build, Copies, CopiesRow, HostState, Link, LinksRow, ProcessName, ReplicationRow, ServiceSettings, Servo,
     VolumeAction, VolumeTask, VolumesRow,
 };
 
@@ -72,9 +72,17 @@ impl State {
         if let Some(release) = self.live_release(app) {
             return release.settings.service.as_ref();
         }
+        self.builds_of(app).max_by_key(|build| build.id)?.settings.service.as_ref()
+    }
+
+    /// The newest build of a source, as opposed to one for another architecture.
+    pub fn newest_build(&self, app: &AppName) -> Option<&Arc<Build>> {
+        self.builds_of(app).filter(|build| build.settings.rebuilds.is_none()).max_by_key(|build| build.id)
+    }
+
+    fn builds_of(&self, app: &AppName) -> impl Iterator<Item = &Arc<Build>> {
         let builds = self.unsettled.builds.iter().copied().chain(self.unsettled.ended_builds(app));
-        let builds = builds.filter_map(|id| self.build(id)).filter(|build| build.app == *app);
-        builds.max_by_key(|build| build.id)?.settings.service.as_ref()
+        builds.filter_map(|id| self.build(id)).filter(move |build| build.app == *app)
     }
 
     pub fn replications(&self) -> impl Iterator<Item = &Arc<ReplicationRow>> {

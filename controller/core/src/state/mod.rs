@@ -13,6 +13,7 @@ pub(crate) mod groups;
 pub mod host_names;
 mod interner;
 mod next_epoch;
+mod operations;
 pub mod progress;
 mod projects;
 mod read;
@@ -24,17 +25,20 @@ mod tables;
 mod trust;
 mod unsettled;
 
+use std::sync::Arc;
+
 use imbl::{OrdMap, OrdSet};
 use pontoon_model::accounts::{Email, SignInSettings, User};
 use pontoon_model::git::GitRow;
+use pontoon_model::operations::Operation;
 use pontoon_model::{
     ApiToken, App, AppName, AutoscaleRow, BackupWriter, BackupsRow, Balancer, BalancerName, Build, BuildId,
     ChosenTiming, Controller, ControllerId, CopiesRow, Deployment, DeploymentId, Digest, DnsFailoverRow, Host,
-    HostName, JobsRow, LinksRow, LogDrainsRow, PoolRow, Project, ProjectName, Release, ReleaseNumber, ReplicationRow,
-    RouteVersion, Servo, ServoId, TemplateSources, Timestamp, TokenId, UndoRow, VolumesRow, WebhooksRow, wire,
+    HostName, JobsRow, LinksRow, LogDrainsRow, OperationId, PoolRow, Project, ProjectName, Release, ReleaseNumber,
+    ReplicationRow, RouteVersion, Servo, ServoId, TemplateSources, Timestamp, TokenId, UndoRow, VolumesRow,
+    WebhooksRow, wire,
 };
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
 
 use crate::level;
 
@@ -82,6 +86,7 @@ pub struct State {
     pub(crate) links: OrdMap<AppName, Arc<LinksRow>>,
     pub(crate) undo: OrdMap<DeploymentId, Arc<UndoRow>>,
     pub(crate) projects: OrdMap<ProjectName, Arc<Project>>,
+    pub(crate) operations: OrdMap<OperationId, Arc<Operation>>,
     /// `None` without any.
     pub(crate) template_sources: Option<Arc<TemplateSources>>,
     pub(crate) dns_failover: Option<Arc<DnsFailoverRow>>,

@@ -72,6 +72,7 @@ impl State {
                 trust.machines.insert((own.role, own.name.clone()), own.into());
             }
         });
+        self.abandon_operations();
         self.become_new_writer(now);
         self.rebuild_indexes();
         self

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use pontoon_model::accounts::{DashboardAddress, SignInSettings, User};
 use pontoon_model::git::GitRow;
-use pontoon_model::wire::{self, Envelope, Wire, WireError, decode_envelope};
+use pontoon_model::operations::Operation;
+use pontoon_model::wire::{Envelope, Wire, WireError, decode_envelope};
 use pontoon_model::{
     AccessRow, AcmeRow, ApiToken, App, AuthorityRow, AutoscaleRow, BackupsRow, Balancer, Build, Certificate, Challenge,
     ChosenTiming, Controller, CopiesRow, Deployment, DnsFailoverRow, DomainRow, EdgeKeys, EdgeStamp, Founding, Host,
     JobsRow, JoinToken, LinksRow, LogDrainsRow, Machine, OpenPortsRow, OrderRow, PeerRow, PoolRow, PortRow, Project,
     Release, ReplicationRow, RevokedKey, RouteVersion, SealingKey, Servo, SideReleasesRow, SourcesRow, TemplateSources,
-    TrafficRow, UndoRow, VolumesRow, WebhooksRow,
+    TrafficRow, UndoRow, VolumesRow, WebhooksRow, wire,
 };
 
 use super::answers::AnsweredRow;
@@ -78,6 +79,7 @@ impl State {
             .chain(rows(self.git.values().cloned(), level))
             .chain(rows(self.dns_failover.iter().cloned(), level))
             .chain(rows(self.users.values().cloned(), level))
+            .chain(rows(self.operations.values().cloned(), level))
             .chain(rows(std::iter::once(self.sign_in.clone()).filter(|row| **row != SignInSettings::default()), level))
             .chain(self.edge.dashboard.iter().map(move |row| wire::encode_at(row, level)))
             .chain(self.edge_stamp().iter().map(wire::encode).collect::<Vec<_>>())
@@ -253,6 +255,10 @@ impl State {
             Project::KIND => {
                 let row = decode_envelope::<Project>(&envelope)?;
                 self.projects.insert(row.name.clone(), row.into());
+            }
+            Operation::KIND => {
+                let row = decode_envelope::<Operation>(&envelope)?;
+                self.operations.insert(row.id, row.into());
             }
             User::KIND => {
                 let row = decode_envelope::<User>(&envelope)?;

@@ -86,7 +86,9 @@ impl From<(Reply, u64)> for Applied<Changed> {
         let (release, deployment) = match reply {
             Reply::Release { number, deployment } => (Some(number), Some(deployment)),
             Reply::Deployment(deployment) => (None, Some(deployment)),
-            Reply::Done | Reply::Build(_) | Reply::Servo(_) | Reply::Planned { .. } => (None, None),
+            Reply::Done | Reply::Build(_) | Reply::Servo(_) | Reply::Operation(_) | Reply::Planned { .. } => {
+                (None, None)
+            }
         };
         Self { index, body: Changed { index, release, deployment } }
     }

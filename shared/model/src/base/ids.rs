@@ -52,6 +52,8 @@ ids! {
     MemberId(u32), "m";
     /// An API token; never reused within a cluster.
     TokenId(u64), "t";
+    /// An operation; never reused within a cluster.
+    OperationId(u64), "op";
 }
 
 /// Identifies a command, so that a retry is not applied twice.

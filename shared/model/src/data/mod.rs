@@ -6,4 +6,5 @@ pub mod replica;
 pub mod replication;
 pub mod service;
 pub mod snapshot;
+pub mod transfer;
 pub mod volume;

@@ -303,6 +303,11 @@ pub struct EndedTask {
     pub error: Option<String>,
 }
 
+impl EndedTask {
+    /// The error of a task that somebody has cancelled. The released format has no field for that.
+    pub const CANCELLED: &str = "it was cancelled";
+}
+
 /// The copies of an app's volumes. They are kept when the app is destroyed.
 #[wire(kind = 74, level = 4)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

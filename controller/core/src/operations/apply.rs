@@ -1,0 +1,147 @@
+//! Starts operations, and moves them from step to step.
+
+use pontoon_model::operations::{Author, Begun, Kind, Operation, Plan, Step, Stop};
+use pontoon_model::{AppName, OperationId, VolumeAction};
+
+use super::commands::{Advance, AdvanceOperation, CancelOperation, StartOperation, StepCommand};
+use super::steps;
+use crate::level;
+use crate::outcome::{Outcome, Rejected, Reply};
+use crate::state::State;
+
+impl State {
+    pub(crate) fn start_operation(&mut self, StartOperation { plan, commands }: &StartOperation) -> Outcome {
+        self.check_not_running(plan)?;
+        let mut operation = self.new_operation(plan.clone());
+        let id = operation.id;
+        if let Some(commands) = commands {
+            operation.begun.push(self.begin_step(&plan.author, commands)?);
+        }
+        self.put_operation(operation);
+        Ok(Reply::Operation(id))
+    }
+
+    fn new_operation(&self, plan: Plan) -> Operation {
+        Operation {
+            id: self.next_operation_id(),
+            started_at: self.header.time,
+            plan,
+            step: 0,
+            since: self.header.time,
+            begun: Vec::new(),
+            interrupted: None,
+            outcome: None,
+        }
+    }
+
+    /// Two rotations would revoke each other's password, and two imports would load into the same place.
+    fn check_not_running(&self, plan: &Plan) -> Result<(), Rejected> {
+        if !matches!(plan.kind, Kind::RotatePassword | Kind::ImportService) {
+            return Ok(());
+        }
+        match self.running_operations().find(|other| other.plan.kind == plan.kind && other.plan.app == plan.app) {
+            None => Ok(()),
+            Some(other) => Err(Rejected::conflict(format!(
+                "the cluster is already {}; follow that with `pontoon operation watch {1}`, or stop it with `pontoon operation cancel {1}`",
+                other.plan.title(),
+                other.id
+            ))),
+        }
+    }
+
+    /// Makes an operation of a volume task that a plain command has just started.
+    pub(crate) fn record_volume_task(&mut self, app: &AppName) {
+        let Some(task) = self.volume_task(app) else { return };
+        if self.header.feature_level < level::OPERATIONS
+            || task.id != self.header.index
+            || self.has_operation(app, task.id)
+        {
+            return;
+        }
+        let mut operation = self.new_operation(steps::volume_task(self, app, task.action.clone(), Author::Cluster));
+        operation.begun.push(Begun { index: task.id, ..Begun::default() });
+        self.put_operation(operation);
+    }
+
+    fn has_operation(&self, app: &AppName, task: u64) -> bool {
+        self.running_operations().any(|operation| {
+            operation.current().and_then(Step::app) == Some(app)
+                && operation.current_begun().is_some_and(|begun| begun.index == task)
+        })
+    }
+
+    /// The state after these commands, for preparing further ones of the same step.
+    pub fn after(&self, commands: &[StepCommand]) -> Result<Self, Rejected> {
+        let mut trial = self.clone();
+        trial.begin_step(&Author::Cluster, commands)?;
+        Ok(trial)
+    }
+
+    fn begin_step(&mut self, author: &Author, commands: &[StepCommand]) -> Result<Begun, Rejected> {
+        let mut begun = Begun { index: self.header.index, ..Begun::default() };
+        let mut trial = self.clone();
+        trial.actor = author.user().cloned();
+        for command in commands {
+            match trial.apply_step_command(command)? {
+                Reply::Build(build) => begun.build = Some(build),
+                Reply::Release { deployment, .. } | Reply::Deployment(deployment) => begun.deployments.push(deployment),
+                Reply::Servo(servo) => begun.servo = Some(servo),
+                Reply::Done | Reply::Planned { .. } | Reply::Operation(_) => {}
+            }
+        }
+        trial.actor = None;
+        self.adopt(trial);
+        Ok(begun)
+    }
+
+    pub(crate) fn advance_operation(&mut self, command: &AdvanceOperation) -> Outcome {
+        let mut operation = self.running_or_reject(command.operation)?;
+        let has_begun = operation.current_begun().is_some();
+        let is_due = match command.advance {
+            Advance::Begin(_) => !has_begun && operation.interrupted.is_none(),
+            Advance::Complete => has_begun && operation.interrupted.is_none(),
+            Advance::Stop(_) => true,
+        };
+        if operation.step != command.step || !is_due {
+            return Err(Rejected::conflict(format!("{} has moved on", operation.id)));
+        }
+        match &command.advance {
+            Advance::Begin(commands) => {
+                operation.begun.push(self.begin_step(&operation.plan.author, commands)?);
+                self.put_operation(operation);
+            }
+            Advance::Complete => {
+                operation.step += 1;
+                operation.since = self.header.time;
+                match operation.current() {
+                    Some(_) => self.put_operation(operation),
+                    None => self.end_operation(operation, None, None),
+                }
+            }
+            Advance::Stop(stop) => self.stop_operation(operation, stop.clone()),
+        }
+        Ok(Reply::Done)
+    }
+
+    pub(crate) fn cancel_operation(&mut self, command: &CancelOperation) -> Outcome {
+        let operation = self.running_or_reject(command.operation)?;
+        if let Some(Step::Volumes { app, action: VolumeAction::Failover { .. } }) = operation.current()
+            && self.volume_task(app).is_some_and(|task| task.halted)
+        {
+            return Err(Rejected::conflict("the standby may already be promoted; wait for the failover to finish"));
+        }
+        if super::next::has_succeeded(self, &operation) {
+            return Err(Rejected::conflict(format!("{} has just succeeded", operation.id)));
+        }
+        self.stop_operation(operation, Stop::Cancelled);
+        Ok(Reply::Done)
+    }
+
+    fn running_or_reject(&self, id: OperationId) -> Result<Operation, Rejected> {
+        match self.operation(id) {
+            Some(operation) if operation.outcome.is_none() => Ok(Operation::clone(operation)),
+            Some(_) => Err(Rejected::conflict(format!("{id} has already ended; see `pontoon operation show {id}`"))),
+            None => Err(Rejected::not_found(format!("there is no operation {id}; see `pontoon operation list`"))),
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! Operations: changes of several steps (docs/decisions/0049).
+//!
+//! A step begins with commands that are applied as a whole, in the same entry that records that. It is complete when the state shows its
+//! effect. So [`next()`] needs nothing but the state, and a new leader neither repeats nor skips anything.
+
+mod apply;
+pub(crate) mod commands;
+pub mod import;
+mod next;
+pub mod steps;
+mod undo;
+
+use std::collections::BTreeSet;
+
+use pontoon_model::{AppName, OperationId};
+
+use crate::planner::PlanInput;
+use crate::state::State;
+
+pub use next::{Next, next};
+
+/// Something that the leader should be doing now. It stops doing what [`jobs`] no longer lists.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Job {
+    /// Does what [`next()`] says. The position tells this job from the next one of the same operation.
+    Advance { operation: OperationId, step: usize, has_begun: bool },
+    /// See [`Next::Pipe`].
+    Pipe(OperationId),
+    /// Works on the app's volume task with this id. Below feature level 6 such a task has no operation.
+    CopyVolumes(AppName, u64),
+}
+
+pub fn jobs(state: &State, input: &PlanInput) -> BTreeSet<Job> {
+    let of_operations = state.running_operations().filter_map(|operation| match next(state, operation, input) {
+        Next::Wait(_) => None,
+        Next::Pipe { .. } => Some(Job::Pipe(operation.id)),
+        Next::Advance(_) | Next::Prepare => Some(Job::Advance {
+            operation: operation.id,
+            step: operation.step,
+            has_begun: operation.current_begun().is_some(),
+        }),
+    });
+    let of_tasks =
+        state.copies().filter_map(|row| Some(Job::CopyVolumes(row.app.clone(), row.copies.task.as_ref()?.id)));
+    of_operations.chain(of_tasks).collect()
+}

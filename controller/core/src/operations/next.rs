@@ -1,0 +1,352 @@
+//! What an operation needs next.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pontoon_model::operations::{Backup, Begun, ImportSource, Operation, Step, Stop};
+use pontoon_model::{
+    AppName, Build, BuildId, BuildOutcome, BuildState, Deployment, EndedTask, HostState, Phase, ProjectName,
+    RecoveryTarget, ServiceSettings, Servo, ServoId, ServoStatus, StepState, TransferCommand, VolumeAction,
+};
+
+use super::commands::{Advance, StepCommand};
+use super::import;
+use crate::apps::commands::{ChangeEnv, RunOneOff};
+use crate::data::commands::StartVolumeTask;
+use crate::data::postgres_replication::Members;
+use crate::data::volume_replica;
+use crate::planner::PlanInput;
+use crate::state::State;
+
+const MINUTE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3_600);
+/// How long a member or a replica may be in trouble. It covers a restart of its agent.
+const REPLICA_PATIENCE: Duration = Duration::from_secs(150);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Next {
+    /// Says what the step is at, for people.
+    Wait(String),
+    Advance(Advance),
+    /// The leader must make the commands that begin the step, since that needs its keys or its files.
+    Prepare,
+    /// The leader must send a dump of a service to the one-off that imports it.
+    Pipe {
+        from: AppName,
+        to: ServoId,
+    },
+}
+
+const COMPLETE: Next = Next::Advance(Advance::Complete);
+
+fn begin_with(commands: impl IntoIterator<Item = StepCommand>) -> Next {
+    Next::Advance(Advance::Begin(commands.into_iter().collect()))
+}
+
+fn wait(what: impl Into<String>) -> Next {
+    Next::Wait(what.into())
+}
+
+fn fail(reason: impl Into<String>) -> Next {
+    Next::Advance(Advance::Stop(Stop::failed(reason)))
+}
+
+fn fail_with_output(reason: String, last_lines: &[String]) -> Next {
+    Next::Advance(Advance::Stop(Stop::Failed { reason, last_lines: last_lines.to_vec() }))
+}
+
+pub fn next(state: &State, operation: &Operation, input: &PlanInput) -> Next {
+    let Some(step) = operation.current() else { return wait("it has ended") };
+    if let Some(why) = &operation.interrupted {
+        return fail(why);
+    }
+    // The time without a leader does not count.
+    let waited = input.now.since(operation.since.max(input.leader_since));
+    let next = match operation.current_begun() {
+        None => begin(state, step),
+        Some(begun) => follow(state, step, begun, waited),
+    };
+    match (&next, time_limit(step)) {
+        (Next::Advance(_), _) | (_, None) => next,
+        (_, Some(limit)) if waited < limit => next,
+        (Next::Wait(what), Some(limit)) => fail(format!("{step} took over {} minutes: {what}", limit.as_secs() / 60)),
+        (_, Some(limit)) => fail(format!("{step} took over {} minutes; see the leader's log", limit.as_secs() / 60)),
+    }
+}
+
+/// Whether only the record is missing that its last step is complete.
+pub(super) fn has_succeeded(state: &State, operation: &Operation) -> bool {
+    let now = state.time();
+    operation.step + 1 == operation.plan.steps.len()
+        && next(state, operation, &PlanInput { now, leader_since: now }) == COMPLETE
+}
+
+/// `None` for what has limits of its own.
+fn time_limit(step: &Step) -> Option<Duration> {
+    match step {
+        // Requests in flight get 30 s by default.
+        Step::AwaitOldServos { .. } => Some(2 * MINUTE),
+        Step::UpdateRoles { .. } => Some(5 * MINUTE),
+        // A host may have to build the image first, and PostgreSQL may have to recover.
+        Step::Start { .. } => Some(30 * MINUTE),
+        Step::Create { .. } | Step::Update { .. } | Step::Link { .. } | Step::CopyProject { .. } => Some(2 * HOUR),
+        Step::AddPassword { .. } | Step::GivePassword { .. } | Step::RevokePassword { .. } => Some(2 * HOUR),
+        Step::Replicate { .. } => Some(6 * HOUR),
+        Step::BackUp { .. } | Step::Restore { .. } | Step::Import { .. } => Some(48 * HOUR),
+        Step::Volumes { .. } | Step::DeployProject { .. } => None,
+    }
+}
+
+fn begin(state: &State, step: &Step) -> Next {
+    match step {
+        Step::Create { .. }
+        | Step::Update { .. }
+        | Step::Link { .. }
+        | Step::AddPassword { .. }
+        | Step::UpdateRoles { .. }
+        | Step::GivePassword { .. } => Next::Prepare,
+        Step::Replicate { .. } | Step::Start { .. } | Step::AwaitOldServos { .. } => begin_with([]),
+        Step::BackUp { service } if archived_state(state, service).is_some() => begin_with([]),
+        Step::BackUp { service } => begin_task(state, service, VolumeAction::Snapshot),
+        Step::Restore { service, from, backup, host } => {
+            let Some(Backup { snapshot, until }) = backup.or_else(|| newest_state(state, from)) else {
+                return fail(format!("{from} has no backup"));
+            };
+            begin_task(
+                state,
+                service,
+                VolumeAction::Restore { snapshot, to: host.clone(), until, from: Some(from.clone()) },
+            )
+        }
+        Step::Volumes { app, action } => begin_task(state, app, action.clone()),
+        Step::RevokePassword { service } => {
+            let unset = vec![ServiceSettings::PREVIOUS_PASSWORD.to_owned()];
+            begin_with([ChangeEnv { app: service.clone(), set: [].into(), unset }.into()])
+        }
+        Step::Import { service, source, replace } => {
+            begin_with([RunOneOff { app: service.clone(), command: import::loader(source, *replace) }.into()])
+        }
+        Step::CopyProject { .. } | Step::DeployProject { .. } => fail("it was started without its commands"),
+    }
+}
+
+fn begin_task(state: &State, app: &AppName, action: VolumeAction) -> Next {
+    match state.volume_task(app) {
+        Some(other) if !other.scheduled => wait(format!("{app} is busy {}", other.action)),
+        _ => begin_with([StartVolumeTask::new(app.clone(), action).into()]),
+    }
+}
+
+/// All that the running server has committed, if its WAL is archived.
+fn archived_state(state: &State, service: &AppName) -> Option<Backup> {
+    let copies = state.copies_of(service)?;
+    let is_intact = |number| copies.snapshot(number).is_some_and(|snapshot| snapshot.is_intact());
+    let open = copies.restorable().filter(|range| range.is_open);
+    let best = open.max_by_key(|range| (is_intact(range.snapshot), range.snapshot))?;
+    Some(Backup { snapshot: best.snapshot, until: Some(RecoveryTarget::Now) })
+}
+
+fn newest_state(state: &State, service: &AppName) -> Option<Backup> {
+    let last_snapshot = || Some(Backup { snapshot: state.copies_of(service)?.snapshots.last()?.number, until: None });
+    archived_state(state, service).or_else(last_snapshot)
+}
+
+fn follow(state: &State, step: &Step, begun: &Begun, waited: Duration) -> Next {
+    match step {
+        // Not the step's own build: the source of an own service is uploaded later, and may be replaced.
+        Step::Create { service, .. } => match state.newest_build(service) {
+            Some(build) => follow_build(state, build),
+            None => wait("waiting for its source"),
+        },
+        Step::Update { .. } => match begun.build.and_then(|id| state.build(id)) {
+            Some(build) => follow_build(state, build),
+            None => fail("its build was removed"),
+        },
+        Step::Replicate { service } => follow_replicas(state, service, waited),
+        Step::BackUp { service } => {
+            follow_task(state, service, begun).unwrap_or_else(|| match newest_state(state, service) {
+                Some(Backup { until: Some(_), .. }) => COMPLETE,
+                _ => fail(format!("{service} has stopped archiving its WAL")),
+            })
+        }
+        Step::Restore { service: app, .. } => {
+            follow_task(state, app, begun).unwrap_or_else(|| fail("its task is gone"))
+        }
+        // A scheduled snapshot gives way to any other task, and leaves no record.
+        Step::Volumes { app, .. } => {
+            follow_task(state, app, begun).unwrap_or(Next::Advance(Advance::Stop(Stop::Cancelled)))
+        }
+        Step::Start { service } => follow_start(state, service),
+        Step::Link { .. } | Step::AddPassword { .. } | Step::RevokePassword { .. } => {
+            follow_deployments(state, begun, follow_deployment)
+        }
+        // An automatic rollback would bring the old password back.
+        Step::GivePassword { .. } => follow_deployments(state, begun, follow_watched_deployment),
+        Step::AwaitOldServos { service } => match servo_with_old_password(state, service) {
+            Some(old) => wait(format!(
+                "{} of {} still runs {} with the old password; stop it if it is a preview, canary or one-off",
+                old.id, old.app, old.release
+            )),
+            None => COMPLETE,
+        },
+        Step::Import { service, source, .. } => follow_import(state, service, source, begun),
+        Step::DeployProject { project } => follow_project(state, project, begun),
+        Step::UpdateRoles { .. } | Step::CopyProject { .. } => COMPLETE,
+    }
+}
+
+pub(super) fn deployment_of_build<'a>(state: &'a State, app: &AppName, build: BuildId) -> Option<&'a Arc<Deployment>> {
+    state.first_deployment_of(app, state.release_of_build(app, build)?.number)
+}
+
+fn follow_build(state: &State, build: &Build) -> Next {
+    match &build.state {
+        BuildState::Queued => wait("the build is waiting for a host"),
+        BuildState::Running { .. } => wait("building"),
+        BuildState::Ended { outcome: BuildOutcome::Failed { reason, last_lines }, .. } => {
+            fail_with_output(format!("the build of {} failed: {reason}", build.app), last_lines)
+        }
+        BuildState::Ended { .. } => match deployment_of_build(state, &build.app, build.id) {
+            Some(deployment) => follow_deployment(deployment),
+            None => fail("its deployment was removed"),
+        },
+    }
+}
+
+fn follow_deployment(Deployment { app, release, phase, .. }: &Deployment) -> Next {
+    match phase {
+        Phase::Failed { reason, last_lines, .. } => {
+            fail_with_output(format!("the deployment of {app} {release} failed: {reason}"), last_lines)
+        }
+        phase if phase.is_over() => COMPLETE,
+        phase => wait(format!("{app} {release} is {phase}")),
+    }
+}
+
+fn follow_watched_deployment(deployment: &Deployment) -> Next {
+    match deployment.phase {
+        Phase::Watched { .. } => {
+            wait(format!("{} {} is live; watching whether it stays up", deployment.app, deployment.release))
+        }
+        _ => follow_deployment(deployment),
+    }
+}
+
+/// A deployment that is gone was that of a destroyed app.
+fn follow_deployments(state: &State, begun: &Begun, follow: fn(&Deployment) -> Next) -> Next {
+    let all = begun.deployments.iter().filter_map(|id| state.deployment(*id)).map(|row| follow(row));
+    let failure_first = |next: &Next| matches!(next, Next::Wait(_));
+    all.filter(|next| *next != COMPLETE).min_by_key(failure_first).unwrap_or(COMPLETE)
+}
+
+/// `None` if there is no such task.
+fn follow_task(state: &State, app: &AppName, begun: &Begun) -> Option<Next> {
+    let copies = state.copies_of(app)?;
+    if let Some(task) = copies.task.as_ref().filter(|task| task.id == begun.index) {
+        return Some(wait(if task.halted {
+            format!("{}; {app} is stopped", task.action)
+        } else {
+            task.action.to_string()
+        }));
+    }
+    let ended = copies.ended.iter().find(|task| task.id == begun.index)?;
+    Some(match ended.error.as_deref() {
+        None => COMPLETE,
+        Some(EndedTask::CANCELLED) => Next::Advance(Advance::Stop(Stop::Cancelled)),
+        Some(error) => fail(format!("{} failed: {error}", ended.action)),
+    })
+}
+
+fn follow_start(state: &State, service: &AppName) -> Next {
+    match state.server_of(service).map(|servo| &servo.status) {
+        Some(status) if status.is_up() => COMPLETE,
+        Some(ServoStatus::Exited(exit)) => {
+            fail_with_output(format!("{service} does not start: it {exit}"), &exit.last_lines)
+        }
+        _ => wait("waiting for its servo"),
+    }
+}
+
+fn follow_replicas(state: &State, service: &AppName, waited: Duration) -> Next {
+    let trouble = if let Some(row) = state.replication_of(service) {
+        let members = Members { state, row };
+        if members.is_settled() {
+            return COMPLETE;
+        }
+        let working =
+            members.all().filter(|(_, member)| members.is_present(member) && !members.is_broken(member)).count();
+        if working >= pontoon_model::ReplicationRow::REPLICAS {
+            return wait("its members are copying the data");
+        }
+        format!("only {working} of its members run; see `pontoon service show {service}`")
+    } else if volume_replica::wanted(state, service).is_some() {
+        match volume_replica::current(state, service) {
+            Some(replica) => match (&replica.error, replica.synced_at) {
+                (None, Some(_)) => return COMPLETE,
+                (None, None) => return wait(format!("copying to the replica on {}", replica.host)),
+                (Some(why), _) => why.clone(),
+            },
+            None => format!("no host has its replica; see `pontoon volume show --app {service}`"),
+        }
+    } else {
+        return fail(format!("somebody has made {service} a single server again"));
+    };
+    if waited < REPLICA_PATIENCE { wait(trouble) } else { fail(trouble) }
+}
+
+/// Draining servos, previews and one-offs can still open connections with it.
+fn servo_with_old_password<'a>(state: &'a State, service: &'a AppName) -> Option<&'a Arc<Servo>> {
+    let has_ended = |servo: &Servo| {
+        servo.status == ServoStatus::Gone
+            || state.host_is(&servo.host, HostState::Lost)
+            || (servo.one_off.is_some() && servo.last_exit.is_some())
+    };
+    let mut attached = state.links_to(service).filter(|(_, _, link)| link.variable.is_some());
+    attached.find_map(|(app, _, _)| {
+        let live = state.app(app)?.live?.release;
+        state.servos_of(app).find(|servo| servo.release < live && !has_ended(servo))
+    })
+}
+
+fn follow_import(state: &State, service: &AppName, source: &ImportSource, begun: &Begun) -> Next {
+    let find = |id| state.servo(id).map(Arc::as_ref).or_else(|| state.ended_one_off(service, id));
+    let Some(servo) = begun.servo.and_then(find) else { return fail("the servo that loads the dump is gone") };
+    match (&servo.last_exit, source) {
+        (Some(exit), _) if exit.code == 0 => COMPLETE,
+        (Some(exit), _) if exit.code == i32::from(TransferCommand::OUT_OF_MEMORY) => {
+            fail(format!("it ran out of memory; add some with `pontoon scale --memory SIZE --app {service}`"))
+        }
+        (Some(exit), _) => fail_with_output(format!("its script exited with code {}", exit.code), &exit.last_lines),
+        _ if state.host_is(&servo.host, HostState::Lost) => fail(format!("{} is lost", servo.host)),
+        _ if state.servo(servo.id).is_none() => fail(format!("{} was stopped", servo.id)),
+        _ if !servo.status.is_up() => wait(format!("starting {} on {}", servo.id, servo.host)),
+        (None, ImportSource::Service(from)) => Next::Pipe { from: from.clone(), to: servo.id },
+        (None, ImportSource::Dump | ImportSource::Url) => wait("loading"),
+    }
+}
+
+fn follow_project(state: &State, project: &ProjectName, begun: &Begun) -> Next {
+    let deploy = state.project(project).and_then(|row| row.deploy.as_ref());
+    let Some(deploy) = deploy.filter(|deploy| deploy.id == begun.index) else {
+        return fail(format!("{project} was destroyed or deployed again before its outcome was recorded"));
+    };
+    let active = deploy.steps.iter().filter_map(|(service, step)| match step.state {
+        StepState::Building => Some(format!("{service} is building")),
+        StepState::Starting => Some(format!("{service} is starting")),
+        _ => None,
+    });
+    if !deploy.is_over() {
+        return wait(Vec::from_iter(active).join(", "));
+    }
+    let failures = Vec::from_iter(deploy.steps.iter().filter_map(|(service, step)| match &step.state {
+        StepState::Failed(why) => Some(format!("{service}: {why}")),
+        _ => None,
+    }));
+    if !failures.is_empty() {
+        fail(failures.join("; "))
+    } else if deploy.steps.values().all(|step| step.state.has_succeeded()) {
+        COMPLETE
+    } else {
+        Next::Advance(Advance::Stop(Stop::Cancelled))
+    }
+}

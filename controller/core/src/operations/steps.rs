@@ -1,0 +1,142 @@
+//! The steps of each kind of operation.
+
+use std::collections::BTreeMap;
+
+use pontoon_model::operations::{Author, Backup, ImportSource, Kind, Plan, ServiceUpdate, Step};
+use pontoon_model::{AppName, HostName, Link, ProjectName, VolumeAction};
+
+use crate::state::State;
+
+/// What a new service gets after its first start.
+#[derive(Debug, Clone, Default)]
+pub struct NewService {
+    /// See [`Step::Create`].
+    pub like: Option<AppName>,
+    /// The service whose data it gets, by default the newest.
+    pub data: Option<(AppName, Option<Backup>)>,
+    pub host: Option<HostName>,
+    pub has_replicas: bool,
+    /// A [`Step::Link`].
+    pub attach: Option<Step>,
+    /// Whether it is destroyed again unless it becomes ready.
+    pub is_undone: bool,
+}
+
+pub fn create_service(service: &AppName, project: ProjectName, new: NewService, author: Author) -> Plan {
+    let kind = if new.data.is_some() { Kind::ForkService } else { Kind::CreateService };
+    let created = if new.is_undone { vec![service.clone()] } else { Vec::new() };
+    Plan { kind, app: Some(service.clone()), project, author, steps: of_new_service(service, new), created }
+}
+
+fn of_new_service(name: &AppName, new: NewService) -> Vec<Step> {
+    let service = || name.clone();
+    let mut steps = vec![Step::Create { service: service(), like: new.like }];
+    if let Some((from, backup)) = new.data {
+        if backup.is_none() {
+            steps.push(Step::BackUp { service: from.clone() });
+        }
+        steps.push(Step::Restore { service: service(), from, backup, host: new.host });
+        steps.push(Step::Start { service: service() });
+    }
+    if new.has_replicas {
+        steps.push(Step::Replicate { service: service() });
+    }
+    steps.extend(new.attach);
+    steps
+}
+
+/// The primary first: it creates the role that its standby logs in with.
+pub fn update_service(
+    state: &State,
+    service: &AppName,
+    how: &ServiceUpdate,
+    with_standby: bool,
+    author: Author,
+) -> Plan {
+    let servers = if with_standby { servers_of(state, service) } else { vec![service] };
+    let steps = servers.into_iter().map(|server| Step::Update { service: server.clone(), how: how.clone() });
+    of_app(state, Kind::UpdateService, service, steps.collect(), author)
+}
+
+/// The servers accept both passwords while the apps change over.
+pub fn rotate_password(state: &State, service: &AppName, keep_old: bool, author: Author) -> Plan {
+    let on_each_server = |change: fn(AppName) -> Step| {
+        let mut steps = Vec::new();
+        for server in servers_of(state, service) {
+            steps.push(change(server.clone()));
+            if state.replication_of(server).is_some() {
+                steps.push(Step::UpdateRoles { service: server.clone() });
+            }
+        }
+        steps
+    };
+    let mut steps = on_each_server(|service| Step::AddPassword { service });
+    steps.push(Step::GivePassword { service: service.clone() });
+    if !keep_old {
+        steps.push(Step::AwaitOldServos { service: service.clone() });
+        steps.extend(on_each_server(|service| Step::RevokePassword { service }));
+    }
+    of_app(state, Kind::RotatePassword, service, steps, author)
+}
+
+/// The service, and its standby if it has one.
+pub fn servers_of<'a>(state: &'a State, service: &'a AppName) -> Vec<&'a AppName> {
+    std::iter::once(service).chain(state.standby_of(service)).collect()
+}
+
+pub fn import(state: &State, service: &AppName, source: ImportSource, replace: bool, author: Author) -> Plan {
+    let step = Step::Import { service: service.clone(), source, replace };
+    of_app(state, Kind::ImportService, service, vec![step], author)
+}
+
+pub fn volume_task(state: &State, app: &AppName, action: VolumeAction, author: Author) -> Plan {
+    of_app(state, Kind::VolumeTask, app, vec![Step::Volumes { app: app.clone(), action }], author)
+}
+
+pub fn deploy_project(project: &ProjectName, author: Author) -> Plan {
+    let steps = vec![Step::DeployProject { project: project.clone() }];
+    Plan { kind: Kind::DeployProject, app: None, project: project.clone(), author, steps, created: Vec::new() }
+}
+
+/// The apps and databases of a clone: the new names, by the old ones.
+#[derive(Debug, Clone, Copy)]
+pub struct Clones<'a> {
+    pub apps: &'a BTreeMap<AppName, AppName>,
+    pub databases: &'a BTreeMap<AppName, AppName>,
+    pub with_data: bool,
+}
+
+pub fn clone_project(state: &State, of: &ProjectName, to: &ProjectName, clones: Clones<'_>, author: Author) -> Plan {
+    let Clones { apps, databases, with_data } = clones;
+    let mut steps = vec![Step::CopyProject { of: of.clone() }];
+    for (old, new) in databases {
+        let data = with_data.then(|| (old.clone(), None));
+        steps.extend(of_new_service(new, NewService { like: Some(old.clone()), data, ..NewService::default() }));
+    }
+    let to_clone = |(name, link): (&String, &Link)| {
+        let app = apps.get(&link.app).or(databases.get(&link.app))?.clone();
+        Some((name.clone(), Link { app, read: false, ..link.clone() }))
+    };
+    for (old, new) in apps {
+        let links: BTreeMap<_, _> = state.links_of(old).filter_map(to_clone).collect();
+        if !links.is_empty() {
+            steps.push(Step::Link { app: new.clone(), links, replace: true, stage: true });
+        }
+    }
+    // The apps first, since a database cannot be destroyed while it is attached.
+    let created = apps.values().chain(databases.values()).cloned().collect();
+    Plan { kind: Kind::CloneProject, app: None, project: to.clone(), author, steps, created }
+}
+
+fn of_app(state: &State, kind: Kind, app: &AppName, steps: Vec<Step>, author: Author) -> Plan {
+    Plan { kind, app: Some(app.clone()), project: project_of(state, app), author, steps, created: Vec::new() }
+}
+
+/// Also for a group, and for the data of a destroyed app.
+fn project_of(state: &State, name: &AppName) -> ProjectName {
+    if let Some(app) = state.app(name) {
+        return app.project_name();
+    }
+    let owner = state.group_named(name).or_else(|| state.projects().find(|project| project.former_apps.contains(name)));
+    owner.map_or_else(ProjectName::of_other_apps, |project| project.name.clone())
+}

@@ -1,0 +1,128 @@
+//! Ends an operation that has failed or was cancelled: stops its step, removes what it has created, and says what is left.
+
+use pontoon_model::operations::{Begun, Kind, Operation, Plan, Step, Stop};
+use pontoon_model::{AppName, EndedTask};
+
+use super::next::deployment_of_build;
+use crate::apps::commands::{CancelDeployment, DestroyApp, EndOneOff};
+use crate::builds::commands::CancelBuild;
+use crate::outcome::Rejected;
+use crate::projects::commands::{CancelProjectDeploy, DestroyProject};
+use crate::state::State;
+
+impl State {
+    pub(super) fn stop_operation(&mut self, operation: Operation, stop: Stop) {
+        let Some(step) = operation.current().cloned() else { return };
+        if let Some(begun) = operation.current_begun() {
+            self.stop_step(&step, begun);
+        }
+        let left = match self.without_created(&operation.plan, &step) {
+            Some(undone) => {
+                self.adopt(undone);
+                Some(removed(&operation.plan))
+            }
+            None => what_is_left(self, &operation.plan, &step),
+        };
+        self.end_operation(operation, Some(stop), left);
+    }
+
+    /// Each of these commands is refused if there is nothing left to stop. The deployments of apps and of passwords come to their own end.
+    fn stop_step(&mut self, step: &Step, begun: &Begun) {
+        match step {
+            Step::Create { service: app, .. } | Step::Update { service: app, .. } => {
+                let Some(build) = begun.build else { return };
+                let _ = match deployment_of_build(self, app, build).map(|row| row.id) {
+                    Some(deployment) => self.cancel_deployment(&CancelDeployment { app: app.clone(), deployment }),
+                    None => self.cancel_build(&CancelBuild { app: app.clone(), build }),
+                };
+            }
+            Step::BackUp { service: app } | Step::Restore { service: app, .. } | Step::Volumes { app, .. }
+                if self.volume_task(app).is_some_and(|task| task.id == begun.index) =>
+            {
+                self.end_volume_task(app, Some(EndedTask::CANCELLED.to_owned()));
+            }
+            Step::Import { service, .. } => {
+                let Some(servo) = begun.servo else { return };
+                let _ = self.end_one_off(&EndOneOff { app: service.clone(), servo });
+            }
+            Step::DeployProject { project } => {
+                let deploy = self.project(project).and_then(|row| row.running_deploy());
+                if deploy.is_some_and(|deploy| deploy.id == begun.index) {
+                    let _ = self.cancel_project_deploy(&CancelProjectDeploy { project: project.clone() });
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// `None` if there is nothing to remove, or if somebody uses a part of it.
+    fn without_created(&self, plan: &Plan, step: &Step) -> Option<Self> {
+        // At these steps a new service is complete, and worth keeping.
+        let is_complete = matches!(step, Step::Replicate { .. } | Step::Link { stage: false, .. });
+        let is_clone = plan.kind == Kind::CloneProject;
+        if is_complete || (plan.created.is_empty() && !is_clone) {
+            return None;
+        }
+        let mut trial = self.clone();
+        plan.created.iter().try_for_each(|app| trial.remove_created(plan, app)).ok()?;
+        if is_clone {
+            trial.destroy_project(&DestroyProject { project: plan.project.clone(), volumes: false }).ok()?;
+        }
+        Some(trial)
+    }
+
+    /// The files of a service are set aside, not deleted.
+    fn remove_created(&mut self, plan: &Plan, app: &AppName) -> Result<(), Rejected> {
+        let is_own_service =
+            plan.steps.iter().any(|step| matches!(step, Step::Create { service, .. } if service == app));
+        if !is_own_service && (self.releases(app).next().is_some() || self.newest_build(app).is_some()) {
+            return Err(Rejected::conflict(format!("somebody has deployed {app}")));
+        }
+        self.destroy_app(&DestroyApp { name: app.clone() }).map(drop)
+    }
+}
+
+fn removed(plan: &Plan) -> String {
+    match &plan.app {
+        Some(app) => format!("{app} was removed again"),
+        None => format!("The project {} was removed again", plan.project),
+    }
+}
+
+fn what_is_left(state: &State, plan: &Plan, step: &Step) -> Option<String> {
+    let project = &plan.project;
+    let Some(app) = &plan.app else {
+        return Some(match plan.kind {
+            Kind::CloneProject => {
+                format!("{project} is incomplete; `pontoon project show {project}` lists what is there")
+            }
+            _ => "Services that have gone live stay so, and no data was removed".to_owned(),
+        });
+    };
+    if plan.kind != Kind::VolumeTask {
+        state.app(app)?;
+    }
+    let remove = format!("`pontoon service destroy {app} --no-backup` removes it");
+    Some(match (plan.kind, step) {
+        (_, Step::Replicate { .. }) => {
+            format!(
+                "{app} runs, and the cluster keeps trying to add its replicas; `pontoon service replicas {app} 1` stops that"
+            )
+        }
+        (_, Step::Link { app: user, .. }) => {
+            format!("{app} is ready; `pontoon service list` shows whether it is attached to {user}")
+        }
+        (Kind::CreateService, _) => format!("{app} was created, but has not started; {remove}"),
+        (Kind::ForkService, _) => format!("{app} was created, but may not have the data; {remove}"),
+        (Kind::UpdateService, _) => {
+            format!("A server that had not switched keeps its version; `pontoon service update {app}` tries again")
+        }
+        (Kind::RotatePassword, _) => {
+            format!("The old password may still work; run `pontoon service rotate-password {app}` again to continue")
+        }
+        (Kind::ImportService, _) => {
+            format!("{app} only changes in the last moment of an import, when it switches to all the new data")
+        }
+        (Kind::VolumeTask | Kind::CloneProject | Kind::DeployProject, _) => format!("The data of {app} is unchanged"),
+    })
+}

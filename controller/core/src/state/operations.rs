@@ -1,0 +1,74 @@
+//! Operations in the state.
+
+use std::sync::Arc;
+
+use pontoon_model::operations::{Author, Kind, Operation, Outcome, Stop};
+use pontoon_model::{AppName, OperationId};
+
+use super::State;
+
+/// Ended operations that are kept. Those of the cluster count apart, so that scheduled snapshots do not push out those of people.
+const KEPT: usize = 200;
+
+impl State {
+    /// Oldest first.
+    pub fn operations(&self) -> impl DoubleEndedIterator<Item = &Arc<Operation>> {
+        self.operations.values()
+    }
+
+    pub fn running_operations(&self) -> impl Iterator<Item = &Arc<Operation>> {
+        self.operations().filter(|operation| operation.outcome.is_none())
+    }
+
+    pub fn operation(&self, id: OperationId) -> Option<&Arc<Operation>> {
+        self.operations.get(&id)
+    }
+
+    /// The newest row is never deleted, so no id is used twice.
+    pub(crate) fn next_operation_id(&self) -> OperationId {
+        OperationId(self.operations.get_max().map_or(1, |(id, _)| id.0 + 1))
+    }
+
+    pub(crate) fn put_operation(&mut self, operation: Operation) {
+        self.operations.insert(operation.id, Arc::new(operation));
+    }
+
+    pub(crate) fn end_operation(&mut self, mut operation: Operation, stop: Option<Stop>, left: Option<String>) {
+        let is_of_cluster = operation.plan.author == Author::Cluster;
+        let is_alike = |other: &&Arc<Operation>| {
+            other.outcome.is_some() && (other.plan.author == Author::Cluster) == is_of_cluster
+        };
+        let surplus = Vec::from_iter(self.operations().rev().filter(is_alike).skip(KEPT - 1).map(|old| old.id));
+        for id in surplus {
+            self.operations.remove(&id);
+        }
+        operation.outcome = Some(Outcome { at: self.header.time, stop, left });
+        self.put_operation(operation);
+    }
+
+    /// For an app that is being destroyed, so that no later step acts on another app that gets its name.
+    pub(crate) fn interrupt_operations_of(&mut self, app: &AppName) {
+        let needs_it = |operation: &&Arc<Operation>| {
+            let mut remaining = operation.plan.steps[operation.step..].iter();
+            // A volume task ends with its app, and may be the one that destroys it.
+            operation.plan.kind != Kind::VolumeTask
+                && (operation.plan.created.contains(app) || remaining.any(|step| step.apps().contains(&app)))
+        };
+        for operation in Vec::from_iter(self.running_operations().filter(needs_it).cloned()) {
+            let mut operation = Operation::clone(&operation);
+            operation.plan.created.retain(|created| created != app);
+            operation.interrupted = Some(format!("{app} was destroyed"));
+            self.put_operation(operation);
+        }
+    }
+
+    /// For a state from a backup. The former cluster may have finished these operations, so their steps must be neither repeated nor
+    /// undone.
+    pub(super) fn abandon_operations(&mut self) {
+        for operation in Vec::from_iter(self.running_operations().cloned()) {
+            let stop = Stop::failed("the cluster was restored from a copy in which it had not ended");
+            let left = "Nothing was undone; check how far it had come".to_owned();
+            self.end_operation(Operation::clone(&operation), Some(stop), Some(left));
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Operations: changes of several steps, which the leader carries out and any later leader resumes (docs/decisions/0049).
+
+mod step;
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::accounts::Email;
+use crate::{AppName, BuildId, DeploymentId, OperationId, ProjectName, Scope, ServoId, Timestamp, TokenId, wire};
+
+pub use step::{Backup, ImportSource, ServiceUpdate, Step};
+
+#[wire(kind = 91, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Operation {
+    pub id: OperationId,
+    pub started_at: Timestamp,
+    pub plan: Plan,
+    /// The position of the current step, which is also the number of completed ones.
+    pub step: usize,
+    /// When the current step became that.
+    pub since: Timestamp,
+    /// One for each step that has begun.
+    pub begun: Vec<Begun>,
+    /// Set if something that it needs was destroyed. It fails with this reason.
+    pub interrupted: Option<String>,
+    pub outcome: Option<Outcome>,
+}
+
+/// What an operation is to do. It is fixed at the start.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Plan {
+    pub kind: Kind,
+    /// `None` if it concerns a whole project.
+    pub app: Option<AppName>,
+    /// Its members may see the operation, also after the app's name was reused elsewhere.
+    pub project: ProjectName,
+    pub author: Author,
+    pub steps: Vec<Step>,
+    /// The new apps that are destroyed again, in this order, unless it succeeds.
+    pub created: Vec<AppName>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Kind {
+    CreateService,
+    ForkService,
+    ImportService,
+    UpdateService,
+    RotatePassword,
+    CloneProject,
+    DeployProject,
+    /// A snapshot, move, restore, import or failover of volumes.
+    VolumeTask,
+}
+
+/// On whose authority the steps are taken.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Author {
+    /// A schedule, a failover or a preview.
+    Cluster,
+    /// A token of the cluster.
+    Token { id: TokenId, name: String },
+    /// Not their session: signing out does not end an operation.
+    Person { email: Email, scopes: BTreeSet<Scope> },
+}
+
+/// What the commands of a step have started.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Begun {
+    /// Raft index of their entry, which is the id of a volume task or of a project's deploy.
+    pub index: u64,
+    pub build: Option<BuildId>,
+    pub deployments: Vec<DeploymentId>,
+    pub servo: Option<ServoId>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outcome {
+    pub at: Timestamp,
+    /// `None` if it has succeeded.
+    pub stop: Option<Stop>,
+    /// After a stop: what was undone or is left, and what to do next.
+    pub left: Option<String>,
+}
+
+/// Why an operation ends before its last step is complete.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Stop {
+    Failed { reason: String, last_lines: Vec<String> },
+    Cancelled,
+}
+
+impl Stop {
+    pub fn failed(reason: impl Into<String>) -> Self {
+        Self::Failed { reason: reason.into(), last_lines: Vec::new() }
+    }
+}
+
+impl Operation {
+    /// `None` once it has ended.
+    pub fn current(&self) -> Option<&Step> {
+        if self.outcome.is_some() { None } else { self.plan.steps.get(self.step) }
+    }
+
+    /// `None` until the current step has begun.
+    pub fn current_begun(&self) -> Option<&Begun> {
+        self.begun.get(self.step)
+    }
+}
+
+impl Plan {
+    /// Such as "forking db into copy".
+    pub fn title(&self) -> String {
+        let app = self.app.as_ref().map_or("", AppName::as_str);
+        let project = &self.project;
+        let original = self.steps.iter().find_map(|step| match step {
+            Step::Restore { from, .. } => Some(from.as_str()),
+            _ => None,
+        });
+        match self.kind {
+            Kind::CreateService => format!("creating {app}"),
+            Kind::ForkService => format!("forking {} into {app}", original.unwrap_or_default()),
+            Kind::ImportService => format!("importing into {app}"),
+            Kind::UpdateService => format!("updating {app}"),
+            Kind::RotatePassword => format!("rotating the password of {app}"),
+            Kind::CloneProject => format!("cloning a project into {project}"),
+            Kind::DeployProject => format!("deploying {project}"),
+            Kind::VolumeTask => self.steps.first().map(Step::to_string).unwrap_or_default(),
+        }
+    }
+}
+
+impl Author {
+    pub fn user(&self) -> Option<&Email> {
+        match self {
+            Self::Person { email, .. } => Some(email),
+            Self::Cluster | Self::Token { .. } => None,
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! The steps that operations are made of. None holds a secret.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{AppName, HostName, Link, ProjectName, RecoveryTarget, VolumeAction};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Step {
+    /// Builds and starts a new service. Unless the start of the operation has set it up, it becomes `like` another.
+    Create {
+        service: AppName,
+        like: Option<AppName>,
+    },
+    /// Deploys the current built-in source.
+    Update {
+        service: AppName,
+        how: ServiceUpdate,
+    },
+    /// Waits until the service has all its copies.
+    Replicate {
+        service: AppName,
+    },
+    /// Takes a snapshot, unless the service archives its WAL.
+    BackUp {
+        service: AppName,
+    },
+    /// Without `backup`, the service gets the newest state of `from`.
+    Restore {
+        service: AppName,
+        from: AppName,
+        backup: Option<Backup>,
+        host: Option<HostName>,
+    },
+    /// Waits until the service runs.
+    Start {
+        service: AppName,
+    },
+    /// As in the REST API's `ChangeLinks`.
+    Link {
+        app: AppName,
+        links: BTreeMap<String, Link>,
+        replace: bool,
+        stage: bool,
+    },
+    /// Makes a server accept a new password beside the old one. A standby gets that of its primary.
+    AddPassword {
+        service: AppName,
+    },
+    /// Has the primary of a replicated service apply its passwords, since it serves even if that has failed at its start.
+    UpdateRoles {
+        service: AppName,
+    },
+    /// Deploys the attached apps with the new password.
+    GivePassword {
+        service: AppName,
+    },
+    /// Waits until no servo of an attached app has the old password.
+    AwaitOldServos {
+        service: AppName,
+    },
+    RevokePassword {
+        service: AppName,
+    },
+    Import {
+        service: AppName,
+        source: ImportSource,
+        replace: bool,
+    },
+    Volumes {
+        app: AppName,
+        action: VolumeAction,
+    },
+    /// Copies members, variables and apps. The start of the operation does all of it.
+    CopyProject {
+        of: ProjectName,
+    },
+    DeployProject {
+        project: ProjectName,
+    },
+}
+
+/// As in the REST API's `UpdateService`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceUpdate {
+    pub refresh: bool,
+    pub extensions: Vec<String>,
+    pub replace: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backup {
+    pub snapshot: u32,
+    pub until: Option<RecoveryTarget>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ImportSource {
+    /// The client sends a dump.
+    Dump,
+    /// The client sends one line: the URL of a running database. So the cluster never stores its password.
+    Url,
+    /// The cluster copies another service.
+    Service(AppName),
+}
+
+impl Step {
+    /// The app that it changes or waits for.
+    pub fn app(&self) -> Option<&AppName> {
+        match self {
+            Self::Create { service, .. }
+            | Self::Update { service, .. }
+            | Self::Replicate { service }
+            | Self::BackUp { service }
+            | Self::Restore { service, .. }
+            | Self::Start { service }
+            | Self::AddPassword { service }
+            | Self::UpdateRoles { service }
+            | Self::GivePassword { service }
+            | Self::AwaitOldServos { service }
+            | Self::RevokePassword { service }
+            | Self::Import { service, .. } => Some(service),
+            Self::Link { app, .. } | Self::Volumes { app, .. } => Some(app),
+            Self::CopyProject { .. } | Self::DeployProject { .. } => None,
+        }
+    }
+
+    /// [`Self::app`], and those that it reads from.
+    pub fn apps(&self) -> Vec<&AppName> {
+        let others = match self {
+            Self::Create { like: Some(other), .. }
+            | Self::Restore { from: other, .. }
+            | Self::Import { source: ImportSource::Service(other), .. } => vec![other],
+            Self::Link { links, .. } => links.values().map(|link| &link.app).collect(),
+            _ => Vec::new(),
+        };
+        self.app().into_iter().chain(others).collect()
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Create { service, .. } => write!(f, "building and starting {service}"),
+            Self::Update { service, .. } => write!(f, "building and restarting {service}"),
+            Self::Replicate { service } => write!(f, "adding the replicas of {service}"),
+            Self::BackUp { service } => write!(f, "backing up {service}"),
+            Self::Restore { service, from, .. } => write!(f, "copying the data of {from} into {service}"),
+            Self::Start { service } => write!(f, "starting {service}"),
+            Self::Link { app, links, .. } => {
+                let targets = Vec::from_iter(links.values().map(|link| link.app.as_str()));
+                write!(f, "attaching {} to {app}", targets.join(", "))
+            }
+            Self::AddPassword { service } => write!(f, "adding the new password to {service}"),
+            Self::UpdateRoles { service } => write!(f, "updating the roles of {service}"),
+            Self::GivePassword { service } => write!(f, "giving the new password to the apps of {service}"),
+            Self::AwaitOldServos { .. } => f.write_str("waiting for servos that have the old password"),
+            Self::RevokePassword { service } => write!(f, "removing the old password from {service}"),
+            Self::Import { service, source: ImportSource::Service(from), .. } => {
+                write!(f, "loading a dump of {from} into {service}")
+            }
+            Self::Import { service, .. } => write!(f, "loading the dump into {service}"),
+            Self::Volumes { app, action } => write!(f, "{app}: {action}"),
+            Self::CopyProject { of } => write!(f, "copying the members, variables and apps of {of}"),
+            Self::DeployProject { project } => write!(f, "building and starting the services of {project}"),
+        }
+    }
+}
