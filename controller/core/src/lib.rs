@@ -37,7 +37,7 @@ pub mod view;
 pub mod what_if;
 
 pub use access::trust::CERTIFICATE_LIFE;
-pub use apps::lifecycle::{MAX_SERVOS, check_env_value};
+pub use apps::lifecycle::{MAX_SERVOS, check_env_name, check_env_value};
 pub use command::Command;
 pub use entry::{Entry, KeyedCommand};
 pub use outcome::{Outcome, Rejected, RejectedKind, Reply, decode_outcome, encode_outcome};

@@ -32,6 +32,7 @@ mod mail;
 mod network;
 mod node;
 mod observability;
+mod operations;
 mod peer_service;
 mod peers;
 mod projects;

@@ -361,7 +361,9 @@ impl Parts {
         scaling::add_leader_tasks(runner, api, &self.config, self.scaling.clone());
         builds::add_leader_tasks(runner, api);
         traffic::add_leader_tasks(runner, api, &self.config, self.memory.clone());
-        data::add_leader_tasks(runner, api, self.tunnels.clone());
+        let copier = data::volumes::Copier::of(api);
+        data::add_leader_tasks(runner, api, copier.clone());
+        runner.add(crate::operations::Operator { builder: builds::start::Builder::of(api), copier });
         let (downloads, repositories) = (Downloads::new(&self.config.source_networks), self.repositories.clone());
         runner.add(crate::git_sync::GitSync { api: api.clone(), downloads, repositories });
         observability::add_leader_tasks(runner, api);

@@ -15,6 +15,9 @@ pub struct Changed {
     pub release: Option<ReleaseNumber>,
     /// The deployment that it started, if any.
     pub deployment: Option<DeploymentId>,
+    /// The operation that it has started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<pontoon_model::OperationId>,
 }
 
 /// The result of one item of a list of changes.

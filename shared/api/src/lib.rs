@@ -20,6 +20,7 @@ pub mod machines;
 pub mod manifest;
 pub mod media;
 pub mod observability;
+pub mod operations;
 pub mod problems;
 pub mod projects;
 pub mod query;

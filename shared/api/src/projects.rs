@@ -86,6 +86,9 @@ pub struct ProjectPlan {
     pub template_digest: Option<Digest>,
     /// Of a template: the service that `replicated_postgres` would replace.
     pub replaceable_postgres: Option<String>,
+    /// The operation that it has started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<pontoon_model::OperationId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -228,6 +231,9 @@ pub struct CloneProject {
     /// Its databases are forks, instead of empty.
     #[serde(default)]
     pub with_data: bool,
+    /// Answers at once, instead of when the operation has ended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub detach: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -237,4 +243,7 @@ pub struct ClonedProject {
     pub databases: BTreeMap<AppName, AppName>,
     /// What was not copied, in sentences.
     pub notes: Vec<String>,
+    /// The operation that it has started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<pontoon_model::OperationId>,
 }

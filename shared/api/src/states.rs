@@ -96,6 +96,28 @@ open_enums! {
         Data = "data",
     }
 
+    OperationKind {
+        CreateService = "create_service",
+        ForkService = "fork_service",
+        ImportService = "import_service",
+        UpdateService = "update_service",
+        RotatePassword = "rotate_password",
+        CloneProject = "clone_project",
+        DeployProject = "deploy_project",
+        /// A snapshot, move, restore, import or failover of volumes.
+        VolumeTask = "volume_task",
+    }
+
+    /// Of an operation, or of one of its steps.
+    OperationState {
+        /// A step whose turn has not come.
+        Pending = "pending",
+        Running = "running",
+        Done = "done",
+        Failed = "failed",
+        Cancelled = "cancelled",
+    }
+
     ProjectDeployState {
         Running = "running",
         Done = "done",

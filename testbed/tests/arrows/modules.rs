@@ -15,6 +15,7 @@ const SERVER: &[&[&str]] = &[
     // The features.
     &["access", "accounts"],
     &["machines", "apps", "scaling", "builds", "traffic", "data", "projects", "git_sync", "observability"],
+    &["operations"],
     // What wires them.
     &["peer_service", "router", "node", "fixture"],
 ];
@@ -26,7 +27,7 @@ const CLI: &[&[&str]] = &[
     // What commands share.
     &["aws", "labels", "scale", "manifest", "tarball", "pack", "compose", "role"],
     // Talking to a cluster.
-    &["context", "client", "session", "follow", "release_ref", "wait"],
+    &["context", "client", "session", "follow", "release_ref", "wait", "operation"],
     // The features.
     &["verb::access", "verb::observability", "verb::machines", "verb::apps"],
     &["verb::scaling", "verb::builds", "verb::traffic", "verb::data"],
@@ -51,7 +52,7 @@ const API: &[&[&str]] = &[
     &["escaped", "schema", "media", "states", "error", "problems", "changed"],
     // The features.
     &["access", "accounts", "machines", "apps", "scaling", "builds", "traffic", "data", "projects", "git_sync"],
-    &["observability"],
+    &["observability", "operations"],
     // What joins them.
     &["manifest", "list", "query", "endpoint"],
 ];

@@ -320,7 +320,7 @@ pub(crate) fn check_scale(scale: &Scale) -> Result<(), Rejected> {
     Ok(())
 }
 
-pub(crate) fn check_env_name(key: &str) -> Result<(), Rejected> {
+pub fn check_env_name(key: &str) -> Result<(), Rejected> {
     let first = |c: char| c.is_ascii_alphabetic() || c == '_';
     let rest = |c: char| c.is_ascii_alphanumeric() || c == '_';
     if !key.starts_with(first) || !key.chars().all(rest) || key.len() > 128 {

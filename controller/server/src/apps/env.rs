@@ -19,10 +19,14 @@ pub(crate) async fn show(
     Path(app): Path<AppName>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<BTreeMap<String, String>>> {
-    let row = find_app(&state, &app)?;
+    opened(&cluster, &state, &app).map(Json)
+}
+
+/// The variables of an app, decrypted.
+pub(crate) fn opened(cluster: &Cluster, state: &State, app: &AppName) -> ApiResult<BTreeMap<String, String>> {
     let open =
-        |(name, value): (&String, &Secret)| Ok((name.clone(), cluster.sealing.open_one(&place(&app, name), value)?));
-    Ok(Json(row.env.iter().map(open).collect::<ApiResult<_>>()?))
+        |(name, value): (&String, &Secret)| Ok((name.clone(), cluster.sealing.open_one(&place(app, name), value)?));
+    find_app(state, app)?.env.iter().map(open).collect()
 }
 
 pub(crate) async fn change(

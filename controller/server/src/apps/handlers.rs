@@ -38,7 +38,7 @@ pub(crate) async fn create(
     Json(body): Json<CreateApp>,
 ) -> ApiResult<impl IntoResponse> {
     let name = body.name;
-    let index = super::membership::create(&api.cluster, &caller, key, (&name, body.project), true).await?;
+    let index = super::membership::create(&api.cluster, &caller, key, (&name, body.project)).await?;
     let state = state_at(&api.cluster.feed, index).await?;
     let body = convert::app(&state, find_app(&state, &name)?, &api.wait_reasons.by_app(&state));
     Ok(Applied { index, body })

@@ -52,13 +52,12 @@ pub(crate) fn check_name(state: &State, caller: &Caller, name: &AppName) -> ApiR
     Ok(())
 }
 
-/// Returns the index of the change. `shares`: it gets the project's shared variables.
+/// Returns the index of the change.
 pub(crate) async fn create(
     cluster: &Cluster,
     caller: &Caller,
     key: Key,
     (app, project): (&AppName, Option<ProjectName>),
-    shares: bool,
 ) -> ApiResult<u64> {
     let Some(project) = project_for(caller, project)? else {
         return Ok(cluster.propose(key, CreateApp { name: app.clone() }).await?.1);
@@ -66,7 +65,7 @@ pub(crate) async fn create(
     cluster.require_level(level::PROJECTS, "a project").await?;
     let command = |state: &State| {
         check_name(state, caller, app)?;
-        let env = if shares { shared_variables(cluster, state, &project, app)? } else { BTreeMap::new() };
+        let env = shared_variables(cluster, state, &project, app)?;
         Ok(AddToProject { project: project.clone(), app: app.clone(), create: true, env })
     };
     Ok(cluster.propose_sealed(key, command).await?.1)

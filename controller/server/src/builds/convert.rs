@@ -44,6 +44,7 @@ pub(crate) fn build(state: &State, build: &Build, waiting: &WaitReasons) -> api:
         release,
         deployment,
         created_at: build.created_at.0,
+        operation: None,
         can_retry: super::retry::is_possible(state, build),
         architecture: build.settings.rebuilds.as_ref().map(|wanted| wanted.architecture.clone()),
     }

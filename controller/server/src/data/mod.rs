@@ -4,7 +4,6 @@ pub mod backup;
 pub(crate) mod fork;
 pub(crate) mod links;
 pub(crate) mod proxy;
-pub(crate) mod recipes;
 pub(crate) mod replication;
 pub(crate) mod services;
 pub(crate) mod volumes;
@@ -14,13 +13,12 @@ mod tests;
 
 use crate::leader::Runner;
 use crate::rest::Api;
-use crate::sessions::Tunnels;
 use backup::latest::LatestKeeper;
 use backup::task::BackupMaker;
 use backup::watch::TargetWatcher;
 use volumes::Copier;
 
-pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, tunnels: Tunnels) {
+pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, copier: Copier) {
     let maker = BackupMaker {
         feed: api.cluster.feed.clone(),
         proposer: api.cluster.proposer.clone(),
@@ -31,7 +29,6 @@ pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, tunnels: Tunnels)
     };
     runner.add(LatestKeeper(maker.clone()));
     runner.add(maker);
-    let copier = Copier { tunnels, ..Copier::of(api) };
     runner.add(TargetWatcher(copier.clone()));
     runner.add(copier);
 }

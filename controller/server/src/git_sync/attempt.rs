@@ -1,7 +1,7 @@
 //! From a fetched commit to a build, and from the build to a commit status. The same for a branch and for a pull request.
 
+use pontoon_api::StartBuild;
 use pontoon_api::builds::source::MAX_PACKED;
-use pontoon_api::{ErrorCode, StartBuild};
 use pontoon_core::State;
 use pontoon_core::apps::data_folders;
 use pontoon_core::state::host_names::default_host;
@@ -74,9 +74,7 @@ pub(super) fn url_of(state: &State, app: &AppName) -> Option<String> {
 pub(super) fn conclude(mut attempt: Attempt, result: ApiResult<()>) -> ApiResult<Attempt> {
     match result {
         Ok(()) => {}
-        Err(error) if matches!(error.code(), ErrorCode::Unavailable | ErrorCode::Busy | ErrorCode::Internal) => {
-            return Err(error);
-        }
+        Err(error) if error.is_transient() => return Err(error),
         Err(error) => attempt.outcome = Outcome::Failed(shortened(&error.into_detail().message, LONGEST_TEXT)),
     }
     Ok(attempt)

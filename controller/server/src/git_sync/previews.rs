@@ -188,7 +188,7 @@ impl Watcher {
         };
         state_at(&api.cluster.feed, api.cluster.propose_sealed(Key::none(), command).await?.1).await?;
         if let Some(service) = rules.and_then(|rules| rules.fork.as_ref()) {
-            fork::attach(api, (&row.app, service), (&app, &database))
+            fork::attach(&api.cluster, (&row.app, service), (&app, &database))
                 .await
                 .map_err(|error| error.within(&format!("cannot fork {service}")))?;
         }

@@ -1,58 +1,73 @@
 //! Copies the set-up of a project. Its apps get no release, since they would start with production's keys to other services.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use axum::extract::State as Context;
-use pontoon_api::data::services::ChangeLinks;
 use pontoon_api::projects::{CloneProject, ClonedProject};
 use pontoon_core::State;
 use pontoon_core::command::{CreateProject, ProjectCopy};
-use pontoon_model::{AppName, Link, ProjectName, Secret};
+use pontoon_core::operations::steps::{self, Clones};
+use pontoon_model::{AppName, ProjectName, Secret};
 
 use super::variables::{sealed, variables};
 use crate::apps::env::place;
-use crate::data::{fork, links, services};
+use crate::rest::Cluster;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
-use crate::rest::extract::{Json, Key, Path, state_at};
+use crate::rest::extract::{Json, Key, Path};
 use crate::rest::params::{find_app, find_project};
-use crate::rest::{Api, Cluster};
+
+/// For a request that waits. The operation goes on after that.
+const TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
 
 pub(crate) async fn clone(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
     caller: Caller,
+    key: Key,
     Path(of): Path<ProjectName>,
-    Json(CloneProject { to, with_data }): Json<CloneProject>,
+    Json(body): Json<CloneProject>,
 ) -> ApiResult<Applied<ClonedProject>> {
-    let plan = plan(&*api.cluster.newest_state().await?, &of, &to, with_data)?;
-    let command = |state: &State| {
-        let variables = sealed(&api.cluster, state, &to, &variables(&api.cluster, state, &of)?)?;
-        let apps = plan
-            .apps
-            .iter()
-            .map(|(old, new)| Ok((old.clone(), (new.clone(), variables_for(&api.cluster, state, old, new)?))));
-        let databases = plan.databases.iter().map(|(old, new)| Ok((old.clone(), (new.clone(), BTreeMap::new()))));
-        let apps = apps.chain(databases).collect::<ApiResult<_>>()?;
-        Ok(CreateProject { project: to.clone(), copy: Some(ProjectCopy { of: of.clone(), variables, apps }) })
-    };
-    let (_, index) = api.cluster.propose_sealed(Key::none().sent_by(&caller), command).await?;
-    // A task of its own, which goes on if the client disconnects.
-    let finishing = pontoon_kit::spawn(async move {
-        finish(&api, index, &plan, with_data).await.map(|index| Applied { index, body: plan })
-    });
-    finishing.await.map_err(|error| ApiError::internal(&error))?.map_err(|error| {
-        ApiError::conflict(format!(
-            "{to} was created, but its databases or links are incomplete: {}. `pontoon project show {to}` lists what is there; destroy \
-             that, and clone again",
-            error.into_detail().message
-        ))
-    })
+    let mut cloned = start(&cluster, &caller, key, &of, &body).await?;
+    if let Some(operation) = cloned.body.operation
+        && !body.detach
+    {
+        cluster.until_succeeded(operation, TIMEOUT).await?;
+        cloned.index = cluster.feed.look(State::index);
+    }
+    Ok(cloned)
+}
+
+async fn start(
+    cluster: &Cluster,
+    caller: &Caller,
+    key: Key,
+    of: &ProjectName,
+    CloneProject { to, with_data, .. }: &CloneProject,
+) -> ApiResult<Applied<ClonedProject>> {
+    caller.check_admin("")?;
+    let state = cluster.state_for_operation().await?;
+    let cloned = plan(&state, of, to, *with_data)?;
+    let mut apps = BTreeMap::new();
+    for (old, new) in &cloned.apps {
+        apps.insert(old.clone(), (new.clone(), variables_for(cluster, &state, old, new)?));
+    }
+    for (old, new) in &cloned.databases {
+        apps.insert(old.clone(), (new.clone(), BTreeMap::new()));
+    }
+    let variables = sealed(cluster, &state, to, &variables(cluster, &state, of)?)?;
+    let create = CreateProject { project: to.clone(), copy: Some(ProjectCopy { of: of.clone(), variables, apps }) };
+    let clones = Clones { apps: &cloned.apps, databases: &cloned.databases, with_data: *with_data };
+    let plan = steps::clone_project(&state, of, to, clones, caller.as_author());
+    let Applied { index, body: operation } = cluster.start_operation(key, plan, Some(vec![create.into()])).await?;
+    Ok(Applied { index, body: ClonedProject { operation: Some(operation.id), ..cloned } })
 }
 
 fn plan(state: &State, of: &ProjectName, to: &ProjectName, with_data: bool) -> ApiResult<ClonedProject> {
     let project = find_project(state, of)?;
-    let mut plan = ClonedProject { apps: BTreeMap::new(), databases: BTreeMap::new(), notes: Vec::new() };
+    let mut plan =
+        ClonedProject { apps: BTreeMap::new(), databases: BTreeMap::new(), notes: Vec::new(), operation: None };
     if !project.services.is_empty() {
         plan.notes.push(format!(
             "the services of its compose file or template were not copied, nor their data; deploy that as {to}"
@@ -112,35 +127,4 @@ fn variables_for(
         ))
     };
     find_app(state, old)?.env.iter().filter(|(name, _)| !is_attachment(name)).map(copy).collect()
-}
-
-/// Starts the databases, and links the apps. Returns the index of the last change.
-async fn finish(api: &Api, mut index: u64, plan: &ClonedProject, with_data: bool) -> ApiResult<u64> {
-    let state = state_at(&api.cluster.feed, index).await?;
-    for (old, new) in &plan.databases {
-        state_at(&api.cluster.feed, services::set_up_like(api, new, old).await?).await?;
-    }
-    for (old, new) in &plan.databases {
-        if with_data {
-            fork::copy_data(&api.cluster, old, new).await?
-        } else {
-            fork::until_ready(&api.cluster, new).await?
-        }
-    }
-    for (old, new) in &plan.apps {
-        let copy = |(name, link): (&String, &Link)| {
-            let app = plan.apps.get(&link.app).or(plan.databases.get(&link.app))?.clone();
-            Some((name.clone(), Link { app, read: false, ..link.clone() }))
-        };
-        let change = ChangeLinks {
-            set: state.links_of(old).filter_map(copy).collect(),
-            unset: Vec::new(),
-            replace: true,
-            stage: true,
-        };
-        let caller = Caller::for_apps(plan.apps.values().chain(plan.databases.values()));
-        let command = |state: &State| links::command(&api.cluster, &caller, state, new, &change);
-        (_, index) = api.cluster.propose_sealed(Key::none(), command).await?;
-    }
-    Ok(index)
 }

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufWriter;
 
-use axum::extract::State as Context;
+use pontoon_api::Changed;
 use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_api::data::services::CreateService;
 use pontoon_api::projects::{PlannedService, ProjectPlan};
-use pontoon_core::{State, command};
+use pontoon_core::operations::steps;
+use pontoon_core::{State, command, level};
 use pontoon_model::accounts::Role;
 use pontoon_model::{BlobRef, Domain, ServiceSettings, TemplateOrigin};
 use pontoon_source::compose::{Postgres, Project, Service, Upload, Values};
@@ -19,13 +20,16 @@ use super::{convert, refused};
 use crate::apps::membership::check_name;
 use crate::blobs::Incoming;
 use crate::builds::source::examine;
+use crate::builds::start::Builder;
 use crate::data::services;
-use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
-use crate::rest::extract::{Json, Key};
+use crate::rest::extract::Key;
+use crate::rest::operation::as_operation;
 use crate::rest::worker::on_worker;
+use crate::rest::{Api, Cluster};
+use crate::traffic::edge::check_host;
 
 /// A translated compose file, and what a template adds to it.
 pub(super) struct Wanted {
@@ -73,7 +77,7 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
     }
     let new_database = wanted.postgres.as_ref().filter(|postgres| state.project_of(&postgres.app).is_none());
     if let Some(postgres) = new_database {
-        services::check_new(&state, &database(postgres)).map_err(|error| not_replaced(postgres, error))?;
+        services::create::check_new(&state, &database(postgres)).map_err(|error| not_replaced(postgres, error))?;
     }
     if dry_run {
         return Ok(Applied { index: state.index(), body });
@@ -89,49 +93,57 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
             api.replicator.replicate(file.keep(None).await?).await?;
         }
     }
+    let mut first = Vec::new();
     if let Some(postgres) = new_database {
         let project = state.project(&wanted.project.name).map(|known| known.name.clone());
-        let created = services::create(
-            Context(api.clone()),
-            caller.clone(),
-            Json(CreateService { project, ..database(postgres) }),
-        )
-        .await;
-        created.map_err(|error| not_replaced(postgres, error))?;
+        let service = CreateService { project, ..database(postgres) };
+        api.cluster.require_level(level::OPERATIONS, "a replicated database").await?;
+        let commands = services::create::commands(&Builder::of(api), caller, &state, &service).await;
+        first = commands.map_err(|error| not_replaced(postgres, error))?;
     }
-    let proposed = api.cluster.propose_sealed(Key::none().sent_by(caller), |now| {
+    let command = |now: &State| {
         check_scopes(caller, now, &wanted.project)?;
-        let again = Plan::new(&api.cluster, now, &wanted, &sources)?;
-        for service in again.services.values().filter(|_| caller.user().is_some()) {
-            service
-                .domains
-                .iter()
-                .try_for_each(|domain| crate::traffic::edge::check_host(now, caller, &service.app, domain))?;
+        let deploy = deploy_command(&api.cluster, caller, &now.after(&first)?, &wanted, &sources, &plan)?;
+        let operation = steps::deploy_project(&wanted.project.name, caller.as_author());
+        if first.is_empty() {
+            return Ok(as_operation(now, operation, deploy.into()));
         }
-        if again.changes != plan.changes {
-            return Err(ApiError::conflict(format!("{} has just been changed; try again", wanted.project.name)));
+        let commands = first.iter().cloned().chain([deploy.into()]).collect();
+        Ok(command::StartOperation { plan: operation, commands: Some(commands) }.into())
+    };
+    let Applied { index, body: changed } =
+        api.cluster.propose_sealed(Key::none().sent_by(caller), command).await?.into();
+    let Changed { operation, .. } = changed;
+    Ok(Applied { index, body: ProjectPlan { deploy: Some(index), operation, ..body } })
+}
+
+/// Refuses if it would no longer change what `shown` does.
+fn deploy_command(
+    cluster: &Cluster,
+    caller: &Caller,
+    state: &State,
+    wanted: &Wanted,
+    sources: &[Source],
+    shown: &Plan,
+) -> ApiResult<command::DeployProject> {
+    let plan = Plan::new(cluster, state, wanted, sources)?;
+    if caller.user().is_some() {
+        for service in plan.services.values() {
+            service.domains.iter().try_for_each(|domain| check_host(state, caller, &service.app, domain))?;
         }
-        Ok(command::DeployProject {
-            project: wanted.project.name.clone(),
-            is_group: wanted.is_group,
-            services: again.services,
-            variables: sealed(&api.cluster, now, &wanted.project.name, &wanted.variables)?,
-            local_variables: wanted.local_variables.clone(),
-            copies: wanted.project.copies,
-            template: wanted.template.clone(),
-        })
-    });
-    match (proposed.await, new_database) {
-        (Ok((_, index)), _) => {
-            body.deploy = Some(index);
-            Ok(Applied { index, body })
-        }
-        (Err(error), Some(Postgres { app, .. })) if !error.may_have_been_applied() => {
-            api.cluster.propose(Key::none(), command::DestroyApp { name: app.clone() }).await?;
-            Err(error)
-        }
-        (Err(error), _) => Err(error),
     }
+    if plan.changes != shown.changes {
+        return Err(ApiError::conflict(format!("{} has just been changed; try again", wanted.project.name)));
+    }
+    Ok(command::DeployProject {
+        project: wanted.project.name.clone(),
+        is_group: wanted.is_group,
+        services: plan.services,
+        variables: sealed(cluster, state, &wanted.project.name, &wanted.variables)?,
+        local_variables: wanted.local_variables.clone(),
+        copies: wanted.project.copies,
+        template: wanted.template.clone(),
+    })
 }
 
 fn check_scopes(caller: &Caller, state: &State, project: &Project) -> ApiResult<()> {
@@ -219,6 +231,7 @@ fn describe(state: &State, wanted: &Wanted, plan: &Plan) -> ProjectPlan {
         notes: project.notes.iter().cloned().chain(plan::notes(state, wanted)).collect(),
         missing_grants: plan::missing_grants(state, project),
         deploy: None,
+        operation: None,
         template_digest: None,
         replaceable_postgres: None,
     }

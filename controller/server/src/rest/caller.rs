@@ -10,7 +10,8 @@ use pontoon_api::query::AppQuery;
 use pontoon_api::{ErrorCode, Needs};
 use pontoon_core::State;
 use pontoon_model::accounts::{Email, Pending, Role};
-use pontoon_model::{ApiToken, AppName, Project, ProjectName, Scope};
+use pontoon_model::operations::{Author, Plan};
+use pontoon_model::{ApiToken, AppName, Project, ProjectName, Scope, TokenId};
 
 use super::auth::{self, TokenHash};
 use super::error::{ApiError, ApiResult};
@@ -54,6 +55,31 @@ impl Caller {
     /// For what the cluster does by itself with these apps, such as deploying a commit.
     pub(crate) fn for_apps<'a>(apps: impl IntoIterator<Item = &'a AppName>) -> Self {
         Self::of_the_cluster(apps.into_iter().cloned().map(Scope::Deploy).collect())
+    }
+
+    /// For the later steps of an operation: its author, with the rights that they have now.
+    pub(crate) fn author_of(plan: &Plan, state: &State) -> ApiResult<Self> {
+        let token = match &plan.author {
+            Author::Cluster => return Ok(Self::for_apps(plan.steps.iter().flat_map(|step| step.apps()))),
+            Author::Person { email, scopes } => {
+                Arc::new(ApiToken { owner: Some(email.clone()), ..stand_in(email.as_str(), scopes.clone()) })
+            }
+            // The token of `token_file`, before it was committed.
+            Author::Token { id: TokenId(0), name } => Arc::new(stand_in(name, [Scope::Admin].into())),
+            Author::Token { id, name } => {
+                let revoked =
+                    || ApiError::forbidden(format!("the token {id} ({name}), which has started it, was revoked"));
+                state.api_token(*id).ok_or_else(revoked)?.clone()
+            }
+        };
+        Ok(Self::new(token, NO_ADDRESS, state))
+    }
+
+    pub(crate) fn as_author(&self) -> Author {
+        match self.user() {
+            Some(email) => Author::Person { email: email.clone(), scopes: self.token.scopes.clone() },
+            None => Author::Token { id: self.token.id, name: self.token.name.clone() },
+        }
     }
 
     fn of_the_cluster(scopes: BTreeSet<Scope>) -> Self {
@@ -241,21 +267,31 @@ impl Caller {
         let Ok(name) = app_in(path).parse::<AppName>() else {
             return if role == Role::Viewer && self.can_read_all() { Ok(()) } else { self.check_admin("") };
         };
-        if state.app(&name).and_then(|app| app.preview_of.as_ref()).is_some_and(|of| self.can(&of.app, role)) {
+        self.check_name(state, &name, role, path.starts_with("/git/"))
+    }
+
+    /// Checks an app that a body names, as if it were in the path.
+    pub(crate) fn check_access(&self, state: &State, app: &AppName, role: Role) -> ApiResult<()> {
+        if self.is_admin() { Ok(()) } else { self.check_name(state, app, role, false) }
+    }
+
+    fn check_name(&self, state: &State, name: &AppName, role: Role, is_push: bool) -> ApiResult<()> {
+        if state.app(name).and_then(|app| app.preview_of.as_ref()).is_some_and(|of| self.can(&of.app, role)) {
             return Ok(());
         }
-        let whole = match path.starts_with("/git/") {
-            true => pushed_project(state, &name),
-            false => state.group_named(&name).filter(|_| state.app(&name).is_none()),
+        let whole = match (is_push, state.app(name)) {
+            (true, _) => pushed_project(state, name),
+            (false, None) => state.group_named(name),
+            (false, Some(_)) => None,
         };
-        let with_root = state.project_of(&name).filter(|project| project.needs_admin());
+        let with_root = state.project_of(name).filter(|project| project.needs_admin());
         let is_visible =
             |project: &&Arc<Project>| self.member().is_none_or(|person| person.roles.of(&project.name).is_some());
         match (role, whole.or(with_root).filter(is_visible)) {
             (Role::Viewer, _) if whole.is_some_and(|project| self.covers(project, role)) => Ok(()),
-            (Role::Viewer, _) | (_, None) => self.check_app(&name, role),
+            (Role::Viewer, _) | (_, None) => self.check_app(name, role),
             (Role::Developer, Some(project)) => self.check_project(state, &project.name),
-            (Role::Admin, Some(project)) => self.check_app(&name, role).and(self.check_project(state, &project.name)),
+            (Role::Admin, Some(project)) => self.check_app(name, role).and(self.check_project(state, &project.name)),
         }
     }
 

@@ -83,13 +83,13 @@ impl Cluster {
 
 impl From<(Reply, u64)> for Applied<Changed> {
     fn from((reply, index): (Reply, u64)) -> Self {
-        let (release, deployment) = match reply {
-            Reply::Release { number, deployment } => (Some(number), Some(deployment)),
-            Reply::Deployment(deployment) => (None, Some(deployment)),
-            Reply::Done | Reply::Build(_) | Reply::Servo(_) | Reply::Operation(_) | Reply::Planned { .. } => {
-                (None, None)
-            }
-        };
-        Self { index, body: Changed { index, release, deployment } }
+        let mut body = Changed { index, release: None, deployment: None, operation: None };
+        match reply {
+            Reply::Release { number, deployment } => (body.release, body.deployment) = (Some(number), Some(deployment)),
+            Reply::Deployment(deployment) => body.deployment = Some(deployment),
+            Reply::Operation(operation) => body.operation = Some(operation),
+            Reply::Done | Reply::Build(_) | Reply::Servo(_) | Reply::Planned { .. } => {}
+        }
+        Self { index, body }
     }
 }

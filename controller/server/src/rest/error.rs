@@ -41,9 +41,9 @@ impl ApiError {
         self.0.code == ErrorCode::Conflict
     }
 
-    /// Of a proposal.
-    pub(crate) fn may_have_been_applied(&self) -> bool {
-        matches!(self.0.code, ErrorCode::Unavailable | ErrorCode::Internal)
+    /// Whether the same request may succeed later.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self.0.code, ErrorCode::Unavailable | ErrorCode::Busy | ErrorCode::Internal | ErrorCode::DiskFull)
     }
 
     pub(crate) fn into_detail(self) -> ErrorDetail {

@@ -15,6 +15,7 @@ pub(crate) mod guard;
 pub(crate) mod index_header;
 pub(crate) mod large_response;
 mod limits;
+pub(crate) mod operation;
 pub(crate) mod paging;
 pub(crate) mod params;
 mod person;

@@ -23,7 +23,7 @@ use crate::rest::{Api, Cluster, Rest, error};
 use crate::scaling::autoscale::{self, ScalingStatuses};
 use crate::scaling::pools;
 use crate::traffic::{self, acme};
-use crate::{access, accounts, apps, builds, git_sync, machines, projects};
+use crate::{access, accounts, apps, builds, git_sync, machines, operations, projects};
 
 /// [`Api`], and what features keep for themselves. A handler extracts the parts that it needs, never the whole.
 pub(crate) struct Shared {
@@ -189,12 +189,17 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::PruneVolumes => route(endpoint, volumes::handlers::prune),
         Endpoint::ListLinks => route(endpoint, data::links::list),
         Endpoint::ChangeLinks => route(endpoint, data::links::change),
-        Endpoint::ListServices => route(endpoint, data::services::list),
-        Endpoint::CreateService => route(endpoint, data::services::create),
+        Endpoint::ListServices => route(endpoint, data::services::handlers::list),
+        Endpoint::CreateService => route(endpoint, data::services::handlers::create),
         Endpoint::SetReplicas => route(endpoint, data::replication::set_replicas),
         Endpoint::ForceFailover => route(endpoint, data::replication::force),
-        Endpoint::ShowServiceUrl => route(endpoint, data::services::url),
-        Endpoint::UpdateService => route(endpoint, data::services::update),
+        Endpoint::ShowServiceUrl => route(endpoint, data::services::handlers::url),
+        Endpoint::UpdateService => route(endpoint, data::services::handlers::update),
+        Endpoint::RotatePassword => route(endpoint, data::services::handlers::rotate_password),
+        Endpoint::ImportService => route(endpoint, data::services::handlers::import),
+        Endpoint::ListOperations => route(endpoint, operations::handlers::list),
+        Endpoint::ShowOperation => route(endpoint, operations::handlers::show),
+        Endpoint::CancelOperation => route(endpoint, operations::handlers::cancel),
         Endpoint::ConnectToService => route(endpoint, data::proxy::open),
         Endpoint::ListPools => route(endpoint, pools::handlers::list),
         Endpoint::PutPool => route(endpoint, pools::handlers::put),

@@ -6,7 +6,7 @@ mod agents;
 mod balancers;
 mod callbacks;
 mod clones;
-mod command;
+pub(crate) mod command;
 mod connected;
 mod directory;
 mod edge;

@@ -137,4 +137,7 @@ pub struct Build {
     /// Which of the app's files its release keeps, and which not. Each begins with `note:` or `warning:`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// Only in the response to the update of a service: the operation that it is a part of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<pontoon_model::OperationId>,
 }

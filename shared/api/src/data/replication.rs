@@ -60,6 +60,9 @@ pub struct SetReplicas {
 pub struct ReplicasSet {
     /// Updates a service whose scripts are too old for replicas, or whose volumes get or lose their replica.
     pub build: Option<BuildId>,
+    /// The operation that it has started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<pontoon_model::OperationId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

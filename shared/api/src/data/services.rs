@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pontoon_model::{AppName, BuildId, Capability, HostName, Link, MemoryBytes, Timestamp};
+use pontoon_model::operations::ImportSource;
+use pontoon_model::{
+    AppName, BuildId, Capability, HostName, Link, MemoryBytes, RecoveryTarget, ServiceSettings, Timestamp,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -94,6 +97,35 @@ pub struct CreateService {
     /// Without it: `default`, or for the admin of only one project that one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<pontoon_model::ProjectName>,
+    /// Makes it a fork: it gets the data of another service, which may have been destroyed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data: Option<ForkedData>,
+    /// Attaches it to an app once it is ready. The app's project is then its default one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attach: Option<AttachTo>,
+    /// Destroys it again if it does not become ready, or the operation is cancelled before that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub remove_if_failed: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ForkedData {
+    pub from: AppName,
+    /// Without it, the fork gets the newest state, and `from` must be running.
+    pub snapshot: Option<u32>,
+    /// Replays archived WAL after `snapshot`.
+    pub until: Option<RecoveryTarget>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AttachTo {
+    pub app: AppName,
+    pub variable: String,
+    /// Allows overwriting that variable.
+    #[serde(default)]
+    pub replace: bool,
 }
 
 impl CreateService {
@@ -110,6 +142,9 @@ impl CreateService {
             replicas: None,
             failover: None,
             extensions: Vec::new(),
+            data: None,
+            attach: None,
+            remove_if_failed: false,
         }
     }
 }
@@ -117,6 +152,9 @@ impl CreateService {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CreatedService {
     pub build: Option<BuildId>,
+    /// The operation that it has started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<pontoon_model::OperationId>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -127,6 +165,25 @@ pub struct UpdateService {
     /// Extensions of PostgreSQL to install besides those that it has: `postgis`, or NAME for Debian's `postgresql-17-NAME`.
     pub extensions: Vec<String>,
     /// Allows replacing a source that is not a built-in one.
+    pub replace: bool,
+    /// Then updates its standby, too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub with_standby: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RotatePassword {
+    /// Leaves the old password valid until the next rotation, which then only revokes it.
+    pub keep_old: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ImportService {
+    pub source: ImportSource,
+    /// Without it, a database that is not empty is refused.
+    #[serde(default)]
     pub replace: bool,
 }
 
@@ -160,5 +217,30 @@ impl ChangeLinks {
 impl Service {
     pub fn is_running(&self) -> bool {
         matches!(self.state, ServiceState::Ready | ServiceState::Unhealthy)
+    }
+
+    /// Why it cannot do something with its scripts. `purpose` continues "db cannot".
+    pub fn lacks(&self, capability: Capability, purpose: &str) -> Option<String> {
+        let Self { name, kind, supports, .. } = self;
+        let gains_it = match kind.as_str() {
+            ServiceSettings::POSTGRES | "mariadb" => true,
+            "valkey" => capability == Capability::PreviousPassword,
+            _ => false,
+        };
+        if supports.contains(&capability) {
+            None
+        } else if gains_it {
+            Some(format!("{name} cannot {purpose} with its old scripts; run `pontoon service update {name}` first"))
+        } else {
+            Some(format!("a {kind} service cannot {purpose}; docs/data/databases.md says what to do instead"))
+        }
+    }
+
+    /// Why it cannot export or import a dump now.
+    pub fn cannot_transfer(&self, purpose: &str) -> Option<String> {
+        if self.is_running() || !self.supports.contains(&Capability::Transfer) {
+            return self.lacks(Capability::Transfer, purpose);
+        }
+        Some(format!("{} is {}; try again when it is ready", self.name, self.state))
     }
 }

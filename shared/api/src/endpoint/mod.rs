@@ -16,7 +16,7 @@ use pontoon_model::git::GitSource;
 use pontoon_model::labels::Labels;
 use pontoon_model::{
     AppLimits, AppName, AutoscaleRules, BuildId, ControllerName, DeploymentId, Digest, HostName, Link, MachineRole,
-    ProcessName, ProjectName, ReleaseNumber, ServoId, StoredBackup, TokenId, VolumeAction,
+    OperationId, ProcessName, ProjectName, ReleaseNumber, ServoId, StoredBackup, TokenId, VolumeAction,
 };
 use serde_json::Value;
 
@@ -40,7 +40,7 @@ use crate::observability::{history, log_drains, outages, requests, usage, webhoo
 use crate::query::*;
 use crate::scaling::{autoscale, pools};
 use crate::traffic::{acme, dns, edge, ports};
-use crate::{git_sync, projects};
+use crate::{git_sync, operations, projects};
 
 pub use needs::Needs;
 
@@ -233,7 +233,7 @@ generate::endpoints! {
         /// Creates an empty project.
         CreateProject: POST "/v1/projects", Admin,
             create_project(), body projects::NamedProject => Changed;
-        /// Copies a project's members, quota, variables, apps and databases. It answers once the new databases are ready.
+        /// Copies a project's members, quota, variables, apps and databases. Without `detach`, it answers once the new databases are ready.
         CloneProject: POST "/v1/projects/{project}/clone", Admin,
             clone_project(project: &ProjectName), body projects::CloneProject => projects::ClonedProject;
         /// Replaces a project's quota. What already runs keeps running.
@@ -395,7 +395,7 @@ generate::endpoints! {
         /// The services, and the apps that they are attached to.
         ListServices: GET "/v1/services", Any,
             list_services() => List<services::Service>;
-        /// Creates a service. A service is an app, so all endpoints of apps apply to it. A repeated request gets 409.
+        /// Creates a service. A service is an app, so all endpoints of apps apply to it. An operation starts it.
         CreateService: POST "/v1/services", ProjectAdmin,
             create_service(), body services::CreateService => services::CreatedService;
         /// The URL of a service, with its password.
@@ -404,6 +404,13 @@ generate::endpoints! {
         /// Builds and deploys the current built-in source of the service's kind. Its data, settings and extensions stay.
         UpdateService: POST "/v1/apps/{app}/service-update", OwnApp,
             update_service(app: &AppName), body services::UpdateService => Build;
+        /// Starts an operation that gives a service and its attached apps a new password, or continues one that has stopped.
+        RotatePassword: POST "/v1/apps/{app}/service-password", OwnApp,
+            rotate_password(app: &AppName), body services::RotatePassword => Changed;
+        /// Starts an operation that loads a dump into a PostgreSQL or MariaDB service. Its `input` says where to send the dump or
+        /// the URL.
+        ImportService: POST "/v1/apps/{app}/service-import", OwnApp,
+            import_service(app: &AppName), body services::ImportService => Changed;
         /// A TCP connection to the service, over a WebSocket. Binary messages carry the bytes, and an empty one ends its
         /// direction.
         ConnectToService: GET "/v1/apps/{app}/service-connection", OwnApp,
@@ -439,6 +446,19 @@ generate::endpoints! {
         /// Declares that all other clusters that wrote to the backup target are gone, such as the one that this one was restored from.
         TakeOverBackups: POST "/v1/backups/take-over", Admin,
             take_over_backups(), body backups::TakeOver => Changed;
+    }
+
+    /// Changes of several steps, which the cluster finishes or undoes by itself.
+    Operations {
+        /// The running operations and the latest ended ones, newest first.
+        ListOperations: GET "/v1/operations/recent", Any,
+            list_operations(), query AppQuery => List<operations::Operation>;
+        /// One operation with its steps. Poll it until `state` is no longer `running`.
+        ShowOperation: GET "/v1/operations/{operation}", Any,
+            show_operation(operation: OperationId) => operations::Operation;
+        /// Stops an operation, and undoes what can be undone. The token must cover what it changes.
+        CancelOperation: DELETE "/v1/operations/{operation}", OwnApps,
+            cancel_operation(operation: OperationId) => operations::Operation;
     }
 
     /// The number and size of servos, autoscaling, quotas and cloud pools.
@@ -740,15 +760,13 @@ impl Endpoint {
     /// repeated promotion or transfer reports its progress.
     pub fn takes_idempotency_key(self) -> bool {
         use Endpoint::{
-            CreateService, DownloadSource, GitEvent, ImportVolume, PromoteController, Pull, Push, TransferLeader,
-            UploadSource,
+            DownloadSource, GitEvent, ImportVolume, PromoteController, Pull, Push, TransferLeader, UploadSource,
         };
         let ignores_it = matches!(
             self,
             UploadSource
                 | Self::InspectGit
                 | Self::InspectSource
-                | Self::CloneProject
                 | Self::InviteUser
                 | Self::ResetUser
                 | Self::EnterApp
@@ -762,7 +780,6 @@ impl Endpoint {
                 | Push
                 | Pull
                 | GitEvent
-                | CreateService
                 | PromoteController
                 | Self::DemoteController
                 | TransferLeader

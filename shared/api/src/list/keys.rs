@@ -1,7 +1,8 @@
 //! The key of each kind of item.
 
 use pontoon_model::{
-    AppName, BalancerName, BuildId, DeploymentId, Digest, HostName, ReleaseNumber, ServoId, StoredBackup, TokenId,
+    AppName, BalancerName, BuildId, DeploymentId, Digest, HostName, OperationId, ReleaseNumber, ServoId, StoredBackup,
+    TokenId,
 };
 
 use super::Listed;
@@ -16,6 +17,7 @@ use crate::machines::balancers::{Balancer, Route};
 use crate::machines::hosts::Host;
 use crate::machines::trust;
 use crate::observability::{log_drains, webhooks};
+use crate::operations::Operation;
 use crate::scaling::pools;
 use crate::traffic::{edge, ports};
 use crate::{accounts, projects};
@@ -39,6 +41,7 @@ keys! {
     projects::Project: pontoon_model::ProjectName = |project| project.name.clone();
     Servo: ServoId = |servo| servo.id;
     Build: BuildId = |build| build.id, newest_first: true;
+    Operation: OperationId = |operation| operation.id, newest_first: true;
     Deployment: DeploymentId = |deployment| deployment.id, newest_first: true;
     Release: ReleaseNumber = |release| release.number, newest_first: true;
     // The path of a domain may be any text.

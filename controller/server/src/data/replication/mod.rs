@@ -11,7 +11,9 @@ use pontoon_core::command;
 use pontoon_core::data::volume_replica;
 use pontoon_model::{AppName, Capability, Failover, ReplicationRow, ServiceSettings};
 
-use super::services;
+use super::services::update::{self, Update};
+use crate::builds::start::Builder;
+use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
@@ -54,6 +56,7 @@ impl Replicas {
 
 pub(crate) async fn set_replicas(
     Context(api): Context<Api>,
+    caller: Caller,
     key: Key,
     Path(app): Path<AppName>,
     Snapshot(state): Snapshot,
@@ -64,24 +67,21 @@ pub(crate) async fn set_replicas(
     let service = service
         .ok_or_else(|| ApiError::conflict(format!("{app} is not a running service; see `pontoon service list`")))?;
     let replicas = Replicas::of(&service.kind, body.replicas, body.failover)?;
-    if replicas.of_volumes() != volume_replica::wanted(&state, &app) && replicas != Replicas::Members {
-        let how = UpdateService::default();
-        let Applied { index, body } = services::update_recipe(&api, key, &app, &how, replicas.of_volumes()).await?;
-        return Ok(Applied { index, body: ReplicasSet { build: Some(body.id) } });
-    }
     let replicated = replicas == Replicas::Members;
-    let (_, index) = api.cluster.propose(key, command::SetReplicated { app: app.clone(), replicated }).await?;
-    if !replicated || service.supports.contains(&Capability::Replicas) {
-        return Ok(Applied { index, body: ReplicasSet { build: None } });
-    }
-    // Its server becomes the first member as it is, and the others start with the new release.
-    match services::update_recipe(&api, Key::none(), &app, &UpdateService::default(), None).await {
-        Ok(Applied { index, body }) => Ok(Applied { index, body: ReplicasSet { build: Some(body.id) } }),
-        Err(error) => {
-            api.cluster.propose(Key::none(), command::SetReplicated { app, replicated: false }).await?;
-            Err(error)
-        }
-    }
+    let set = command::SetReplicated { app: app.clone(), replicated };
+    let first = if replicas.of_volumes() != volume_replica::wanted(&state, &app) && !replicated {
+        Vec::new()
+    } else if replicated && !service.supports.contains(&Capability::Replicas) {
+        // Its server becomes the first member as it is, and the others start with the new release.
+        vec![set.into()]
+    } else {
+        let (_, index) = api.cluster.propose(key, set).await?;
+        return Ok(Applied { index, body: ReplicasSet { build: None, operation: None } });
+    };
+    let update = Update { service: &app, how: &UpdateService::default(), replica: replicas.of_volumes(), first };
+    let Applied { index, body: operation } = update::start(&Builder::of(&api), &caller, key, update).await?;
+    let build = operation.begun.first().and_then(|begun| begun.build);
+    Ok(Applied { index, body: ReplicasSet { build, operation: Some(operation.id) } })
 }
 
 pub(crate) async fn force(

@@ -41,6 +41,10 @@ type SeriesLock = Arc<tokio::sync::Mutex<Option<u64>>>;
 pub(crate) struct OwnSeries(Arc<Mutex<BTreeMap<AppName, SeriesLock>>>);
 
 impl OwnSeries {
+    pub(super) fn forget(&self) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+
     fn of(&self, app: &AppName) -> SeriesLock {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(app.clone()).or_default().clone()
     }

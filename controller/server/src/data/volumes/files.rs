@@ -24,13 +24,15 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::{ReaderStream, StreamReader};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Copier;
 use super::owner::Owner;
 use super::streams::{Data, send};
-use crate::rest::Api;
+use super::{Copier, task};
+use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Query, Snapshot, state_at};
+use crate::rest::{Api, Cluster};
+use crate::sessions::Tunnels;
 
 /// How long a client may send nothing.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -41,6 +43,7 @@ const MAX_LIST: usize = 32 << 20;
 
 pub(crate) async fn import(
     Context(api): Context<Api>,
+    caller: Caller,
     Owner(app): Owner,
     Path((_, volume)): Path<(AppName, String)>,
     Query(ImportQuery { outside_links }): Query<ImportQuery>,
@@ -57,34 +60,48 @@ pub(crate) async fn import(
             }
         }
     };
-    tokio::join!(passing, receive(&api, &app, volume, outside_links, ReceiverStream::new(receiver).boxed())).1
+    tokio::join!(
+        passing,
+        receive(
+            &api.cluster,
+            &api.tunnels,
+            &caller,
+            &app,
+            volume,
+            outside_links,
+            ReceiverStream::new(receiver).boxed()
+        )
+    )
+    .1
 }
 
 async fn receive(
-    api: &Api,
+    cluster: &Cluster,
+    tunnels: &Tunnels,
+    caller: &Caller,
     app: &AppName,
     volume: String,
     outside_links: bool,
     data: Data,
 ) -> ApiResult<Applied<Changed>> {
     let (_, generation) =
-        api.cluster.propose(Key::none(), command::BeginImport { app: app.clone(), volume: volume.clone() }).await?;
-    let state = state_at(&api.cluster.feed, generation).await?;
+        cluster.propose(Key::none(), command::BeginImport { app: app.clone(), volume: volume.clone() }).await?;
+    let state = state_at(&cluster.feed, generation).await?;
     let row = state.volumes_of(app).ok_or_else(|| ApiError::conflict(format!("the volumes of {app} are gone")))?;
     let folder = VolumesRow::folder_of(app, &volume, generation);
     let runtime = state.releases_with_volumes(app).find_map(|release| release.settings.runtime.as_ref());
     let to_servo_user = !runtime.is_some_and(|runtime| runtime.is_image());
     let import = Transfer::Import { folder: folder.clone(), to_servo_user, outside_links };
-    if let Err(error) = async { send(data, api.tunnels.open(&row.host, import).await?).await }.await {
+    if let Err(error) = async { send(data, tunnels.open(&row.host, import).await?).await }.await {
         // The host keeps nothing of an archive that it refuses. Otherwise it is not known how far it has come.
         if error.kind() == io::ErrorKind::Other {
             let location = Location::on(&row.host, folder);
-            api.cluster.propose(Key::none(), command::ForgetLeftover { app: app.clone(), location }).await?;
+            cluster.propose(Key::none(), command::ForgetLeftover { app: app.clone(), location }).await?;
         }
         return Err(ApiError::invalid(format!("cannot import the archive: {error}. The volume is unchanged")));
     }
     let action = VolumeAction::Import { volume, generation };
-    api.cluster.change(Key::none(), command::StartVolumeTask::new(app.clone(), action)).await
+    task::start(cluster, caller, Key::none(), app.clone(), action).await
 }
 
 pub(crate) async fn list(

@@ -8,10 +8,11 @@ use pontoon_api::data::volumes::{AppData, Prune, Volume};
 use pontoon_core::command::{self, TaskStep};
 use pontoon_core::data::volume_replica;
 use pontoon_model::accounts::Role;
-use pontoon_model::{AppName, Takeover, VolumeAction};
+use pontoon_model::{AppName, EndedTask, Takeover, VolumeAction};
 
 use super::describe::{all, data};
 use super::owner::Owner;
+use super::task;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
@@ -74,7 +75,7 @@ pub(crate) async fn start(
     if let VolumeAction::Restore { from: Some(source), .. } = &mut action {
         *source = Owner::of(&state, &caller, source)?.0;
     }
-    cluster.change(key, command::StartVolumeTask::new(app, action)).await
+    task::start(&cluster, &caller, key, app, action).await
 }
 
 pub(crate) async fn cancel(
@@ -87,7 +88,7 @@ pub(crate) async fn cancel(
     if matches!(task.action, VolumeAction::Failover { .. }) && task.halted {
         return Err(ApiError::conflict("the standby may already be promoted; wait for the failover to finish"));
     }
-    let step = TaskStep::Fail("it was cancelled".into());
+    let step = TaskStep::Fail(EndedTask::CANCELLED.into());
     cluster.change(key, command::AdvanceVolumeTask { app, attempt: task.attempt, step }).await
 }
 

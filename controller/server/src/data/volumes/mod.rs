@@ -9,7 +9,7 @@ mod failover;
 pub(crate) mod files;
 pub(crate) mod handlers;
 mod losses;
-mod owner;
+pub(crate) mod owner;
 pub(crate) mod problems;
 mod recovery;
 pub(crate) mod replica;
@@ -117,10 +117,9 @@ impl Copier {
     async fn run_in(&self, servo: &Servo, command: &str, limit: Duration) -> io::Result<Result<String, String>> {
         let lost = |why| io::Error::new(io::ErrorKind::ConnectionAborted, why);
         let printed = self.terminals.run(servo, command, limit).await.map_err(lost)?;
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
         Ok(match printed.code {
-            0 => Ok(text(&printed.output)),
-            code => Err(format!("exited with code {code}: {}", text(&printed.errors))),
+            0 => Ok(String::from_utf8_lossy(&printed.output).trim().to_owned()),
+            _ => Err(printed.failure()),
         })
     }
 

@@ -1,18 +1,24 @@
-//! Starts the snapshots and moves that are due, works on all tasks of volumes, and deletes leftovers.
+//! Starts the tasks of volumes, on request or when they are due, and deletes leftovers. They run as operations.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use pontoon_api::Changed;
 use pontoon_core::State;
-use pontoon_core::command::ForgetLeftover;
+use pontoon_core::command::{ForgetLeftover, StartVolumeTask};
 use pontoon_core::data::volumes::{self, Disposal};
+use pontoon_core::operations::steps;
 use pontoon_kit::next_tick;
-use pontoon_model::{AppName, Location};
+use pontoon_model::{AppName, Location, VolumeAction};
 use tokio::time::{Instant, sleep};
-use tokio_util::task::AbortOnDropHandle;
 
 use super::{Copier, archive, replica};
 use crate::leader::{LeaderTask, Term};
+use crate::rest::Cluster;
+use crate::rest::caller::Caller;
+use crate::rest::change::Applied;
+use crate::rest::error::ApiResult;
+use crate::rest::extract::Key;
+use crate::rest::operation::as_operation;
 
 pub(super) const POLL: Duration = Duration::from_millis(500);
 /// While the state keeps changing.
@@ -24,9 +30,8 @@ impl LeaderTask for Copier {
     const NAME: &'static str = "volume copying";
 
     async fn lead(&mut self, _: &Term) {
-        self.own_series = Default::default();
         tokio::join!(
-            work(self),
+            start_due_tasks(self),
             delete_leftovers(self),
             archive::archive_all(self),
             archive::delete_expired(self),
@@ -34,25 +39,34 @@ impl LeaderTask for Copier {
             replica::grant_leases(self)
         );
     }
+
+    fn step_down(&mut self, _: &Term) {
+        self.own_series.forget();
+    }
 }
 
-async fn work(copier: &Copier) {
-    let mut running: BTreeMap<(AppName, u64), AbortOnDropHandle<()>> = BTreeMap::new();
+pub(super) async fn start(
+    cluster: &Cluster,
+    caller: &Caller,
+    key: Key,
+    app: AppName,
+    action: VolumeAction,
+) -> ApiResult<Applied<Changed>> {
+    let state = cluster.feed.snapshot();
+    let plan = steps::volume_task(&state, &app, action.clone(), caller.as_author());
+    cluster.change(key, as_operation(&state, plan, StartVolumeTask::new(app, action).into())).await
+}
+
+async fn start_due_tasks(copier: &Copier) {
     let mut feed = copier.feed.clone();
     loop {
-        // Somebody may be waiting for a task that has just been started.
+        // A failover is due as soon as a host is lost.
         let earliest = sleep(SHORTEST_POLL);
         tokio::select! {
             _ = feed.changed() => earliest.await,
             () = next_tick(POLL) => {}
         }
         let state = copier.feed.snapshot();
-        running
-            .retain(|(app, id), work| !work.is_finished() && state.volume_task(app).is_some_and(|task| task.id == *id));
-        for (app, task) in state.copies().filter_map(|row| Some((&row.app, row.copies.task.as_ref()?))) {
-            let start = || AbortOnDropHandle::new(pontoon_kit::spawn(copier.clone().run(app.clone(), task.clone())));
-            running.entry((app.clone(), task.id)).or_insert_with(start);
-        }
         if let Some(start) = volumes::next_task(&state, copier.feed.now())
             && let Err(error) = copier.commit(start).await
         {

@@ -47,7 +47,10 @@ impl LeaderTask for MetricCommands {
 impl MetricCommands {
     async fn report(&self, due: Due) {
         let Due { app, process, metric, command, servo } = due;
-        let measured = self.terminals.run(&servo, &command, PATIENCE).await.and_then(|printed| number(&printed));
+        let measured = match self.terminals.run(&servo, &command, PATIENCE).await {
+            Ok(printed) => number(&printed),
+            Err(error) => Err(error.to_string()),
+        };
         let command: Command = match measured {
             Ok(value) => ReportMetric { app, values: BTreeMap::from([(metric, value)]) }.into(),
             Err(error) => {

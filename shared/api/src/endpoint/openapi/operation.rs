@@ -1,8 +1,8 @@
 //! Describes one endpoint, from the types in its row.
 
 use pontoon_model::{
-    AppName, BuildId, ControllerName, DeploymentId, Digest, HostName, MachineRole, ProcessName, ReleaseNumber, ServoId,
-    TokenId,
+    AppName, BuildId, ControllerName, DeploymentId, Digest, HostName, MachineRole, OperationId, ProcessName,
+    ReleaseNumber, ServoId, TokenId,
 };
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};
@@ -186,16 +186,18 @@ path_parameters! {
     &Digest => inline_schema::<Digest>();
     MachineRole => inline_schema::<MachineRole>();
     u16 => json!({ "type": "string", "pattern": "^[0-9]+$" });
-    BuildId => id('b');
-    DeploymentId => id('d');
-    ServoId => id('s');
-    TokenId => id('t');
-    ReleaseNumber => id('v');
+    BuildId => id("b");
+    DeploymentId => id("d");
+    ServoId => id("s");
+    OperationId => id("op");
+    TokenId => id("t");
+    ReleaseNumber => id("v");
 }
 
-/// A number, with or without its letter.
-fn id(letter: char) -> Value {
-    json!({ "type": "string", "pattern": format!("^{letter}?[0-9]+$") })
+/// A number, with or without its prefix.
+fn id(prefix: &str) -> Value {
+    let prefix = if prefix.len() == 1 { prefix.to_owned() } else { format!("({prefix})") };
+    json!({ "type": "string", "pattern": format!("^{prefix}?[0-9]+$") })
 }
 
 /// A request body that is not made from a type.

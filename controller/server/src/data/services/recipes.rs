@@ -7,8 +7,12 @@ use std::path::Path;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
+use pontoon_api::builds::source::MAX_PACKED;
 use pontoon_api::data::services::Kind;
 use pontoon_model::{Digest, Failover, ServiceSettings};
+
+use crate::blobs::BlobStore;
+use crate::rest::error::{ApiError, ApiResult};
 
 /// An empty file that tells built-in sources from adapted copies.
 const MARK: &str = "built-in";
@@ -91,14 +95,14 @@ pub(crate) struct Recipe(&'static [(&'static str, &'static str)]);
 macro_rules! recipe {
     ($kind:literal $(, $more:literal)*) => {
         Recipe(&[
-            ("common.sh", include_str!("../../../../images/services/common.sh")),
+            ("common.sh", include_str!("../../../../../images/services/common.sh")),
             recipe!(@file $kind, "pontoon.toml"),
             recipe!(@file $kind, "service.sh"),
             $(recipe!(@file $kind, $more),)*
         ])
     };
     (@file $kind:literal, $name:literal) => {
-        ($name, include_str!(concat!("../../../../images/services/", $kind, "/", $name)))
+        ($name, include_str!(concat!("../../../../../images/services/", $kind, "/", $name)))
     };
 }
 
@@ -122,6 +126,12 @@ impl Recipe {
             "valkey" => recipe!("valkey"),
             _ => recipe!("mongodb", "Dockerfile"),
         }
+    }
+
+    pub(super) async fn store(&self, store: &BlobStore, additions: &Additions) -> ApiResult<Digest> {
+        let mut incoming = store.begin(MAX_PACKED).await?;
+        incoming.write(&self.pack(additions).map_err(|error| ApiError::internal(&error))?).await?;
+        Ok(incoming.keep(None).await?.digest)
     }
 
     /// A tar.gz, as if it had been uploaded.

@@ -1,0 +1,108 @@
+//! Takes one step of an operation, on behalf of its author.
+
+use std::time::Duration;
+
+use pontoon_api::data::services::ChangeLinks;
+use pontoon_core::command::{Advance, AdvanceOperation, StepCommand};
+use pontoon_core::data::volume_replica;
+use pontoon_core::operations::{Next, next};
+use pontoon_core::{PlanInput, State};
+use pontoon_model::operations::{Operation, Step, Stop};
+use pontoon_model::{AppName, OperationId, Timestamp};
+
+use super::Operator;
+use crate::data::links;
+use crate::data::services::{create, password, update};
+use crate::rest::caller::Caller;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Key, state_at};
+
+const ROLES_TIMEOUT: Duration = Duration::from_secs(60);
+/// Of a stored reason, in bytes.
+const MAX_REASON: usize = 2_000;
+
+impl Operator {
+    /// A refusal ends the operation. Errors that may pass are returned.
+    pub(super) async fn advance(&self, id: OperationId, leader_since: Timestamp) -> ApiResult<()> {
+        let cluster = &self.builder.cluster;
+        let input = PlanInput { now: cluster.feed.now(), leader_since };
+        let state = cluster.state_to_seal_by().await?;
+        let Some(operation) = state.operation(id) else { return Ok(()) };
+        let due = next(&state, operation, &input);
+        let refusal = match self.take(&state, operation, due.clone()).await {
+            Err(error) if !error.is_transient() => error,
+            taken => return taken,
+        };
+        // Another leader may have taken the step, another task may have come first, or the sealing key may be new.
+        let now = cluster.newest_state().await?;
+        let is_unchanged = now.operation(id) == Some(operation)
+            && next(&now, operation, &input) == due
+            && now.trust().sealing_key() == state.trust().sealing_key();
+        if is_unchanged { self.fail(operation, &refusal.into_detail().message).await } else { Ok(()) }
+    }
+
+    pub(super) async fn fail(&self, operation: &Operation, reason: &str) -> ApiResult<()> {
+        self.propose(operation, Advance::Stop(Stop::failed(&reason[..reason.floor_char_boundary(MAX_REASON)]))).await
+    }
+
+    async fn take(&self, state: &State, operation: &Operation, next: Next) -> ApiResult<()> {
+        let Some(step) = operation.current() else { return Ok(()) };
+        let advance = match next {
+            Next::Wait(_) | Next::Pipe { .. } => return Ok(()),
+            Next::Advance(Advance::Begin(commands)) => {
+                authorize(state, operation, step)?;
+                Advance::Begin(commands)
+            }
+            Next::Prepare => Advance::Begin(self.prepare(state, &authorize(state, operation, step)?, step).await?),
+            Next::Advance(advance) => advance,
+        };
+        self.propose(operation, advance).await
+    }
+
+    async fn propose(&self, operation: &Operation, advance: Advance) -> ApiResult<()> {
+        let cluster = &self.builder.cluster;
+        let command = AdvanceOperation { operation: operation.id, step: operation.step, advance };
+        let (_, index) = cluster.propose(Key::none(), command).await?;
+        state_at(&cluster.feed, index).await.map(drop)
+    }
+
+    /// The commands that begin a step. This may be repeated, and stores nothing in the state.
+    async fn prepare(&self, state: &State, caller: &Caller, step: &Step) -> ApiResult<Vec<StepCommand>> {
+        let cluster = &self.builder.cluster;
+        match step {
+            Step::Create { service, like: Some(original) } => {
+                create::commands_like(&self.builder, state, service, original).await
+            }
+            Step::Update { service, how } => {
+                update::commands(&self.builder, state, service, how, volume_replica::wanted(state, service)).await
+            }
+            Step::Link { app, links, replace, stage } => {
+                let change = ChangeLinks { set: links.clone(), unset: Vec::new(), replace: *replace, stage: *stage };
+                Ok(vec![links::command(cluster, caller, state, app, &change)?.into()])
+            }
+            Step::AddPassword { service } => Ok(vec![password::add(cluster, state, service)?]),
+            Step::UpdateRoles { service } => self.update_roles(state, service).await.map(|()| Vec::new()),
+            Step::GivePassword { service } => password::give(cluster, caller, state, service),
+            _ => Err(ApiError::invalid(format!("{step} was started without its commands"))),
+        }
+    }
+
+    /// Doing it again changes nothing.
+    async fn update_roles(&self, state: &State, service: &AppName) -> ApiResult<()> {
+        let primary = state.running_server_of(service);
+        let primary = primary.ok_or_else(|| ApiError::unavailable(format!("{service} has no primary")))?;
+        let printed = self.copier.terminals.run(primary, "bash service.sh accounts", ROLES_TIMEOUT).await;
+        let printed = printed.map_err(|error| ApiError::unavailable(error.to_string()))?;
+        match printed.code {
+            0 => Ok(()),
+            _ => Err(ApiError::conflict(format!("{service} cannot update its roles: {}", printed.failure()))),
+        }
+    }
+}
+
+/// The author may have lost their rights since the start.
+fn authorize(state: &State, operation: &Operation, step: &Step) -> ApiResult<Caller> {
+    let caller = Caller::author_of(&operation.plan, state)?;
+    step.apps().into_iter().try_for_each(|app| caller.check_change(state, app))?;
+    Ok(caller)
+}

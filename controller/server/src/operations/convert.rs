@@ -1,0 +1,106 @@
+//! Converts operations to REST responses.
+
+use std::cmp::Ordering;
+
+use pontoon_api::operations as api;
+use pontoon_api::states::{OperationKind, OperationState};
+use pontoon_core::operations::{Next, import, next};
+use pontoon_core::{PlanInput, State};
+use pontoon_model::operations::{Author, ImportSource, Kind, Operation, Step, Stop};
+
+use crate::apps::convert::WaitReasons;
+
+pub(super) fn operation(state: &State, row: &Operation, waiting: &WaitReasons) -> api::Operation {
+    let (error, last_lines) = match row.outcome.as_ref().and_then(|outcome| outcome.stop.clone()) {
+        Some(Stop::Failed { reason, last_lines }) => (Some(reason), last_lines),
+        Some(Stop::Cancelled) | None => (None, Vec::new()),
+    };
+    let token_name = match &row.plan.author {
+        Author::Token { name, .. } => Some(name.clone()),
+        Author::Cluster | Author::Person { .. } => None,
+    };
+    api::Operation {
+        id: row.id,
+        kind: kind(row.plan.kind),
+        title: row.plan.title(),
+        app: row.plan.app.clone(),
+        project: row.plan.project.clone(),
+        user: row.plan.author.user().cloned(),
+        token_name,
+        state: state_of(row),
+        started_at: row.started_at.0,
+        ended_at: row.outcome.as_ref().map(|outcome| outcome.at.0),
+        steps: (0..row.plan.steps.len()).map(|position| step(state, row, position)).collect(),
+        progress: progress(state, row, waiting),
+        error,
+        last_lines,
+        left: row.outcome.as_ref().and_then(|outcome| outcome.left.clone()),
+        input: input(state, row),
+    }
+}
+
+fn kind(kind: Kind) -> OperationKind {
+    match kind {
+        Kind::CreateService => OperationKind::CreateService,
+        Kind::ForkService => OperationKind::ForkService,
+        Kind::ImportService => OperationKind::ImportService,
+        Kind::UpdateService => OperationKind::UpdateService,
+        Kind::RotatePassword => OperationKind::RotatePassword,
+        Kind::CloneProject => OperationKind::CloneProject,
+        Kind::DeployProject => OperationKind::DeployProject,
+        Kind::VolumeTask => OperationKind::VolumeTask,
+    }
+}
+
+fn state_of(row: &Operation) -> OperationState {
+    match row.outcome.as_ref().map(|outcome| &outcome.stop) {
+        None => OperationState::Running,
+        Some(None) => OperationState::Done,
+        Some(Some(Stop::Failed { .. })) => OperationState::Failed,
+        Some(Some(Stop::Cancelled)) => OperationState::Cancelled,
+    }
+}
+
+fn step(state: &State, row: &Operation, position: usize) -> api::OperationStep {
+    let step = &row.plan.steps[position];
+    let begun = row.begun.get(position);
+    let mut build = begun.and_then(|begun| begun.build);
+    if let Some(Step::Create { service, .. }) = row.current()
+        && position == row.step
+    {
+        // That of an own source is started by its upload.
+        build = state.newest_build(service).map(|build| build.id);
+    }
+    api::OperationStep {
+        title: step.to_string(),
+        state: match position.cmp(&row.step) {
+            Ordering::Less => OperationState::Done,
+            Ordering::Equal => state_of(row),
+            Ordering::Greater => OperationState::Pending,
+        },
+        app: step.app().cloned(),
+        build,
+        deployments: begun.map(|begun| begun.deployments.clone()).unwrap_or_default(),
+        servo: begun.and_then(|begun| begun.servo),
+        index: begun.map(|begun| begun.index),
+    }
+}
+
+fn progress(state: &State, row: &Operation, waiting: &WaitReasons) -> Option<String> {
+    let step = row.current()?;
+    let what = match next(state, row, &PlanInput { now: state.time(), leader_since: state.time() }) {
+        Next::Wait(what) => what,
+        Next::Pipe { .. } => "loading".to_owned(),
+        Next::Advance(_) | Next::Prepare => return None,
+    };
+    Some(match step.app().and_then(|app| waiting.get(app)) {
+        Some(reasons) => format!("{what}; waiting: {}", reasons.join("; ")),
+        None => what,
+    })
+}
+
+fn input(state: &State, row: &Operation) -> Option<api::OperationInput> {
+    let Step::Import { source: ImportSource::Dump | ImportSource::Url, .. } = row.current()? else { return None };
+    let servo = state.servo(row.current_begun()?.servo?)?;
+    servo.status.is_up().then(|| api::OperationInput { servo: servo.id, command: import::receiver() })
+}
