@@ -22,6 +22,7 @@ mod error;
 mod follow;
 mod labels;
 pub mod manifest;
+mod operation;
 pub mod output;
 pub mod pack;
 pub mod progress;

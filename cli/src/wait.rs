@@ -167,7 +167,7 @@ pub(crate) async fn change(
 }
 
 /// The change is under way, so a failure to ask must not end the command.
-async fn warn_of_unkept_files(client: &Client, app: &AppName, progress: &Progress) {
+pub(crate) async fn warn_of_unkept_files(client: &Client, app: &AppName, progress: &Progress) {
     let usage = client.send(call::show_usage()).await.unwrap_or_default();
     if let Some(text) = pontoon_api::observability::usage::UnkeptFiles::warning(&usage.unkept_files, app) {
         progress.line(&output::escaped(&format!("warning: {text}")));

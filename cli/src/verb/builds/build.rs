@@ -1,4 +1,4 @@
-//! `pontoon builds`: the builds that wait, run or have ended.
+//! `pontoon build list`: the builds that wait, run or have ended.
 
 use anyhow::anyhow;
 use clap::{Args, Subcommand};
@@ -64,7 +64,7 @@ async fn app_of(session: &Session, id: BuildId) -> anyhow::Result<AppName> {
     let build = builds.into_iter().find(|build| build.id == id);
     build
         .map(|build| build.app)
-        .ok_or_else(|| anyhow!("there is no build {id}; `pontoon builds` lists the recent ones"))
+        .ok_or_else(|| anyhow!("there is no build {id}; `pontoon build list` lists the recent ones"))
 }
 
 fn list(builds: &[Build]) -> String {
@@ -95,6 +95,7 @@ mod tests {
     #[test]
     fn the_list_shows_what_came_of_a_build_or_what_it_waits_for() {
         let ended = Build {
+            operation: None,
             notes: Vec::new(),
             id: BuildId(3),
             app: "shop".parse().unwrap(),

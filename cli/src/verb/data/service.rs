@@ -15,7 +15,7 @@ use pontoon_api::call;
 use pontoon_api::data::services::{ChangeLinks, Service};
 use pontoon_api::states::ServiceState;
 use pontoon_kit::shell::quoted;
-use pontoon_model::{AppName, Capability, ServiceSettings, VolumeAction};
+use pontoon_model::{AppName, ServiceSettings, VolumeAction};
 
 use super::link;
 use super::volume::{self, task};
@@ -197,23 +197,6 @@ async fn url(session: &Session, name: &AppName, read: bool) -> anyhow::Result<()
         format!("{name} has no standbys to read from; add them with `pontoon service replicas {name} 3`")
     })?;
     Ok(output::print(session.format, &found, |_| url)?)
-}
-
-/// `purpose` continues "db cannot".
-fn require(service: &Service, capability: Capability, purpose: &str) -> anyhow::Result<()> {
-    let Service { name, kind, supports, .. } = service;
-    let gains_it = match kind.as_str() {
-        ServiceSettings::POSTGRES | "mariadb" => true,
-        "valkey" => capability == Capability::PreviousPassword,
-        _ => false,
-    };
-    match supports.contains(&capability) {
-        true => Ok(()),
-        false if gains_it => {
-            bail!("{name} cannot {purpose} with its old scripts; run `pontoon service update {name}` first")
-        }
-        false => bail!("a {kind} service cannot {purpose}; docs/data/databases.md says what to do instead"),
-    }
 }
 
 async fn attach(

@@ -5,6 +5,7 @@ mod events;
 mod history;
 mod log_drain;
 pub(crate) mod logs;
+mod operation;
 mod requests;
 mod status;
 mod top;
@@ -33,6 +34,9 @@ pub enum Command {
     TailRequests(requests::TailArgs),
     /// Stream changes in the cluster as they happen
     Events(events::EventsArgs),
+    /// List, follow or cancel what the cluster does in several steps, such as forks
+    #[command(subcommand)]
+    Operation(operation::Verb),
     /// Send alerts and events to webhooks, chat or e-mail
     #[command(subcommand)]
     Webhook(webhook::Verb),
@@ -53,6 +57,7 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
             Command::Requests(args) => requests::show(session, &args).await,
             Command::TailRequests(args) => requests::tail(session, &args).await,
             Command::Events(args) => events::run(session, args).await,
+            Command::Operation(verb) => operation::run(session, verb).await,
             Command::Webhook(verb) => webhook::run(session, verb).await,
             Command::LogDrain(verb) => log_drain::run(session, verb).await,
         }

@@ -33,22 +33,22 @@ const CTRL_C: u8 = 3;
 
 /// A command to run in a servo.
 #[derive(Debug, Clone)]
-pub(super) struct Entry {
-    pub(super) app: AppName,
-    pub(super) servo: ServoId,
-    pub(super) command: String,
+pub(crate) struct Entry {
+    pub(crate) app: AppName,
+    pub(crate) servo: ServoId,
+    pub(crate) command: String,
     /// Whether it gets a terminal like ours, or pipes.
-    pub(super) on_terminal: bool,
+    pub(crate) on_terminal: bool,
     /// Whether the servo is a one-off that waits for this command.
-    pub(super) ends_servo: bool,
+    pub(crate) ends_servo: bool,
     /// Whether all output goes to stderr.
-    pub(super) quiet_stdout: bool,
+    pub(crate) quiet_stdout: bool,
 }
 
 type Connecting<'a> = Pin<Box<dyn Future<Output = Result<TerminalSocket, ClientError>> + 'a>>;
 
 /// Runs the command, and returns its exit code.
-pub(super) async fn run(client: &Client, entry: &Entry, streams: Streams) -> anyhow::Result<u8> {
+pub(crate) async fn run(client: &Client, entry: &Entry, streams: Streams) -> anyhow::Result<u8> {
     let settings = entry.on_terminal.then(local::settings).transpose()?;
     let session = format!("{:032x}", rand::random::<u128>());
     let opening = OpenTerminal {

@@ -7,10 +7,9 @@ use pontoon_model::accounts::{Email, Role};
 use pontoon_model::{MemoryBytes, ProjectName, Quota};
 
 use super::Name;
+use crate::operation;
 use crate::output::{self, table};
-use crate::progress::Progress;
 use crate::session::Session;
-use crate::wait;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
@@ -82,15 +81,9 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
                 .await
         }
         Verb::Clone { name, to, with_data } => {
-            let (progress, request) =
-                (Progress::start(), call::clone_project(&name.project, &CloneProject { to: to.clone(), with_data }));
-            progress.now(&format!("creating {to}, and waiting for its databases"));
-            let cloned = wait::unless_interrupted(
-                async { Ok(client.send(request).await?) },
-                "the cluster goes on with the clone",
-            )
-            .await?;
-            drop(progress);
+            let request = call::clone_project(&name.project, &CloneProject { to: to.clone(), with_data, detach: true });
+            let cloned = operation::accepted(client, client.send(request).await).await?;
+            operation::until_done(client, operation::started(cloned.operation)?).await?;
             Ok(output::print(format, &cloned, |cloned| describe(&to, cloned, with_data))?)
         }
         Verb::Quota { name: Name { project }, apps, servos, memory, none } => {

@@ -2,23 +2,24 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use clap::Args;
 use pontoon_api::builds::source::MAX_TEXT;
-use pontoon_api::call;
-use pontoon_api::data::services::{CreateService, Kind};
+use pontoon_api::data::services::{AttachTo, CreateService, Kind};
 use pontoon_api::manifest::Manifest;
+use pontoon_api::operations::{Operation, OperationStep};
+use pontoon_api::{Changed, call};
 use pontoon_model::{AppName, Failover, HostName, MemoryBytes};
 
-use super::{AttachArgs, NameArg, attach, find, replicas};
-use crate::args::WaitArg;
+use super::{AttachArgs, NameArg, find, replicas};
 use crate::error::Usage;
 use crate::output::{self, or_none};
 use crate::pack::{self, Limits, Packed};
+use crate::progress::Progress;
 use crate::session::Session;
 use crate::verb::builds::deploy;
 use crate::verb::data::volume::replica;
-use crate::{manifest, small_file, wait};
+use crate::{manifest, operation, small_file, wait};
 
 #[derive(Debug, Args)]
 pub struct CreateArgs {
@@ -89,54 +90,53 @@ pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<(
         let known = Kind::named(&kind).map_err(Usage)?;
         (Some(kind), known.variable.to_owned(), None)
     };
-    let variable = how.variable.clone().unwrap_or(variable);
-    if let Some(app) = &app
-        && session.client.send(call::show_env(app)).await?.contains_key(&variable)
-        && !how.replace
-    {
-        bail!(
-            "{app} already has the variable {variable}; choose another name (--as NAME), or overwrite it (--replace). Nothing was created"
-        );
-    }
-    let project = match (project, &app) {
-        (None, Some(app)) => session.client.send(call::show_app(app)).await?.project,
-        (project, _) => project,
+    let variable = how.variable.unwrap_or(variable);
+    let service = CreateService {
+        project,
+        kind,
+        password: password_file.as_deref().map(read_password).transpose()?,
+        memory,
+        host,
+        replicas,
+        failover,
+        extensions,
+        attach: app.clone().map(|app| AttachTo { app, variable: variable.clone(), replace: how.replace }),
+        ..CreateService::named(name.clone())
     };
-    let password = password_file.as_deref().map(read_password).transpose()?;
-    create(
-        session,
-        &CreateService {
-            project,
-            kind,
-            password,
-            memory,
-            host,
-            replicas,
-            failover,
-            extensions,
-            ..CreateService::named(name.clone())
-        },
-        packed,
-    )
-    .await?;
-    if replicas == Some(2) {
-        replica::summary(&replica::until_synced(session, &name).await?).iter().for_each(|text| output::note(text));
-    } else if replicas.is_some_and(|replicas| replicas > 1) {
-        let service = replicas::until_replicated(session, &name).await?;
-        replicas::summary(&service).iter().flat_map(|text| text.lines()).for_each(output::note);
+    if let Some(app) = &app {
+        wait::warn_of_unkept_files(&session.client, app, &Progress::start()).await;
     }
-    if let Some(app) = app {
-        return attach(session, &name, &app, how, &WaitArg { no_wait: false }).await;
+    let operation = create(session, service, packed).await?;
+    if replicas == Some(2) {
+        replica::summary(&session.client.send(call::show_data(&name)).await?)
+            .iter()
+            .for_each(|text| output::note(text));
+    } else {
+        replicas::summary(&find(session, &name).await?).iter().flat_map(|text| text.lines()).for_each(output::note);
+    }
+    if let Some((app, step)) = app.zip(operation.steps.last()) {
+        return print_attached(session, &app, step, format!("attached {name} to {app} as {variable}")).await;
     }
     let done = format!("{name} is ready; attach it with `pontoon service attach {name} --app APP`");
     Ok(output::print(session.format, &find(session, &name).await?, |_| done)?)
+}
+
+/// As `pontoon service attach` does.
+async fn print_attached(session: &Session, app: &AppName, step: &OperationStep, done: String) -> anyhow::Result<()> {
+    let Some(id) = step.deployments.first() else {
+        let changed =
+            Changed { index: step.index.unwrap_or_default(), release: None, deployment: None, operation: None };
+        return Ok(output::print(session.format, &changed, |_| done)?);
+    };
+    let deployment = session.client.send(call::show_deployment(app, *id)).await?;
+    wait::live(session, app, &deployment, Progress::start()).await
 }
 
 pub(super) async fn standby(session: &Session, StandbyArgs { primary, name, host }: StandbyArgs) -> anyhow::Result<()> {
     let name = name.map_or_else(|| format!("{primary}-standby").parse(), Ok).context("give the standby a name")?;
     create(
         session,
-        &CreateService { standby_of: Some(primary.clone()), host, ..CreateService::named(name.clone()) },
+        CreateService { standby_of: Some(primary.clone()), host, ..CreateService::named(name.clone()) },
         None,
     )
     .await?;
@@ -166,24 +166,29 @@ fn read_password(path: &Path) -> anyhow::Result<String> {
     Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// Returns when the service is ready.
-pub(super) async fn create(session: &Session, service: &CreateService, own: Option<Packed>) -> anyhow::Result<()> {
-    let (client, name) = (&session.client, &service.name);
-    let created = client.send(call::create_service(service)).await?;
-    let starting = async {
-        let build = match (created.build, own) {
-            (Some(id), _) => wait::appeared(async || client.send(call::show_build(name, id)).await).await?,
-            (None, own) => {
-                deploy::start_build(client, name, &own.context("the cluster did not start a build")?).await?
-            }
-        };
-        deploy::until_live(client, name, build).await.map(drop)
-    };
-    let starting = async {
-        starting
-            .await
-            .with_context(|| format!("{name} did not start; run `pontoon app destroy {name}` before you try again"))
-    };
-    wait::unless_interrupted(starting, &format!("the cluster continues to create {name}; see `pontoon service list`"))
-        .await
+/// Returns when the service is ready. One that does not get that far is removed again.
+pub(super) async fn create(
+    session: &Session,
+    service: CreateService,
+    own: Option<Packed>,
+) -> anyhow::Result<Operation> {
+    let client = &session.client;
+    let service = CreateService { remove_if_failed: true, ..service };
+    let id = operation::started(
+        operation::accepted(client, client.send(call::create_service(&service)).await).await?.operation,
+    )?;
+    if let Some(own) = own {
+        let uploading = deploy::start_build(client, &service.name, &own);
+        if let Err(error) =
+            wait::unless_interrupted(uploading, "its source was not uploaded, so it was not created").await
+        {
+            // Otherwise the cluster removes it when no source has come for two hours.
+            client
+                .send(call::cancel_operation(id))
+                .await
+                .with_context(|| format!("{error:#}; {}", operation::goes_on(id)))?;
+            return Err(error);
+        }
+    }
+    operation::until_done(client, id).await
 }

@@ -3,7 +3,7 @@
 use anyhow::{Context, bail};
 use clap::Args;
 use pontoon_api::call;
-use pontoon_api::data::services::{CreateService, Service};
+use pontoon_api::data::services::{CreateService, ForkedData, Service};
 use pontoon_api::data::volumes::AppData;
 use pontoon_kit::clock;
 use pontoon_model::{AppName, BaseReason, HostName, RecoveryTarget, RestorableRange, Timestamp, VolumeAction};
@@ -67,25 +67,22 @@ pub(super) async fn restore(session: &Session, args: RestoreServiceArgs) -> anyh
 }
 
 pub(super) async fn fork(session: &Session, ForkArgs { service, new, host }: ForkArgs) -> anyhow::Result<()> {
-    let service = find(session, &service.name).await?;
-    let name = &service.name;
-    if !service.is_running() {
-        bail!("{name} is not running; `pontoon service restore {name} --into {new}` makes a copy from its backups");
-    }
-    if session.client.send(call::show_app(&new)).await.is_ok() {
-        bail!("an app or a service already uses the name {new}; choose another");
-    }
-    let mut data = session.client.send(call::show_data(name)).await?;
-    let source = match data.best(data.restorable.iter().filter(|range| range.is_open)) {
-        Some(range) => {
-            Source { snapshot: range.snapshot, until: Some(RecoveryTarget::Now), time: Timestamp(clock::unix_millis()) }
+    let name = service.name;
+    let data = ForkedData { from: name.clone(), snapshot: None, until: None };
+    let service =
+        CreateService { like: Some(name.clone()), host, data: Some(data), ..CreateService::named(new.clone()) };
+    let began = Timestamp(clock::unix_millis());
+    create_copy(session, service, &name, None).await?;
+    let snapshots = session.client.send(call::show_data(&name)).await?.snapshots;
+    let ended = session.client.send(call::show_data(&new)).await?.ended;
+    let time_of_snapshot = ended.iter().rev().find_map(|task| match &task.action {
+        VolumeAction::Restore { snapshot, until: None, .. } => {
+            Some(snapshots.iter().find(|one| one.number == *snapshot).map(|one| one.at))
         }
-        None => {
-            data = task::run(session, name, VolumeAction::Snapshot).await?;
-            Source::snapshot(&data, None)?
-        }
-    };
-    copy(session, &data, true, source, &new, host).await
+        VolumeAction::Restore { .. } => Some(None),
+        _ => None,
+    });
+    print_copy(session, &new, &name, time_of_snapshot.flatten().unwrap_or(began)).await
 }
 
 /// Creates `new` from a backup in `data`. `exists` is false if its service was destroyed.
@@ -98,7 +95,7 @@ async fn copy(
     host: Option<HostName>,
 ) -> anyhow::Result<()> {
     let name = &data.app;
-    let mut service = CreateService { host: host.clone(), ..CreateService::named(new.clone()) };
+    let mut service = CreateService { host, ..CreateService::named(new.clone()) };
     if exists {
         service.like = Some(name.clone());
     } else {
@@ -110,15 +107,34 @@ async fn copy(
         service.kind =
             Some(kind.with_context(|| format!("{name} is not a service; create it again, and restore it in place"))?);
     }
-    create::create(session, &service, None).await?;
-    let action =
-        VolumeAction::Restore { snapshot: source.snapshot, to: host, until: source.until, from: Some(name.clone()) };
-    task::run(session, new, action).await.with_context(|| {
-        format!("{new} was created, but is no copy of {name}; `pontoon service destroy {new} --no-backup` removes it")
-    })?;
+    service.data = Some(ForkedData { from: name.clone(), snapshot: Some(source.snapshot), until: source.until });
+    create_copy(session, service, name, Some(source.snapshot)).await?;
+    print_copy(session, new, name, source.time).await
+}
+
+async fn create_copy(
+    session: &Session,
+    service: CreateService,
+    original: &AppName,
+    snapshot: Option<u32>,
+) -> anyhow::Result<()> {
+    let new = service.name.clone();
+    // Without a host, the cluster keeps to the architecture.
+    let written_on = match service.host {
+        Some(_) => task::architecture_of(session, original, snapshot).await?,
+        None => None,
+    };
+    create::create(session, service, None).await?;
+    if written_on.is_some() {
+        task::warn_of_other_architecture(written_on, &session.client.send(call::show_data(&new)).await?);
+    }
+    Ok(())
+}
+
+async fn print_copy(session: &Session, new: &AppName, original: &AppName, time: Timestamp) -> anyhow::Result<()> {
     let done = format!(
-        "{new} is a copy of {name} as of {}, with its own password; attach it with `pontoon service attach {new} --app APP`",
-        utc(source.time)
+        "{new} is a copy of {original} as of {}, with its own password; attach it with `pontoon service attach {new} --app APP`",
+        utc(time)
     );
     Ok(output::print(session.format, &find(session, new).await?, |_| done)?)
 }

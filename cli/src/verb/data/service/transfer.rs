@@ -3,24 +3,31 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::time::Duration;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
-use pontoon_api::data::services::Service;
-use pontoon_model::{AppName, Capability, Link, ServiceSettings};
+use pontoon_api::call;
+use pontoon_api::data::services::{ImportService, Service};
+use pontoon_api::operations::{Operation, OperationInput};
+use pontoon_model::operations::ImportSource;
+use pontoon_model::{self as model, AppName, Link, OperationId, ServiceSettings, TransferCommand};
+use tokio::time::timeout;
 
-use super::{NameArg, find, require};
+use super::{NameArg, find};
+use crate::client::Client;
 use crate::confirm::YesArg;
-use crate::error::Usage;
+use crate::error::{Interrupted, Usage};
 use crate::session::Session;
 use crate::verb::apps::run::with_streams;
-use crate::verb::apps::terminal::Streams;
-use crate::{output, progress, small_file};
+use crate::verb::apps::terminal::{self, Entry, Streams};
+use crate::{operation, output, progress, small_file, wait};
 
 /// In bytes.
 const MAX_URL: u64 = 4096;
-/// The exit code after SIGKILL, which the kernel sends when a servo runs out of memory.
-const KILLED: u8 = 137;
+/// How long the cluster may take to say why it no longer takes the dump.
+const REASON_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub struct ExportArgs {
@@ -74,7 +81,10 @@ enum Source {
 }
 
 pub(super) async fn export(session: &Session, ExportArgs { service, file, format }: ExportArgs) -> anyhow::Result<()> {
-    let service = find_running(session, &service.name, "export dumps").await?;
+    let service = find(session, &service.name).await?;
+    if let Some(why) = service.cannot_transfer("export dumps") {
+        bail!(why);
+    }
     let file = file.filter(|path| path != Path::new("-"));
     let is_postgres = service.kind == ServiceSettings::POSTGRES;
     let format = format.unwrap_or(match file.as_deref().and_then(Path::extension).and_then(|ending| ending.to_str()) {
@@ -111,54 +121,90 @@ async fn write_dump(
     format: DumpFormat,
     to: Box<dyn io::Write + Send>,
 ) -> anyhow::Result<()> {
-    let arguments = match format {
-        DumpFormat::Plain => "export plain",
-        DumpFormat::Gzip => "export gzip",
-        DumpFormat::Custom => "export custom",
-    };
+    let command = TransferCommand::Export(match format {
+        DumpFormat::Plain => model::DumpFormat::Plain,
+        DumpFormat::Gzip => model::DumpFormat::Gzip,
+        DumpFormat::Custom => model::DumpFormat::Custom,
+    });
     let streams = Streams { input: Some(Box::new(io::empty())), output: Some(to) };
-    transfer(session, name, arguments, streams).await.with_context(|| format!("the export of {name} failed"))
+    let failed = || format!("the export of {name} failed");
+    match with_streams(session, name, command.to_string(), streams).await.with_context(failed)? {
+        0 => Ok(()),
+        TransferCommand::OUT_OF_MEMORY => {
+            bail!("{}: it ran out of memory; add some with `pontoon scale --memory SIZE --app {name}`", failed())
+        }
+        code => bail!("{}: its script exited with code {code}; the lines above say why", failed()),
+    }
 }
 
 pub(super) async fn import(session: &Session, args: ImportArgs) -> anyhow::Result<()> {
     let ImportArgs { service: NameArg { name }, file, from, replace, yes } = args;
-    let source = source(file, from)?;
-    let service = find_running(session, &name, "import dumps").await?;
-    if let Some(primary) = &service.standby_of {
-        bail!("{name} is a standby, which is read-only; import into {primary}");
-    }
-    if let Source::Service(other) = &source {
-        let other = find_running(session, other, "export dumps").await?;
-        if other.name == name || other.kind != service.kind {
-            bail!("--from needs another {} service than {name}; see `pontoon service list`", service.kind);
-        }
-    }
+    let client = &session.client;
+    let (source, input) = match source(file, from)? {
+        Source::Dump(input) => (ImportSource::Dump, input),
+        Source::Url(url) => (ImportSource::Url, Some(Box::new(io::Cursor::new(url + "\n")) as Box<dyn Read + Send>)),
+        Source::Service(other) => (ImportSource::Service(other), None),
+    };
+    let service = find(session, &name).await?;
     if replace {
         yes.confirm(&name, &format!("replaces all data in the database of {name}"))?;
     }
-    let load = async |verb: &str, input| {
-        let arguments = format!("{verb} {}", if replace { "replace" } else { "if-empty" });
-        let loaded =
-            transfer(session, &name, &arguments, Streams { input, output: Some(Box::new(io::stderr())) }).await;
-        loaded.with_context(|| format!("the import into {name} failed"))
+    let takes_input = !matches!(source, ImportSource::Service(_));
+    let answer = client.send(call::import_service(&name, &ImportService { source, replace })).await;
+    let id = operation::started(operation::accepted(client, answer).await?.operation)?;
+    match takes_input {
+        true => send_and_follow(client, &name, id, input).await?,
+        false => operation::until_done(client, id).await?,
     };
-    match source {
-        Source::Dump(input) => load("import", input).await?,
-        // Not as an argument, which the cluster would store and show.
-        Source::Url(url) => load("copy", Some(Box::new(io::Cursor::new(url + "\n")))).await?,
-        Source::Service(other) => {
-            let (reader, writer) = io::pipe()?;
-            // A dump that breaks off fails the import.
-            let dumping = write_dump(session, &other, DumpFormat::Gzip, Box::new(writer));
-            let (dumped, loaded) = tokio::join!(dumping, load("import", Some(Box::new(reader))));
-            // Either failure causes the other.
-            if let (Err(dumped), Err(loaded)) = (&dumped, &loaded) {
-                bail!("{loaded:#}; {dumped:#}");
-            }
-            loaded.and(dumped)?;
-        }
-    }
     Ok(output::print(session.format, &service, |_| format!("imported the data into {name}"))?)
+}
+
+/// The import needs this process only until it has all its input.
+async fn send_and_follow(
+    client: &Client,
+    name: &AppName,
+    id: OperationId,
+    input: Option<Box<dyn Read + Send>>,
+) -> anyhow::Result<Operation> {
+    let mut following = pin!(operation::follow(client, id));
+    let sending = wait::unless_interrupted(
+        send(client, name, id, input),
+        "the dump was not sent completely, so nothing was imported",
+    );
+    let sent = tokio::select! {
+        ended = &mut following => return ended,
+        sent = sending => sent,
+    };
+    let Err(error) = sent else { return wait::unless_interrupted(following, &operation::goes_on(id)).await };
+    if !error.is::<Interrupted>()
+        && let Ok(ended) = timeout(REASON_TIMEOUT, following).await
+    {
+        return ended;
+    }
+    // If this fails, the import gives up by itself, as its input has broken off.
+    let _ = client.send(call::cancel_operation(id)).await;
+    Err(error)
+}
+
+/// Without `input`, it sends standard input.
+async fn send(
+    client: &Client,
+    name: &AppName,
+    id: OperationId,
+    input: Option<Box<dyn Read + Send>>,
+) -> anyhow::Result<()> {
+    let OperationInput { servo, command } = loop {
+        match operation::show(client, id).await?.input {
+            Some(input) => break input,
+            None => tokio::time::sleep(wait::POLL).await,
+        }
+    };
+    let entry = Entry { app: name.clone(), servo, command, on_terminal: false, ends_servo: false, quiet_stdout: false };
+    let sent = terminal::run(client, &entry, Streams { input, output: Some(Box::new(io::sink())) }).await;
+    match sent.with_context(|| format!("cannot send the dump, so {name} is unchanged"))? {
+        0 => Ok(()),
+        _ => bail!("the dump broke off, so {name} is unchanged"),
+    }
 }
 
 fn source(file: Option<PathBuf>, from: Option<String>) -> anyhow::Result<Source> {
@@ -180,7 +226,7 @@ fn source(file: Option<PathBuf>, from: Option<String>) -> anyhow::Result<Source>
     }
 }
 
-/// The URL of a service stands for that service: one service cannot reach another.
+/// The URL of a service stands for that service, since one service cannot reach another.
 fn running_source(from: &str) -> Result<Source, Usage> {
     // Without the text, which may have a password.
     let invalid = || {
@@ -201,23 +247,6 @@ pub(super) fn has_binary_dump(service: &Service) -> bool {
     let is_sql = [ServiceSettings::POSTGRES, "mariadb"].contains(&service.kind.as_str());
     let is_binary = |start: &[u8]| start.starts_with(b"PGDMP") || start.starts_with(b"\x1f\x8b");
     is_sql && !io::stdin().is_terminal() && io::stdin().lock().fill_buf().is_ok_and(is_binary)
-}
-
-async fn find_running(session: &Session, name: &AppName, purpose: &str) -> anyhow::Result<Service> {
-    let service = find(session, name).await?;
-    require(&service, Capability::Transfer, purpose)?;
-    if !service.is_running() {
-        bail!("{name} is {}; try again when it is ready", service.state);
-    }
-    Ok(service)
-}
-
-async fn transfer(session: &Session, name: &AppName, arguments: &str, streams: Streams) -> anyhow::Result<()> {
-    match with_streams(session, name, format!("bash transfer.sh {arguments}"), streams).await? {
-        0 => Ok(()),
-        KILLED => bail!("it ran out of memory; add some with `pontoon scale --memory SIZE --app {name}`"),
-        code => Err(anyhow!("its script exited with code {code}; the lines above say why")),
-    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! `pontoon service update`.
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use clap::Args;
 use pontoon_api::call;
 use pontoon_api::data::services::{Kind, Service, UpdateService};
@@ -8,11 +8,11 @@ use pontoon_model::AppName;
 use serde::Serialize;
 
 use super::{NameArg, find};
-use crate::client::released;
+use crate::client::Client;
 use crate::session::Session;
 use crate::verb::apps::exec;
 use crate::verb::builds::deploy;
-use crate::{output, wait};
+use crate::{operation, output, wait};
 
 #[derive(Debug, Args)]
 pub struct UpdateArgs {
@@ -42,13 +42,23 @@ pub(super) async fn run(session: &Session, args: UpdateArgs) -> anyhow::Result<(
     if let Some(primary) = &service.standby_of {
         bail!("{} is a standby; `pontoon service update {primary}` updates both", service.name);
     }
-    let how = UpdateService { refresh: !args.scripts_only, extensions: args.extension, replace: args.replace };
-    // The primary first: it creates the role that the standby logs in with.
-    let mut updated = vec![update(session, &service, &how).await?];
+    let mut servers = vec![service.clone()];
     if let Some(standby) = &service.standby {
-        let followed = update(session, &find(session, standby).await?, &how).await;
-        let name = &service.name;
-        updated.push(followed.with_context(|| format!("{name} was updated, but not {standby}; run this again"))?);
+        servers.push(find(session, standby).await?);
+    }
+    let mut updated = Vec::new();
+    for server in &servers {
+        updated.push(Updated { name: server.name.clone(), before: version(session, server).await, after: None });
+    }
+    let how = UpdateService {
+        refresh: !args.scripts_only,
+        extensions: args.extension,
+        replace: args.replace,
+        with_standby: service.standby.is_some(),
+    };
+    update(&session.client, &service.name, &how).await?;
+    for (server, updated) in servers.iter().zip(&mut updated) {
+        updated.after = version(session, server).await;
     }
     let describe = |Updated { name, before, after }: &Updated| match (before, after) {
         (_, None) => format!("{name} is updated, and is not running"),
@@ -59,16 +69,16 @@ pub(super) async fn run(session: &Session, args: UpdateArgs) -> anyhow::Result<(
     Ok(output::print(session.format, &updated, |all| all.iter().map(describe).collect::<Vec<_>>().join("\n"))?)
 }
 
-async fn update(session: &Session, service: &Service, how: &UpdateService) -> anyhow::Result<Updated> {
-    let (client, name) = (&session.client, &service.name);
-    let before = version(session, service).await;
-    let build = match client.send(call::update_service(name, how)).await {
-        Err(error) if released::lacks_endpoint(&error) => bail!("the controllers run an older Pontoon; upgrade them"),
-        build => build?,
-    };
-    let on_interrupt = format!("the cluster continues to update {name}; see `pontoon ps --app {name}`");
-    wait::unless_interrupted(deploy::until_live(client, name, build), &on_interrupt).await?;
-    Ok(Updated { name: name.clone(), before, after: version(session, service).await })
+async fn update(client: &Client, name: &AppName, how: &UpdateService) -> anyhow::Result<()> {
+    let build = operation::accepted(client, client.send(call::update_service(name, how)).await).await?;
+    match build.operation {
+        Some(id) => operation::until_done(client, id).await.map(drop),
+        // A released controller has only started the build.
+        None => {
+            let on_interrupt = format!("the cluster continues to update {name}; see `pontoon ps --app {name}`");
+            wait::unless_interrupted(deploy::until_live(client, name, build), &on_interrupt).await.map(drop)
+        }
+    }
 }
 
 /// Asks the image, so that it also works with the scripts of earlier versions.

@@ -139,32 +139,38 @@ pub(crate) fn host(data: &AppData) -> String {
 
 /// Returns when the task has succeeded, and the app runs again if it was stopped for it.
 pub(crate) async fn run(session: &Session, app: &AppName, action: VolumeAction) -> anyhow::Result<AppData> {
-    let written_on = architecture_of_source(session, app, &action).await?;
+    // Without a named host, the cluster keeps to the architecture.
+    let written_on = match &action {
+        VolumeAction::Move { to: Some(_) } => architecture_of(session, app, None).await?,
+        VolumeAction::Restore { to: Some(_), from, snapshot, .. } => {
+            architecture_of(session, from.as_ref().unwrap_or(app), Some(*snapshot)).await?
+        }
+        _ => None,
+    };
     let id = session.client.send(call::start_volume_task(app, &action)).await?.index;
     let data = follow(session, app, &action, id).await?;
-    if let Some((from, to)) = written_on.zip(data.architecture.as_ref()).filter(|(from, to)| from != *to) {
+    warn_of_other_architecture(written_on, &data);
+    Ok(data)
+}
+
+/// That of the PostgreSQL files in a snapshot, or else in the volumes.
+pub(crate) async fn architecture_of(
+    session: &Session,
+    app: &AppName,
+    number: Option<u32>,
+) -> anyhow::Result<Option<Architecture>> {
+    let data = session.client.send(call::show_data(app)).await?;
+    let snapshot = data.snapshots.into_iter().find(|snapshot| Some(snapshot.number) == number);
+    Ok(snapshot.and_then(|snapshot| snapshot.architecture).or(data.architecture))
+}
+
+pub(crate) fn warn_of_other_architecture(written_on: Option<Architecture>, now: &AppData) {
+    if let Some((from, to)) = written_on.zip(now.architecture.as_ref()).filter(|(from, to)| from != *to) {
         output::note(&format!(
             "warning: these PostgreSQL files went from {from} to {to}, so their pg_trgm indexes miss rows until they are rebuilt. A \
              service of this version has done that; otherwise run REINDEX on them"
         ));
     }
-    Ok(data)
-}
-
-/// Only for a task with a named host: otherwise the cluster keeps to the architecture.
-async fn architecture_of_source(
-    session: &Session,
-    app: &AppName,
-    action: &VolumeAction,
-) -> anyhow::Result<Option<Architecture>> {
-    let (source, number) = match action {
-        VolumeAction::Move { to: Some(_) } => (app, None),
-        VolumeAction::Restore { to: Some(_), from, snapshot, .. } => (from.as_ref().unwrap_or(app), Some(*snapshot)),
-        _ => return Ok(None),
-    };
-    let data = session.client.send(call::show_data(source)).await?;
-    let snapshot = data.snapshots.into_iter().find(|snapshot| Some(snapshot.number) == number);
-    Ok(snapshot.and_then(|snapshot| snapshot.architecture).or(data.architecture))
 }
 
 /// Like [`run`], for a task that has been started.
