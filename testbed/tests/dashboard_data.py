@@ -12,13 +12,17 @@ from visitor import IMAGE_PATIENCE, MARKUP, Visitor
 ROWS = 100_000
 
 
+def until_finished(visitor: Visitor, operation: str) -> None:
+    visitor.until(f"Finished {operation}", IMAGE_PATIENCE)
+    visitor.check()
+    visitor.press("link", "Continue")
+
+
 def add_database(visitor: Visitor, kind: str, name: str) -> None:
     visitor.press("link", "Data")
     visitor.press("link", "New database")
     visitor.send("Create", {"Kind": kind, "Name": name})
-    visitor.until("Attach to an app", IMAGE_PATIENCE)
-    visitor.in_dialog("Attach to an app")
-    visitor.until("Deployed")
+    until_finished(visitor, f"creating {name}")
 
 
 def first_day(visitor: Visitor, folder: str) -> None:
@@ -67,10 +71,10 @@ def dumps_and_points_in_time(visitor: Visitor) -> None:
     Path("bad.sql").write_text("create tabel t (a text);\n")
     visitor.open("/apps/db/data")
     visitor.in_dialog("Import", {"Or a dump": "bad.sql"})
-    visitor.sees("syntax error")
-    visitor.send("Import", {"Or a dump": "good.sql"})
-    visitor.sees("The data is imported")
-    visitor.press("link", "Continue")
+    visitor.until("syntax error")
+    visitor.open("/apps/db/data")
+    visitor.in_dialog("Import", {"Or a dump": "good.sql"})
+    until_finished(visitor, "importing into db")
     visitor.until("Restore to a point in time", IMAGE_PATIENCE)
     visitor.check()
     with visitor.page.expect_download() as download:
@@ -85,24 +89,17 @@ def dumps_and_points_in_time(visitor: Visitor) -> None:
     visitor.is_refused("Time (UTC)", "2001-01-01T00:00:01", "No backup has this time")
     visitor.send("Review", {"Time (UTC)": before})
     visitor.send("Restore")
-    fill_copy(visitor, cancels_once=True)
+    visitor.in_dialog("Cancel the operation")
+    visitor.until("copy was removed again")
+    visitor.open("/apps/db/data")
+    visitor.send("Review", {"Time (UTC)": before, "Into a new database": "copy"})
+    visitor.send("Restore")
+    until_finished(visitor, "forking db into copy")
     sql(visitor, "copy", count, f"{ROWS} rows")
     visitor.open("/apps/db/data")
     visitor.in_dialog("Import", {"Replace all its data, if it is not empty": "on", "Or a dump": "db.dump"})
-    visitor.sees("The data is imported")
+    until_finished(visitor, "importing into db")
     sql(visitor, "db", count, f"{ROWS} rows")
-
-
-def fill_copy(visitor: Visitor, cancels_once: bool = False) -> None:
-    visitor.until("This replaces all data", IMAGE_PATIENCE)
-    visitor.send("Copy the data")
-    if cancels_once:
-        visitor.in_dialog("Cancel the task")
-        visitor.sees("The data was not copied")
-        visitor.in_dialog("Copy again")
-    visitor.until("finished restoring", IMAGE_PATIENCE)
-    visitor.until("State ready")
-    assert "was not copied" not in visitor.text()
 
 
 def service(visitor: Visitor, folder: str) -> None:
@@ -121,7 +118,13 @@ def service(visitor: Visitor, folder: str) -> None:
     visitor.until("Restore snapshot 2")
     visitor.sees("it moved to")
     visitor.in_dialog("Fork cache", {"Name of the copy": "copy"})
-    fill_copy(visitor)
+    until_finished(visitor, "forking cache into copy")
+    visitor.open("/apps/cache/data")
+    visitor.in_dialog("Rotate the password")
+    # The cluster goes on without the page.
+    visitor.open("/operations")
+    visitor.until("rotating the password of cache done", IMAGE_PATIENCE)
+    visitor.check()
     visitor.open("/apps/cache/data")
     visitor.in_dialog("Detach cache")
     visitor.until("Deployed")
@@ -138,6 +141,7 @@ def service(visitor: Visitor, folder: str) -> None:
 def add_standby(visitor: Visitor) -> None:
     visitor.open("/apps/paired/data")
     visitor.in_dialog("Add a standby")
+    until_finished(visitor, "creating paired-standby")
     visitor.until("Promote paired-standby", IMAGE_PATIENCE)
 
 

@@ -1,5 +1,4 @@
-//! Exports and imports a database as `pontoon service export` does: its `transfer.sh` runs in a one-off, and the dump streams through
-//! a terminal session. Nothing is stored on the controller.
+//! Streams a dump between the browser and a one-off of the database, through a terminal session. Nothing is stored on the controller.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -9,9 +8,10 @@ use axum::response::IntoResponse as _;
 use futures_util::{SinkExt as _, StreamExt as _};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use pontoon_api::operations::OperationInput;
 use pontoon_api::states::ServoState;
 use pontoon_api::{ErrorBody, OpenTerminal, RunOneOff, call};
-use pontoon_model::{AppName, ServoId};
+use pontoon_model::{AppName, DumpFormat, ServoId, TransferCommand};
 use pontoon_terminal::{Frame, Frames, INPUT_WINDOW, Link, MAX_DATA, Packet, WINDOW};
 use tokio::io::DuplexStream;
 use tokio::time::timeout;
@@ -57,24 +57,45 @@ fn interrupted(why: impl std::fmt::Display) -> Failure {
 }
 
 impl Transfer {
-    pub(crate) async fn start(api: &Api, app: &AppName, arguments: [&'static str; 2], input: Body) -> Answer<Self> {
-        let command = format!("bash transfer.sh {}", arguments.join(" "));
-        let servo = api
-            .send(call::run_one_off(app, &RunOneOff { command: command.clone(), terminal: true, release: None }))
-            .await?
-            .id;
+    pub(crate) async fn export(api: &Api, app: &AppName, format: DumpFormat) -> Answer<Self> {
+        let command = TransferCommand::Export(format).to_string();
+        let run = RunOneOff { command: command.clone(), terminal: true, release: None };
+        let servo = api.send(call::run_one_off(app, &run)).await?.id;
+        Self::open(api, app, servo, (command, true), Body::empty()).await
+    }
+
+    /// Sends `body` to the operation that imports it.
+    pub(crate) async fn import(api: &Api, app: &AppName, input: OperationInput, body: Body) -> Answer<Self> {
+        Self::open(api, app, input.servo, (input.command, false), body).await
+    }
+
+    async fn open(
+        api: &Api,
+        app: &AppName,
+        servo: ServoId,
+        (command, ends_servo): (String, bool),
+        input: Body,
+    ) -> Answer<Self> {
         let one_off = OneOff(Some((api.clone(), app.clone(), servo)));
         let connecting = timeout(START_TIMEOUT, connect(api.clone(), app.clone(), servo));
         let mut socket = connecting.await.map_err(|_| interrupted("its servo has not started in time"))??;
         let session = format!("{:032x}", rand::random::<u128>());
-        let opening = OpenTerminal { session, resumes: false, command, terminal: None, ends_servo: true };
+        let opening = OpenTerminal { session, resumes: false, command, terminal: None, ends_servo };
         socket.send(serde_json::to_string(&opening).map_err(Failure::internal)?.into()).await.map_err(interrupted)?;
-        let (link, frames, unsent, said) = Default::default();
-        Ok(Self { one_off, socket, link, frames, input: Some(input.into_data_stream()), unsent, under_way: 0, said })
+        Ok(Self {
+            one_off,
+            socket,
+            link: Link::default(),
+            frames: Frames::default(),
+            input: Some(input.into_data_stream()),
+            unsent: Bytes::new(),
+            under_way: 0,
+            said: Vec::new(),
+        })
     }
 
     /// The end of what the script has written to standard error.
-    pub(crate) fn said(&self) -> String {
+    fn said(&self) -> String {
         String::from_utf8_lossy(&self.said).trim().to_owned()
     }
 
@@ -98,14 +119,22 @@ impl Transfer {
         }
     }
 
+    /// Sends all input, and drops the output.
+    pub(crate) async fn finish(&mut self) -> Answer<()> {
+        while self.next().await?.is_some() {}
+        Ok(())
+    }
+
     async fn end(&mut self, code: u8) -> Answer<()> {
         // The outcome is known, even if the host never hears that.
-        if matches!(timeout(IDLE_TIMEOUT, self.flush()).await, Ok(Ok(()))) {
+        if matches!(timeout(IDLE_TIMEOUT, self.flush()).await, Ok(Ok(()))) || code == 0 {
             self.one_off.0 = None;
         }
         match code {
             0 => Ok(()),
-            137 => Err(Failure::invalid("The transfer ran out of memory. Give the database more under Scaling.")),
+            TransferCommand::OUT_OF_MEMORY => {
+                Err(Failure::invalid("The transfer ran out of memory. Give the database more under Scaling."))
+            }
             _ => Err(Failure::invalid(format!("The transfer failed with code {code}:\n{}", self.said()))),
         }
     }

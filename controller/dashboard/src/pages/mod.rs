@@ -5,6 +5,7 @@ mod cluster;
 mod data;
 mod home;
 mod new;
+mod operations;
 mod prelude;
 mod projects;
 mod reference;
@@ -26,6 +27,7 @@ pub(crate) fn routes() -> Routes {
         new::routes(),
         app::routes(),
         data::routes(),
+        operations::routes(),
         projects::routes(),
         cluster::routes(),
         team::routes(),

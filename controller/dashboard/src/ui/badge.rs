@@ -83,6 +83,7 @@ tones! {
     HostState: Good [Up], Bad [Suspect Lost LowDisk DockerSilent FirewallFlushed Revoked], Neutral [Drained];
     MemberState: Good [Serving Streaming], Bad [Isolated Down Broken Lost], Warning [Behind Stopped];
     NetworkWay: Good [Direct Reverse], Neutral [Plain], Warning [Relayed], Bad [Unreachable];
+    OperationState: Good [Done], Bad [Failed], Warning [Cancelled], Neutral [Pending];
     ProjectDeployState: Good [Done], Bad [Failed Cancelled];
     ReleaseState: Good [Live], Bad [Failed], Neutral [Replaced NeverLive];
     RunState: Good [Succeeded], Bad [Failed Lost], Warning [Skipped];

@@ -14,6 +14,7 @@ use pontoon_model::VolumeAction;
 
 use super::app::progress;
 use super::home::problems;
+use super::operations;
 use crate::pages::prelude::*;
 
 pub(super) fn routes() -> Routes {
@@ -86,16 +87,15 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         .filter(|problem| problem.app.as_ref().is_some_and(|of| [&app, &data.app].contains(&of)));
     let is_lost = problems.clone().any(|problem| problem.kind == ProblemKind::VolumeHostLost);
     let (latest, links) = (progress::latest(&api, &app).await, links::draw(&api, &app, &services).await?);
-    let fork = fork::second_step(&api, own).await?;
+    let running = operations::running_for(&api, &app).await?;
     let is_changing = own
         .is_some_and(|own| own.state.tone() == Tone::Busy || own.replication.as_ref().is_some_and(|all| !all.settled));
-    Ok(Page::of_app(&app, Tab::Data).busy(data.task.is_some() || is_changing || fork.is_some()).show(html! {
+    Ok(Page::of_app(&app, Tab::Data).busy(data.task.is_some() || is_changing || running.is_some()).show(html! {
         @if is_lost && primary.is_none() && data.task.as_ref().is_none_or(|task| task.action == VolumeAction::Snapshot) {
             (recovery::draw(&data, own, standby, &hosts))
         }
         (problems::draw(problems))
-        (fork::failed_copy(&data))
-        @if let Some(fork) = &fork { (fork) }
+        @if let Some(running) = &running { (running) }
         (volumes::task(&data))
         (latest)
         @if let Some(own) = own { (service::draw(own, primary, &data)) }

@@ -1,6 +1,6 @@
 //! Snapshots, and restoring to a point in time.
 
-use pontoon_api::data::services::Service;
+use pontoon_api::data::services::{ForkedData, Service};
 use pontoon_api::data::volumes::AppData;
 use pontoon_kit::clock::unix_millis;
 use pontoon_model::{MemoryBytes, RecoveryTarget, RestorableRange, Timestamp, VolumeAction};
@@ -106,30 +106,12 @@ fn timeline(data: &AppData, service: &Service) -> Markup {
     })
 }
 
-/// The backup that brings back `time`, or else the newest state; and that state's time.
-pub(super) fn source(
-    data: &AppData,
-    service: &Service,
-    time: Option<Timestamp>,
-) -> Answer<(u32, Option<RecoveryTarget>, u64)> {
-    let at = time.map_or_else(unix_millis, |time| time.0);
-    let covering =
-        data.best(data.restorable.iter().filter(|range| (range.from.0..=end_of(range, service)).contains(&at)));
-    match (covering, time, data.snapshots.last()) {
-        (Some(range), ..) => Ok((range.snapshot, Some(time.map_or(RecoveryTarget::Now, RecoveryTarget::Time)), at)),
-        (None, Some(_), _) => Err(Failure::of_field(
-            "at",
-            format!("No backup has this time. Choose one {}.", in_words(&spans(data, service))),
-        )),
-        (None, None, Some(newest)) => Ok((newest.number, None, newest.at.0)),
-        (None, None, None) => {
-            Err(Failure::invalid(format!("{} has no backup. Take a snapshot of it first.", data.app)))
-        }
-    }
-}
-
-pub(super) async fn load(api: &Api, app: &AppName) -> Answer<(AppData, Service)> {
-    try_join!(api.send(call::show_data(app)), find(api, app))
+/// The number of the backup that brings back `time`.
+fn backup_for(data: &AppData, service: &Service, time: Timestamp) -> Answer<u32> {
+    let covering = data.restorable.iter().filter(|range| (range.from.0..=end_of(range, service)).contains(&time.0));
+    data.best(covering).map(|range| range.snapshot).ok_or_else(|| {
+        Failure::of_field("at", format!("No backup has this time. Choose one {}.", in_words(&spans(data, service))))
+    })
 }
 
 async fn snapshot(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
@@ -141,12 +123,14 @@ async fn to_snapshot(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> 
 }
 
 async fn to_time(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
-    let (data, service) = load(&form.api, &app).await?;
-    let (snapshot, until, at) = source(&data, &service, Some(required("at", form.moment("at")?)?))?;
-    let when = format!("{} UTC, which was {}", text::utc(at), text::since(unix_millis(), at));
+    let (data, service) = try_join!(form.send(call::show_data(&app)), find(&form.api, &app))?;
+    let at = required("at", form.moment("at")?)?;
+    let snapshot = backup_for(&data, &service, at)?;
+    let until = Some(RecoveryTarget::Time(at));
+    let when = format!("{} UTC, which was {}", text::utc(at.0), text::since(unix_millis(), at.0));
     if let Some(copy) = form.optional::<AppName>("name")? {
         form.confirm(html! { p { (copy) " gets the data of " (when) ". " (app) " stays as it is." } })?;
-        return super::fork::create(&form, &app, Some(at)).await;
+        return super::fork::create(&form, ForkedData { from: app, snapshot: Some(snapshot), until }).await;
     }
     form.confirm(notices(Tone::Warning, [format!("{app} goes back to {when}. {}", effect(Some(&service)))]))?;
     start(&form, &app, VolumeAction::Restore { snapshot, to: None, until, from: None }).await

@@ -1,19 +1,21 @@
 //! A database: its state, its members, and its copies in other sites.
 
 use pontoon_api::data::replication::{ForceFailover, Replication, SetReplicas};
-use pontoon_api::data::services::{CreateService, Service, UpdateService};
+use pontoon_api::data::services::{CreateService, RotatePassword, Service, UpdateService};
 use pontoon_api::data::volumes::AppData;
 use pontoon_api::states::{MemberRole, Survives};
-use pontoon_model::{MemoryBytes, ServiceSettings, VolumeAction};
+use pontoon_model::{Capability, MemoryBytes, ServiceSettings, VolumeAction};
 
 use super::action;
 use crate::pages::app::settings::{check_name, name_field};
+use crate::pages::operations;
 use crate::pages::prelude::*;
 
 pub(super) fn routes() -> Routes {
     vec![
         ("/apps/{app}/data/url", get(url)),
         ("/apps/{app}/data/update", post(update)),
+        ("/apps/{app}/data/password", post(rotate_password)),
         ("/apps/{app}/data/replicas", post(set_replicas)),
         ("/apps/{app}/data/standby", post(add_standby)),
         ("/apps/{app}/data/promote", post(promote_standby)),
@@ -94,6 +96,9 @@ fn actions(service: &Service, primary: Option<&Service>, data: &AppData) -> Mark
             (ui::offer(Endpoint::ShowServiceUrl, format!("/apps/{name}/data/url"), "Show its URL"))
             (super::fork::form(name))
             (action(Endpoint::UpdateService, name, "update", "Update").subject(name).dialog("It gets the newest minor version and restarts, which ends its connections."))
+            @if service.standby_of.is_none() && service.supports.contains(&Capability::PreviousPassword) {
+                (action(Endpoint::RotatePassword, name, "password", "Rotate the password").ask("It restarts twice, and its attached apps once, with the new password. Other clients then need that, too."))
+            }
         }
         @if service.standby_of.is_some() {
             @if let Some(primary) = primary.filter(|_| service.is_running()) { (promote_form(primary, name)) }
@@ -144,8 +149,12 @@ async fn url(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
 }
 
 async fn update(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
-    let build = form.send(call::update_service(&app, &UpdateService { refresh: true, ..Default::default() })).await?;
-    done(format!("/apps/{app}/builds/{}", build.id.0), "")
+    let how = UpdateService { refresh: true, with_standby: true, ..Default::default() };
+    operations::follow(form.send(call::update_service(&app, &how)).await?.operation)
+}
+
+async fn rotate_password(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    operations::follow(form.send(call::rotate_password(&app, &RotatePassword::default())).await?.operation)
 }
 
 async fn set_replicas(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
@@ -159,9 +168,8 @@ async fn set_replicas(form: Submitted, Path(app): Path<AppName>) -> Answer<Done>
 
 async fn add_standby(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
     let name: AppName = format!("{app}-standby").parse().map_err(Failure::invalid)?;
-    form.send(call::create_service(&CreateService { standby_of: Some(app), ..CreateService::named(name.clone()) }))
-        .await?;
-    done(Tab::Data.of(&name), "")
+    let standby = CreateService { standby_of: Some(app), remove_if_failed: true, ..CreateService::named(name) };
+    operations::follow(form.send(call::create_service(&standby)).await?.operation)
 }
 
 async fn promote_standby(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {

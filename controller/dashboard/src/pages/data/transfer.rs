@@ -1,20 +1,30 @@
 //! Data in and out: dumps of databases, and the files of volumes.
 
 use std::io;
+use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt as _, stream};
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
-use pontoon_api::data::services::Service;
+use pontoon_api::data::services::{ImportService, Service};
+use pontoon_api::operations::Operation;
 use pontoon_api::query::{ImportQuery, SnapshotQuery};
-use pontoon_model::{Capability, FileType, MemoryBytes, ServiceSettings};
+use pontoon_api::states::OperationState;
+use pontoon_model::operations::ImportSource;
+use pontoon_model::{Capability, DumpFormat, FileType, MemoryBytes, OperationId, ServiceSettings};
 
 use super::action;
 use crate::dump::Transfer;
+use crate::pages::operations;
 use crate::pages::prelude::*;
 use crate::upload;
+
+/// After that, the import gives up by itself.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long the cluster may take to say why an import takes no more input.
+const REASON_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) fn routes() -> Routes {
     vec![
@@ -29,7 +39,7 @@ pub(super) fn dumps(service: &Service) -> Markup {
     if !service.supports.contains(&Capability::Transfer) || !service.is_running() || !may(Endpoint::RunOneOff) {
         return html! {};
     }
-    let import = action(Endpoint::RunOneOff, &service.name, "import", "Import").fields([
+    let import = action(Endpoint::ImportService, &service.name, "import", "Import").fields([
         Field::switch("replace", "Replace all its data, if it is not empty", false)
             .hint("Its apps lose their connections, and everything they have stored."),
         Field::secret("secret_url", "URL of a running database").wide(),
@@ -38,8 +48,7 @@ pub(super) fn dumps(service: &Service) -> Markup {
     // Not a `Form`, which a script would send: the browser itself must save the answer.
     let export =
         html! { form method="post" action={ "/apps/" (service.name) "/data/export" } { button { "Download a dump" } } };
-    let import =
-        html! { @if service.standby_of.is_none() { (import.dialog("Keep this page open until it has ended.")) } };
+    let import = html! { @if service.standby_of.is_none() { (import.dialog("Keep this page open until the dump is uploaded.")) } };
     card("Import and export")
         .about("Dumps stream between your browser and the database.")
         .action(export)
@@ -66,8 +75,8 @@ fn download(name: String, body: Body) -> Response {
 /// If the export fails halfway, so does the download.
 async fn export_dump(api: Api, Path(app): Path<AppName>) -> Answer<Response> {
     let is_postgres = with_dumps(&api, &app).await?.kind == ServiceSettings::POSTGRES;
-    let (format, ending) = if is_postgres { ("custom", "dump") } else { ("gzip", "sql.gz") };
-    let mut transfer = Transfer::start(&api, &app, ["export", format], Body::empty()).await?;
+    let (format, ending) = if is_postgres { (DumpFormat::Custom, "dump") } else { (DumpFormat::Gzip, "sql.gz") };
+    let mut transfer = Transfer::export(&api, &app, format).await?;
     let first =
         transfer.next().await?.ok_or_else(|| Failure::invalid("The export is empty. Read the database's logs."))?;
     let rest = stream::try_unfold(transfer, |mut transfer| async {
@@ -77,11 +86,12 @@ async fn export_dump(api: Api, Path(app): Path<AppName>) -> Answer<Response> {
     Ok(download(format!("{app}.{ending}"), Body::from_stream(stream::iter([Ok(first)]).chain(rest))))
 }
 
-async fn import_dump(mut form: Submitted, Path(app): Path<AppName>, request: Request) -> Answer<Markup> {
-    let (verb, input) = match (upload::stream(&mut form, request).await?, form.text("secret_url")) {
-        (Some(dump), None) => ("import", dump),
-        // Not as an argument, which the cluster would store and show.
-        (None, Some(url)) if url.contains("://") && !url.contains(char::is_control) => ("copy", (url + "\n").into()),
+async fn import_dump(mut form: Submitted, Path(app): Path<AppName>, request: Request) -> Answer<Done> {
+    let (source, body) = match (upload::stream(&mut form, request).await?, form.text("secret_url")) {
+        (Some(dump), None) => (ImportSource::Dump, dump),
+        (None, Some(url)) if url.contains("://") && !url.contains(char::is_control) => {
+            (ImportSource::Url, (url + "\n").into())
+        }
         _ => {
             return Err(Failure::of_field(
                 "secret_url",
@@ -89,13 +99,34 @@ async fn import_dump(mut form: Submitted, Path(app): Path<AppName>, request: Req
             ));
         }
     };
-    with_dumps(&form.api, &app).await?;
-    let mut transfer =
-        Transfer::start(&form.api, &app, [verb, if form.is_on("replace") { "replace" } else { "if-empty" }], input)
-            .await?;
-    while transfer.next().await?.is_some() {}
-    let said = Vec::from_iter(transfer.said().lines().map(str::to_owned));
-    Ok(Page::of_app(&app, Tab::Data).result("The data is imported", ui::log::last_lines(&said), &Tab::Data.of(&app)))
+    let id = form
+        .send(call::import_service(&app, &ImportService { source, replace: form.is_on("replace") }))
+        .await?
+        .operation;
+    let id = id.ok_or_else(|| Failure::internal("the import has no operation"))?;
+    let api = &form.api;
+    let Some(input) = poll(api, id, START_TIMEOUT, |operation| operation.input.is_some()).await?.input else {
+        return operations::follow(Some(id));
+    };
+    let mut transfer = Transfer::import(api, &app, input, body).await?;
+    let sent = transfer.finish().await;
+    // An import that fails takes no more input, and says why.
+    if sent.is_err() && poll(api, id, REASON_TIMEOUT, |_| false).await?.state == OperationState::Running {
+        sent?;
+    }
+    operations::follow(Some(id))
+}
+
+/// The operation once it has ended or `is_ready`, or else after `limit`.
+async fn poll(api: &Api, id: OperationId, limit: Duration, is_ready: fn(&Operation) -> bool) -> Answer<Operation> {
+    let began = Instant::now();
+    loop {
+        let operation = api.send(call::show_operation(id)).await?;
+        if operation.state != OperationState::Running || is_ready(&operation) || began.elapsed() > limit {
+            return Ok(operation);
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
 }
 
 pub(super) fn import_form(app: &AppName, volume: &str) -> Markup {

@@ -1,8 +1,9 @@
 //! A new database.
 
-use pontoon_api::data::services::{CreateService, Kind};
+use pontoon_api::data::services::{AttachTo, CreateService, Kind};
 
 use crate::pages::data::service::{kind_name, replicas_of};
+use crate::pages::operations;
 use crate::pages::prelude::*;
 
 pub(super) fn routes() -> Routes {
@@ -22,7 +23,9 @@ async fn ask(api: Api) -> Answer<Markup> {
         false,
     )
     .hint(copies)]);
-    let form = form.more([
+    let variable =
+        Field::text("variable", "Variable for its URL").hint("Empty: DATABASE_URL, REDIS_URL or MONGODB_URI.");
+    let form = form.more((!visit::query().raw("app").is_empty()).then_some(variable)).more([
         Field::text("memory", "Memory").example("512M"),
         Field::text("extensions", "PostgreSQL extensions").example("postgis"),
     ]);
@@ -31,8 +34,12 @@ async fn ask(api: Api) -> Answer<Markup> {
 }
 
 async fn create(form: Submitted) -> Answer<Done> {
+    let kind = Kind::named(form.raw("kind")).map_err(|why| Failure::of_field("kind", why))?;
+    let variable = form.text("variable").unwrap_or_else(|| kind.variable.to_owned());
     let service = CreateService {
-        kind: Some(form.get("kind")?),
+        kind: Some(kind.name.to_owned()),
+        attach: form.optional("app")?.map(|app| AttachTo { app, variable, replace: false }),
+        remove_if_failed: true,
         project: form.optional("project")?,
         memory: form.optional("memory")?,
         host: form.optional("host")?,
@@ -40,7 +47,5 @@ async fn create(form: Submitted) -> Answer<Done> {
         replicas: form.is_on("replicas").then(|| replicas_of(form.raw("kind"))),
         ..CreateService::named(super::free_name(&form).await?)
     };
-    form.send(call::create_service(&service)).await?;
-    let app = form.text("app").map(|app| format!("?app={}", text::in_query(&app))).unwrap_or_default();
-    done(Tab::Data.of(&service.name) + &app, "")
+    operations::follow(form.send(call::create_service(&service)).await?.operation)
 }

@@ -7,6 +7,7 @@ use pontoon_model::{MemoryBytes, ProjectName, Quota};
 use super::{action, page_of};
 use crate::pages::app::settings::{check_name, name_field};
 use crate::pages::app::variables;
+use crate::pages::operations;
 use crate::pages::prelude::*;
 
 pub(super) fn routes() -> Routes {
@@ -91,10 +92,11 @@ async fn set_quota(form: Submitted, Path(project): Path<ProjectName>) -> Answer<
 }
 
 async fn clone(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Markup> {
-    let body = CloneProject { to: form.get("name")?, with_data: form.is_on("with_data") };
+    let body = CloneProject { to: form.get("name")?, with_data: form.is_on("with_data"), detach: true };
     let copy = form.send(call::clone_project(&project, &body)).await?;
     let content = html! { p { "Its apps have no release yet. Under Deploy, each can take the build of its original." } (notices(Tone::Warning, &copy.notes)) };
-    Ok(Page::new(Section::Projects, &body.to).result("The project is cloned", content, &page_of(&body.to)))
+    let next = copy.operation.map_or_else(|| page_of(&body.to), operations::page_of);
+    Ok(Page::new(Section::Projects, &body.to).result("The cluster is cloning the project", content, &next))
 }
 
 async fn destroy(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Done> {

@@ -1,0 +1,123 @@
+//! What the cluster does in several steps. Closing these pages stops nothing.
+
+use pontoon_api::operations::{Operation, OperationStep};
+use pontoon_api::query::AppQuery;
+use pontoon_api::states::{OperationKind, OperationState};
+use pontoon_model::OperationId;
+
+use crate::pages::prelude::*;
+
+pub(super) fn routes() -> Routes {
+    vec![
+        ("/operations", get(list)),
+        ("/operations/{operation}", get(show)),
+        ("/operations/{operation}/cancel", post(cancel)),
+    ]
+}
+
+pub(super) fn page_of(id: OperationId) -> String {
+    format!("/operations/{id}")
+}
+
+/// The answer to a form that has started one.
+pub(super) fn follow(id: Option<OperationId>) -> Answer<Done> {
+    done(id.map_or_else(|| "/operations".to_owned(), page_of), "")
+}
+
+fn parse_id(id: &str) -> Answer<OperationId> {
+    id.parse().map_err(Failure::invalid)
+}
+
+fn is_running(operation: &Operation) -> bool {
+    operation.state == OperationState::Running
+}
+
+async fn list(api: Api) -> Answer<Markup> {
+    let all = api.send(call::list_operations(&AppQuery::default())).await?;
+    let list = List::new("operations", &all, |one| format!("{} {} {}", one.id, one.title, one.author()))
+        .or(Icon::Clock, "There are no operations yet.");
+    let list = list.table(&["Operation", "What", "State", "Started", "By"], |one| {
+        html! {
+            th scope="row" { a href=(page_of(one.id)) { (one.id) } }
+            td.prose { (one.title) }
+            td { (one.state.badge()) }
+            td { (time(one.started_at)) }
+            td { (one.author()) }
+        }
+    });
+    let page = Page::of(Section::Operations)
+        .about("Changes of several steps, which the cluster finishes or undoes by itself.");
+    Ok(page.busy(all.iter().any(is_running)).show(html! { div.card { (list) } }))
+}
+
+async fn show(api: Api, Path(id): Path<String>) -> Answer<Markup> {
+    let one = api.send(call::show_operation(parse_id(&id)?)).await?;
+    let cancel = Form::new(Endpoint::CancelOperation, format!("{}/cancel", page_of(one.id)), "Cancel the operation");
+    let actions = html! {
+        @if is_running(&one) { (cancel.ask("It stops, and what it has created is removed unless that is ready or in use.")) }
+        @if one.state == OperationState::Done { a.button.primary href=(subject_of(&one)) { "Continue" } }
+    };
+    let content = html! {
+        @if one.state == OperationState::Done { (notices(Tone::Good, [format!("Finished {}.", one.title)])) }
+        (notices(Tone::Bad, &one.error))
+        (ui::log::last_lines(&one.last_lines))
+        (notices(Tone::Warning, &one.left))
+        dl.facts {
+            (fact("State", one.state.badge()))
+            (fact("Started", time(one.started_at)))
+            (fact("By", one.author()))
+        }
+        (steps(&one))
+    };
+    let page = Page::new(Section::Operations, one.id).state(one.state.as_str()).busy(is_running(&one));
+    Ok(page.show(card(&capitalized(&one.title)).action(actions).show(content)))
+}
+
+fn capitalized(title: &str) -> String {
+    let mut letters = title.chars();
+    letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
+}
+
+/// After an attachment that is the app.
+fn subject_of(operation: &Operation) -> String {
+    match operation.app.as_ref().and(operation.steps.last().and_then(|step| step.app.as_ref())) {
+        Some(app) if operation.kind == OperationKind::CreateService => Tab::Data.of(app),
+        _ => operation.app.as_ref().map_or_else(|| format!("/projects/{}", operation.project), |app| Tab::Data.of(app)),
+    }
+}
+
+fn steps(operation: &Operation) -> Markup {
+    let rows = html! {
+        @for step in &operation.steps {
+            tr {
+                th.prose scope="row" { (step.title) }
+                td { (step.state.badge()) }
+                td.prose {
+                    @if step.state == OperationState::Running {
+                        @if let Some(progress) = &operation.progress { (message(progress)) " " }
+                        (build_link(step))
+                    }
+                }
+            }
+        }
+    };
+    ui::table("steps", &["Step", "State", "Progress"], rows)
+}
+
+fn build_link(step: &OperationStep) -> Markup {
+    html! { @if let Some((app, build)) = step.app.as_ref().zip(step.build) { a href={ "/apps/" (app) "/builds/" (build.0) } { "Build log" } } }
+}
+
+/// For the page of an app's data, which shows its volume task itself.
+pub(super) async fn running_for(api: &Api, app: &AppName) -> Answer<Option<Markup>> {
+    let mut all = api.send(call::list_operations(&AppQuery { app: Some(app.clone()) })).await?;
+    all.retain(|one| is_running(one) && one.kind != OperationKind::VolumeTask);
+    let notice = |one: &Operation| {
+        ui::notice(Tone::Busy, html! { "The cluster is " (one.title) ". " a href=(page_of(one.id)) { "Follow it" } })
+    };
+    Ok((!all.is_empty()).then(|| html! { @for one in &all { (notice(one)) } }))
+}
+
+async fn cancel(form: Submitted, Path(id): Path<String>) -> Answer<Done> {
+    follow(Some(form.send(call::cancel_operation(parse_id(&id)?)).await?.id))
+}
