@@ -112,10 +112,10 @@ async fn find_in_store(url: &str, writer: Option<&str>, access: &AccessArgs) -> 
     let AccessArgs { endpoint, region, access_key } = access.clone();
     let access =
         Access { endpoint, region, access_key, secret_key: access.secret_key()?, session_token: session_token() };
-    let target = Target::open(&folder, &access).map_err(anyhow::Error::msg)?;
+    let target = Target::open(&folder, &access)?;
     match name {
         Some(name) => Ok(Found { folder: target, name, is_latest: false }),
-        None => target.find(writer).await.map_err(anyhow::Error::msg),
+        None => Ok(target.find(writer).await?),
     }
 }
 

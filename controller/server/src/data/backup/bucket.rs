@@ -11,6 +11,7 @@ use object_store::{ClientOptions, RetryConfig};
 use pontoon_kit::Backoff;
 use reqwest::Url;
 
+use super::TargetError;
 use crate::causes::with_causes;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -92,12 +93,15 @@ impl Bucket {
 
     /// Deletes a file, which may be gone already, with `DELETE`. The library only sends `DeleteObjects`, which some stores
     /// lack, and does not tell whether a version stays.
-    pub(super) async fn delete(&self, path: &Path) -> Result<Deleted, String> {
+    pub(super) async fn delete(&self, path: &Path) -> Result<Deleted, TargetError> {
         let mut backoff = Backoff::new(RETRY_PAUSES.0, RETRY_PAUSES.1);
         let mut response = self.send_delete(path).await;
         for _ in 0..RETRIES {
-            let is_busy = |status: StatusCode| status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
-            if response.as_ref().is_ok_and(|response| !is_busy(response.status())) {
+            let may_pass = match &response {
+                Ok(response) => is_busy(response.status()),
+                Err(error) => matches!(error, TargetError::Unavailable(_)),
+            };
+            if !may_pass {
                 break;
             }
             tokio::time::sleep(backoff.wait()).await;
@@ -107,7 +111,12 @@ impl Bucket {
         if !head.status.is_success() && head.status != StatusCode::NOT_FOUND {
             let body = body.bytes().await.unwrap_or_default();
             let why = message_in(&String::from_utf8_lossy(&body)).map_or(head.status.to_string(), str::to_owned);
-            return Err(format!("it refuses to delete files: {why}"));
+            let message = format!("it refuses to delete files: {why}");
+            return Err(if is_busy(head.status) {
+                TargetError::Unavailable(message)
+            } else {
+                TargetError::Refused(message)
+            });
         }
         let is = |name: &str, value: &str| head.headers.get(name).is_some_and(|found| found == value);
         // While versioning is suspended, the marker has the version `null` and replaces the content.
@@ -115,17 +124,21 @@ impl Bucket {
         Ok(if is_hidden { Deleted::Hidden } else { Deleted::Gone })
     }
 
-    async fn send_delete(&self, path: &Path) -> Result<HttpResponse, String> {
+    async fn send_delete(&self, path: &Path) -> Result<HttpResponse, TargetError> {
         // The only way to learn the file's URL from the library. Not every store accepts a signature in the query.
         let url = self.store.signed_url(Method::DELETE, path, REQUEST_TIMEOUT).await;
-        let mut url = url.map_err(|error| with_causes(&error))?;
+        let mut url = url.map_err(|error| TargetError::local(&error))?;
         url.set_query(None);
         let request = Request::delete(url.as_str()).body(HttpRequestBody::empty());
-        let mut request = request.map_err(|error| with_causes(&error))?;
-        let credential = self.store.credentials().get_credential().await.map_err(|error| with_causes(&error))?;
+        let mut request = request.map_err(|error| TargetError::local(&error))?;
+        let credential = self.store.credentials().get_credential().await.map_err(|error| TargetError::local(&error))?;
         AwsAuthorizer::new(&credential, "s3", &self.region).authorize(&mut request, None);
-        self.client.execute(request).await.map_err(|error| with_causes(&error))
+        self.client.execute(request).await.map_err(|error| TargetError::Unavailable(with_causes(&error)))
     }
+}
+
+fn is_busy(status: StatusCode) -> bool {
+    status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS
 }
 
 /// `text` as a URL to which a path can be appended. The library parses it with both parsers.
@@ -213,6 +226,7 @@ mod tests {
         assert_eq!(deleted.lock().unwrap()[1..], ["/b/my%20home/a/b.backup"; 2], "again after the 503");
         assert_eq!(target.remove("gone").await, Ok(()));
         let refused = target.remove("kept").await.unwrap_err();
-        assert!(refused.ends_with("it refuses to delete files: Access Denied"), "{refused}");
+        assert!(matches!(refused, TargetError::Refused(_)), "{refused:?}");
+        assert!(refused.to_string().ends_with("it refuses to delete files: Access Denied"), "{refused}");
     }
 }

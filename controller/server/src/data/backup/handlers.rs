@@ -10,7 +10,7 @@ use pontoon_core::{State, command};
 use pontoon_model::{BackupTarget, BackupsRow, SecretPlace, StoredBackup};
 
 use super::writers::SILENCE;
-use super::{Access, Deleted, Target, probe, problems};
+use super::{Access, Deleted, Target, TargetError, probe, problems};
 use crate::data::volumes::problems::snapshot_missing;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
@@ -62,7 +62,7 @@ pub(crate) async fn set(
     }
     let SetBackups { url, endpoint, region, access_key, secret_key, session_token, every_s, bundles } = body;
     let access = Access { endpoint, region, access_key, secret_key, session_token };
-    let target = Target::open(&url, &access).map_err(ApiError::invalid)?;
+    let target = Target::open(&url, &access).map_err(|error| ApiError::invalid(error.to_string()))?;
     let secret_key = match access.secret_key.clone() {
         Some(secret) => {
             Some(api.cluster.text_to_seal(&WithToken { secret, token: access.session_token.clone() }).await?)
@@ -72,7 +72,10 @@ pub(crate) async fn set(
     let checking = async {
         let deleted = target.check().await?;
         let errors = probe::ask(api.consensus.id(), &api.consensus.peers().others(), &url, &access).await?;
-        probe::describe(&errors).map_or(Ok(deleted), Err)
+        match probe::describe(&errors) {
+            Some(why) => Err(TargetError::Refused(why)),
+            None => Ok(deleted),
+        }
     };
     let deleted = in_time(&url, checking).await?;
     // One passphrase for all backups, so that people need to keep only one.
@@ -109,11 +112,20 @@ pub(crate) async fn set(
     Ok(Applied { index, body: BackupsSet { passphrase, versioned: deleted == Deleted::Hidden } })
 }
 
+/// Not 503 if it is unavailable: a client would take that for trouble of this controller, and try the others.
+impl From<TargetError> for ApiError {
+    fn from(error: TargetError) -> Self {
+        Self::conflict(error.to_string())
+    }
+}
+
 /// Waits for a check of the target that comes before a change.
-async fn in_time<T>(url: &str, check: impl Future<Output = Result<T, String>>) -> ApiResult<T> {
-    let silent = |_| Err(format!("{url} did not respond within {} s; check the endpoint", CHECK_TIMEOUT.as_secs()));
-    let checked = tokio::time::timeout(CHECK_TIMEOUT, check).await.unwrap_or_else(silent);
-    checked.map_err(|why| ApiError::conflict(format!("{}. Nothing was changed", why.trim_end_matches('.'))))
+async fn in_time<T>(url: &str, check: impl Future<Output = Result<T, TargetError>>) -> ApiResult<T> {
+    let silent = format!("{url} did not respond within {} s; check the endpoint", CHECK_TIMEOUT.as_secs());
+    let checked = tokio::time::timeout(CHECK_TIMEOUT, check).await.unwrap_or(Err(TargetError::Unavailable(silent)));
+    checked.map_err(|error| {
+        ApiError::conflict(format!("{}. Nothing was changed", error.to_string().trim_end_matches('.')))
+    })
 }
 
 pub(crate) async fn take_over(
@@ -125,7 +137,7 @@ pub(crate) async fn take_over(
     let (Some(row), Some(founding)) = (state.backups(), state.trust().founding()) else {
         return Err(ApiError::conflict("scheduled backups are off, so there is nothing to take over"));
     };
-    let target = Target::of(&row.target, &api.cluster.sealing)?.map_err(ApiError::conflict)?;
+    let target = Target::of(&row.target, &api.cluster.sealing)??;
     let now = api.cluster.feed.now();
     let others = in_time(&row.target.url, target.recent_writers(&founding.cluster, state.backup_writer(), now)).await?;
     if !force && let Some(other) = others.iter().max_by_key(|other| other.wrote_at) {
@@ -140,8 +152,9 @@ pub(crate) async fn take_over(
     let applied = api.cluster.change(key, command::TakeOverBackups {}).await?;
     let state = state_at(&api.cluster.feed, applied.index).await?;
     let marking = target.mark(&founding.cluster, state.backup_writer(), api.cluster.feed.now());
-    let marked =
-        tokio::time::timeout(CHECK_TIMEOUT, marking).await.unwrap_or_else(|_| Err("it did not respond".into()));
+    let marked = tokio::time::timeout(CHECK_TIMEOUT, marking)
+        .await
+        .unwrap_or_else(|_| Err(TargetError::Unavailable("it did not respond".into())));
     marked.map_err(|why| {
         ApiError::conflict(format!(
             "the cluster has taken over, but could not note that in the target, and tries again: {why}"
@@ -173,7 +186,7 @@ pub(crate) async fn stored(
     let (Some(row), Some(founding)) = (state.backups(), state.trust().founding()) else {
         return Ok(paging.page(Vec::new()));
     };
-    let target = Target::of(&row.target, &cluster.sealing)?.map_err(ApiError::conflict)?;
+    let target = Target::of(&row.target, &cluster.sealing)??;
     let target = target.place_of(&state.backup_writer().folder);
-    target.list(Some(&founding.cluster)).await.map(|all| paging.page(all)).map_err(ApiError::conflict)
+    Ok(paging.page(target.list(Some(&founding.cluster)).await?))
 }

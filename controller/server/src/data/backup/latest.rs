@@ -18,8 +18,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::io::ReaderStream;
 
 use super::task::{BackupMaker, CHECK_EVERY, PATIENCE};
-use super::{Source, Target};
-use crate::causes::with_causes;
+use super::{Source, Target, TargetError};
 use crate::leader::{LeaderTask, Term};
 
 /// With the 20 s between two chunks of WAL, the loss of all sites costs less than a minute of a database's writes.
@@ -42,7 +41,7 @@ pub struct Bundles {
 }
 
 impl Bundles {
-    pub async fn list(latest: &Target, passphrase: SecretString) -> Result<Self, String> {
+    pub async fn list(latest: &Target, passphrase: SecretString) -> Result<Self, TargetError> {
         let folder = latest.below("bundles");
         let stored = folder.files().await?.into_iter().filter_map(|(name, _)| name.parse().ok()).collect();
         Ok(Self { folder, stored, passphrase, runtime: Handle::current() })
@@ -53,7 +52,7 @@ impl Bundles {
     }
 
     /// Copies a bundle and checks it, on a thread that runs no async code.
-    pub(super) fn copy(&self, digest: &Digest, to: &mut dyn Write) -> Result<(), String> {
+    pub(super) fn copy(&self, digest: &Digest, to: &mut dyn Write) -> Result<(), TargetError> {
         let stored = self.runtime.block_on(self.folder.read(&digest.to_string()))?;
         let copying = || {
             let mut from = open_from(stored, self.passphrase.clone()).map_err(io::Error::other)?;
@@ -65,7 +64,8 @@ impl Bundles {
             let is_intact = Digest(hasher.finalize().into()) == *digest;
             is_intact.then_some(()).ok_or_else(|| io::Error::other("it does not match its checksum"))
         };
-        copying().map_err(|error| format!("cannot copy {digest} from {}: {error}", self.folder.url()))
+        copying()
+            .map_err(|error| TargetError::Content(format!("cannot copy {digest} from {}: {error}", self.folder.url())))
     }
 }
 
@@ -83,7 +83,7 @@ impl LeaderTask for LatestKeeper {
             let row = state.backups().filter(|row| row.progress.last.is_some());
             let Some(row) = row.filter(|_| stored != Some(state.index()) && Instant::now() >= due) else { continue };
             due = Instant::now() + INTERVAL - CHECK_EVERY;
-            let error = term.uninterrupted(self.store(&state, row)).await.err();
+            let error = term.uninterrupted(self.store(&state, row)).await.err().map(|error| error.to_string());
             (stored, failures) = if error.is_none() { (Some(state.index()), 0) } else { (None, failures + 1) };
             if let Some(error) = &error {
                 tracing::warn!(%error, "the latest state was not stored in the backup target; trying again");
@@ -99,10 +99,11 @@ impl LeaderTask for LatestKeeper {
 
 impl LatestKeeper {
     /// What is there stays until its replacement has been read back.
-    async fn store(&self, state: &Arc<State>, row: &BackupsRow) -> Result<(), String> {
+    async fn store(&self, state: &Arc<State>, row: &BackupsRow) -> Result<(), TargetError> {
         let (maker, at) = (&self.0, self.0.feed.now());
         let (target, passphrase) = Target::with_passphrase(&row.target, &maker.sealing)?;
-        let source = Source::new(state.clone(), &maker.sealing, None, PATIENCE).map_err(|error| with_causes(&error))?;
+        let source =
+            Source::new(state.clone(), &maker.sealing, None, PATIENCE).map_err(|error| TargetError::local(&error))?;
         let latest = folder(&target.place_of(&state.backup_writer().folder), &source.cluster);
         let bundles = Arc::new(Bundles::list(&latest, passphrase.clone()).await?);
         let wanted = if row.target.bundles { state.kept_blobs() } else { BTreeSet::new() };
@@ -121,18 +122,18 @@ impl LatestKeeper {
         Ok(())
     }
 
-    async fn store_bundle(&self, bundles: &Arc<Bundles>, digest: Digest) -> Result<(), String> {
+    async fn store_bundle(&self, bundles: &Arc<Bundles>, digest: Digest) -> Result<(), TargetError> {
         if let Err(error) = self.0.fetcher.ensure(&digest).await {
             // As in a scheduled backup. A restore says how many are missing.
             tracing::debug!(%error, "a bundle is missing from the backup of the latest state");
             return Ok(());
         }
-        let (blob, file) = self.0.store.read(&digest).await.map_err(|error| with_causes(&error))?;
+        let (blob, file) = self.0.store.read(&digest).await.map_err(|error| TargetError::local(&error))?;
         let (name, bytes) = (digest.to_string(), ReaderStream::with_capacity(file, READ_AT_ONCE));
         bundles.folder.write(&name, bytes, blob.size.0, bundles.passphrase.clone()).await?;
         let reader = Arc::clone(bundles);
         let read_back = pontoon_kit::spawn_blocking(move || reader.copy(&digest, &mut io::sink())).await;
-        let Err(error) = read_back.unwrap_or_else(|error| Err(error.to_string())) else { return Ok(()) };
+        let Err(error) = read_back.unwrap_or_else(|error| Err(TargetError::local(&error))) else { return Ok(()) };
         // It must not be taken for a good one.
         bundles.folder.remove(&name).await.and(Err(error))
     }

@@ -10,6 +10,7 @@ pub(crate) mod problems;
 mod repository;
 mod restore;
 mod target;
+mod target_error;
 pub(crate) mod task;
 pub(crate) mod watch;
 mod write;
@@ -33,6 +34,7 @@ pub use latest::Bundles;
 pub use restore::{Place, Restored, restore};
 pub(crate) use target::superfluous;
 pub use target::{Found, SUFFIX, Target};
+pub use target_error::TargetError;
 pub(crate) use write::{Source, SourceError, stream};
 
 /// Why a backup cannot be read or restored.

@@ -11,7 +11,7 @@ use pontoon_model::{ControllerId, ControllerName, Secret};
 use pontoon_proto::backups::{ProbeReply, ProbeRequest};
 use tokio::time::timeout;
 
-use super::{Access, Target};
+use super::{Access, Target, TargetError};
 
 /// For a controller's own requests to the target.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(6);
@@ -24,7 +24,7 @@ pub(super) async fn ask(
     others: &[Peer],
     url: &str,
     access: &Access,
-) -> Result<BTreeMap<ControllerName, String>, String> {
+) -> Result<BTreeMap<ControllerName, String>, TargetError> {
     if others.is_empty() {
         return Ok(BTreeMap::new());
     }
@@ -63,14 +63,17 @@ pub(crate) async fn answer(request: ProbeRequest) -> ProbeReply {
     let probing = async {
         let target = Target::open(&url, &access)?;
         if target.get(&file).await?.is_none() {
-            return Err(format!(
+            return Err(TargetError::Content(format!(
                 "its {url} is not the same as that of the others; mount the shared drive there, or use a bucket"
-            ));
+            )));
         }
         target.check().await.map(drop)
     };
-    let silent = |_| Err(format!("{url} did not respond within {} s", PROBE_TIMEOUT.as_secs()));
-    ProbeReply { error: timeout(PROBE_TIMEOUT, probing).await.unwrap_or_else(silent).err() }
+    let error = match timeout(PROBE_TIMEOUT, probing).await {
+        Ok(probed) => probed.err().map(|error| error.to_string()),
+        Err(_) => Some(format!("{url} did not respond within {} s", PROBE_TIMEOUT.as_secs())),
+    };
+    ProbeReply { error }
 }
 
 /// One sentence for what [`ask`] has found.

@@ -7,7 +7,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::{Error, ObjectStoreExt as _, PutPayload};
 use pontoon_proto::volumes::{FileKind, RepositoryFile, RepositoryMessage, StoreRequest, listing};
 
-use super::Target;
+use super::{Target, TargetError};
 
 /// Files that are deleted at the same time.
 const DELETIONS: usize = 8;
@@ -65,7 +65,7 @@ impl Target {
     }
 
     /// The paths of all files below a folder, relative to the target.
-    pub(crate) async fn paths_below(&self, folder: &str) -> Result<Vec<String>, String> {
+    pub(crate) async fn paths_below(&self, folder: &str) -> Result<Vec<String>, TargetError> {
         let prefix = self.path(folder);
         let relative = |found: object_store::ObjectMeta| {
             let parts = found.location.prefix_match(&prefix).into_iter().flatten();
@@ -74,7 +74,7 @@ impl Target {
         self.store.list(Some(&prefix)).map_ok(relative).try_collect().await.map_err(|error| self.explain(&error))
     }
 
-    pub(crate) async fn remove_folder(&self, folder: &str) -> Result<(), String> {
+    pub(crate) async fn remove_folder(&self, folder: &str) -> Result<(), TargetError> {
         let found =
             self.store.list(Some(&self.path(folder))).map_ok(|found| found.location).try_collect::<Vec<_>>().await;
         let paths = futures_util::stream::iter(found.map_err(|error| self.explain(&error))?).map(Ok);

@@ -22,7 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::bucket::{Access, Bucket, Deleted, message_in};
-use super::latest;
+use super::{TargetError, latest};
 use crate::causes::with_causes;
 use crate::sealing::{SealError, SealingKeys, WithToken};
 
@@ -60,14 +60,17 @@ pub struct Found {
 
 impl Target {
     /// The one of the cluster's settings, and its passphrase.
-    pub(crate) fn with_passphrase(target: &BackupTarget, keys: &SealingKeys) -> Result<(Self, SecretString), String> {
-        let opened = Self::of(target, keys).map_err(|error| with_causes(&error))??;
+    pub(crate) fn with_passphrase(
+        target: &BackupTarget,
+        keys: &SealingKeys,
+    ) -> Result<(Self, SecretString), TargetError> {
+        let opened = Self::of(target, keys).map_err(|error| TargetError::local(&error))??;
         let passphrase = keys.open_one(&SecretPlace::Backups, &target.passphrase);
-        Ok((opened, passphrase.map_err(|error| with_causes(&error))?.into()))
+        Ok((opened, passphrase.map_err(|error| TargetError::local(&error))?.into()))
     }
 
     /// The one of the cluster's settings.
-    pub(crate) fn of(target: &BackupTarget, sealing: &SealingKeys) -> Result<Result<Self, String>, SealError> {
+    pub(crate) fn of(target: &BackupTarget, sealing: &SealingKeys) -> Result<Result<Self, TargetError>, SealError> {
         Ok(Self::open(&target.url, &Self::access(target, sealing)?))
     }
 
@@ -81,16 +84,22 @@ impl Target {
     }
 
     /// Does not connect yet, but a folder must exist: it may be a disk that is not mounted.
-    pub fn open(url: &str, access: &Access) -> Result<Self, String> {
+    pub fn open(url: &str, access: &Access) -> Result<Self, TargetError> {
         let Some(rest) = url.strip_prefix(S3) else {
             if !url.starts_with('/') {
-                return Err(format!("{url:?} is neither an absolute folder path nor {S3}BUCKET/FOLDER"));
+                return Err(TargetError::Refused(format!(
+                    "{url:?} is neither an absolute folder path nor {S3}BUCKET/FOLDER"
+                )));
             }
             if !std::path::Path::new(url).is_dir() {
-                return Err(format!("there is no folder {url} on this controller; create it there, or mount its disk"));
+                return Err(TargetError::Refused(format!(
+                    "there is no folder {url} on this controller; create it there, or mount its disk"
+                )));
             }
             let store = LocalFileSystem::new_with_prefix(url);
-            let store = store.map_err(|error| format!("the folder {url} cannot be used: {}", reason(&error)))?;
+            let store = store.map_err(|error| {
+                TargetError::Refused(format!("the folder {url} cannot be used: {}", reason(&error)))
+            })?;
             return Ok(Self {
                 store: Arc::new(store.with_automatic_cleanup(true)),
                 bucket: None,
@@ -101,19 +110,21 @@ impl Target {
         };
         let (bucket, folder) = rest.split_once('/').unwrap_or((rest, ""));
         let folder = Path::parse(folder.trim_end_matches('/'));
-        let folder = folder.map_err(|error| format!("{url:?} is not a valid bucket folder: {error}"))?;
-        let bucket = Bucket::open(bucket, access).map_err(|why| format!("{url} cannot be used: {why}"))?;
+        let folder =
+            folder.map_err(|error| TargetError::Refused(format!("{url:?} is not a valid bucket folder: {error}")))?;
+        let bucket =
+            Bucket::open(bucket, access).map_err(|why| TargetError::Refused(format!("{url} cannot be used: {why}")))?;
         Ok(Self { store: Arc::new(bucket.store.clone()), bucket: Some(bucket), folder, url: url.to_owned(), depth: 0 })
     }
 
     /// Writes a small file, reads it and deletes it.
-    pub async fn check(&self) -> Result<Deleted, String> {
+    pub async fn check(&self) -> Result<Deleted, TargetError> {
         let path = self.folder.clone().join(format!("pontoon-{:016x}.tmp", rand::random::<u64>()));
         self.store.put(&path, Bytes::from_static(b"pontoon").into()).await.map_err(|error| self.explain(&error))?;
         let read = async { self.store.get(&path).await?.bytes().await }.await;
         let deleted = self.delete(&path).await;
         if *read.map_err(|error| self.explain(&error))? != *b"pontoon" {
-            return Err(format!("{} returns different data than was stored there", self.url));
+            return Err(TargetError::Content(format!("{} returns different data than was stored there", self.url)));
         }
         deleted
     }
@@ -134,21 +145,21 @@ impl Target {
     }
 
     /// The names of the folders in this one.
-    pub(super) async fn folders(&self) -> Result<Vec<String>, String> {
+    pub(super) async fn folders(&self) -> Result<Vec<String>, TargetError> {
         let listed = self.store.list_with_delimiter(Some(&self.folder)).await;
         let folders = listed.map_err(|error| self.explain(&error))?.common_prefixes;
         Ok(folders.iter().filter_map(|folder| Some(folder.filename()?.to_owned())).collect())
     }
 
     /// Names and sizes, without those in other folders.
-    pub(super) async fn files(&self) -> Result<Vec<(String, u64)>, String> {
+    pub(super) async fn files(&self) -> Result<Vec<(String, u64)>, TargetError> {
         let listed = self.store.list_with_delimiter(Some(&self.folder)).await;
         let files = listed.map_err(|error| self.explain(&error))?.objects.into_iter();
         Ok(files.filter_map(|file| Some((file.location.filename()?.to_owned(), file.size))).collect())
     }
 
     /// The backups there, oldest first; with `cluster`, only those of that cluster.
-    pub async fn list(&self, cluster: Option<&str>) -> Result<Vec<StoredBackup>, String> {
+    pub async fn list(&self, cluster: Option<&str>) -> Result<Vec<StoredBackup>, TargetError> {
         let backup = |(name, size): (String, u64)| {
             let (of, at) = parse_name(&name)?;
             cluster.is_none_or(|cluster| cluster == of).then_some(StoredBackup { at, size, name })
@@ -159,7 +170,7 @@ impl Target {
     }
 
     /// The newest backup of `cluster` there, which may be its latest state.
-    pub(super) async fn newest(&self, cluster: &str) -> Result<Option<Found>, String> {
+    pub(super) async fn newest(&self, cluster: &str) -> Result<Option<Found>, TargetError> {
         let Some(scheduled) = self.list(Some(cluster)).await?.pop() else { return Ok(None) };
         let folder = latest::folder(self, cluster);
         Ok(Some(match folder.list(Some(cluster)).await?.pop().filter(|latest| latest.at > scheduled.at) {
@@ -169,13 +180,13 @@ impl Target {
     }
 
     /// Stores a small file as it is.
-    pub(super) async fn put(&self, name: &str, content: Bytes) -> Result<(), String> {
+    pub(super) async fn put(&self, name: &str, content: Bytes) -> Result<(), TargetError> {
         self.store.put(&self.path(name), content.into()).await.map_err(|error| self.explain(&error))?;
-        self.sync(name).await.map_err(|error| format!("{} cannot be used: {error}", self.url))
+        self.sync(name).await.map_err(|error| TargetError::Refused(format!("{} cannot be used: {error}", self.url)))
     }
 
     /// What [`Self::put`] has stored; `None` if there is no such file.
-    pub(super) async fn get(&self, name: &str) -> Result<Option<Bytes>, String> {
+    pub(super) async fn get(&self, name: &str) -> Result<Option<Bytes>, TargetError> {
         match async { self.store.get(&self.path(name)).await?.bytes().await }.await {
             Ok(content) => Ok(Some(content)),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
@@ -190,7 +201,7 @@ impl Target {
         at: Timestamp,
         bytes: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
         passphrase: SecretString,
-    ) -> Result<StoredBackup, String> {
+    ) -> Result<StoredBackup, TargetError> {
         let name = name_of(cluster, at);
         let size = self.write(&name, bytes, 0, passphrase).await?;
         Ok(StoredBackup { name, at, size })
@@ -203,7 +214,7 @@ impl Target {
         bytes: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
         expected: u64,
         passphrase: SecretString,
-    ) -> Result<u64, String> {
+    ) -> Result<u64, TargetError> {
         let path = self.path(name);
         let (part, bytes) = match self.bucket {
             Some(_) => (part_size(expected), within_parts(bytes, part_size(expected)).boxed()),
@@ -226,7 +237,7 @@ impl Target {
             })();
             (copied, writer.into_inner())
         });
-        let (copied, mut writer) = copying.await.map_err(|error| error.to_string())?;
+        let (copied, mut writer) = copying.await.map_err(|error| TargetError::local(&error))?;
         let stored = match copied {
             Ok(()) => writer.shutdown().await,
             Err(error) => {
@@ -237,8 +248,14 @@ impl Target {
                 Err(error)
             }
         };
-        stored.map_err(|error| format!("nothing was stored in {}: {}", self.url, reason(&error)))?;
-        self.sync(name).await.map_err(|error| format!("{} cannot be used: {error}", self.url))?;
+        stored.map_err(|error| {
+            let message = format!("nothing was stored in {}: {}", self.url, reason(&error));
+            match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+                Some(cause) => self.classified(cause, message),
+                None => TargetError::Local(message),
+            }
+        })?;
+        self.sync(name).await.map_err(|error| TargetError::Refused(format!("{} cannot be used: {error}", self.url)))?;
         Ok(self.store.head(&path).await.map_err(|error| self.explain(&error))?.size)
     }
 
@@ -247,7 +264,7 @@ impl Target {
         &self,
         name: &str,
         passphrase: SecretString,
-    ) -> Result<ReceiverStream<io::Result<Bytes>>, String> {
+    ) -> Result<ReceiverStream<io::Result<Bytes>>, TargetError> {
         let (file, (sender, parts)) = (self.read(name).await?, mpsc::channel(2));
         pontoon_kit::spawn_blocking(move || {
             let copy = || {
@@ -270,18 +287,20 @@ impl Target {
     }
 
     /// Reads a whole backup and checks it.
-    pub async fn verify(&self, name: &str, passphrase: SecretString) -> Result<Contents, String> {
+    pub async fn verify(&self, name: &str, passphrase: SecretString) -> Result<Contents, TargetError> {
         let file = self.read(name).await?;
         let reading = pontoon_kit::spawn_blocking(move || {
             let opened = open_from(file, passphrase).map_err(|error| reason(&error))?;
             verify(opened).map_err(|error| reason(&error))
         });
-        let read = reading.await.map_err(|error| error.to_string())?;
-        read.map_err(|error| format!("the backup {name} in {} cannot be read back: {error}", self.url))
+        let read = reading.await.map_err(|error| TargetError::local(&error))?;
+        read.map_err(|error| {
+            TargetError::Content(format!("the backup {name} in {} cannot be read back: {error}", self.url))
+        })
     }
 
     /// A reader for threads that run no async code.
-    pub async fn read(&self, name: &str) -> Result<impl Read + Send + use<>, String> {
+    pub async fn read(&self, name: &str) -> Result<impl Read + Send + use<>, TargetError> {
         let (store, path) = (self.store.clone(), self.path(name));
         let size = store.head(&path).await.map_err(|error| self.explain(&error))?.size;
         // In parts, because the timeout of a request includes its whole body.
@@ -301,13 +320,13 @@ impl Target {
         if self.bucket.is_some() { Ok(()) } else { pontoon_kit::spawn_blocking(syncing).await? }
     }
 
-    pub async fn remove(&self, name: &str) -> Result<(), String> {
+    pub async fn remove(&self, name: &str) -> Result<(), TargetError> {
         self.delete(&self.path(name)).await.map(drop)
     }
 
-    pub(super) async fn delete(&self, path: &Path) -> Result<Deleted, String> {
+    pub(super) async fn delete(&self, path: &Path) -> Result<Deleted, TargetError> {
         if let Some(bucket) = &self.bucket {
-            return bucket.delete(path).await.map_err(|why| format!("{} cannot be used: {why}", self.url));
+            return bucket.delete(path).await.map_err(|error| error.within(&format!("{} cannot be used", self.url)));
         }
         match self.store.delete(path).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(Deleted::Gone),
@@ -319,8 +338,17 @@ impl Target {
         name.split('/').fold(self.folder.clone(), Path::join)
     }
 
-    pub(super) fn explain(&self, error: &object_store::Error) -> String {
-        format!("{} cannot be used: {}", self.url, reason(error))
+    pub(super) fn explain(&self, error: &object_store::Error) -> TargetError {
+        self.classified(error, format!("{} cannot be used: {}", self.url, reason(error)))
+    }
+
+    fn classified(&self, error: &object_store::Error, message: String) -> TargetError {
+        match error {
+            object_store::Error::NotFound { .. } => TargetError::Content(message),
+            // The library has no variant for timeouts and for the errors of a server. Those of a folder do not pass by themselves.
+            object_store::Error::Generic { .. } if self.bucket.is_some() => TargetError::Unavailable(message),
+            _ => TargetError::Refused(message),
+        }
     }
 }
 

@@ -8,9 +8,8 @@ use pontoon_core::command::NoteBackup;
 use pontoon_kit::{CancellationToken, next_tick};
 use pontoon_model::{BackupsRow, StoredBackup, Timestamp, Trouble};
 
-use super::{Source, Target, stream, superfluous};
+use super::{Source, Target, TargetError, stream, superfluous};
 use crate::blobs::{BlobStore, Fetcher};
-use crate::causes::with_causes;
 use crate::leader::{LeaderTask, Term};
 use crate::sealing::SealingKeys;
 
@@ -53,7 +52,10 @@ impl BackupMaker {
             Err(error) => {
                 tracing::warn!(%error, "no backup of the cluster was stored; trying again");
                 let failures = row.progress.trouble.as_ref().map_or(0, |trouble| trouble.failures) + 1;
-                NoteBackup { stored: None, trouble: Some(Trouble { failures, error, at: self.feed.now() }) }
+                NoteBackup {
+                    stored: None,
+                    trouble: Some(Trouble { failures, error: error.to_string(), at: self.feed.now() }),
+                }
             }
         };
         match self.proposer.propose(noted.into()).await {
@@ -63,12 +65,13 @@ impl BackupMaker {
         }
     }
 
-    async fn make(&self, row: &BackupsRow) -> Result<StoredBackup, String> {
+    async fn make(&self, row: &BackupsRow) -> Result<StoredBackup, TargetError> {
         let (target, passphrase) = Target::with_passphrase(&row.target, &self.sealing)?;
         let (state, at) = (self.feed.snapshot(), self.feed.now());
         let target = target.place_of(&state.backup_writer().folder);
         let bundles = row.target.bundles.then(|| (self.store.clone(), self.fetcher.clone()));
-        let source = Source::new(state, &self.sealing, bundles, PATIENCE).map_err(|error| with_causes(&error))?;
+        let source =
+            Source::new(state, &self.sealing, bundles, PATIENCE).map_err(|error| TargetError::local(&error))?;
         let cluster = source.cluster.clone();
         let stored = self.store(&target, source, at, passphrase).await?;
         if let Err(error) = remove_old(&target, &cluster, at).await {
@@ -84,20 +87,22 @@ impl BackupMaker {
         source: Source,
         at: Timestamp,
         passphrase: SecretString,
-    ) -> Result<StoredBackup, String> {
+    ) -> Result<StoredBackup, TargetError> {
         let cluster = source.cluster.clone();
         let bytes = stream(source, (), self.stopping.clone());
         let stored = target.store(&cluster, at, bytes, passphrase.clone()).await?;
         if let Err(error) = target.verify(&stored.name, passphrase).await {
             // It must not be taken for a good one.
-            let removed = target.remove(&stored.name).await;
-            return Err(removed.err().map_or(error.clone(), |why| format!("{error}; and it is still there: {why}")));
+            return Err(match target.remove(&stored.name).await {
+                Ok(()) => error,
+                Err(why) => why.within(&format!("{error}; and it is still there")),
+            });
         }
         Ok(stored)
     }
 }
 
-async fn remove_old(target: &Target, cluster: &str, now: Timestamp) -> Result<(), String> {
+async fn remove_old(target: &Target, cluster: &str, now: Timestamp) -> Result<(), TargetError> {
     let all = target.list(Some(cluster)).await?;
     for backup in superfluous(&all, now) {
         target.remove(&backup.name).await?;

@@ -11,8 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use super::task::CHECK_EVERY;
 use super::writers::MARK_EVERY;
-use super::{Target, probe};
-use crate::causes::with_causes;
+use super::{Target, TargetError, probe};
 use crate::data::volumes::Copier;
 use crate::leader::{LeaderTask, Term};
 
@@ -60,7 +59,10 @@ impl TargetWatcher {
             losses: Default::default(),
         };
         let checked = timeout(ROUND_TIMEOUT, self.check(state, row, cluster, &mut note)).await;
-        note.findings.error = checked.unwrap_or_else(|_| Err(format!("{} does not respond", row.target.url))).err();
+        note.findings.error = match checked {
+            Ok(checked) => checked.err().map(|error| error.to_string()),
+            Err(_) => Some(format!("{} does not respond", row.target.url)),
+        };
         note
     }
 
@@ -71,9 +73,9 @@ impl TargetWatcher {
         row: &BackupsRow,
         cluster: &str,
         note: &mut NoteTargetCheck,
-    ) -> Result<(), String> {
+    ) -> Result<(), TargetError> {
         let (copier, url, own, now) = (&self.0, &row.target.url, state.backup_writer(), self.0.feed.now());
-        let access = Target::access(&row.target, &copier.sealing).map_err(|error| with_causes(&error))?;
+        let access = Target::access(&row.target, &copier.sealing).map_err(|error| TargetError::local(&error))?;
         let target = Target::open(url, &access)?;
         target.mark(cluster, own, now).await?;
         note.findings.unshared = probe::ask(copier.own, &copier.peers.others(), url, &access).await?;

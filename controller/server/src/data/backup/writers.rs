@@ -9,7 +9,7 @@ use pontoon_model::{BackupWriter, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::target::parse_name;
-use super::{Found, Target};
+use super::{Found, Target, TargetError};
 
 /// How often a cluster renews its marker.
 pub(super) const MARK_EVERY: Duration = Duration::from_secs(5 * 60);
@@ -54,9 +54,9 @@ fn marker_prefix(cluster: &str) -> String {
 
 impl Target {
     /// Tells other clusters, and a later restore, that `own` runs now.
-    pub(super) async fn mark(&self, cluster: &str, own: &BackupWriter, now: Timestamp) -> Result<(), String> {
+    pub(super) async fn mark(&self, cluster: &str, own: &BackupWriter, now: Timestamp) -> Result<(), TargetError> {
         let marker = Marker { written_at: now, took_over_at: own.took_over_at };
-        let content = serde_json::to_vec(&marker).map_err(|error| error.to_string())?;
+        let content = serde_json::to_vec(&marker).map_err(|error| TargetError::local(&error))?;
         self.place_of(&own.folder).put(&format!("{}{}", marker_prefix(cluster), own.since.0), content.into()).await
     }
 
@@ -66,7 +66,7 @@ impl Target {
         cluster: &str,
         own: &BackupWriter,
         now: Timestamp,
-    ) -> Result<Vec<Writer>, String> {
+    ) -> Result<Vec<Writer>, TargetError> {
         let mut writers = Vec::new();
         for folder in self.places().await? {
             writers.extend(self.writers_in(&folder, cluster).await?);
@@ -81,25 +81,25 @@ impl Target {
         cluster: &str,
         own: &BackupWriter,
         passphrase: SecretString,
-    ) -> Result<(), String> {
+    ) -> Result<(), TargetError> {
         let Some(newest) = self.place_of(&own.folder).newest(cluster).await? else { return Ok(()) };
         if self.writers_in(&own.folder, cluster).await?.iter().any(|writer| writer.since == Some(own.since)) {
             return Ok(());
         }
         let file = newest.folder.read(&newest.name).await?;
         let opens = pontoon_kit::spawn_blocking(move || open_from(file, passphrase).is_ok()).await;
-        if opens.map_err(|error| error.to_string())? {
+        if opens.map_err(|error| TargetError::local(&error))? {
             return Ok(());
         }
-        Err(format!(
+        Err(TargetError::Content(format!(
             "{} has backups of another cluster named {cluster}, which this one would delete; choose another folder, or bring that \
              cluster back with `pontoon restore`",
             self.url()
-        ))
+        )))
     }
 
     /// The newest backup to restore. If several clusters have written here, `writer` must name one, unless one has taken over.
-    pub async fn find(&self, writer: Option<&str>) -> Result<Found, String> {
+    pub async fn find(&self, writer: Option<&str>) -> Result<Found, TargetError> {
         let (cluster, folders) = self.only_cluster().await?;
         let mut writers = Vec::new();
         for folder in &folders {
@@ -120,14 +120,17 @@ impl Target {
                     self.url()
                 ),
             };
-            return Err(format!("{what}. Name the one to restore:\n{}", writers.iter().map(line).collect::<String>()));
+            return Err(TargetError::Content(format!(
+                "{what}. Name the one to restore:\n{}",
+                writers.iter().map(line).collect::<String>()
+            )));
         };
         let newest = self.place_of(&chosen.folder).newest(&cluster).await?;
-        newest.ok_or_else(|| format!("there is no backup in {}", self.url()))
+        newest.ok_or_else(|| TargetError::Content(format!("there is no backup in {}", self.url())))
     }
 
     /// The name of the one cluster with backups here, and the places that have some.
-    async fn only_cluster(&self) -> Result<(String, Vec<String>), String> {
+    async fn only_cluster(&self) -> Result<(String, Vec<String>), TargetError> {
         let (mut clusters, mut folders, mut example) = (BTreeSet::new(), Vec::new(), String::new());
         for folder in self.places().await? {
             let place = self.place_of(&folder);
@@ -139,18 +142,18 @@ impl Target {
             }
         }
         match &Vec::from_iter(clusters)[..] {
-            [] => Err(format!("there is no backup in {}", self.url())),
+            [] => Err(TargetError::Content(format!("there is no backup in {}", self.url()))),
             [cluster] => Ok((cluster.clone(), folders)),
-            several => Err(format!(
+            several => Err(TargetError::Content(format!(
                 "{} has backups of several clusters ({}); name one backup, for example {example}",
                 self.url(),
                 several.join(", ")
-            )),
+            ))),
         }
     }
 
     /// The folders of all writers, beginning with the empty one.
-    async fn places(&self) -> Result<Vec<String>, String> {
+    async fn places(&self) -> Result<Vec<String>, TargetError> {
         let mut folders = self.folders().await?;
         folders.retain(|name| name.starts_with(BackupWriter::RESTORED));
         folders.push(String::new());
@@ -159,14 +162,15 @@ impl Target {
     }
 
     /// More than one only if two clusters have taken the same place.
-    async fn writers_in(&self, folder: &str, cluster: &str) -> Result<Vec<Writer>, String> {
+    async fn writers_in(&self, folder: &str, cluster: &str) -> Result<Vec<Writer>, TargetError> {
         let (place, prefix) = (self.place_of(folder), marker_prefix(cluster));
         let mut writers = Vec::new();
         for (name, _) in place.files().await? {
             let Some(since) = name.strip_prefix(&prefix).and_then(|since| since.parse().ok()) else { continue };
             let Some(content) = place.get(&name).await? else { continue };
-            let Marker { written_at, took_over_at } = serde_json::from_slice(&content)
-                .map_err(|error| format!("{name} in {} is damaged: {error}; delete that file", place.url()))?;
+            let Marker { written_at, took_over_at } = serde_json::from_slice(&content).map_err(|error| {
+                TargetError::Content(format!("{name} in {} is damaged: {error}; delete that file", place.url()))
+            })?;
             let since = Some(Timestamp(since));
             writers.push(Writer { folder: folder.to_owned(), since, wrote_at: written_at, took_over_at });
         }
@@ -218,7 +222,8 @@ mod tests {
 
     /// The folder from which a restore reads.
     async fn found(target: &Target, writer: Option<&str>) -> Result<String, String> {
-        target.find(writer).await.map(|found| found.folder.url().replace(target.url(), ""))
+        let found = target.find(writer).await.map_err(|error| error.to_string())?;
+        Ok(found.folder.url().replace(target.url(), ""))
     }
 
     #[tokio::test]
@@ -269,7 +274,7 @@ mod tests {
             async |passphrase: &str| target.check_place_is_free("home", &own, passphrase.to_owned().into()).await;
         assert_eq!(check("new").await, Ok(()));
         back_up(&target, &own, minute(0)).await;
-        assert!(check("new").await.unwrap_err().contains("another cluster named home"));
+        assert!(check("new").await.unwrap_err().to_string().contains("another cluster named home"));
         assert_eq!(check("secret").await, Ok(()));
         target.mark("home", &own, minute(1)).await.unwrap();
         assert_eq!(check("new").await, Ok(()), "after `backups off`, a cluster has a new passphrase");

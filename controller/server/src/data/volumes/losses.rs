@@ -7,7 +7,7 @@ use pontoon_model::{AppName, ChunkSeries, Copies, Location, Loss, Place, VolumeS
 use pontoon_proto::volumes::{FileKind, RepositoryFile};
 
 use super::{Copier, chunks};
-use crate::data::backup::Target;
+use crate::data::backup::{Target, TargetError};
 
 /// The paths of the files in the target.
 type Files = BTreeSet<String>;
@@ -20,7 +20,7 @@ impl Copier {
         state: &State,
         target: &Target,
         url: &str,
-    ) -> Result<BTreeMap<AppName, BTreeMap<u32, Option<Loss>>>, String> {
+    ) -> Result<BTreeMap<AppName, BTreeMap<u32, Option<Loss>>>, TargetError> {
         let (place, mut changed) = (Place::Storage(url.to_owned()), BTreeMap::<_, BTreeMap<_, _>>::new());
         for row in state.copies() {
             let locate = |series: &ChunkSeries, number| chunks::location(state, &row.app, series, number);

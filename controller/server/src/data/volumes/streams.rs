@@ -34,7 +34,7 @@ impl Copier {
             }
             Place::Storage(url) => {
                 let (target, passphrase) = self.target(url)?;
-                target.write(path, data, expected, passphrase).await.map_err(io::Error::other)?;
+                target.write(path, data, expected, passphrase).await?;
             }
         }
         Ok(sum())
@@ -45,7 +45,7 @@ impl Copier {
             Place::Host(host) => self.tunnels.open(host, Transfer::Read { folder: path.clone() }).await?.into_bytes(),
             Place::Storage(url) => {
                 let (target, passphrase) = self.target(url)?;
-                target.decrypted(path, passphrase).await.map_err(io::Error::other)?.boxed()
+                target.decrypted(path, passphrase).await?.boxed()
             }
         })
     }
