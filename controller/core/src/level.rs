@@ -108,3 +108,6 @@ pub const DATA_FOLDERS: u32 = 6;
 
 /// From this level on there are stored operations.
 pub const OPERATIONS: u32 = 6;
+
+/// From this level on, what a compose file overrides of an image is a setting of the release, not a variable.
+pub const RELEASE_OVERRIDES: u32 = 6;

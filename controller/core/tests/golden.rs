@@ -1114,7 +1114,9 @@ fn golden_bytes_of_every_row() {
         settings: ReleaseSettings::default(),
     };
     row_at(&mut text, "Release", &release, 1);
-    row(&mut text, "Release", &Release { settings: settings(), ..release });
+    row(&mut text, "Release", &Release { settings: settings(), ..release.clone() });
+    let with_overrides = ReleaseSettings { overrides: Some("{}".into()), ..settings() };
+    row(&mut text, "Release of level 6", &Release { settings: with_overrides, ..release });
     let servo = Servo {
         id: ServoId(3),
         app: app.clone(),

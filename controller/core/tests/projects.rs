@@ -354,3 +354,54 @@ fn a_group_with_a_grant_waits_for_its_host() {
     lose(&mut world, "c");
     assert_eq!((home(&world), hosts(&world, "a").len(), hosts(&world, "b").len()), (name("c"), 0, 0));
 }
+
+#[test]
+fn overrides_follow_their_release_from_a_variable_into_its_settings_and_to_a_new_sealing_key() {
+    let (mut world, app) = (world(), app("a"));
+    let overrides = |command: &str| Overrides { command: Some(vec![command.into()]), ..Default::default() }.to_value();
+    let live = |world: &World| world.state.live_release(&app).unwrap().overrides().cloned().unwrap();
+    let mut compose = service("a");
+    compose.settings.build_env.insert(Runtime::DOCKERFILE.into(), Runtime::COMPOSE_DOCKERFILE.into());
+
+    // As a controller below level 6 deploys it.
+    let mut plan = compose.plan("1");
+    let ServiceAction::Deploy(both) = &mut plan.action else { unreachable!() };
+    both.1.env.insert(Overrides::VARIABLE.into(), Secret(overrides("old")));
+    both.1.deployed.variables.insert(Overrides::VARIABLE.into());
+    let (variables, local_variables, copies, template) = Default::default();
+    let services = [("a".to_owned(), plan)].into();
+    world
+        .apply(DeployProject {
+            project: name("shop"),
+            is_group: true,
+            services,
+            variables,
+            local_variables,
+            copies,
+            template,
+        })
+        .unwrap();
+    finish_builds(&mut world, "none");
+    world.converge();
+    assert_eq!(live(&world).0, overrides("old"));
+
+    compose.settings.overrides = Some(Secret(overrides("new")));
+    deploy(&mut world, &[compose], "2");
+    assert_eq!(live(&world).0, overrides("new"));
+    assert!(!world.state.app(&app).unwrap().env.contains_key(Overrides::VARIABLE));
+
+    world.apply(RollbackFiles { app: app.clone(), to: Some(ReleaseNumber(1)) }).unwrap();
+    world.converge();
+    assert_eq!(live(&world).0, overrides("old"));
+
+    let key = SealingKeyId(1);
+    world.apply(AdoptSealingKey { follows: None, id: key }).unwrap();
+    let reseal = |(place, from): (SecretPlace, &Secret)| Resealed {
+        place,
+        from: from.clone(),
+        to: Secret::sealed(key, &[&[0; Secret::SEAL], from.0.as_bytes()].concat()),
+    };
+    let values = world.state.secrets().map(reseal).collect();
+    world.apply(Reseal { values }).unwrap();
+    assert!(live(&world).is_sealed() && world.state.secrets().all(|(_, secret)| secret.is_sealed()));
+}

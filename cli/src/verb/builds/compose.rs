@@ -125,7 +125,7 @@ pub(super) fn dry_run(format: Format, args: DeployArgs) -> anyhow::Result<()> {
         }
     }
     let plan = |service @ Service { name, app, image, manifest, .. }: &Service| {
-        let variables: Vec<_> = service.variables().into_keys().collect();
+        let variables: Vec<_> = service.variables().keys().collect();
         json!({ "service": name, "app": app, "dockerfile": image.dockerfile, "manifest": manifest, "variables": variables })
     };
     let row = |service: &Service| {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use pontoon_model::{
-    AcmeAccount, AcmeRow, App, AuthorityRow, Build, Certificate, EdgeKeys, Release, SealingKey, Secret, SecretPlace,
-    UndoRow,
+    AcmeAccount, AcmeRow, App, AppName, AuthorityRow, Build, Certificate, EdgeKeys, Overrides, Release, SealingKey,
+    Secret, SecretPlace, UndoRow,
 };
 
 use super::commands::{AdoptSealingKey, Reseal, Resealed, RetireSealingKey};
@@ -58,6 +58,20 @@ impl State {
         Ok(Reply::Done)
     }
 
+    fn reseal_overrides(&mut self, app: &AppName, from: &Secret, to: &Secret) {
+        let releases = self.releases(app).filter(|release| release.settings.overrides.as_ref() == Some(from));
+        for mut release in releases.map(|release| Release::clone(release)).collect::<Vec<_>>() {
+            release.settings.overrides = Some(to.clone());
+            self.put_release(release);
+        }
+        let builds =
+            self.builds.values().filter(|build| build.app == *app && build.settings.overrides.as_ref() == Some(from));
+        for mut build in builds.map(|build| Build::clone(build)).collect::<Vec<_>>() {
+            build.settings.overrides = Some(to.clone());
+            self.put_build(build);
+        }
+    }
+
     fn reseal_one(&mut self, Resealed { place, from, to }: &Resealed) {
         match place {
             SecretPlace::Env { app: name, name: variable } => {
@@ -99,6 +113,9 @@ impl State {
                     let mut release = Release::clone(&release);
                     release.env.insert(variable.clone(), to.clone());
                     self.put_release(release);
+                }
+                if variable == Overrides::VARIABLE {
+                    self.reseal_overrides(name, from, to);
                 }
             }
             SecretPlace::Certificate(fingerprint) => {

@@ -14,7 +14,7 @@ use crate::apps::data_folders;
 use crate::apps::lifecycle::nothing_live;
 use crate::apps::side_release::has_own_variables;
 use crate::apps::undo::{difference, patch};
-use crate::level::{CAREFUL_DEPLOYS, DATA_FOLDERS, UNDO, WAKING_RELEASES};
+use crate::level::{CAREFUL_DEPLOYS, DATA_FOLDERS, RELEASE_OVERRIDES, UNDO, WAKING_RELEASES};
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::planner::op::Op;
 use crate::scaling::autoscale::check_rules;
@@ -52,6 +52,9 @@ impl State {
             super::deploys::keep_small(&mut settings);
         }
         self.check_settings(&app, &settings)?;
+        if let Some(overrides) = &settings.overrides {
+            self.check_secret(overrides)?;
+        }
         let mut generated = std::mem::take(&mut settings.generated_env);
         generated.retain(|name, _| !app.env.contains_key(name));
         if !generated.is_empty() {
@@ -258,6 +261,10 @@ impl State {
         }
         let mut release = Release { created_at: self.header.time, env, reason, ..Release::clone(&of) };
         release.settings.preview = None;
+        if self.header.feature_level >= RELEASE_OVERRIDES && release.overrides().is_none() {
+            // `of` may hold them in a variable that the app no longer has.
+            release.settings.overrides = of.overrides().cloned();
+        }
         Ok(self.make_release(app, release))
     }
 

@@ -21,6 +21,7 @@ impl State {
             initial_scale: build.as_ref().map(|build| build.settings.initial_scale.clone()).unwrap_or_default(),
             preview: None,
             canary: None,
+            overrides: None,
             ..original.settings.clone()
         };
         if let Some(version) = &settings.version {
@@ -32,7 +33,7 @@ impl State {
         let (id, created_at) = (BuildId(self.next_id()), self.header.time);
         // It keeps the source, in case a host of another architecture needs a build of its own.
         if let Some(build) = build {
-            let settings = ReleaseSettings { preview: None, ..build.settings.clone() };
+            let settings = ReleaseSettings { preview: None, overrides: None, ..build.settings.clone() };
             self.put_build(Build { id, app: name.clone(), created_at, settings, ..Build::clone(&build) });
         }
         let (env, reason) = (app.env.clone(), ReleaseReason::Deploy { build: id });

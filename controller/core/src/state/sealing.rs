@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pontoon_model::{SealingKeyId, Secret, SecretPlace};
+use pontoon_model::{Overrides, SealingKeyId, Secret, SecretPlace};
 
 use super::State;
 
@@ -19,6 +19,10 @@ impl State {
         let environments = apps.chain(releases).chain(previews).chain(steps).flat_map(|(app, env)| {
             env.iter().map(|(name, value)| (SecretPlace::Env { app: app.clone(), name: name.clone() }, value))
         });
+        let settings = self.releases.values().map(|release| (&release.app, &release.settings));
+        let settings = settings.chain(self.builds.values().map(|build| (&build.app, &build.settings)));
+        let overrides =
+            settings.filter_map(|(app, settings)| Some((Overrides::place(app), settings.overrides.as_ref()?)));
         let previous = self.undo.values().flat_map(|row| {
             let place = |name: &String| SecretPlace::Env { app: row.app.clone(), name: name.clone() };
             row.undo.env.iter().filter_map(move |(name, value)| Some((place(name), value.as_ref()?)))
@@ -59,6 +63,7 @@ impl State {
             .filter_map(|user| Some((SecretPlace::Totp { user: user.email.clone() }, &user.totp.as_ref()?.secret)));
         let of_provider = self.sign_in.provider.iter().map(|row| (SecretPlace::IdentityProvider, &row.client_secret));
         environments
+            .chain(overrides)
             .chain(of_users)
             .chain(of_provider)
             .chain(of_git)

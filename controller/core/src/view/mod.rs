@@ -116,8 +116,10 @@ fn servo_spec<E>(
     env.retain(|name, _| !release.settings.build_secrets.values().any(|secret| secret == name));
     let mut overrides = Overrides::default();
     if state.project_of(&servo.app).is_some() {
-        // It stays in the app if another source is deployed there.
-        overrides = Some(Overrides::take_from(&mut env)).filter(|_| release.is_compose_service()).unwrap_or_default();
+        env.remove(Overrides::VARIABLE);
+        if let Some(sealed) = release.overrides() {
+            overrides = Overrides::from_value(&open(&Overrides::place(&servo.app), sealed)?);
+        }
     }
     env.extend(overrides.env);
     for (key, value) in [

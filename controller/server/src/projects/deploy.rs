@@ -214,7 +214,7 @@ fn describe(state: &State, wanted: &Wanted, plan: &Plan) -> ProjectPlan {
         PlannedService {
             name: service.name.clone(),
             app: service.app.clone(),
-            changes: plan.changes[&service.name].clone(),
+            changes: plan.changes[&service.name].iter().map(ToString::to_string).collect(),
             url: service.is_web().then(|| url.unwrap_or_else(|| convert::url_of_app(state, &service.app))),
         }
     };

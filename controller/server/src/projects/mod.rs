@@ -5,6 +5,7 @@ mod catalogues;
 pub(crate) mod clone;
 mod convert;
 mod deploy;
+mod difference;
 pub(crate) mod handlers;
 pub(crate) mod members;
 mod plan;

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_core::command::{BuildSource, ServiceAction, ServicePlan};
-use pontoon_core::{State, check_env_value};
+use pontoon_core::{State, check_env_value, level};
 use pontoon_model::{
-    App, Completion, Deployed, Digest, Grant, Overrides, ProjectName, Scale, ServiceChange, ServoStatus, VolumeSettings,
+    App, Completion, Deployed, Digest, Grant, Overrides, ProjectName, Scale, Secret, ServiceChange, VolumeSettings,
 };
 use pontoon_source::Detected;
 use pontoon_source::compose::{Project, Service, grant_command};
 
-use super::convert::has_finished;
 use super::deploy::{Source, Wanted};
+use super::difference::{self, Difference, deployed};
 use crate::apps::env::place;
 use crate::apps::releases::removes_web;
 use crate::apps::scale::set_scale;
@@ -24,34 +24,57 @@ const START_RETRIES: u32 = 6;
 /// Both by service.
 pub(super) struct Plan {
     pub(super) services: BTreeMap<String, ServicePlan>,
-    /// For people. A service without any is not deployed.
-    pub(super) changes: BTreeMap<String, Vec<String>>,
+    pub(super) changes: BTreeMap<String, Vec<Difference>>,
 }
 
 impl Plan {
     pub(super) fn new(cluster: &Cluster, state: &State, wanted: &Wanted, sources: &[Source]) -> ApiResult<Self> {
-        let (mut changes, mut steps) = (BTreeMap::<String, Vec<String>>::new(), Vec::new());
+        let mut changes = BTreeMap::<String, Vec<Difference>>::new();
+        let mut planned = Vec::new();
         for (service, source) in wanted.project.services.iter().zip(sources) {
             check_app(state, &wanted.project, service, &source.detected)?;
             check_renamed(state, wanted, service)?;
-            let change =
-                change_of(cluster, state, wanted, service, source).map_err(|error| error.within(&service.name))?;
-            let mut own = differences(state, service, &change);
-            own.extend((wanted.pulls && own.is_empty()).then(|| "its image is pulled again".into()));
-            let is_deployed = |name: &String| changes.get(name).is_some_and(|changes| !changes.is_empty());
-            let needed = service.needs.iter().find(|(name, need)| need.restarts && is_deployed(name));
-            own.extend(needed.filter(|_| own.is_empty()).map(|(name, _)| format!("restarts with {name}")));
-            steps.push((service, source, Some(change).filter(|_| !own.is_empty())));
+            let within = |error: ApiError| error.within(&service.name);
+            let mut change = change_of(cluster, state, wanted, service, source).map_err(within)?;
+            let overrides = seal_overrides(cluster, state, service).map_err(within)?;
+            let mut own = difference::find(state, service, &change, overrides.as_ref());
+            if own.is_empty() {
+                let is_deployed = |name: &String| changes.get(name).is_some_and(|changes| !changes.is_empty());
+                if wanted.pulls {
+                    own.push(Difference::PulledAgain);
+                } else if let Some((name, _)) =
+                    service.needs.iter().find(|(name, need)| need.restarts && is_deployed(name))
+                {
+                    own.push(Difference::RestartsWith(name.clone()));
+                }
+            }
+            let mut action = ServiceAction::Keep;
+            if !own.is_empty() {
+                let mut build = build(service, source, wanted.pulls);
+                if state.feature_level() >= level::RELEASE_OVERRIDES {
+                    build.settings.overrides = overrides;
+                } else if let Some(overrides) = overrides {
+                    change.env.insert(Overrides::VARIABLE.to_owned(), overrides);
+                    change.deployed.variables.insert(Overrides::VARIABLE.to_owned());
+                }
+                action = ServiceAction::Deploy(Box::new((build, change)));
+            }
+            planned.push((service, action));
             changes.insert(service.name.clone(), own);
         }
-        let starts_many = steps.iter().filter(|(_, _, change)| change.is_some()).count() > 1;
-        let planned = steps.into_iter().map(|(service, source, change)| {
-            let retries = if starts_many && service.completion != Completion::Always { START_RETRIES } else { 0 };
-            let action = change
-                .map(|change| ServiceAction::Deploy(Box::new((build(service, source, retries, wanted.pulls), change))));
+        let starts_many = changes.values().filter(|own| !own.is_empty()).count() > 1;
+        let planned = planned.into_iter().map(|(service, mut action)| {
+            if starts_many
+                && service.completion != Completion::Always
+                && let ServiceAction::Deploy(both) = &mut action
+            {
+                both.0.settings.start_retries = START_RETRIES;
+            }
             let domains = wanted.domains.get(&service.name).cloned().unwrap_or_default();
-            let (app, aliases) = (service.app.clone(), service.aliases.clone());
-            (service.name.clone(), ServicePlan { app, aliases, domains, action: action.unwrap_or(ServiceAction::Keep) })
+            (
+                service.name.clone(),
+                ServicePlan { app: service.app.clone(), aliases: service.aliases.clone(), domains, action },
+            )
         });
         let managed = wanted.postgres.iter().map(|postgres| {
             let (app, aliases) = (postgres.app.clone(), postgres.aliases.clone());
@@ -109,13 +132,23 @@ fn check_renamed(state: &State, wanted: &Wanted, service: &Service) -> ApiResult
     Ok(())
 }
 
-fn build(service: &Service, source: &Source, start_retries: u32, pulls: bool) -> BuildSource {
+fn build(service: &Service, source: &Source, pulls: bool) -> BuildSource {
     let build_memory = Some(source.detected.build_memory());
     let Detected { language, processes, health, settings, .. } = source.detected.clone();
     // Not in its source, or the next deploy would find that changed.
     let runtime = Some(settings.runtime_of(language).refreshed(pulls.then_some("pull")));
-    let settings = Box::new(pontoon_model::ReleaseSettings { build_memory, start_retries, runtime, ..settings });
+    let settings = Box::new(pontoon_model::ReleaseSettings { build_memory, runtime, ..settings });
     BuildSource { app: service.app.clone(), source: source.blob, language, processes, health, settings, beside: None }
+}
+
+fn seal_overrides(cluster: &Cluster, state: &State, service: &Service) -> ApiResult<Option<Secret>> {
+    if *service.overrides() == Overrides::default() {
+        return Ok(None);
+    }
+    let value = service.overrides().to_value();
+    check_env_value(Overrides::VARIABLE, &value)?;
+    let known = state.live_release(&service.app).and_then(|live| live.overrides());
+    Ok(Some(cluster.sealing.seal_like(state.trust(), &Overrides::place(&service.app), &value, known)?))
 }
 
 fn change_of(
@@ -125,7 +158,8 @@ fn change_of(
     service: &Service,
     source: &Source,
 ) -> ApiResult<ServiceChange> {
-    let (app, variables) = (state.app(&service.app), service.variables());
+    let app = state.app(&service.app);
+    let variables = service.variables();
     let seal = |(name, value): (&String, &String)| {
         check_env_value(name, value)?;
         let known = app.and_then(|app| app.env.get(name));
@@ -148,7 +182,7 @@ fn change_of(
         scale,
         deployed: Deployed {
             image: service.image.description.clone(),
-            variables: variables.into_keys().collect(),
+            variables: variables.keys().cloned().collect(),
             fingerprint: Digest::of(fingerprint.as_bytes()),
             bundle: None,
         },
@@ -159,45 +193,6 @@ fn change_of(
 fn scale_now<'a>(state: &'a State, service: &Service) -> Option<&'a Scale> {
     let is_live = state.live_release(&service.app).is_some_and(|live| live.processes.contains_key(&service.process));
     state.app(&service.app)?.scale.get(&service.process).filter(|scale| is_live || scale.count.total() > 0)
-}
-
-fn deployed<'a>(state: &'a State, service: &Service) -> Option<&'a Deployed> {
-    state.project_of(&service.app)?.services.get(&service.name)?.deployed.as_ref()
-}
-
-fn differences(state: &State, service: &Service, change: &ServiceChange) -> Vec<String> {
-    let new = &change.deployed;
-    let (Some(app), Some(live)) = (state.app(&service.app), state.live_release(&service.app)) else {
-        return vec![format!("new: {}", new.image)];
-    };
-    let Some(old) = deployed(state, service) else { return vec![format!("joins the project: {}", new.image)] };
-    let mut found = Vec::new();
-    if old.image != new.image {
-        found.push(format!("image: {} -> {}", old.image, new.image));
-    } else if old.fingerprint != new.fingerprint {
-        found.push("its files or settings".into());
-    } else if old.bundle != Some(live.bundle.digest) {
-        found.push(format!("{} is not what its last deploy has built", live.number));
-    }
-    let differs = |name: &&String| [&app.env, &live.env].iter().any(|env| env.get(*name) != change.env.get(*name));
-    let (overrides, names): (Vec<_>, Vec<_>) = old
-        .variables
-        .union(&new.variables)
-        .filter(differs)
-        .map(String::as_str)
-        .partition(|name| *name == Overrides::VARIABLE);
-    found.extend((!names.is_empty()).then(|| format!("variables: {}", names.join(", "))));
-    found.extend(overrides.first().map(|_| "its command, health check or variables".into()));
-    let shown = |scale: &Scale| format!("{} x {}, {} CPUs", scale.count.total(), scale.size.memory, scale.size.cpu);
-    let scale = app.scale_of(&change.process);
-    found.extend((scale != change.scale).then(|| format!("scale: {} -> {}", shown(&scale), shown(&change.scale))));
-    // As `docker compose up` does.
-    let has_exited = || state.servos_of(&service.app).any(|servo| matches!(servo.status, ServoStatus::Exited(_)));
-    let is_job = change.process == pontoon_model::ProcessName::release()
-        || has_finished(state, &service.app)
-        || service.completion == Completion::Always && has_exited();
-    found.extend((is_job && found.is_empty()).then(|| "runs again".into()));
-    found
 }
 
 /// The commands that grant what the services lack.

@@ -51,6 +51,15 @@ impl Release {
         self.settings.build_env.get(Runtime::DOCKERFILE).is_some_and(|path| path == Runtime::COMPOSE_DOCKERFILE)
     }
 
+    /// The sealed [`crate::Overrides`] of a compose service.
+    pub fn overrides(&self) -> Option<&Secret> {
+        if !self.is_compose_service() {
+            // The variable stays in the app if another source is deployed there.
+            return None;
+        }
+        self.settings.overrides.as_ref().or_else(|| self.env.get(crate::Overrides::VARIABLE))
+    }
+
     /// Whether a port or a health command shows when a servo of this process type is ready.
     pub fn has_health_check(&self, process: &ProcessName) -> bool {
         let has_command = self.settings.health_command.is_some() && self.main_process() == Some(process);

@@ -146,6 +146,9 @@ pub struct ReleaseSettings {
     /// Where the app means to keep files, by its source and its image's `VOLUME`. `None` if these get neither a volume nor a warning.
     #[since(6)]
     pub data_folders: Option<BTreeSet<String>>,
+    /// Of a compose service: its sealed [`crate::Overrides`].
+    #[since(6)]
+    pub overrides: Option<Secret>,
 }
 
 /// A canary that gets a larger share of the requests in steps, and goes live after the last one, as long as it does no worse than the

@@ -1,9 +1,10 @@
-//! What a compose file overrides of an image and may contain passwords. It is kept in one variable of the app, so it is sealed, and
-//! each release has its own.
+//! What a compose file overrides of an image. It may contain passwords, so a release holds it sealed.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+
+use crate::{AppName, SecretPlace};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -20,14 +21,20 @@ pub struct Overrides {
 }
 
 impl Overrides {
+    /// Releases made below feature level 6 hold it in this variable.
     pub const VARIABLE: &str = "COMPOSE_OVERRIDES";
+
+    /// The place of that variable, so that a value stays valid when it moves from there into a release's settings.
+    pub fn place(app: &AppName) -> SecretPlace {
+        SecretPlace::Env { app: app.clone(), name: Self::VARIABLE.to_owned() }
+    }
 
     pub fn to_value(&self) -> String {
         serde_json::to_string(self).expect("it has only text")
     }
 
-    /// Only a deploy of the project can set the variable, so it is always valid.
-    pub fn take_from(env: &mut BTreeMap<String, String>) -> Self {
-        env.remove(Self::VARIABLE).and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
+    /// Only a deploy of the project stores the value, so it is always valid.
+    pub fn from_value(value: &str) -> Self {
+        serde_json::from_str(value).unwrap_or_default()
     }
 }

@@ -146,10 +146,12 @@ impl Service {
     }
 
     /// The variables of its app.
-    pub fn variables(&self) -> Values {
-        let overrides = (self.overrides != Overrides::default())
-            .then(|| (Overrides::VARIABLE.to_owned(), self.overrides.to_value()));
-        self.env.clone().into_iter().chain(overrides).collect()
+    pub fn variables(&self) -> &Values {
+        &self.env
+    }
+
+    pub fn overrides(&self) -> &Overrides {
+        &self.overrides
     }
 
     fn add_environment(&mut self, node: &mut Node, shared: &Shared) -> anyhow::Result<()> {
@@ -285,6 +287,7 @@ impl Service {
             "container": self.container,
         });
         if health.command.is_some() {
+            // The words are part of the source, so others would deploy every such service again.
             settings["health"]["command"] = format!("(in {})", Overrides::VARIABLE).into();
         }
         self.overrides.health_command = health.command;

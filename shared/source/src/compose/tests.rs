@@ -381,7 +381,7 @@ fn passwords_in_commands_stay_out_of_the_source() {
         tree("services: { a: { image: a, command: run --password $SET, healthcheck: { test: check $SET } } }", &[]);
     let service = load(&files, FILE.as_ref(), &options()).unwrap().services.remove(0);
     assert!(!(service.manifest.clone() + &service.image.dockerfile).contains("shell"));
-    assert_eq!(service.variables()[pontoon_model::Overrides::VARIABLE].matches("shell").count(), 2);
+    assert_eq!(service.overrides().to_value().matches("shell").count(), 2);
 }
 
 #[test]
