@@ -45,6 +45,37 @@ pub fn uses(source: &str, module: &[String]) -> Vec<Use> {
     found
 }
 
+/// [`uses`], and the paths and calls that begin with an import or with something in the file's own module.
+pub fn named(source: &str, module: &[String]) -> Vec<Use> {
+    let tokens = tokens(source);
+    let text = |at: usize| tokens.get(at).map_or("", |token| token.text);
+    let mut found = uses(source, module);
+    let imports: Vec<_> = found.iter().map(|used| used.path.clone()).collect();
+    let is_variable = |at: &usize| text(at + 1) == ":" || (*at > 0 && text(at - 1) == "let");
+    let variables: std::collections::BTreeSet<_> = (0..tokens.len()).filter(is_variable).map(text).collect();
+    for (at, token) in tokens.iter().enumerate() {
+        let is_word = token.text.starts_with(char::is_alphabetic) && !["crate", "super", "self"].contains(&token.text);
+        let is_first = at == 0 || !["::", ".", "fn"].contains(&text(at - 1));
+        let is_call = text(at + 1) == "(" && !variables.contains(token.text);
+        if !is_word || !is_first || !(is_call || text(at + 1) == "::") {
+            continue;
+        }
+        let parent = match imports.iter().find(|path| path.last().is_some_and(|last| last == token.text)) {
+            Some(path) => &path[..path.len() - 1],
+            None => module,
+        };
+        let mut path = parent.to_vec();
+        let mut word = at;
+        path.push(token.text.to_owned());
+        while text(word + 1) == "::" {
+            word += 2;
+            path.push(text(word).to_owned());
+        }
+        found.push(Use { line: token.line, path, is_in_test: false });
+    }
+    found
+}
+
 /// Reads a path, or a group of them, below `path`. Returns the position after it.
 fn tree(tokens: &[Token], mut at: usize, mut path: Vec<String>, add: &mut dyn FnMut(usize, Vec<String>)) -> usize {
     loop {

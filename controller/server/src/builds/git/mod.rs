@@ -2,7 +2,7 @@
 //! as `pontoon deploy` would, with the token of the push. If that fails, git refuses the push.
 
 mod backend;
-mod pull;
+pub(crate) mod pull;
 mod repositories;
 
 use std::io;
@@ -21,7 +21,7 @@ use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio::sync::OwnedSemaphorePermit;
 
-pub(crate) use pull::{login_setting, pull, remote_settings};
+pub(crate) use pull::{login_setting, remote_settings};
 pub use repositories::{Repositories, remove_unused};
 
 use crate::rest::caller::Caller;
