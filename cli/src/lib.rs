@@ -42,8 +42,6 @@ mod wait;
 use std::io;
 use std::process::ExitCode;
 
-use clap::Parser;
-
 use crate::client::ClientError;
 use crate::error::{Interrupted, Usage, report};
 
@@ -54,7 +52,7 @@ const INTERRUPTED: u8 = 130;
 
 /// Parses the command line, runs the command, and prints its error.
 pub fn main() -> ExitCode {
-    match command::Cli::parse().run() {
+    match command::run() {
         Ok(code) => ExitCode::from(code),
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {

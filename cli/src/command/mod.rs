@@ -26,7 +26,7 @@ const FIRST_STEP: &str =
 /// Run applications on your own machines
 #[derive(Debug, Parser)]
 #[command(name = "pontoon", version, max_term_width = 100)]
-#[command(help_template = help::template(), after_help = FIRST_STEP)]
+#[command(help_template = help::short(), after_help = FIRST_STEP)]
 pub struct Cli {
     #[command(flatten)]
     global: GlobalArgs,
@@ -65,7 +65,7 @@ enum Other {
     Dev(dev::DevArgs),
     /// Needs the full Pontoon; this binary is only the client
     #[cfg(not(feature = "server"))]
-    #[command(name = "dev", aliases = ["agent", "balancer", "images", "restore", "setup"], hide = true, disable_help_flag = true)]
+    #[command(name = "dev", aliases = ["agent", "image", "images", "restore", "setup"], hide = true, disable_help_flag = true)]
     ServerOnly(ServerOnly),
     /// Print the version
     Version,
@@ -73,9 +73,18 @@ enum Other {
     Completions(completions::CompletionsArgs),
 }
 
+/// Runs the command line of this process, and returns its exit code.
+pub(crate) fn run() -> anyhow::Result<u8> {
+    // Clap's own `help` takes no options.
+    if std::env::args_os().skip(1).eq(help::ALL) {
+        Cli::command().help_template(help::all()).print_help()?;
+        return Ok(0);
+    }
+    Cli::parse().run()
+}
+
 impl Cli {
-    /// Runs the command, and returns the process's exit code.
-    pub(crate) fn run(self) -> anyhow::Result<u8> {
+    fn run(self) -> anyhow::Result<u8> {
         let global = &self.global;
         match self.command {
             Command::Builds(command) => builds::run(command, global),

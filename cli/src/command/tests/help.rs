@@ -4,7 +4,7 @@ use clap::{Command, CommandFactory};
 
 use super::visible;
 use crate::command::Cli;
-use crate::command::help::GROUPS;
+use crate::command::help::{self, GROUPS};
 
 #[test]
 fn every_command_is_in_exactly_one_group() {
@@ -16,14 +16,47 @@ fn every_command_is_in_exactly_one_group() {
 }
 
 #[test]
-fn the_help_lists_the_commands_by_task() {
-    expect_test::expect_file!["help.txt"].assert_eq(&Cli::command().render_help().to_string());
+fn the_help_names_every_command_in_fifty_lines() {
+    let help = Cli::command().render_help().to_string();
+    expect_test::expect_file!["help.txt"].assert_eq(&help);
+    assert!(help.lines().count() <= 50, "{} lines", help.lines().count());
+    let all = Cli::command().help_template(help::all()).render_help().to_string();
+    for name in visible(&Cli::command()).map(Command::get_name) {
+        assert!(help.split([' ', ',', '\n']).any(|word| word == name), "{name}");
+        assert!(all.contains(&format!("\n  {name} ")), "{name}");
+    }
+}
+
+/// `list`, `show`, `create` and `remove` have no synonyms, and no noun has a plural beside it.
+#[test]
+fn commands_use_the_same_verbs() {
+    const SYNONYMS: [&str; 14] = [
+        "add", "new", "invite", "destroy", "delete", "rm", "end", "status", "info", "describe", "ls", "log", "now",
+        "promote",
+    ];
+    // Both exist before they are added.
+    const EXCEPTIONS: [&str; 2] = ["machine add", "project member add"];
+    fn strays(command: &Command, path: &str) -> Vec<String> {
+        let mut found = Vec::new();
+        for verb in visible(command) {
+            let path = format!("{path} {}", verb.get_name());
+            found.extend(strays(verb, &path));
+            if SYNONYMS.contains(&verb.get_name()) && !EXCEPTIONS.contains(&path.as_str()) {
+                found.push(path);
+            }
+        }
+        found
+    }
+    let pontoon = Cli::command();
+    let names = Vec::from_iter(visible(&pontoon).map(Command::get_name));
+    assert_eq!(Vec::from_iter(visible(&pontoon).flat_map(|noun| strays(noun, noun.get_name()))), [""; 0]);
+    assert_eq!(names.iter().find(|name| names.contains(&format!("{name}s").as_str())), None);
 }
 
 #[test]
 fn the_help_of_a_subcommand_has_no_groups() {
     let help = Cli::command().try_get_matches_from(["pontoon", "env", "--help"]).unwrap_err().to_string();
-    assert!(help.contains("Commands:\n  set ") && !help.contains(GROUPS[0].title), "{help}");
+    assert!(help.contains("Commands:\n  set ") && !help.contains("Everyday"), "{help}");
 }
 
 #[test]

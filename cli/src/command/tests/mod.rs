@@ -195,6 +195,14 @@ fn valid_command_lines_are_parsed() {
         "images build --runtime python --runtime node",
         "version",
         "completions bash",
+        "backup download today.age --bundles",
+        "backup -o json list",
+        "backup restore today.age --data-dir /tmp/c --name north --advertise 10.0.0.5",
+        "build list -a shop",
+        "controller list --wide",
+        "balancer list -o json",
+        "http auth password --off",
+        "domain www add",
     ] {
         assert!(parse(line).is_ok(), "{line}: {}", parse(line).unwrap_err());
     }

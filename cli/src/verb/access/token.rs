@@ -28,7 +28,8 @@ pub enum Verb {
         join: bool,
     },
     /// Revoke a token
-    Revoke {
+    #[command(alias = "revoke")]
+    Remove {
         /// Id of the token, as in `pontoon token list`
         id: AnyId,
     },
@@ -113,7 +114,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::List { join: false } => {
             Ok(output::print(session.format, &session.client.send(call::list_tokens()).await?, |all| list(all))?)
         }
-        Verb::Revoke { id } => {
+        Verb::Remove { id } => {
             let (changed, done) = match id {
                 AnyId::Api(id) => {
                     // Ask first: once revoked, the token cannot be used to ask for its own id.

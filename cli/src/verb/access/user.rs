@@ -18,8 +18,9 @@ use crate::session::Session;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Create an account, and print the link that sets it up
-    Invite {
+    /// Invite somebody: create an account, and print the link that sets it up
+    #[command(alias = "invite")]
+    Create {
         #[command(flatten)]
         link: LinkArgs,
         #[command(flatten)]
@@ -99,7 +100,8 @@ pub enum SessionVerb {
     /// List your sessions; a cluster admin sees those of everybody
     List,
     /// End a session
-    End {
+    #[command(alias = "end")]
+    Remove {
         /// Id of the session, as in `pontoon session list`
         id: TokenId,
     },
@@ -110,7 +112,7 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::List => {
             Ok(output::print(session.format, &session.client.send(call::list_users()).await?, |all| list(all))?)
         }
-        Verb::Invite { link, roles } => {
+        Verb::Create { link, roles } => {
             let invite = InviteUser { email: link.email.clone(), roles: roles.into(), link: link.options() };
             print_link(session, call::invite_user(&invite), link.mail).await
         }
@@ -159,7 +161,7 @@ fn list(users: &[User]) -> String {
 
 pub(super) async fn sessions(session: &Session, verb: SessionVerb) -> anyhow::Result<()> {
     let all = session.client.send(call::list_sessions().linearizable()).await?;
-    if let SessionVerb::End { id } = verb {
+    if let SessionVerb::Remove { id } = verb {
         ensure!(all.iter().any(|one| one.id == id), "there is no session {id}; see `pontoon session list`");
         return session.change(call::revoke_token(id), format!("session {id} has ended")).await;
     }

@@ -1,4 +1,4 @@
-//! `pontoon app`: create, list, show, destroy.
+//! `pontoon app`: create, list, show, remove.
 
 use std::io::{self, IsTerminal};
 
@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use pontoon_api::{App, CreateApp, call};
 use pontoon_model::{AppLimits, AppName, MemoryBytes};
 
+use super::label;
 use crate::args::AppArg;
 use crate::client::Client;
 use crate::error::Usage;
@@ -38,8 +39,11 @@ pub enum Verb {
     Show(Which),
     /// Show or set an app's quota of servos and memory
     Limit(LimitArgs),
-    /// Destroy an app with its releases, environment and servos
-    Destroy {
+    /// List or change an app's labels
+    Label(label::LabelArgs),
+    /// Remove an app with its releases, environment and servos
+    #[command(alias = "destroy")]
+    Remove {
         #[command(flatten)]
         which: Which,
         /// Do not ask for confirmation
@@ -87,6 +91,7 @@ impl Which {
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     let client = &session.client;
     match verb {
+        Verb::Label(args) => label::run(session, args).await?,
         Verb::Move { which, to } => {
             let name = which.name()?;
             let done =
@@ -109,7 +114,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             }
             output::print(session.format, &client.send(call::show_limits(&name)).await?, limits)?;
         }
-        Verb::Destroy { which, yes } => {
+        Verb::Remove { which, yes } => {
             let name = which.name()?;
             if !yes {
                 client.send(call::show_app(&name)).await?;

@@ -18,7 +18,7 @@ use crate::session::Session;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Create, list, show or destroy apps
+    /// Create, list, show or remove apps
     #[command(subcommand)]
     App(app::Verb),
     /// Show or change an app's environment variables
@@ -37,7 +37,9 @@ pub enum Command {
     /// List or run an app's cron jobs
     #[command(subcommand)]
     Cron(cron::Verb),
-    /// List or change an app's labels
+
+    // A released spelling.
+    #[command(hide = true)]
     Label(label::LabelArgs),
 }
 

@@ -12,7 +12,7 @@ use crate::follow::print_line;
 use crate::output::{self, age, table};
 use crate::session::Session;
 
-/// Arguments of `builds`.
+/// Arguments of the released `builds`, which lists without a verb.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 #[command(mut_arg("app", |app| app.help("List only the builds of this app")))]
@@ -25,30 +25,40 @@ pub struct BuildsArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
+    /// List the builds that wait, run or have ended
+    #[command(mut_arg("app", |app| app.help("List only the builds of this app")))]
+    List(AppArg),
     /// Cancel a queued or running build
     Cancel {
         /// Build to cancel, e.g. b12
         build: BuildId,
     },
     /// Print the log of a build, and follow it until the build finishes
-    Log {
+    #[command(alias = "log")]
+    Logs {
         /// Build to show, e.g. b12
         build: BuildId,
     },
 }
 
-pub async fn run(session: &Session, args: BuildsArgs) -> anyhow::Result<()> {
-    match args.verb {
-        None => {
-            let builds = session.client.send(call::list_builds(&AppQuery { app: args.app.app.clone() })).await?;
+impl From<BuildsArgs> for Verb {
+    fn from(args: BuildsArgs) -> Self {
+        args.verb.unwrap_or(Self::List(args.app))
+    }
+}
+
+pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
+    match verb {
+        Verb::List(AppArg { app }) => {
+            let builds = session.client.send(call::list_builds(&AppQuery { app })).await?;
             Ok(output::print(session.format, &builds, |builds| list(builds))?)
         }
-        Some(Verb::Cancel { build }) => {
+        Verb::Cancel { build } => {
             let app = app_of(session, build).await?;
             let changed = session.client.send(call::cancel_build(&app, build)).await?;
             Ok(output::print(session.format, &changed, |_| format!("build {build} of {app} is cancelled"))?)
         }
-        Some(Verb::Log { build }) => {
+        Verb::Logs { build } => {
             let app = app_of(session, build).await?;
             let mut log = session.client.lines(call::build_log(&app, build, &OutputQuery::FOLLOW)).await?;
             while let Some(line) = log.next().await {

@@ -22,8 +22,10 @@ pub enum Canary {
     /// Change the canary's share of the requests
     Set(SetArgs),
     /// Show the canary
-    Status(AppArg),
+    #[command(alias = "status")]
+    Show(AppArg),
     /// Make the canary the live release, which gets all requests
+    #[command(hide = true)]
     Promote(WaitedArgs),
     /// Stop the canary; the live release gets all requests again
     Stop(AppArg),
@@ -131,7 +133,7 @@ pub async fn canary(session: &Session, verb: Canary) -> anyhow::Result<()> {
             let changed = session.client.send(call::set_beside(&app, release, &settings)).await?;
             Ok(output::print(session.format, &changed, |_| format!("{release} gets {} % of the requests", args.share))?)
         }
-        Canary::Status(app) => {
+        Canary::Show(app) => {
             let mut all = session.client.send(call::list_beside(&app_of(&app)?)).await?;
             all.retain(|beside| beside.share > 0);
             Ok(output::print(session.format, &all, |all| list(all))?)

@@ -8,7 +8,7 @@ use crate::args::AppArg;
 use crate::output::{self, age, table};
 use crate::session::{Session, app_of};
 
-/// Arguments of `deployments`.
+/// Arguments of the released `deployments`, which lists without a verb.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct DeploymentsArgs {
@@ -20,6 +20,8 @@ pub struct DeploymentsArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
+    /// List an app's deployments, newest first
+    List(AppArg),
     /// Cancel a deployment that has not gone live; the old release keeps serving
     Cancel {
         /// Deployment to cancel, e.g. d12
@@ -29,13 +31,19 @@ pub enum Verb {
     },
 }
 
-pub async fn run(session: &Session, args: DeploymentsArgs) -> anyhow::Result<()> {
-    match args.verb {
-        None => {
-            let deployments = session.client.send(call::list_deployments(&app_of(&args.app)?)).await?;
+impl From<DeploymentsArgs> for Verb {
+    fn from(args: DeploymentsArgs) -> Self {
+        args.verb.unwrap_or(Self::List(args.app))
+    }
+}
+
+pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
+    match verb {
+        Verb::List(app) => {
+            let deployments = session.client.send(call::list_deployments(&app_of(&app)?)).await?;
             Ok(output::print(session.format, &deployments, |all| list(all))?)
         }
-        Some(Verb::Cancel { deployment, app }) => {
+        Verb::Cancel { deployment, app } => {
             let app = app_of(&app)?;
             let changed = session.client.send(call::cancel_deployment(&app, deployment)).await?;
             let message = format!("{deployment} of {app} is cancelled");

@@ -29,7 +29,8 @@ pub enum Verb {
     /// Deploy a branch of a repository now, and after every push
     Connect(connect::ConnectArgs),
     /// Show the connected repository, its newest commit, and the previews of its pull requests
-    Status(AppArg),
+    #[command(alias = "status")]
+    Show(AppArg),
     /// Check the repository now, and retry what has failed
     Sync(AppArg),
     /// Stop deploying from the repository and destroy its previews; the app is not stopped
@@ -58,7 +59,7 @@ pub enum Verb {
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Connect(args) => connect::connect(session, args).await,
-        Verb::Status(app) => status::show(session, &app).await,
+        Verb::Show(app) => status::show(session, &app).await,
         Verb::Sync(app) => connect::sync(session, &app).await,
         Verb::Disconnect(app) => connect::disconnect(session, &app).await,
         Verb::Previews(verb) => previews::run(session, verb).await,

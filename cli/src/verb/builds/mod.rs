@@ -43,11 +43,14 @@ pub enum Command {
     #[command(subcommand)]
     Registry(registry::Verb),
     /// List builds, cancel one, or show its log
-    Builds(build::BuildsArgs),
+    #[command(subcommand)]
+    Build(build::Verb),
     /// List an app's deployments, or cancel one
-    Deployments(deployments::DeploymentsArgs),
-    /// List an app's releases, newest first
-    Releases(AppArg),
+    #[command(subcommand)]
+    Deployment(deployments::Verb),
+    /// List an app's releases
+    #[command(subcommand)]
+    Release(releases::Verb),
     /// Roll back to an earlier release
     Rollback(rollback::RollbackArgs),
     /// Run a release as a preview, at its own host name
@@ -60,8 +63,16 @@ pub enum Command {
     Promote(canary::PromoteArgs),
     /// Build the base images for builds and servos
     #[cfg(feature = "server")]
-    #[command(subcommand)]
-    Images(images::Verb),
+    #[command(subcommand, alias = "images")]
+    Image(images::Verb),
+
+    // Released spellings.
+    #[command(hide = true)]
+    Builds(build::BuildsArgs),
+    #[command(hide = true)]
+    Deployments(deployments::DeploymentsArgs),
+    #[command(hide = true)]
+    Releases(AppArg),
 }
 
 /// Returns the exit code.
@@ -78,15 +89,19 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
         Command::Project(verb) => Session::run(global, async |session| project::run(session, verb).await),
         Command::Template(verb) => Session::run(global, async |session| template::run(session, verb).await),
         Command::Registry(verb) => Session::run(global, async |session| registry::run(session, verb).await),
-        Command::Builds(args) => Session::run(global, async |session| build::run(session, args).await),
-        Command::Deployments(args) => Session::run(global, async |session| deployments::run(session, args).await),
-        Command::Releases(app) => Session::run(global, async |session| releases::run(session, &app).await),
+        Command::Build(verb) => Session::run(global, async |session| build::run(session, verb).await),
+        Command::Builds(args) => return run(Command::Build(args.into()), global),
+        Command::Deployment(verb) => Session::run(global, async |session| deployments::run(session, verb).await),
+        Command::Deployments(args) => return run(Command::Deployment(args.into()), global),
+        Command::Release(releases::Verb::List(app)) | Command::Releases(app) => {
+            Session::run(global, async |session| releases::run(session, &app).await)
+        }
         Command::Rollback(args) => Session::run(global, async |session| rollback::run(session, args).await),
         Command::Preview(verb) => Session::run(global, async |session| canary::preview(session, verb).await),
         Command::Canary(verb) => Session::run(global, async |session| canary::canary(session, verb).await),
         Command::Promote(args) => Session::run(global, async |session| canary::promote(session, args).await),
         #[cfg(feature = "server")]
-        Command::Images(verb) => images::run(&verb),
+        Command::Image(verb) => images::run(&verb),
     }
     .map(|()| 0)
 }

@@ -37,8 +37,9 @@ pub enum Verb {
     Revoke(RevokeArgs),
     /// Stop a deploy; services that have gone live stay so
     Cancel(Name),
-    /// Destroy all its apps; its volumes and variables are kept by default
-    Destroy(DestroyArgs),
+    /// Remove a project with all its apps; its volumes and variables are kept by default
+    #[command(alias = "destroy")]
+    Remove(DestroyArgs),
 }
 
 #[derive(Debug, Args)]
@@ -124,7 +125,7 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
                 format!("cancelled; `pontoon project show {project}` shows what is live")
             })?)
         }
-        Verb::Destroy(args) => destroy(session, args).await,
+        Verb::Remove(args) => destroy(session, args).await,
     }
 }
 

@@ -1,5 +1,6 @@
 //! `pontoon releases`: an app's releases, newest first.
 
+use clap::Subcommand;
 use pontoon_api::states::ReleaseState;
 use pontoon_api::{Release, call};
 use pontoon_model::Language;
@@ -8,6 +9,12 @@ use crate::args::AppArg;
 use crate::output::{self, age, table};
 use crate::progress::size;
 use crate::session::{Session, app_of};
+
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// List an app's releases, newest first
+    List(AppArg),
+}
 
 pub async fn run(session: &Session, app: &AppArg) -> anyhow::Result<()> {
     let releases = session.client.send(call::list_releases(&app_of(app)?)).await?;

@@ -43,7 +43,8 @@ pub enum Verb {
 #[derive(Debug, Subcommand)]
 pub enum Source {
     /// Add a catalogue
-    Add {
+    #[command(alias = "add")]
+    Create {
         /// URL of Coolify's service-templates-latest.json, or of Dokploy's meta.json or its folder
         url: String,
         /// Name of the source; replaces one of that name [default: coolify or dokploy, by the URL]
@@ -118,7 +119,7 @@ async fn source(client: &Client, format: Format, verb: Source) -> anyhow::Result
             let rows = known.iter().map(|source| [source.name.clone(), source.url.clone()]);
             return Ok(output::print(format, &known, |_| table(["NAME", "URL"], rows))?);
         }
-        Source::Add { url, name } => {
+        Source::Create { url, name } => {
             let usual = if url.ends_with(".json") && !url.ends_with("/meta.json") { "coolify" } else { "dokploy" };
             if let Some(other) =
                 known.iter().find(|other| name.is_none() && other.name == usual && !other.url.starts_with(&url))

@@ -1,4 +1,4 @@
-//! `pontoon backups`: scheduled backups of the cluster.
+//! The verbs of `pontoon backup` for scheduled backups of the cluster.
 
 use std::time::Duration;
 
@@ -27,7 +27,8 @@ pub enum Verb {
     /// List the stored backups
     List,
     /// Make a backup now
-    Now(NowArgs),
+    #[command(alias = "now")]
+    Create(NowArgs),
     /// Check now that all controllers see the target, and that no backup, snapshot or WAL is missing there
     Check(NowArgs),
     /// Declare that the cluster that this one was restored from is gone, so that its old snapshots may be deleted
@@ -81,7 +82,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             row.as_ref().map_or_else(none, summary)
         })?,
         Verb::List => output::print(format, &client.send(call::list_stored_backups()).await?, |all| list(all))?,
-        Verb::Now(args) => {
+        Verb::Create(args) => {
             let stored = make(session, args.timeout).await?;
             output::print(format, &stored, |stored| {
                 format!("stored and verified {} ({})", stored.name, MemoryBytes(stored.size))

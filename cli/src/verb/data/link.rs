@@ -17,7 +17,8 @@ pub enum Verb {
     /// List the links of an app
     List(AppArg),
     /// Let the app connect to TARGET.internal, and restart it
-    Add {
+    #[command(alias = "add")]
+    Create {
         /// App to connect to
         target: AppName,
         /// Internal host name [default: the target's name]
@@ -47,7 +48,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::List(app) => {
             Ok(output::print(session.format, &session.client.send(call::list_links(&app_of(&app)?)).await?, list)?)
         }
-        Verb::Add { target, name, process, app, wait } => {
+        Verb::Create { target, name, process, app, wait } => {
             let (app, name) = (app_of(&app)?, short(name.as_deref().unwrap_or(target.as_str())));
             let done = format!("{app} reaches {target} at {name}{}", Link::SUFFIX);
             let set = [(name, Link { process, ..Link::to(target) })].into();

@@ -20,7 +20,7 @@ const MIN_PASSPHRASE: usize = 12;
 pub struct PassphraseArgs {
     /// File whose first line is the passphrase [default: PONTOON_PASSPHRASE, or ask at the terminal]
     #[arg(long, value_name = "FILE")]
-    passphrase_file: Option<PathBuf>,
+    pub(super) passphrase_file: Option<PathBuf>,
 }
 
 impl PassphraseArgs {

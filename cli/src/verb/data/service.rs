@@ -93,7 +93,8 @@ pub enum Verb {
     /// Add an asynchronous standby of a PostgreSQL service in another site
     Standby(create::StandbyArgs),
     /// Fail over: promote a standby to primary, and switch all attached apps to it
-    Promote {
+    #[command(alias = "promote")]
+    Failover {
         #[command(flatten)]
         service: NameArg,
         /// For a replicated service with only one member left: go on with that one, although commits may be lost
@@ -102,8 +103,9 @@ pub enum Verb {
         #[command(flatten)]
         yes: YesArg,
     },
-    /// Make a final backup, and destroy the service
-    Destroy {
+    /// Make a final backup, and remove the database
+    #[command(alias = "destroy")]
+    Remove {
         #[command(flatten)]
         service: NameArg,
         /// Skip the final backup, for example if the host is lost
@@ -176,11 +178,11 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<u8> {
         Verb::Backup(service) => task::snapshot(session, &find(session, &service.name).await?.name).await?,
         Verb::Restore(args) => restore::restore(session, args).await?,
         Verb::Fork(args) => restore::fork(session, args).await?,
-        Verb::Promote { service, force: true, yes } => {
+        Verb::Failover { service, force: true, yes } => {
             replicas::force(session, &find(session, &service.name).await?, &yes).await?
         }
-        Verb::Promote { service, force: false, yes } => promote(session, &service.name, &yes).await?,
-        Verb::Destroy { service, no_backup, yes } => destroy(session, &service.name, no_backup, &yes).await?,
+        Verb::Failover { service, force: false, yes } => promote(session, &service.name, &yes).await?,
+        Verb::Remove { service, no_backup, yes } => destroy(session, &service.name, no_backup, &yes).await?,
     }
     Ok(0)
 }

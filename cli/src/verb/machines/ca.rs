@@ -10,7 +10,8 @@ use crate::session::Session;
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Show the current CA, and the machines that still have a certificate from the previous one
-    Status,
+    #[command(alias = "status")]
+    Show,
     /// Create a new CA; the old one is trusted until every machine has a new certificate
     Rotate,
     /// Stop trusting the previous CA now
@@ -23,7 +24,7 @@ pub enum Verb {
 
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
-        Verb::Status => output::print(session.format, &session.client.send(call::show_ca()).await?, show)?,
+        Verb::Show => output::print(session.format, &session.client.send(call::show_ca()).await?, show)?,
         Verb::Rotate => {
             let changed = session.client.send(call::rotate_ca()).await?;
             output::print(session.format, &changed, |_| {

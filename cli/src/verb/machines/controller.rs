@@ -12,6 +12,7 @@ use pontoon_api::query::RemoveControllerQuery;
 use pontoon_api::{MembershipChanged, TransferLeader, call};
 use pontoon_model::{ControllerName, MachineRole};
 
+use super::controllers;
 use crate::args::{Format, GlobalArgs};
 use crate::client::ClientError;
 use crate::output;
@@ -48,6 +49,8 @@ pub struct ControllerArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
+    /// List the controllers
+    List(controllers::ControllersArgs),
     /// Commands for the controller's own machine.
     #[cfg(feature = "server")]
     #[command(flatten)]
@@ -73,13 +76,15 @@ pub enum MembershipVerb {
         #[arg(long)]
         keep_trust: bool,
     },
-    /// Promote a learner to a voter
-    Promote {
+    /// Make a learner a voter
+    #[command(alias = "promote")]
+    MakeVoter {
         /// Name of the controller
         name: ControllerName,
     },
     /// Make one of two voters a learner, so that changes no longer need both; it votes again with a third
-    Demote {
+    #[command(alias = "demote")]
+    MakeLearner {
         /// Name of the controller
         name: ControllerName,
     },
@@ -114,6 +119,7 @@ pub fn run(args: ControllerArgs, global: &GlobalArgs) -> anyhow::Result<()> {
         return Err(crate::error::only_the_client());
     }
     match args.verb {
+        Some(Verb::List(args)) => Session::run(global, async |session| controllers::run(session, &args).await),
         Some(Verb::Membership(verb)) => Session::run(global, async |session| change_membership(session, verb).await),
         #[cfg(feature = "server")]
         Some(Verb::Server(verb)) => run_here(verb, global.output),
@@ -164,11 +170,11 @@ async fn change_membership(session: &Session, verb: MembershipVerb) -> anyhow::R
                 "`pontoon audit` no longer shows its records; they stay in the folder `audit` of its data folder";
             print(session.format, &done, &format!("{next}\n{records}"))
         }
-        MembershipVerb::Promote { name } => {
+        MembershipVerb::MakeVoter { name } => {
             let done = until_done(false, async || client.send(call::promote_controller(&name)).await).await?;
             print(session.format, &done, &format!("{name} is now a voter"))
         }
-        MembershipVerb::Demote { name } => {
+        MembershipVerb::MakeLearner { name } => {
             let done = until_done(false, async || client.send(call::demote_controller(&name)).await).await?;
             print(
                 session.format,

@@ -1,4 +1,4 @@
-//! `pontoon host`: empties a machine before somebody works on it.
+//! `pontoon host`: the machines that run servos, and how one is emptied before somebody works on it.
 
 use std::time::Duration;
 
@@ -21,6 +21,8 @@ use crate::{labels, output, wait};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
+    /// List the hosts
+    List,
     /// Move a host's servos and volumes to other hosts, and wait until it is empty
     Drain(DrainArgs),
     /// Allow servos on a drained host again
@@ -58,6 +60,7 @@ pub struct DrainArgs {
 
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
+        Verb::List => super::hosts::run(session).await?,
         Verb::Drain(args) => {
             drain(session, &args).await?;
             let host = args.host;

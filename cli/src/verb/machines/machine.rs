@@ -1,13 +1,27 @@
-//! `pontoon machines` and `pontoon revoke`: the machines with a valid certificate, and how one is shut out.
+//! `pontoon machine`: the machines with a valid certificate, and how one is shut out.
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use pontoon_api::call;
 use pontoon_api::machines::trust::Machine;
 use pontoon_kit::clock;
 use pontoon_model::MachineRole;
 
+use super::{install, network};
+use crate::args::GlobalArgs;
 use crate::output::{self, age, or_none, table};
 use crate::session::Session;
+
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// List all machines of the cluster and their certificates
+    List,
+    #[command(flatten)]
+    Install(install::Verb),
+    /// Revoke a machine's certificate, which shuts it out of the cluster at once
+    Revoke(RevokeArgs),
+    /// Show which machines reach each other, directly or through a relay, with round trips
+    Network,
+}
 
 #[derive(Debug, Args)]
 pub struct RevokeArgs {
@@ -15,6 +29,15 @@ pub struct RevokeArgs {
     pub role: MachineRole,
     /// Name of the machine, as in `pontoon machines`
     pub name: String,
+}
+
+pub fn run(verb: Verb, global: &GlobalArgs) -> anyhow::Result<()> {
+    match verb {
+        Verb::List => Session::run(global, list),
+        Verb::Install(verb) => install::run(verb, global),
+        Verb::Revoke(args) => Session::run(global, async |session| revoke(session, &args).await),
+        Verb::Network => Session::run(global, network::run),
+    }
 }
 
 pub async fn list(session: &Session) -> anyhow::Result<()> {

@@ -34,16 +34,6 @@ pub enum AgentVerb {
     Join(AgentJoin),
 }
 
-/// `pontoon balancer`.
-#[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true)]
-pub struct BalancerArgs {
-    #[command(flatten)]
-    role: RoleArgs,
-    #[command(subcommand)]
-    verb: Option<BalancerVerb>,
-}
-
 #[derive(Debug, Subcommand)]
 pub enum BalancerVerb {
     /// Join this machine to a cluster as a balancer, which receives requests
@@ -59,17 +49,20 @@ pub(super) fn agent(args: AgentArgs, format: Format) -> anyhow::Result<()> {
     }
 }
 
-pub(super) fn balancer(args: BalancerArgs, format: Format) -> anyhow::Result<()> {
-    match args.verb {
-        Some(BalancerVerb::Join(join)) => join::balancer(&join)?.print(format),
-        Some(BalancerVerb::Reload(reload)) => {
+pub(super) fn change_balancer(verb: BalancerVerb, format: Format) -> anyhow::Result<()> {
+    match verb {
+        BalancerVerb::Join(join) => join::balancer(&join)?.print(format),
+        BalancerVerb::Reload(reload) => {
             let process = role::reload_balancer(&reload.config)?;
             Ok(output::print(format, &serde_json::json!({ "process": process }), |_| {
                 format!("process {process} has taken over; the old one finishes its in-flight requests and exits")
             })?)
         }
-        None => run_or_check("balancer", &args.role, role::balancer, role::check_balancer_with_files),
     }
+}
+
+pub(super) fn balancer(args: &RoleArgs) -> anyhow::Result<()> {
+    run_or_check("balancer", args, role::balancer, role::check_balancer_with_files)
 }
 
 pub(super) fn controller(args: &RoleArgs) -> anyhow::Result<()> {

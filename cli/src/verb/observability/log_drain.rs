@@ -15,7 +15,8 @@ use crate::small_file::{self, MOST_SECRET};
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Forward app logs to a log server
-    Add(AddArgs),
+    #[command(alias = "add")]
+    Create(CreateArgs),
     /// List the log drains and their delivery status
     List,
     /// Remove a log drain
@@ -32,7 +33,7 @@ pub enum Verb {
         receives POST requests with one JSON \
                   object per line."
 )]
-pub struct AddArgs {
+pub struct CreateArgs {
     /// Name of the log drain, e.g. papertrail; replaces an existing one with this name
     pub name: String,
     /// URL of the log server
@@ -54,7 +55,7 @@ pub struct AddArgs {
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     let (client, format) = (&session.client, session.format);
     match verb {
-        Verb::Add(AddArgs { name, url, bearer_token_file, structured_data_file, app, requests }) => {
+        Verb::Create(CreateArgs { name, url, bearer_token_file, structured_data_file, app, requests }) => {
             let (bearer_token, structured_data) = (read(bearer_token_file)?, read(structured_data_file)?);
             let drain = PutLogDrain { url, bearer_token, structured_data, app, requests };
             let changed = client.send(call::put_log_drain(&name, &drain)).await?;

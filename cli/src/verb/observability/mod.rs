@@ -6,7 +6,7 @@ mod history;
 mod log_drain;
 pub(crate) mod logs;
 mod operation;
-mod requests;
+pub(crate) mod requests;
 mod status;
 mod top;
 mod webhook;
@@ -28,10 +28,6 @@ pub enum Command {
     Top(top::TopArgs),
     /// Show past metrics of an app or a host
     History(history::HistoryArgs),
-    /// Show an app's request rate, response statuses and latency
-    Requests(requests::RequestsArgs),
-    /// Stream an app's access log, until Ctrl-C
-    TailRequests(requests::TailArgs),
     /// Stream changes in the cluster as they happen
     Events(events::EventsArgs),
     /// List, follow or cancel what the cluster does in several steps, such as forks
@@ -43,6 +39,12 @@ pub enum Command {
     /// Forward app logs to syslog or HTTPS endpoints
     #[command(subcommand)]
     LogDrain(log_drain::Verb),
+
+    // Released spellings.
+    #[command(hide = true)]
+    Requests(requests::RequestsArgs),
+    #[command(hide = true)]
+    TailRequests(requests::TailArgs),
 }
 
 /// Returns the exit code.

@@ -12,7 +12,8 @@ use crate::session::Session;
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Send events to a URL, and print the signing key
-    Add(AddArgs),
+    #[command(alias = "add")]
+    Create(CreateArgs),
     /// List the webhooks and their delivery errors
     List,
     /// Send a test event
@@ -35,7 +36,7 @@ pub enum Verb {
                   Incoming webhook URLs of Slack, Mattermost, Discord and Teams Workflows work unchanged. An SMTP URL sends e-mail: \
                   smtps://USER:PASSWORD@HOST?to=ADDRESS"
 )]
-pub struct AddArgs {
+pub struct CreateArgs {
     /// Name of the webhook, e.g. ops; replaces an existing one with this name
     pub name: String,
     /// URL that receives the events
@@ -51,7 +52,7 @@ pub struct AddArgs {
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     let client = &session.client;
     match verb {
-        Verb::Add(args) => {
+        Verb::Create(args) => {
             let hook = PutWebhook { url: args.url, events: args.events.into_iter().collect(), app: args.app };
             let added = client.send(call::put_webhook(&args.name, &hook)).await?;
             if session.format == Format::Table {

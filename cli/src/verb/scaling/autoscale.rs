@@ -23,7 +23,8 @@ pub enum Verb {
         app: AppArg,
     },
     /// Show past scaling decisions and their reasons
-    Log {
+    #[command(alias = "log")]
+    Logs {
         #[command(flatten)]
         app: AppArg,
     },
@@ -150,7 +151,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Show { app } => {
             output::print(format, &client.send(call::show_autoscale(&app_of(&app)?)).await?, show)?;
         }
-        Verb::Log { app } => {
+        Verb::Logs { app } => {
             let decisions = client.send(call::show_autoscale(&app_of(&app)?)).await?.decisions;
             output::print(format, &decisions, |all| {
                 let row = |one: &pontoon_model::ScaleDecision| {

@@ -29,7 +29,8 @@ pub enum Verb {
     /// List the pools with their machines
     List,
     /// Show a pool's scaling events and their reasons
-    Log {
+    #[command(alias = "log")]
+    Logs {
         /// Name of the pool
         name: String,
     },
@@ -147,7 +148,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             output::print(format, &changed, |_| format!("{name} has {min} to {max} machines"))?;
         }
         Verb::List => output::print(format, &client.send(call::list_pools()).await?, |all| list(all))?,
-        Verb::Log { name } => {
+        Verb::Logs { name } => {
             let events = find(session, &name).await?.events;
             output::print(format, &events, |all| {
                 table(

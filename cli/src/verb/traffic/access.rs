@@ -1,4 +1,4 @@
-//! `pontoon access`: redirects to or from `www.`, sign-in for members, and basic auth.
+//! `pontoon http auth` and `pontoon domain www`: redirects to or from `www.`, sign-in for members, and basic auth.
 
 use clap::{Args, Subcommand, ValueEnum};
 use pontoon_api::call;
@@ -10,12 +10,19 @@ use crate::output::{self, NONE, table};
 use crate::session::{Session, app_of};
 use crate::silent::read_login;
 
+/// The verbs of the released `access`.
+#[derive(Debug, Subcommand)]
+pub enum ReleasedVerb {
+    /// Redirect example.org to www.example.org or vice versa
+    Www(WwwArgs),
+    #[command(flatten)]
+    Auth(Verb),
+}
+
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Show the www redirect, and who may visit
+    /// Show who may visit, and the www redirect
     Show(AppArg),
-    /// Redirect example.org to www.example.org or vice versa; the app needs both domains
-    Www(WwwArgs),
     /// Let only the members of the app's project visit it
     Members {
         /// Whether visitors must sign in
@@ -74,20 +81,6 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             };
             (app, ChangeAccess { members: Some(switch.into()), ..ChangeAccess::default() }, message)
         }
-        Verb::Www(WwwArgs { what, app }) => {
-            let (www, message) = match what {
-                WwwChange::Add => (
-                    Some(Www::Add),
-                    "example.org redirects to www.example.org, for each domain that the app has in both forms",
-                ),
-                WwwChange::Remove => (
-                    Some(Www::Remove),
-                    "www.example.org redirects to example.org, for each domain that the app has in both forms",
-                ),
-                WwwChange::Off => (None, "no redirect: example.org and www.example.org both serve the app"),
-            };
-            (app, ChangeAccess { www: Some(www), ..ChangeAccess::default() }, message)
-        }
         Verb::Password(PasswordArgs { app, off: true, .. }) => {
             (app, ChangeAccess { login: Some(None), ..ChangeAccess::default() }, "basic auth is off")
         }
@@ -97,8 +90,22 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             (app, ChangeAccess { login: Some(Some(login)), ..ChangeAccess::default() }, message)
         }
     };
-    let changed = session.client.send(call::change_access(&app_of(&app)?, &change)).await?;
-    Ok(output::print(session.format, &changed, |_| message.to_owned())?)
+    session.change(call::change_access(&app_of(&app)?, &change), message.to_owned()).await
+}
+
+pub async fn www(session: &Session, WwwArgs { what, app }: WwwArgs) -> anyhow::Result<()> {
+    let (www, message) = match what {
+        WwwChange::Add => {
+            (Some(Www::Add), "example.org redirects to www.example.org, for each domain that the app has in both forms")
+        }
+        WwwChange::Remove => (
+            Some(Www::Remove),
+            "www.example.org redirects to example.org, for each domain that the app has in both forms",
+        ),
+        WwwChange::Off => (None, "no redirect: example.org and www.example.org both serve the app"),
+    };
+    let change = ChangeAccess { www: Some(www), ..ChangeAccess::default() };
+    session.change(call::change_access(&app_of(&app)?, &change), message.to_owned()).await
 }
 
 fn show(access: &Access) -> String {

@@ -20,7 +20,8 @@ use crate::small_file::{self, MOST_PEM};
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Upload a certificate and its key
-    Add(AddArgs),
+    #[command(alias = "add")]
+    Create(CreateArgs),
     /// List the certificates
     List,
     /// Remove a certificate
@@ -33,7 +34,7 @@ pub enum Verb {
 
 /// Arguments of `cert add`.
 #[derive(Debug, Args)]
-pub struct AddArgs {
+pub struct CreateArgs {
     /// PEM file with the certificate and its intermediates
     pub chain: PathBuf,
     /// PEM file with the private key
@@ -42,7 +43,7 @@ pub struct AddArgs {
 
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
-        Verb::Add(AddArgs { chain, key }) => {
+        Verb::Create(CreateArgs { chain, key }) => {
             let certificate = PutCertificate { chain: read(&chain)?, key: read(&key)? };
             let added = session.client.send(call::put_certificate(&certificate)).await?;
             let message = |added: &Certificate| {

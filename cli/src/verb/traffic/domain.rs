@@ -9,6 +9,7 @@ use pontoon_api::query::{AppQuery, DomainQuery};
 use pontoon_api::traffic::edge::{AddDomain, Domain, SetBaseDomain};
 use pontoon_api::{Balancer, call};
 
+use super::access;
 use crate::args::{AppArg, Format, parse_base_domain};
 use crate::error::Usage;
 use crate::output::{self, age, table};
@@ -17,7 +18,8 @@ use crate::session::{Session, app_of};
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Add a domain to an app, and print the DNS records to create
-    Add(DomainArgs),
+    #[command(alias = "add")]
+    Create(DomainArgs),
     /// Remove a domain from an app
     Remove(DomainArgs),
     /// Check whether a domain's DNS records point to the cluster
@@ -31,6 +33,8 @@ pub enum Verb {
         #[arg(value_parser = parse_base_domain)]
         domain: String,
     },
+    /// Redirect example.org to www.example.org or vice versa; the app needs both domains
+    Www(access::WwwArgs),
     /// List the domains of all apps, or of one
     #[command(mut_arg("app", |app| app.help("List only the domains of this app")))]
     List {
@@ -50,7 +54,7 @@ pub struct DomainArgs {
 
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
-        Verb::Add(args) => add(session, &args).await,
+        Verb::Create(args) => add(session, &args).await,
         Verb::Remove(args) => {
             let (domain, app) = (parse(&args.domain)?, app_of(&args.app)?);
             let changed =
@@ -69,6 +73,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             note_records(session, &format!("*.{domain}")).await;
             Ok(())
         }
+        Verb::Www(args) => access::www(session, args).await,
         Verb::List { app } => {
             let domains = session.client.send(call::list_domains(&AppQuery { app: app.app.clone() })).await?;
             Ok(output::print(session.format, &domains, |all| list(all))?)

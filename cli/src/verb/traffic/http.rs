@@ -10,11 +10,13 @@ use pontoon_api::traffic::edge::{ChangeTraffic, Traffic};
 use pontoon_model::{AppName, MemoryBytes};
 use serde_json::{Value, json};
 
+use super::{access, routes};
 use crate::args::{AppArg, Format, parse_duration};
 use crate::error::Usage;
 use crate::output::{self, table};
 use crate::session::{Session, app_of};
 use crate::small_file;
+use crate::verb::observability::requests;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
@@ -29,6 +31,15 @@ Settings: affinity, compress, retry_unsafe, http2, https_only, maintenance (on o
 (times like 10s); body, head (sizes like 10MiB); rate, servo_requests (numbers); retry_statuses (like 502,503);
 error_page, maintenance_page (HTML, or @FILE). NAME= resets a setting to its default.")]
     Set(SetArgs),
+    /// Require a password, or a sign-in as a member of the project
+    #[command(subcommand)]
+    Auth(access::Verb),
+    /// List all routes: host names, the servos behind them, and their load
+    Routes,
+    /// Show an app's request rate, response statuses and latency
+    Stats(requests::RequestsArgs),
+    /// Stream an app's access log, until Ctrl-C
+    Tail(requests::TailArgs),
 }
 
 /// Arguments of `http set`.
@@ -92,6 +103,10 @@ const SETTINGS: &[(&str, &str, Kind)] = &[
 
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
+        Verb::Auth(verb) => access::run(session, verb).await,
+        Verb::Routes => routes::run(session).await,
+        Verb::Stats(args) => requests::show(session, &args).await,
+        Verb::Tail(args) => requests::tail(session, &args).await,
         Verb::Show { app } => {
             let traffic = session.client.send(call::show_traffic(&app)).await?;
             Ok(output::print(session.format, &traffic, show)?)

@@ -24,18 +24,19 @@ pub enum Command {
     /// Order and renew certificates automatically (ACME, e.g. Let's Encrypt)
     #[command(subcommand)]
     Acme(acme::Verb),
-    /// Show or change an app's traffic settings, such as timeouts, retries and limits
+    /// Watch requests and routes, require a password, or set timeouts and limits
     #[command(subcommand)]
     Http(http::Verb),
-    /// Set up basic auth or a www redirect for an app
-    #[command(subcommand)]
-    Access(access::Verb),
     /// Turn an app's maintenance page on or off
     Maintenance(http::MaintenanceArgs),
     /// Expose TCP processes on balancer ports
     #[command(subcommand)]
     Port(port::Verb),
-    /// List all routes: host names, the servos behind them, and their load
+
+    // Released spellings.
+    #[command(subcommand, hide = true)]
+    Access(access::ReleasedVerb),
+    #[command(hide = true)]
     Routes,
 }
 
@@ -47,7 +48,8 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
             Command::Cert(verb) => cert::run(session, verb).await,
             Command::Acme(verb) => acme::run(session, verb).await,
             Command::Http(verb) => http::run(session, verb).await,
-            Command::Access(verb) => access::run(session, verb).await,
+            Command::Access(access::ReleasedVerb::Www(args)) => access::www(session, args).await,
+            Command::Access(access::ReleasedVerb::Auth(verb)) => access::run(session, verb).await,
             Command::Maintenance(args) => http::maintenance(session, args).await,
             Command::Port(verb) => port::run(session, verb).await,
             Command::Routes => routes::run(session).await,

@@ -18,7 +18,8 @@ use crate::session::Session;
 #[derive(Debug, Subcommand)]
 pub enum Verb {
     /// Expose a TCP process on a port of every balancer, or change the port's settings
-    Add(AddArgs),
+    #[command(alias = "add")]
+    Create(CreateArgs),
     /// Close a port on all balancers
     Remove {
         /// Port to close
@@ -34,7 +35,7 @@ pub enum Verb {
 
 /// Arguments of `port add`.
 #[derive(Debug, Args)]
-pub struct AddArgs {
+pub struct CreateArgs {
     /// Name of the app
     pub app: AppName,
     /// Process type to expose: tcp, or tcp-NAME
@@ -61,7 +62,7 @@ fn connections() -> RangeInclusive<i64> {
 
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
-        Verb::Add(args) => add(session, args).await,
+        Verb::Create(args) => add(session, args).await,
         Verb::Remove { port } => {
             let ports = session.client.send(call::list_ports(&AppQuery::ALL)).await?;
             let row = ports.iter().find(|row| row.port == port);
@@ -78,7 +79,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     }
 }
 
-async fn add(session: &Session, args: AddArgs) -> anyhow::Result<()> {
+async fn add(session: &Session, args: CreateArgs) -> anyhow::Result<()> {
     let idle = args.idle.unwrap_or_default().as_millis();
     let idle_ms = u32::try_from(idle).map_err(|_| Usage("--idle must be at most 24h".into()))?;
     let request = AddPort {

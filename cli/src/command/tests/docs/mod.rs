@@ -55,8 +55,13 @@ fn mistakes(root: &Path, files: &[PathBuf]) -> Vec<String> {
         }
         let examples = page.code.into_iter().map(|code| (code, Style::Example));
         for ((line, code), style) in examples.chain(page.spans.into_iter().map(|span| (span, Style::Mention))) {
-            let errors = shell::calls(&code).into_iter().filter_map(|call| usage.check(call, style).err());
-            found.extend(errors.map(|why| (line, format!("`{code}`: {why}"))));
+            for call in shell::calls(&code) {
+                let mut checked = usage.check(call.clone(), style);
+                if file != Path::new("CHANGELOG.md") {
+                    checked = checked.and_then(|()| usage.check_spelling(&call));
+                }
+                found.extend(checked.err().map(|why| (line, format!("`{code}`: {why}"))));
+            }
         }
         all.extend(found.into_iter().map(|(line, what)| format!("{}:{line}: {what}", file.display())));
     }

@@ -30,10 +30,11 @@ web=N --app <name>`. `pontoon.toml` and `git push pontoon main` are not calls.
 pontoon deploy --app shop   # --not-a-flag
 PONTOON_URL=x sudo pontoon agent join ADDR \
     --token "$(pontoon token create --role agent)" --site SITE
-pontoon backup - | ssh vault 'cat > backup.age' && pontoon status -o json > status.json 2>&1
+pontoon backup download - | ssh vault 'cat > backup.age' && pontoon status -o json > status.json 2>&1
 pontoon env import - <.env; pontoon run 'ls | wc -l'
 pontoon pool create …
-pontoon hosts …
+pontoon host list …
+pontoon help --all
 ```
 
 ```console
@@ -104,4 +105,16 @@ bail!("run `pontoon port add \
         main.rs:2: docs/guide.md#quota: there is no such heading
         main.rs:3: `pontoon port add --app {app}`: unexpected argument '--app' found"#]]
     .assert_eq(&mistakes_in("main.rs", source));
+}
+
+#[test]
+fn old_spellings_are_reported_except_in_the_changelog() {
+    let page = "`pontoon hosts`, `pontoon service list`, `pontoon app destroy`, `pontoon backup FILE`";
+    expect![[r#"
+        README.md:1: `pontoon app destroy`: 'destroy' is an old spelling
+        README.md:1: `pontoon backup FILE`: 'FILE' is an old spelling
+        README.md:1: `pontoon hosts`: 'hosts' is an old spelling
+        README.md:1: `pontoon service list`: 'service' is an old spelling"#]]
+    .assert_eq(&mistakes_in("README.md", page));
+    assert_eq!(mistakes_in("CHANGELOG.md", page), "");
 }

@@ -3,7 +3,7 @@
 use clap::error::{ContextKind, Error, ErrorKind};
 use clap::{Arg, Command, CommandFactory, value_parser};
 
-use crate::command::Cli;
+use crate::command::{Cli, help};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Style {
@@ -26,6 +26,9 @@ impl Usage {
 
     /// The error is clap's message.
     pub(super) fn check(&mut self, mut words: Vec<String>, style: Style) -> Result<(), String> {
+        if words == help::ALL {
+            return Ok(());
+        }
         let may_be_partial = style == Style::Mention || words.iter().any(|word| is_ellipsis(word));
         while let Some(error) = parse(&mut self.any_values, &words) {
             let word = culprit(&error);
@@ -44,6 +47,27 @@ impl Usage {
                 && !is_placeholder(&culprit(error))
         };
         parse(&mut self.exact, &words).filter(is_bad_value).map_or(Ok(()), |error| Err(message(&error)))
+    }
+
+    /// Released spellings still work, but nothing recommends them.
+    pub(super) fn check_spelling(&self, words: &[String]) -> Result<(), String> {
+        /// Hidden, since only Pontoon itself runs them.
+        const INTERNAL: [&str; 2] = ["pre-receive", "pull"];
+        let mut command = &self.exact;
+        for word in words {
+            let is_old = match command.find_subcommand(word) {
+                Some(next) => {
+                    command = next;
+                    next.get_name() != word || (next.is_hide_set() && !INTERNAL.contains(&word.as_str()))
+                }
+                None if command.get_positionals().any(Arg::is_hide_set) && !word.starts_with("--") => true,
+                None => break,
+            };
+            if is_old {
+                return Err(format!("'{word}' is an old spelling"));
+            }
+        }
+        Ok(())
     }
 }
 

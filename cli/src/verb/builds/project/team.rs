@@ -52,6 +52,7 @@ pub enum MemberVerb {
     /// List the members with their roles
     List(Name),
     /// Add somebody who has an account, or change their role
+    #[command(alias = "create")]
     Add {
         #[command(flatten)]
         name: Name,
