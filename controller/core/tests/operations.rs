@@ -238,11 +238,11 @@ fn take_move(world: &mut World, id: OperationId) -> Option<AdvanceOperation> {
     panic!("{step} is stuck: {:?}", next(&world.state, &row, &world.input()));
 }
 
-/// The next leader has only what is stored, and takes over after a day.
+/// The next leader has only what is stored, and takes over after an election.
 fn replace_leader(world: &mut World) {
     let records: Vec<Vec<u8>> = world.state.to_records().map(Result::unwrap).collect();
     world.restart_from(State::from_records(&records).unwrap());
-    world.tick(Duration::from_secs(24 * 3_600));
+    world.tick(Duration::from_secs(5));
     world.leader_since = world.now;
 }
 
@@ -323,8 +323,8 @@ fn a_failed_build_removes_the_new_service_and_says_why() {
 fn a_start_with_one_refused_command_changes_nothing() {
     let mut world = world();
     let plan = steps::create_service(&name("new"), name("shop"), NewService::default(), Author::Cluster);
-    let commands = vec![add_to_project("new").into(), PlaceVolumes { app: name("new"), host: name("none") }.into()];
-    world.apply(StartOperation { plan, commands: Some(commands) }).unwrap_err();
+    let commands = vec![add_to_project("new").into(), service_source(&name("none"))];
+    refused(world.apply(StartOperation { plan, commands: Some(commands) }), RejectedKind::NotFound, "none");
     assert!(world.state.app(&name("new")).is_none() && world.state.running_operations().next().is_none());
 }
 
@@ -340,7 +340,7 @@ fn an_operation_does_not_go_on_with_another_app_of_the_same_name() {
 }
 
 #[test]
-fn a_step_fails_at_its_time_limit() {
+fn a_step_fails_at_its_time_limit_unless_there_was_no_leader() {
     let mut world = world();
     let id = start(&mut world, Kind::CreateService);
     world.tick(Duration::from_secs(2 * 3_600));
@@ -350,12 +350,35 @@ fn a_step_fails_at_its_time_limit() {
         panic!("it goes on");
     };
     assert!(reason.starts_with("building and starting new took over 120 minutes"), "{reason}");
+    world.leader_since = world.now;
+    assert!(matches!(next(&world.state, &operation(&world, id), &world.input()), Next::Wait(_)));
 }
 
 #[test]
-fn only_one_rotation_of_a_password_runs() {
+fn what_would_break_a_running_operation_is_refused() {
+    use Kind::{ImportService, RotatePassword, UpdateService};
+    for (first, second) in [
+        (RotatePassword, RotatePassword),
+        (ImportService, ImportService),
+        (ImportService, RotatePassword),
+        (ImportService, UpdateService),
+        (UpdateService, ImportService),
+        (RotatePassword, ImportService),
+    ] {
+        let mut other = world();
+        let id = start(&mut other, second);
+        let (mut world, plan) = (world(), operation(&other, id).plan);
+        start(&mut world, first);
+        refused(world.apply(StartOperation { plan, commands: None }), RejectedKind::Conflict, "the cluster is already");
+    }
+}
+
+#[test]
+fn a_cancelled_fork_names_the_files_that_it_leaves() {
     let mut world = world();
-    start(&mut world, Kind::RotatePassword);
-    let plan = steps::rotate_password(&world.state, &name("db"), false, Author::Cluster);
-    refused(world.apply(StartOperation { plan, commands: None }), RejectedKind::Conflict, "already rotating");
+    let id = start(&mut world, Kind::ForkService);
+    take_move(&mut world, id);
+    world.apply(CancelOperation { operation: id }).unwrap();
+    let left = operation(&world, id).outcome.unwrap().left.unwrap();
+    assert_eq!(left, "new was removed again; `pontoon volume prune --app new` deletes the files that it had");
 }

@@ -34,12 +34,15 @@ impl State {
         }
     }
 
-    /// Two rotations would revoke each other's password, and two imports would load into the same place.
+    /// Two rotations would revoke each other's password, and an import ends when its server restarts.
     fn check_not_running(&self, plan: &Plan) -> Result<(), Rejected> {
-        if !matches!(plan.kind, Kind::RotatePassword | Kind::ImportService) {
-            return Ok(());
-        }
-        match self.running_operations().find(|other| other.plan.kind == plan.kind && other.plan.app == plan.app) {
+        let conflicts = |other: Kind| match plan.kind {
+            Kind::ImportService => matches!(other, Kind::ImportService | Kind::RotatePassword | Kind::UpdateService),
+            Kind::RotatePassword => matches!(other, Kind::ImportService | Kind::RotatePassword),
+            Kind::UpdateService => other == Kind::ImportService,
+            _ => false,
+        };
+        match self.running_operations().find(|other| conflicts(other.plan.kind) && other.plan.app == plan.app) {
             None => Ok(()),
             Some(other) => Err(Rejected::conflict(format!(
                 "the cluster is already {}; follow that with `pontoon operation watch {1}`, or stop it with `pontoon operation cancel {1}`",

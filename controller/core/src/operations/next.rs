@@ -278,7 +278,7 @@ fn follow_replicas(state: &State, service: &AppName, waited: Duration) -> Next {
         if working >= pontoon_model::ReplicationRow::REPLICAS {
             return wait("its members are copying the data");
         }
-        format!("only {working} of its members run; see `pontoon service show {service}`")
+        format!("only {working} of its members run; see `pontoon db show {service}`")
     } else if volume_replica::wanted(state, service).is_some() {
         match volume_replica::current(state, service) {
             Some(replica) => match (&replica.error, replica.synced_at) {
@@ -316,7 +316,10 @@ fn follow_import(state: &State, service: &AppName, source: &ImportSource, begun:
         (Some(exit), _) if exit.code == i32::from(TransferCommand::OUT_OF_MEMORY) => {
             fail(format!("it ran out of memory; add some with `pontoon scale --memory SIZE --app {service}`"))
         }
-        (Some(exit), _) => fail_with_output(format!("its script exited with code {}", exit.code), &exit.last_lines),
+        (Some(exit), _) if exit.code < 0 => fail(format!("its servo has not run: {exit}")),
+        (Some(exit), _) => {
+            fail_with_output(format!("the dump was not loaded (exit code {})", exit.code), &exit.last_lines)
+        }
         _ if state.host_is(&servo.host, HostState::Lost) => fail(format!("{} is lost", servo.host)),
         _ if state.servo(servo.id).is_none() => fail(format!("{} was stopped", servo.id)),
         _ if !servo.status.is_up() => wait(format!("starting {} on {}", servo.id, servo.host)),

@@ -19,7 +19,7 @@ impl State {
         let left = match self.without_created(&operation.plan, &step) {
             Some(undone) => {
                 self.adopt(undone);
-                Some(removed(&operation.plan))
+                Some(removed(self, &operation.plan))
             }
             None => what_is_left(self, &operation.plan, &step),
         };
@@ -82,11 +82,17 @@ impl State {
     }
 }
 
-fn removed(plan: &Plan) -> String {
-    match &plan.app {
+fn removed(state: &State, plan: &Plan) -> String {
+    let mut text = match &plan.app {
         Some(app) => format!("{app} was removed again"),
         None => format!("The project {} was removed again", plan.project),
+    };
+    for app in &plan.created {
+        if state.copies_of(app).is_some_and(|copies| !copies.leftovers.is_empty()) {
+            text += &format!("; `pontoon volume prune --app {app}` deletes the files that it had");
+        }
     }
+    text
 }
 
 fn what_is_left(state: &State, plan: &Plan, step: &Step) -> Option<String> {
@@ -102,26 +108,26 @@ fn what_is_left(state: &State, plan: &Plan, step: &Step) -> Option<String> {
     if plan.kind != Kind::VolumeTask {
         state.app(app)?;
     }
-    let remove = format!("`pontoon service destroy {app} --no-backup` removes it");
+    let remove = format!("`pontoon db remove {app} --no-backup` removes it");
     Some(match (plan.kind, step) {
         (_, Step::Replicate { .. }) => {
             format!(
-                "{app} runs, and the cluster keeps trying to add its replicas; `pontoon service replicas {app} 1` stops that"
+                "{app} runs, and the cluster keeps trying to add its replicas; `pontoon db replicas {app} 1` stops that"
             )
         }
         (_, Step::Link { app: user, .. }) => {
-            format!("{app} is ready; `pontoon service list` shows whether it is attached to {user}")
+            format!("{app} is ready; `pontoon db list` shows whether it is attached to {user}")
         }
         (Kind::CreateService, _) => format!("{app} was created, but has not started; {remove}"),
         (Kind::ForkService, _) => format!("{app} was created, but may not have the data; {remove}"),
         (Kind::UpdateService, _) => {
-            format!("A server that had not switched keeps its version; `pontoon service update {app}` tries again")
+            format!("A server that had not switched keeps its version; `pontoon db update {app}` tries again")
         }
         (Kind::RotatePassword, _) => {
-            format!("The old password may still work; run `pontoon service rotate-password {app}` again to continue")
+            format!("The old password may still work; run `pontoon db rotate-password {app}` again to continue")
         }
         (Kind::ImportService, _) => {
-            format!("{app} only changes in the last moment of an import, when it switches to all the new data")
+            format!("{app} is unchanged, unless the import was stopped from outside while it replaced the data")
         }
         (Kind::VolumeTask | Kind::CloneProject | Kind::DeployProject, _) => format!("The data of {app} is unchanged"),
     })
