@@ -1,6 +1,7 @@
 //! Databases in real containers, under constant writes.
 
 mod everyday;
+mod operations;
 mod team;
 
 use std::collections::BTreeSet;
