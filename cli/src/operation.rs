@@ -98,10 +98,14 @@ impl Printer<'_> {
                 self.progress.step(&step.title);
                 self.steps += 1;
             }
+            let has_exited = step.servo.is_some_and(|servo| self.logs.contains(&Log::Servo(servo)));
+            if step.state == OperationState::Running
+                && !has_exited
+                && let Some(progress) = &operation.progress
+            {
+                self.progress.now(progress);
+            }
             self.print_log(step).await;
-        }
-        if let Some(progress) = &operation.progress {
-            self.progress.now(progress);
         }
     }
 

@@ -28,6 +28,8 @@ const RECONNECT_FOR: Duration = Duration::from_secs(60);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 /// For telling the host that the session is over.
 const GOODBYE: Duration = Duration::from_secs(2);
+/// Nobody types into a pipe, and its connection also breaks when the servo ends.
+const UNREPORTED_BREAK: Duration = Duration::from_secs(2);
 /// What Ctrl-C types on a terminal.
 const CTRL_C: u8 = 3;
 
@@ -193,8 +195,17 @@ impl Session<'_> {
                 }
                 *socket = None;
                 self.forget_unprocessed();
-                local::note(&format!("{error}; trying to reconnect (Ctrl-C to quit)"));
-                connecting = Some(reconnect(client, self.entry.clone(), self.opening.clone()));
+                let silence = if self.entry.on_terminal { Duration::ZERO } else { UNREPORTED_BREAK };
+                let mut reconnecting = reconnect(client, self.entry.clone(), self.opening.clone());
+                connecting = Some(Box::pin(async move {
+                    if !silence.is_zero()
+                        && let Ok(ended) = tokio::time::timeout(silence, &mut reconnecting).await
+                    {
+                        return ended;
+                    }
+                    local::note(&format!("{error}; trying to reconnect (Ctrl-C to quit)"));
+                    reconnecting.await
+                }));
             }
         }
     }
