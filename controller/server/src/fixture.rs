@@ -320,6 +320,33 @@ impl Fixture {
         api
     }
 
+    /// Its agent runs as root, and never reports.
+    pub(crate) async fn add_host(&self, name: &str, site: &str) {
+        use pontoon_model::{Capacity, CpuMillis, HostFacts, Incarnation, MemoryBytes, RuntimeKind};
+
+        let capacity = Capacity { memory: MemoryBytes::mib(4096), cpu: CpuMillis(2000) };
+        let incarnation = Incarnation(1);
+        let host = command::RegisterHost {
+            name: parsed(name),
+            site: parsed(site),
+            incarnation,
+            capacity,
+            runtime: RuntimeKind::Docker,
+        };
+        self.api.cluster.propose(Key::none(), host).await.unwrap();
+        let facts = HostFacts {
+            architecture: Some(parsed("amd64")),
+            instance: Some(Digest::of(name.as_bytes())),
+            privileged: true,
+            ..HostFacts::default()
+        };
+        self.api
+            .cluster
+            .propose(Key::none(), command::DescribeHost { host: parsed(name), incarnation, facts })
+            .await
+            .unwrap();
+    }
+
     /// Creates a token; returns its id and text.
     pub(crate) async fn token(&self, scopes: &[&str], ttl: Option<Duration>) -> (String, String) {
         static NUMBER: AtomicU32 = AtomicU32::new(0);

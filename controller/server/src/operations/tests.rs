@@ -4,28 +4,15 @@ use axum::body::Body;
 use http::Request;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use pontoon_api::call;
-use pontoon_core::command;
-use pontoon_model::{Capacity, CpuMillis, HostFacts, Incarnation, MemoryBytes, RuntimeKind};
 use serde_json::{Value, json};
 
 use crate::fixture::{Fixture, HERE, TOKEN, parsed};
 use crate::rest::caller::Caller;
-use crate::rest::extract::Key;
 
 async fn cluster() -> Fixture {
     let api = Fixture::with_apps().await;
     api.until_newest_level().await;
-    let capacity = Capacity { memory: MemoryBytes::mib(4096), cpu: CpuMillis(2000) };
-    let (name, incarnation) = (parsed("nas"), Incarnation(1));
-    let host =
-        command::RegisterHost { name, site: parsed("attic"), incarnation, capacity, runtime: RuntimeKind::Docker };
-    api.api.cluster.propose(Key::none(), host).await.unwrap();
-    let facts = HostFacts { privileged: true, ..HostFacts::default() };
-    api.api
-        .cluster
-        .propose(Key::none(), command::DescribeHost { host: parsed("nas"), incarnation, facts })
-        .await
-        .unwrap();
+    api.add_host("nas", "attic").await;
     api
 }
 
@@ -33,9 +20,9 @@ fn database() -> Value {
     json!({"name": "db", "kind": "postgres", "remove_if_failed": true})
 }
 
-async fn create(api: &Fixture, key: &str, body: Value) -> (u16, Value) {
+async fn create(api: &Fixture, key: u128, body: Value) -> (u16, Value) {
     let request = Request::post("/v1/services").header(AUTHORIZATION, format!("Bearer {TOKEN}"));
-    let request = request.header(CONTENT_TYPE, "application/json").header("idempotency-key", key);
+    let request = request.header(CONTENT_TYPE, "application/json").header("idempotency-key", format!("{key:032x}"));
     let (status, answer) = api.send(request.body(Body::from(body.to_string())).unwrap()).await;
     (status.as_u16(), serde_json::from_slice(&answer).unwrap())
 }
@@ -43,22 +30,24 @@ async fn create(api: &Fixture, key: &str, body: Value) -> (u16, Value) {
 #[tokio::test]
 async fn a_repeated_request_gets_the_operation_of_the_first() {
     let api = cluster().await;
-    let (first, again) = (create(&api, "one", database()).await, create(&api, "one", database()).await);
+    let (first, again) = (create(&api, 1, database()).await, create(&api, 1, database()).await);
     assert_eq!((first.0, again.0), (200, 200), "{again:?}");
-    assert_eq!((&first.1["operation"], &again.1["operation"]), (&json!("op1"), &json!("op1")));
+    assert_eq!((&first.1["operation"], &again.1["operation"]), (&json!(1), &json!(1)));
     assert_eq!(api.state().builds().count(), 1);
-    assert_eq!(create(&api, "two", database()).await.0, 409);
+    assert_eq!(create(&api, 2, database()).await.0, 409);
 }
 
 #[tokio::test]
 async fn a_service_that_is_refused_leaves_nothing() {
     let api = cluster().await;
     let attach = json!({"app": "shop", "variable": "not a name"});
-    for (field, value) in [("memory", json!(1)), ("host", json!("none")), ("attach", attach)] {
+    for (field, value, part) in
+        [("memory", json!(1), "memory"), ("host", json!("none"), "none"), ("attach", attach, "not a name")]
+    {
         let mut body = database();
         body[field] = value;
-        let refused = create(&api, field, body).await;
-        assert!((400..500).contains(&refused.0), "{refused:?}");
+        let refused = create(&api, 1, body).await;
+        assert!(refused.1["error"]["message"].as_str().is_some_and(|message| message.contains(part)), "{refused:?}");
         let state = api.state();
         assert!(state.app(&parsed("db")).is_none() && state.operations().next().is_none(), "{refused:?}");
     }
@@ -67,17 +56,13 @@ async fn a_service_that_is_refused_leaves_nothing() {
 #[tokio::test]
 async fn only_those_who_may_see_its_app_see_an_operation_and_only_admins_undo_a_new_service() {
     let api = cluster().await;
-    assert_eq!(create(&api, "one", database()).await.0, 200);
+    assert_eq!(create(&api, 1, database()).await.0, 200);
     for (scope, listed, shown, cancelled) in
         [("deploy:shop", 0, 404, 404), ("deploy:db", 1, 200, 403), ("admin", 1, 200, 200)]
     {
         let token = api.token(&[scope], None).await.1;
         let ask = async |method, path| api.ask(method, path, Some(&token), None, HERE).await;
-        assert_eq!(
-            ask("GET", "/v1/operations/recent").await.body["items"].as_array().unwrap().len(),
-            listed,
-            "{scope}"
-        );
+        assert_eq!(ask("GET", "/v1/operations/recent").await.body.as_array().unwrap().len(), listed, "{scope}");
         assert_eq!(ask("GET", "/v1/operations/op1").await.status, shown, "{scope}");
         assert_eq!(ask("DELETE", "/v1/operations/op1").await.status, cancelled, "{scope}");
     }

@@ -7,7 +7,7 @@ use http::Request;
 use http::header::AUTHORIZATION;
 use pontoon_api::call;
 use pontoon_core::command;
-use pontoon_model::{Capacity, HostFacts, Incarnation, Project, RuntimeKind};
+use pontoon_model::Project;
 use pontoon_source::compose::Settings;
 use serde_json::{Value, json};
 
@@ -20,17 +20,7 @@ const TWO: &str = "services: { web: { image: a, ports: ['80:80'] }, db: { image:
 async fn cluster() -> Fixture {
     let api = Fixture::with_apps().await;
     api.until_newest_level().await;
-    let host = command::RegisterHost {
-        name: parsed("nas"),
-        site: parsed("attic"),
-        incarnation: Incarnation(1),
-        capacity: Capacity::default(),
-        runtime: RuntimeKind::Docker,
-    };
-    api.api.cluster.propose(Key::none(), host).await.unwrap();
-    let facts = HostFacts { privileged: true, ..HostFacts::default() };
-    let described = command::DescribeHost { host: parsed("nas"), incarnation: Incarnation(1), facts };
-    api.api.cluster.propose(Key::none(), described).await.unwrap();
+    api.add_host("nas", "attic").await;
     api
 }
 

@@ -25,6 +25,9 @@ pub(super) async fn start(
         return Ok(started);
     }
     caller.check_change(&state, name)?;
+    if let ImportSource::Service(other) = &wanted.source {
+        caller.check_access(&state, other, Role::Developer)?;
+    }
     let service = find(&state, name)?;
     if let Some(why) = service.cannot_transfer("import dumps") {
         return Err(ApiError::conflict(why));
@@ -33,14 +36,13 @@ pub(super) async fn start(
         return Err(ApiError::conflict(format!("{name} is a standby, which is read-only; import into {primary}")));
     }
     if let ImportSource::Service(other) = &wanted.source {
-        caller.check_access(&state, other, Role::Developer)?;
         let other = find(&state, other)?;
         if let Some(why) = other.cannot_transfer("export dumps") {
             return Err(ApiError::conflict(why));
         }
         if other.name == *name || other.kind != service.kind {
             return Err(ApiError::conflict(format!(
-                "--from needs another {} service than {name}; see `pontoon service list`",
+                "--from needs another {} service than {name}; see `pontoon db list`",
                 service.kind
             )));
         }

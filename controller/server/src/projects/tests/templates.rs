@@ -133,3 +133,26 @@ async fn a_template_and_a_compose_file_do_not_replace_each_other() {
     assert_eq!(deploy(&api, TOKEN, TWO).await.0, 200);
     refused(&install(&api, json!({"set": {"MAIL": "a"}})).await, 409, "was not made from this template");
 }
+
+#[tokio::test]
+async fn a_template_and_its_replicated_database_start_in_one_operation_or_not_at_all() {
+    let api = cluster().await;
+    let catalogue = Catalogue::added_to(&api).await;
+    *catalogue.compose.lock().unwrap() = "
+services:
+  web: { image: 'wiki:1', environment: [SERVICE_URL_WEB_3000, 'URL=postgres://u:${SERVICE_PASSWORD_DB}@db:5432/d'] }
+  db: { image: 'postgres:17', environment: [POSTGRES_USER=u, 'POSTGRES_PASSWORD=${SERVICE_PASSWORD_DB}', POSTGRES_DB=d] }
+"
+    .to_owned();
+    let body = json!({"replicated_postgres": true});
+    refused(&install(&api, body.clone()).await, 409, "cannot replace db");
+    assert_eq!((api.state().apps().count(), api.state().operations().count()), (2, 0));
+
+    api.add_host("b", "east").await;
+    api.add_host("c", "west").await;
+    let (status, plan) = install(&api, body).await;
+    assert_eq!((status, &plan["operation"]), (200, &json!(1)), "{plan}");
+    let (state, db) = (api.state(), parsed("wiki-db"));
+    assert!(state.replication_of(&db).is_some() && state.project_of(&db).is_some());
+    assert_eq!(state.builds().count(), 2);
+}
