@@ -1,4 +1,4 @@
-//! Packs the image recipes into the binary, so that `pontoon images build` needs no checkout.
+//! Packs the image recipes into the binary, so that `pontoon image build` needs no checkout.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};

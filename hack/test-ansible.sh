@@ -167,7 +167,7 @@ run() {
     local host
     for host in "${hosts[@]}"; do make_host "$host"; done
     for host in "${hosts[@]}"; do until_up "$host"; done
-    # As `pontoon images build` would make them there, in less time.
+    # As `pontoon image build` would make them there, in less time.
     docker save -o "$work/images.tar" pontoon/base:bookworm pontoon/run-base:1 pontoon/build-base:1
     for host in worker-1 worker-2; do docker exec -i "pontoon-test-$host-$$" docker load --quiet <"$work/images.tar" >/dev/null; done
     rm "$work/images.tar"

@@ -176,7 +176,7 @@ find_mirror() {
 need_debootstrap() { # SUITE
     if [ "$(id -u)" != 0 ] && ! sudo -n true 2>/dev/null; then
         die "debian:$1-slim could not be pulled, and making a base image with debootstrap needs root:" \
-            "run 'sudo pontoon images build', or 'docker pull debian:$1-slim' where a registry can be reached"
+            "run 'sudo pontoon image build', or 'docker pull debian:$1-slim' where a registry can be reached"
     fi
     # Not on a user's PATH in Debian.
     PATH=$PATH:/usr/sbin:/sbin

@@ -65,7 +65,7 @@ fn usable() -> Result<(), String> {
     for runtime in [Runtime::new(PYTHON, &[]), Language::Procfile.into()] {
         for image in [runtime.run_image(), runtime.build_image()] {
             if !works(&["image", "inspect", &image]) {
-                return Err(format!("image {image} is not on this host; run `pontoon images build`"));
+                return Err(format!("image {image} is not on this host; run `pontoon image build`"));
             }
         }
     }

@@ -39,8 +39,8 @@ impl ReleaseRef {
         };
         let releases = session.client.send(call::list_releases(app)).await?;
         let found = releases.iter().find(|release| release.version.as_ref() == Some(&version));
-        found
-            .map(|release| release.number)
-            .ok_or_else(|| anyhow!("{app} has no version {version}; `pontoon releases --app {app}` lists its versions"))
+        found.map(|release| release.number).ok_or_else(|| {
+            anyhow!("{app} has no version {version}; `pontoon release list --app {app}` lists its versions")
+        })
     }
 }

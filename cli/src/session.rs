@@ -80,7 +80,7 @@ impl Session {
                 }
             }
             None => output::note(&format!(
-                "warning: the cluster's CA was rotated; put the new certificate, from `pontoon ca status -o json`, into the file \
+                "warning: the cluster's CA was rotated; put the new certificate, from `pontoon ca show -o json`, into the file \
                  that {CA_VARIABLE} names before the next rotation"
             )),
         }

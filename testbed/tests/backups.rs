@@ -36,7 +36,7 @@ fn a_cluster_stores_backups_of_itself_that_restore_it() -> Result<()> {
     let mut store = S3::start(folder.path(), "backups")?;
     cluster.run(&["deploy", app::example(APP).to_str().context("path")?])?.ok()?;
     let refused = cluster.run(&["backups", "now"])?.failed(1)?;
-    ensure!(refused.contains("pontoon backups set"), "{refused}");
+    ensure!(refused.contains("pontoon backup set"), "{refused}");
     for (url, why) in [("s3://other/home", "bucket"), ("/not/there", "there is no folder /not/there")] {
         let (code, said) = run(&cluster, &store, "", &["backups", "set", url])?;
         ensure!(code == 1 && said.contains(why), "{code}: {said}");

@@ -169,7 +169,7 @@ fn the_newest_commit_of_a_connected_branch_is_deployed() -> Result<()> {
 
     scene.until_status(&scene.push("main", "README", "another folder")?, "success", "No changes")?;
     ensure!(scene.releases()? == 1);
-    scene.until_status(&scene.push("main", "web/pontoon.toml", "[broken")?, "failure", "git status")?;
+    scene.until_status(&scene.push("main", "web/pontoon.toml", "[broken")?, "failure", "git show")?;
     cluster.until_problem("was not deployed")?;
     refused(scene.pontoon("git sync", ""), "pontoon.toml")?;
     cluster.until_serves("shop.localhost", "first")?;

@@ -333,7 +333,7 @@ fn comes_back(made: &mut Made) -> Result<()> {
     made.until_whole()?;
     lose(made, "door", "key.pem")?;
     let (code, _, why) = join("balancer", "door", &[])?;
-    ensure!(code == 1 && why.contains("pontoon revoke balancer door"), "{code} {why}");
+    ensure!(code == 1 && why.contains("pontoon machine revoke balancer door"), "{code} {why}");
     ok(&at, &["revoke", "balancer", "door"], "")?;
     let (code, said, why) = join("balancer", "door", &[])?;
     ensure!(code == 0, "{code} {said} {why}");

@@ -9,7 +9,7 @@ use serde_json::Value;
 const APP: &str = "procfile-hello";
 const HOST: &str = "procfile-hello.localhost";
 
-/// Stands in for SSH: notes what `pontoon hosts` says while a host restarts. Its first argument is `pontoon`.
+/// Stands in for SSH: notes what `pontoon host list` says while a host restarts. Its first argument is `pontoon`.
 const SSH: &str = r#"#!/bin/sh
 cd "$(dirname "$0")"
 pontoon=$1

@@ -69,6 +69,6 @@ fn agents_and_balancers_follow_when_every_controller_is_replaced_under_load() ->
     let again = cluster.run(&["controller", "transfer-leader", &leader])?.ok()?;
     ensure!(again.contains(&leader), "{again}");
     let refused = cluster.run(&["controller", "remove", "nobody"])?.failed(1)?;
-    ensure!(refused.contains("pontoon controllers"), "{refused}");
+    ensure!(refused.contains("pontoon controller list"), "{refused}");
     Ok(())
 }

@@ -66,7 +66,7 @@ fn place(lab: &Lab, sites: &[Site]) -> Result<()> {
     })
 }
 
-/// Waits until `pontoon network` has these paths, each as `ROLE FROM ROLE TO WAY`.
+/// Waits until `pontoon machine network` has these paths, each as `ROLE FROM ROLE TO WAY`.
 fn until_paths(lab: &Lab, wanted: &[&str]) -> Result<()> {
     until("the paths", PATIENCE, || {
         let network: Network = serde_json::from_value(lab.json(&["network"])?)?;

@@ -275,7 +275,7 @@ fn a_lost_host_costs_less_than_a_minute_and_a_lost_target_leaves_a_gap() -> Resu
     until_restorable(&cluster, archived)?;
     let lost = writer.moment()?;
     let agent = lose_host_of(&mut cluster, "db")?;
-    cluster.until_problem("pontoon service restore db --latest")?;
+    cluster.until_problem("pontoon db restore db --latest")?;
     service(&cluster, &["restore", "db", "--latest", "--yes"])?;
     let missing = writer.first_missing(&cluster, "db")?.unwrap_or(lost);
     println!("lost the last {} ms of writes", lost.saturating_sub(missing));

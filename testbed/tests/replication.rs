@@ -166,7 +166,7 @@ fn a_rotation_keeps_replication_and_fails_if_the_roles_cannot_be_updated() -> Re
         // Only the script for the roles uses this function.
         sql("ALTER FUNCTION to_regrole(text) RENAME TO hidden")?;
         let said = lab.run(&rotate)?.failed(1)?;
-        ensure!(said.contains("cannot update its roles") && said.contains("not finished"), "{said}");
+        ensure!(said.contains("cannot update its roles") && said.contains("old password may still work"), "{said}");
         sql("ALTER FUNCTION hidden(text) RENAME TO to_regrole")?;
         lab.ok(&rotate)?;
         database.until_healthy()?;

@@ -27,7 +27,7 @@ async fn an_unknown_host_name_and_an_app_without_servos_are_explained() {
     fixture.route(1, vec![empty_route("new.example", "no release was deployed yet")]);
     let unknown = ask(fixture.address(), &get("nobody.example")).await;
     assert_eq!(unknown.status(), 404);
-    assert!(unknown.text().contains("nobody.example") && unknown.text().contains("pontoon routes"), "{unknown:?}");
+    assert!(unknown.text().contains("nobody.example") && unknown.text().contains("pontoon http routes"), "{unknown:?}");
     let empty = ask(fixture.address(), &with_body("POST", "new.example", "x")).await;
     assert_eq!((empty.status(), empty.header("retry-after")), (503, Some("2")));
     assert!(empty.text().contains("no release was deployed yet"), "{empty:?}");

@@ -17,7 +17,7 @@ pub enum ClientError {
     /// A URL with https, without a trusted authority.
     #[error(
         "https needs the certificate of the cluster's authority: log in with `pontoon login URL --fingerprint SHA256` (the \
-         fingerprint is shown by `pontoon controller fingerprint` on a controller's machine, and by `pontoon ca status` where \
+         fingerprint is shown by `pontoon controller fingerprint` on a controller's machine, and by `pontoon ca show` where \
          somebody is logged in), or name its file with --ca FILE or PONTOON_CA"
     )]
     NoAuthority,
@@ -33,7 +33,7 @@ pub enum ClientError {
     /// The server's chain has no certificate with the given fingerprint.
     #[error(
         "none of the certificates of {url} has the SHA-256 fingerprint {fingerprint}: it belongs to another cluster, or the \
-         cluster's authority was rotated since (`pontoon ca rotate`); `pontoon ca status`, where somebody is logged in, shows the \
+         cluster's authority was rotated since (`pontoon ca rotate`); `pontoon ca show`, where somebody is logged in, shows the \
          current fingerprint"
     )]
     Fingerprint { url: String, fingerprint: String },
@@ -98,7 +98,7 @@ fn explain_not_http(url: &str) -> String {
     let ports = format!("by default the REST API has port {REST_PORT}, and gRPC has {GRPC_PORT}");
     match url.starts_with("https://") {
         true => format!(
-            "{url} is not a REST API; it may be the gRPC port of a controller, which is for machines ({ports}). `pontoon controllers` \
+            "{url} is not a REST API; it may be the gRPC port of a controller, which is for machines ({ports}). `pontoon controller list` \
              shows both ports"
         ),
         false => format!(
@@ -116,7 +116,7 @@ fn explain_tls(url: &str, failure: &TlsFailure) -> String {
         TlsFailure::UnknownAuthority | TlsFailure::NotTheAuthority { .. } => format!(
             "the certificate of {url} is not signed by an authority known here. Either another cluster answers there, or the cluster's \
              authority was rotated (`pontoon ca rotate`) more than five times since the last command, or more than once with \
-             controllers of an older version. If the address is right, ask an admin for the fingerprint in `pontoon ca status`, and log in \
+             controllers of an older version. If the address is right, ask an admin for the fingerprint in `pontoon ca show`, and log in \
              again with `pontoon login {url} --fingerprint SHA256`"
         ),
         TlsFailure::Ended => format!("the certificate of {url} has expired, by this machine's clock: {clock}"),

@@ -404,5 +404,5 @@ async fn an_authority_is_fetched_by_its_fingerprint() {
     Client::new(&context).unwrap().send(call::list_apps()).await.unwrap();
     let error = tls::fetch_authority(&url, "0".repeat(64).parse().unwrap()).await.unwrap_err().to_string();
     assert!(error.contains("none of the certificates"), "{error}");
-    assert!(tls::parse_fingerprint("abc").unwrap_err().contains("pontoon ca status"));
+    assert!(tls::parse_fingerprint("abc").unwrap_err().contains("pontoon ca show"));
 }

@@ -154,7 +154,7 @@ impl ServerCertVerifier for Fetcher {
 /// Parses a SHA-256 fingerprint, with or without the prefix `sha256:` and colons between the bytes.
 pub(crate) fn parse_fingerprint(text: &str) -> Result<Digest, String> {
     let digits: String = text.trim_start_matches("sha256:").chars().filter(|c| *c != ':').collect();
-    let invalid = "it is not a fingerprint: `pontoon ca status` shows it, with 64 hexadecimal digits";
+    let invalid = "it is not a fingerprint: `pontoon ca show` shows it, with 64 hexadecimal digits";
     digits.to_lowercase().parse().map_err(|_| invalid.to_owned())
 }
 

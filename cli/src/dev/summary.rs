@@ -85,7 +85,7 @@ pub(super) fn print_next(deployed: Option<&App>, source: Option<&Path>) -> io::R
         None => vec![
             format!("pontoon deploy {}", source.unwrap_or(example()).display()),
             "pontoon status".into(),
-            "pontoon hosts".into(),
+            "pontoon host list".into(),
         ],
     };
     line(&format!(

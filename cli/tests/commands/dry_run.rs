@@ -138,7 +138,7 @@ fn import_writes_the_settings_of_another_platform_once() {
 
     let imported = run(&["import"]);
     assert_ended(&imported, 0);
-    assert!(text(&imported.stderr).contains("pontoon service create postgres guestbook-postgres"), "{imported:?}");
+    assert!(text(&imported.stderr).contains("pontoon db create postgres guestbook-postgres"), "{imported:?}");
     assert!(written().contains("worker = { count = 2 }") && written() == text(&printed.stdout), "{}", written());
     assert_ended(&run(&["import"]), 1);
 }

@@ -282,7 +282,7 @@ fn a_time_outside_the_archive_and_a_service_that_cannot_load_it_are_refused() {
 
     service(&mut world, "old", &[]);
     let copy = VolumeAction::Restore { snapshot: 1, to: None, until: None, from: Some(name("db")) };
-    refused(start(&mut world, "old", copy), RejectedKind::Conflict, "pontoon service update old");
+    refused(start(&mut world, "old", copy), RejectedKind::Conflict, "pontoon db update old");
 }
 
 #[test]
@@ -338,7 +338,7 @@ fn advice_names_the_archive_and_not_only_its_base_backup() {
     start(&mut world, "db", VolumeAction::Snapshot).unwrap();
     finish_base(&mut world);
     append(&mut world, 2);
-    let latest = "`pontoon service restore db --latest`";
+    let latest = "`pontoon db restore db --latest`";
     assert!(recovery::advice(&world.state, &name("db")).contains(latest));
     crate::replica::lose(&mut world, "a");
     refused(start(&mut world, "db", VolumeAction::Snapshot), RejectedKind::Conflict, latest);

@@ -84,7 +84,7 @@ pub enum ControllerError {
     #[error(
         "controller {name} has stopped: another controller of its cluster says that its certificate is revoked, so it is \
          no longer a member. This is expected if it was removed (`pontoon controller remove`), or if the cluster was restored \
-         or recovered (`pontoon restore`, `pontoon controller recover`). To use this machine again, move its data folder away \
+         or recovered (`pontoon backup restore`, `pontoon controller recover`). To use this machine again, move its data folder away \
          and let it join with a new token"
     )]
     ShutOut { name: ControllerName },

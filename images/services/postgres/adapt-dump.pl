@@ -107,7 +107,7 @@ while (my $line = <STDIN>) {
         }
         $database = $1 if $line =~ /^\\c(?:onnect)? +(.*?)\s*$/;
         $line = "\n" if $line =~ /^\\(?:c|connect|restrict|unrestrict|encoding)\s/;
-        fail("line $. has a command of psql, which an import does not run; use `pontoon service connect` for scripts") if $line =~ /^\\/;
+        fail("line $. has a command of psql, which an import does not run; use `pontoon db connect` for scripts") if $line =~ /^\\/;
     }
     read_sql($line);
     if ($statement eq '') {

@@ -41,8 +41,8 @@ advise() {
         echo "${line/#psql:<stdin>:/line }"
         case $line in
             *'out of memory'*) advice="A row is too large for the service's memory; add some with: pontoon scale --memory 1G --app SERVICE" ;;
-            *'extension "'*'" is not available'*) advice="Install the extension with: pontoon service update SERVICE --extension NAME" ;;
-            *'role "'*'" does not exist'*) advice="Create that role first, with: pontoon service connect ${PONTOON_APP:-SERVICE}" ;;
+            *'extension "'*'" is not available'*) advice="Install the extension with: pontoon db update SERVICE --extension NAME" ;;
+            *'role "'*'" does not exist'*) advice="Create that role first, with: pontoon db connect ${PONTOON_APP:-SERVICE}" ;;
             *'pg_restore: error: could not read from input'*) advice="The dump is truncated; get it again" ;;
             *'DISCARD ALL cannot run'*) advice="The dump ends without a COMMIT, so it is probably truncated; get it again" ;;
         esac

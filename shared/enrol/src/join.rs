@@ -51,7 +51,7 @@ pub enum JoinError {
     /// The controller does not answer, or belongs to another cluster than the token.
     #[error(
         "{address} does not answer as a controller of the token's cluster: {why}; check that this is the address and \
-         port that `pontoon controllers` shows as GRPC, and that the token belongs to this cluster"
+         port that `pontoon controller list` shows as GRPC, and that the token belongs to this cluster"
     )]
     Unreachable { address: SocketAddr, why: String },
     /// The cluster has another authority than the one in the token.
@@ -73,7 +73,7 @@ pub enum JoinError {
     Time { address: SocketAddr },
     /// There is another kind of server at this address.
     #[error(
-        "the server at {address} does not speak TLS: give the address and port that `pontoon controllers` shows as GRPC"
+        "the server at {address} does not speak TLS: give the address and port that `pontoon controller list` shows as GRPC"
     )]
     NotTls { address: SocketAddr },
     #[error("the cluster refused this machine: {why}")]

@@ -113,7 +113,7 @@ impl Lab {
     }
 
     /// Destroys all that the machines have of Pontoon, and sets them up again from the backups in [`Lab::SHARE`], as the manual says.
-    /// Returns what `pontoon restore` has printed.
+    /// Returns what `pontoon backup restore` has printed.
     pub fn destroy_and_restore(&self, passphrase: &str) -> Result<String> {
         let machines = &self.machines;
         for role in [Role::Controller, Role::Agent] {

@@ -14,7 +14,7 @@ use crate::until;
 /// How long members may take to rejoin, with a new copy of the data if necessary.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// What `service show` says about the members.
+/// What `db show` says about the members.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Replication {
     pub epoch: u64,

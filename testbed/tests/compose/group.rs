@@ -75,7 +75,7 @@ fn a_group_is_restored_moved_and_failed_over_as_one() -> Result<()> {
 
     fs::write(folder.join("renamed.yaml"), SHARING.replace("writer:", "author:"))?;
     let refused = cluster.run_in(Some(&folder), &["deploy", "renamed.yaml"])?.failed(1)?;
-    ensure!(refused.contains("run `pontoon app destroy home-writer` first"), "{refused}");
+    ensure!(refused.contains("run `pontoon app remove home-writer` first"), "{refused}");
 
     cluster.run(&["project", "destroy", "home", "--yes"])?.ok()?;
     cluster.until_containers(0)?;

@@ -191,7 +191,7 @@ fn a_released_service_is_updated_with_its_standby_and_keeps_its_privileges() -> 
     sql(&cluster, "db", "CREATE TABLE kept AS SELECT 'a' AS name")?;
     service(&cluster, &["backup", "db"])?.ok()?;
     let refused = service(&cluster, &["rotate-password", "db"])?.failed(1)?;
-    ensure!(refused.contains("pontoon service update db"), "{refused}");
+    ensure!(refused.contains("pontoon db update db"), "{refused}");
 
     let told = service(&cluster, &["update", "db", "--extension", "postgis"])?.ok()?;
     ensure!(

@@ -41,7 +41,7 @@ impl ImageBuilder {
         needed: Needed,
         progress: Option<&mpsc::Sender<LogLine>>,
     ) -> Result<(), String> {
-        let path = self.program.as_ref().ok_or("run `pontoon images build` on that host")?;
+        let path = self.program.as_ref().ok_or("run `pontoon image build` on that host")?;
         let _building = self.building.lock().await;
         tracing::info!(%runtime, "building the images of this runtime; this takes some minutes, but only once");
         let (writer, reader) = pipe::pipe().map_err(|error| format!("cannot create a pipe: {error}"))?;
@@ -54,7 +54,7 @@ impl ImageBuilder {
         let (result, _) = tokio::join!(running, timeout(BUILD_TIMEOUT, relay(reader, progress)));
         result.map_err(|error| match error {
             ProgramError::Failed { last_line, .. } => {
-                format!("building it failed: {last_line}; for the full output run `pontoon images build` on that host")
+                format!("building it failed: {last_line}; for the full output run `pontoon image build` on that host")
             }
             ProgramError::Late(limit) => format!("building it took longer than {} min", limit.as_secs() / 60),
             error => format!("{} {error}", path.display()),
@@ -109,7 +109,7 @@ mod tests {
                 .build(&python, Needed::RunImage, None)
                 .await
                 .unwrap_err()
-                .contains("pontoon images build")
+                .contains("pontoon image build")
         );
     }
 }

@@ -36,7 +36,7 @@ impl DockerRuntime {
             let folder = self.settings.volumes.join(folder);
             if must_exist && !folder.exists() {
                 let why = format!(
-                    "its volume {} is missing; mount its disk, run `pontoon volume restore` (for PostgreSQL: `pontoon service restore --latest`), or start empty with `pontoon volume remove`",
+                    "its volume {} is missing; mount its disk, run `pontoon volume restore` (for PostgreSQL: `pontoon db restore --latest`), or start empty with `pontoon volume remove`",
                     folder.display()
                 );
                 return Err(RuntimeError::Start { servo: spec.id, why });

@@ -23,7 +23,7 @@ use crate::host::frames;
 const HEAD_START: Duration = Duration::from_millis(500);
 /// Pause between two probes of an agent that could not be reached directly.
 const PROBE_PAUSE: Duration = Duration::from_secs(1);
-/// Between two measurements for `pontoon network`, each of which costs a TLS handshake with every linked host.
+/// Between two measurements for `pontoon machine network`, each of which costs a TLS handshake with every linked host.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 /// Allows for one lost SYN.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -53,7 +53,7 @@ pontoon_images: [base, python, node, static]
 
 # Of a balancer. pontoon_admin_listen (for example 127.0.0.1:9100) is where it answers /healthz and /metrics, if set.
 pontoon_http_listen: 0.0.0.0:80
-# Where it listens for HTTPS, for example 0.0.0.0:443; empty: nowhere. Certificates come from `pontoon cert add` or `pontoon acme set`; a name that has none is
+# Where it listens for HTTPS, for example 0.0.0.0:443; empty: nowhere. Certificates come from `pontoon cert create` or `pontoon acme set`; a name that has none is
 # refused there, and is served at pontoon_http_listen all the same.
 pontoon_https_listen: ""
 # The address shown to users, where it is another than the machine's own.

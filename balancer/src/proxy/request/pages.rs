@@ -167,7 +167,7 @@ impl Page {
             Self::BodyCut => "The request's body ended before it was complete.\n".into(),
             Self::BodyStalled => "The rest of the request's body did not arrive in time.\n".into(),
             Self::UnknownHost(host) => format!(
-                "No app is configured for {host}.\n\nIf it is yours: `pontoon routes` lists the host names that have \
+                "No app is configured for {host}.\n\nIf it is yours: `pontoon http routes` lists the host names that have \
                  an app, `pontoon app list` the apps.\n"
             ),
             Self::NoServo { host, reason } if reason.is_empty() => {

@@ -13,7 +13,7 @@ const INTRODUCTION: &str = "\
 Every command of `pontoon`, with its arguments and options. `pontoon help COMMAND` prints the same text.
 
 The exit code is 0 on success, 1 on failure, 2 for wrong usage, and 130 after Ctrl-C. `pontoon run`, `pontoon exec` and
-`pontoon service connect` exit with the code of the remote command.
+`pontoon db connect` exit with the code of the remote command.
 ";
 
 #[test]

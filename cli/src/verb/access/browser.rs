@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_mins(15);
 pub(super) async fn sign_in(client: &Client, methods: SignInMethods) -> anyhow::Result<String> {
     ensure!(
         methods.password || methods.provider.is_some(),
-        "this cluster has no accounts yet; an admin creates one with `pontoon user invite`, or log in with --token-stdin"
+        "this cluster has no accounts yet; an admin creates one with `pontoon user create`, or log in with --token-stdin"
     );
     let secret = Digest(rand::random()).to_string();
     // Parsed, because it is given to another program.

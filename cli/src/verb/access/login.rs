@@ -153,7 +153,7 @@ pub struct LogoutArgs {
     pub name: Option<String>,
 }
 
-/// Removes a context, and ends its session if it has one. A token stays valid until `pontoon token revoke`.
+/// Removes a context, and ends its session if it has one. A token stays valid until `pontoon token remove`.
 pub async fn logout(args: LogoutArgs, global: Option<&str>, format: Format) -> anyhow::Result<()> {
     let path = Contexts::default_path()?;
     let mut contexts = Contexts::load(&path)?;
@@ -172,7 +172,7 @@ pub async fn logout(args: LogoutArgs, global: Option<&str>, format: Format) -> a
     let value = serde_json::json!({ "context": name });
     Ok(output::print(format, &value, |_| {
         let token =
-            if has_ended { "its session has ended" } else { "its token stays valid until `pontoon token revoke`" };
+            if has_ended { "its session has ended" } else { "its token stays valid until `pontoon token remove`" };
         format!("removed context {name}; {token}")
     })?)
 }

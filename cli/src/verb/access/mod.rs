@@ -34,7 +34,7 @@ pub enum Command {
     /// Set up single sign-on, or require a second factor
     #[command(subcommand)]
     SignIn(sign_in::Verb),
-    /// Create, list or revoke API tokens and join tokens
+    /// Create, list or remove API tokens and join tokens
     #[command(subcommand)]
     Token(token::Verb),
     /// Show the audit log: who changed what, and when

@@ -124,8 +124,8 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
                 AnyId::Join(id) => (
                     session.client.send(call::revoke_join_token(&id)).await?,
                     format!(
-                        "join token {id} is revoked; machines that have joined with it stay in the cluster: `pontoon machines` lists \
-                         them, `pontoon revoke ROLE NAME` removes one"
+                        "join token {id} is revoked; machines that have joined with it stay in the cluster: `pontoon machine list` lists \
+                         them, `pontoon machine revoke ROLE NAME` removes one"
                     ),
                 ),
             };
@@ -184,7 +184,7 @@ fn describe_join_token(made: &JoinToken, address: Option<&str>, token: Option<&s
     let placeholder = match (address, token) {
         (Some(_), Some(_)) => "",
         (Some(_), None) => " (TOKEN is the token printed here; PONTOON_JOIN_TOKEN can hold it too)",
-        (None, _) => " (ADDR is an address that `pontoon controllers` shows as GRPC)",
+        (None, _) => " (ADDR is an address that `pontoon controller list` shows as GRPC)",
     };
     format!(
         "token {} lets {} join as {role}, for {}; it is shown only once. On that machine, run{placeholder}:\n\n    \

@@ -92,7 +92,11 @@ pub(super) async fn default_servo(session: &Session, app: &AppName) -> anyhow::R
         return choose(app, &servos);
     };
     let primary = members.iter().find(|member| member.role == MemberRole::Primary).and_then(|member| member.servo);
-    primary.with_context(|| format!("{app} has no primary now; `pontoon service show {app}` shows its members, and `pontoon exec SERVO` enters one"))
+    primary.with_context(|| {
+        format!(
+            "{app} has no primary now; `pontoon db show {app}` shows its members, and `pontoon exec SERVO` enters one"
+        )
+    })
 }
 
 /// A web servo that is ready, or else another one.

@@ -1,4 +1,4 @@
-//! `pontoon label`: an app's labels.
+//! `pontoon app label`: an app's labels.
 
 use clap::Args;
 use pontoon_api::call;

@@ -71,7 +71,7 @@ pub struct SetArgs {
     pub app: AppArg,
 }
 
-/// Arguments of `canary promote`.
+/// Arguments of `promote`.
 #[derive(Debug, Args)]
 pub struct WaitedArgs {
     #[command(flatten)]

@@ -55,7 +55,7 @@ pub struct DeployArgs {
     /// Deploy as a preview, at its own host name; `pontoon promote` makes it live
     #[arg(long, group = "beside")]
     pub preview: bool,
-    /// Deploy as a canary that gets a share of the requests, e.g. 10%; `pontoon canary promote` makes it live. With
+    /// Deploy as a canary that gets a share of the requests, e.g. 10%; `pontoon promote` makes it live. With
     /// `auto`, or steps such as 5%,25%,50%, automatic canary analysis raises the share and promotes the release, unless
     /// it performs worse than the live one
     #[arg(long, value_name = "SHARE", group = "beside")]

@@ -1,4 +1,4 @@
-//! `pontoon deployments`: how an app's releases went live, or why they did not.
+//! `pontoon deployment list`: how an app's releases went live, or why they did not.
 
 use clap::{Args, Subcommand};
 use pontoon_api::{Deployment, call};

@@ -1,4 +1,4 @@
-//! `pontoon images`: builds the base images for builds and servos, from recipes embedded in the binary.
+//! `pontoon image`: builds the base images for builds and servos, from recipes embedded in the binary.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
@@ -19,7 +19,7 @@ pub enum Verb {
     Build(BuildArgs),
 }
 
-/// Arguments of `images build`.
+/// Arguments of `image build`.
 #[derive(Debug, Args)]
 pub struct BuildArgs {
     /// Build only the images of this runtime, e.g. python-3.13, or python-3.13,ffmpeg with a Debian package; can be

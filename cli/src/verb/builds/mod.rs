@@ -33,7 +33,7 @@ pub enum Command {
     /// Deploy from a repository or with `git push`, and preview pull requests
     #[command(subcommand)]
     Git(git::Verb),
-    /// Manage the services of a compose file or a template as one project
+    /// Manage projects: apps with their members, variables and compose file
     #[command(subcommand)]
     Project(project::Verb),
     /// Deploy apps from the catalogues of Coolify and Dokploy

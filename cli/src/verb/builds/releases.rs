@@ -1,4 +1,4 @@
-//! `pontoon releases`: an app's releases, newest first.
+//! `pontoon release list`: an app's releases, newest first.
 
 use clap::Subcommand;
 use pontoon_api::states::ReleaseState;

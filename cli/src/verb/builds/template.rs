@@ -139,7 +139,7 @@ async fn source(client: &Client, format: Format, verb: Source) -> anyhow::Result
 
 async fn ensure_sources(client: &Client) -> anyhow::Result<Vec<String>> {
     let sources = client.send(call::list_template_sources()).await?;
-    ensure!(!sources.is_empty(), "there are no catalogues yet; add one with `pontoon template source add URL`");
+    ensure!(!sources.is_empty(), "there are no catalogues yet; add one with `pontoon template source create URL`");
     Ok(sources.into_iter().map(|source| source.name).collect())
 }
 

@@ -47,12 +47,12 @@ pub enum Verb {
     },
 }
 
-/// Arguments of `backups set`.
+/// Arguments of `backup set`.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Each backup is verified. Retention: all backups for a day, one per day for a week, one per week for \
         a month, and one per month for a year.\n\n\
-        The latest state is stored every 30 s besides, and `pontoon restore URL` restores that."
+        The latest state is stored every 30 s besides, and `pontoon backup restore URL` restores that."
 )]
 pub struct SetArgs {
     /// s3://BUCKET/FOLDER, or the absolute path of a folder that all controllers share, such as a network drive
@@ -101,7 +101,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             yes.confirm(&"take-over", effect)?;
             let changed = client.send(call::take_over_backups(&TakeOver { force })).await?;
             output::print(format, &changed, |_| {
-                "this cluster has taken over; `pontoon restore` now chooses it".to_owned()
+                "this cluster has taken over; `pontoon backup restore` now chooses it".to_owned()
             })?;
         }
         Verb::Off { force } => {
@@ -188,7 +188,7 @@ async fn make(session: &Session, timeout: Duration) -> anyhow::Result<StoredBack
             return Ok(last);
         }
         if Instant::now() > deadline {
-            bail!("the backup did not finish within {}; `pontoon backups show` shows its status", short(timeout));
+            bail!("the backup did not finish within {}; `pontoon backup show` shows its status", short(timeout));
         }
         sleep(CHECK_EVERY).await;
     }
@@ -204,14 +204,14 @@ async fn check(session: &Session, timeout: Duration) -> anyhow::Result<Backups> 
             return Ok(row);
         }
         if Instant::now() > deadline {
-            bail!("the check did not finish within {}; `pontoon backups show` shows its result later", short(timeout));
+            bail!("the check did not finish within {}; `pontoon backup show` shows its result later", short(timeout));
         }
         sleep(CHECK_EVERY).await;
     }
 }
 
 fn none() -> String {
-    "scheduled backups are off; `pontoon backups set` turns them on".to_owned()
+    "scheduled backups are off; `pontoon backup set` turns them on".to_owned()
 }
 
 fn summary(row: &Backups) -> String {

@@ -63,8 +63,7 @@ pub async fn run(session: &Session, args: &DownloadArgs) -> anyhow::Result<()> {
 /// Writes the backup to standard output, after it was verified in a temporary file.
 async fn to_stdout(session: &Session, args: &DownloadArgs) -> anyhow::Result<()> {
     if io::stdout().is_terminal() {
-        let message =
-            "a backup is binary data: name a file, or pipe it to another program, as in pontoon backup - | ssh …";
+        let message = "a backup is binary data: name a file, or pipe it to another program, as in pontoon backup download - | ssh …";
         return Err(Usage(message.into()).into());
     }
     if session.format == Format::Json {

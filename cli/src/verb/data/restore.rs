@@ -1,4 +1,4 @@
-//! `pontoon restore`: sets up the first controller of a cluster from a backup, with the same apps, tokens and machines.
+//! `pontoon backup restore`: sets up the first controller of a cluster from a backup, with the same apps, tokens and machines.
 
 use std::io::{self, IsTerminal, Read};
 use std::net::{IpAddr, SocketAddr};
@@ -156,14 +156,14 @@ fn summary(config: &Path, own: &Member, restored: &Restored, login: &str) -> Str
         0 => String::new(),
         _ => format!(
             "\n\nIf the hosts are lost too, add new ones, and restore the data of {}, which `pontoon volume list` shows:\n\n    \
-             pontoon volume restore --app APP\n    pontoon service restore SERVICE --latest    # without --latest for other kinds than PostgreSQL",
+             pontoon volume restore --app APP\n    pontoon db restore SERVICE --latest    # without --latest for other kinds than PostgreSQL",
             counted(*with_data as u64, "app")
         ),
     };
     let backups = match has_target {
         true => {
             "\n\nIt writes its backups to a folder of its own, and deletes nothing of the former cluster. If that is gone for good, \
-                 and this is no drill, run\n\n    pontoon backups take-over"
+                 and this is no drill, run\n\n    pontoon backup take-over"
         }
         false => "",
     };

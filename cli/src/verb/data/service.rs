@@ -1,4 +1,4 @@
-//! `pontoon service`: databases and other apps that apps attach.
+//! `pontoon db`: databases and other apps that apps attach.
 
 mod create;
 mod moment;
@@ -27,13 +27,13 @@ use crate::verb::apps::exec::{self, ExecArgs};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Create a service: postgres, mariadb, valkey (redis), mongodb, or your own
+    /// Create a database: postgres, mariadb, valkey (redis), mongodb, or your own
     Create(create::CreateArgs),
-    /// List the services
+    /// List the databases
     List,
-    /// Show a service with its backups
+    /// Show a database with its backups
     Show(NameArg),
-    /// Give an app access to a service and a variable with its URL, and restart the app
+    /// Give an app access to a database and a variable with its URL, and restart the app
     Attach {
         #[command(flatten)]
         service: NameArg,
@@ -47,7 +47,7 @@ pub enum Verb {
         #[command(flatten)]
         wait: WaitArg,
     },
-    /// Remove an app's access to a service, and its variable
+    /// Remove an app's access to a database, and its variable
     Detach {
         #[command(flatten)]
         service: NameArg,
@@ -56,15 +56,15 @@ pub enum Verb {
         #[command(flatten)]
         wait: WaitArg,
     },
-    /// Print the URL of a service, with its password
+    /// Print the URL of a database, with its password
     Url {
         #[command(flatten)]
         service: NameArg,
-        /// Print the URL that reads from the nearest standby of a replicated service
+        /// Print the URL that reads from the nearest standby of a replicated database
         #[arg(long)]
         read: bool,
     },
-    /// Open the shell of a service as its superuser, such as psql; it also reads piped input
+    /// Open the shell of a database as its superuser, such as psql; it also reads piped input
     Connect {
         #[command(flatten)]
         service: NameArg,
@@ -72,32 +72,32 @@ pub enum Verb {
         #[arg(last = true)]
         arguments: Vec<String>,
     },
-    /// Forward a local port to a service, for the tools on this machine
+    /// Forward a local port to a database, for the tools on this machine
     Proxy(proxy::ProxyArgs),
     /// Write a dump of a PostgreSQL or MariaDB database
     Export(transfer::ExportArgs),
     /// Load a dump, or copy a running database; a failed import changes nothing
     Import(transfer::ImportArgs),
-    /// Change the password of a service and of its attached apps, which keep working meanwhile
+    /// Change the password of a database and of its attached apps, which keep working meanwhile
     RotatePassword(password::RotateArgs),
-    /// Install the newest minor version and Pontoon's current scripts, or add an extension, and restart the service
+    /// Install the newest minor version and Pontoon's current scripts, or add an extension, and restart the database
     Update(update::UpdateArgs),
-    /// Back up a service, and verify the backup with a test restore
+    /// Back up a database, and verify the backup with a test restore
     Backup(NameArg),
-    /// Restore a service from a backup or to a point in time, on another host if the current one is lost
+    /// Restore a database from a backup or to a point in time, on another host if the current one is lost
     Restore(restore::RestoreServiceArgs),
-    /// Copy a service with its current data into a new one, for example for staging
+    /// Copy a database with its current data into a new one, for example for staging
     Fork(restore::ForkArgs),
-    /// Give a PostgreSQL service three members with automatic failover, or make it a single server again
+    /// Give a PostgreSQL database three members with automatic failover, or make it a single server again
     Replicas(replicas::ReplicasArgs),
-    /// Add an asynchronous standby of a PostgreSQL service in another site
+    /// Add an asynchronous standby of a PostgreSQL database in another site
     Standby(create::StandbyArgs),
     /// Fail over: promote a standby to primary, and switch all attached apps to it
     #[command(alias = "promote")]
     Failover {
         #[command(flatten)]
         service: NameArg,
-        /// For a replicated service with only one member left: go on with that one, although commits may be lost
+        /// For a replicated database with only one member left: go on with that one, although commits may be lost
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -189,14 +189,14 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<u8> {
 
 async fn find(session: &Session, name: &AppName) -> anyhow::Result<Service> {
     let found = session.client.send(call::list_services()).await?.into_iter().find(|service| service.name == *name);
-    found.with_context(|| format!("there is no service {name}; see `pontoon service list`"))
+    found.with_context(|| format!("there is no service {name}; see `pontoon db list`"))
 }
 
 async fn url(session: &Session, name: &AppName, read: bool) -> anyhow::Result<()> {
     let found = session.client.send(call::show_service_url(name)).await?;
     let url = if read { found.read_url.clone() } else { Some(found.url.clone()) };
     let url = url.with_context(|| {
-        format!("{name} has no standbys to read from; add them with `pontoon service replicas {name} 3`")
+        format!("{name} has no standbys to read from; add them with `pontoon db replicas {name} 3`")
     })?;
     Ok(output::print(session.format, &found, |_| url)?)
 }
@@ -224,7 +224,7 @@ async fn detach(session: &Session, name: &AppName, app: &AppName, wait: &WaitArg
     let links = session.client.send(call::list_links(app)).await?.into_iter().filter(|(_, link)| link.app == *name);
     let unset: Vec<String> = links.map(|(name, _)| name).collect();
     if unset.is_empty() {
-        bail!("{name} is not attached to {app}; see `pontoon service list`");
+        bail!("{name} is not attached to {app}; see `pontoon db list`");
     }
     link::change(
         session,
@@ -243,7 +243,7 @@ async fn promote(session: &Session, name: &AppName, yes: &YesArg) -> anyhow::Res
             "{name} fails over by itself, and `pontoon restart --app {name}` switches over; if it has only one member left, add --force"
         );
     }
-    let primary = standby.standby_of.with_context(|| format!("{name} is not a standby; see `pontoon service list`"))?;
+    let primary = standby.standby_of.with_context(|| format!("{name} is not a standby; see `pontoon db list`"))?;
     let running = find(session, &primary).await?;
     let lossless = matches!(running.state, ServiceState::Ready | ServiceState::Unhealthy)
         && running.kind == ServiceSettings::POSTGRES;
@@ -255,7 +255,7 @@ async fn promote(session: &Session, name: &AppName, yes: &YesArg) -> anyhow::Res
     let ended = task::run(session, &primary, VolumeAction::Failover { lossless }).await?.ended;
     let loss = loss(ended.last().is_some_and(|task| task.action == VolumeAction::Failover { lossless: true }));
     let done = format!(
-        "{name} is now the primary{loss}. {primary} stays stopped with its old data; `pontoon service destroy {primary}` removes it"
+        "{name} is now the primary{loss}. {primary} stays stopped with its old data; `pontoon db remove {primary}` removes it"
     );
     Ok(output::print(session.format, &find(session, name).await?, |_| done)?)
 }

@@ -168,7 +168,7 @@ async fn prune(session: &Session, app: &AppName, snapshots: bool, yes: &YesArg) 
         && backups.protects_predecessor
     {
         output::note(
-            "note: files of the cluster that this one was restored from stay in the backup target until `pontoon backups take-over`",
+            "note: files of the cluster that this one was restored from stay in the backup target until `pontoon backup take-over`",
         );
     }
     Ok(())

@@ -28,7 +28,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Rotate => {
             let changed = session.client.send(call::rotate_ca()).await?;
             output::print(session.format, &changed, |_| {
-                "the new CA signs certificates from now on; `pontoon ca status` shows which machines still have a \
+                "the new CA signs certificates from now on; `pontoon ca show` shows which machines still have a \
                  certificate from the old one.\nExisting join tokens are tied to the old CA: create new ones. \
                  Logged-in clients pick up the new CA with their next command, even after up to five rotations."
                     .into()

@@ -158,10 +158,10 @@ async fn change_membership(session: &Session, verb: MembershipVerb) -> anyhow::R
             let done = MembershipChanged { revoked: done.revoked || !(still || keep_trust), ..done };
             let next = match (keep_trust, still, done.revoked) {
                 (true, ..) => format!(
-                    "removed {name}; its certificate is still valid: `pontoon revoke controller {name}` revokes it"
+                    "removed {name}; its certificate is still valid: `pontoon machine revoke controller {name}` revokes it"
                 ),
                 (false, true, _) => format!(
-                    "removed {name}, but its certificate is still valid: `pontoon revoke controller {name}` revokes it"
+                    "removed {name}, but its certificate is still valid: `pontoon machine revoke controller {name}` revokes it"
                 ),
                 (false, false, _) => format!("removed {name} and revoked its certificate"),
             };

@@ -1,4 +1,4 @@
-//! `pontoon controllers`: the cluster's controllers and their state.
+//! `pontoon controller list`: the cluster's controllers and their state.
 
 use std::collections::BTreeSet;
 

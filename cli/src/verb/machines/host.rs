@@ -27,12 +27,12 @@ pub enum Verb {
     Drain(DrainArgs),
     /// Allow servos on a drained host again
     Undrain {
-        /// Name of the host, as in `pontoon hosts`
+        /// Name of the host, as in `pontoon host list`
         host: HostName,
     },
     /// Set or remove host labels, for placement constraints in pontoon.toml
     Label {
-        /// Name of the host, as in `pontoon hosts`
+        /// Name of the host, as in `pontoon host list`
         host: HostName,
         /// Labels to set (KEY=VALUE) or remove (KEY-)
         #[arg(required = true, value_name = "CHANGE", value_parser = labels::parse)]
@@ -48,7 +48,7 @@ pub enum Verb {
 
 #[derive(Debug, Args)]
 pub struct DrainArgs {
-    /// Name of the host, as in `pontoon hosts`
+    /// Name of the host, as in `pontoon host list`
     pub host: HostName,
     /// How long to wait for the drain; in-flight requests may take up to 15 minutes
     #[arg(long, value_name = "TIME", default_value = "20m", value_parser = parse_duration)]

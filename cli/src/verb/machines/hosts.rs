@@ -1,4 +1,4 @@
-//! `pontoon hosts`: the machines with an agent.
+//! `pontoon host list`: the machines with an agent.
 
 use pontoon_api::states::HostRuntime;
 use pontoon_api::{Host, call};

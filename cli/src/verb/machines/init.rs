@@ -83,7 +83,7 @@ pub struct InitArgs {
 pub struct ControllerJoin {
     #[command(flatten)]
     pub(super) join: JoinArgs,
-    /// Join as a learner, which does not vote until you run `pontoon controller promote`
+    /// Join as a learner, which does not vote until you run `pontoon controller make-voter`
     #[arg(long)]
     pub(super) learner: bool,
     #[command(flatten)]

@@ -172,7 +172,7 @@ pub fn agent(args: &AgentJoin) -> anyhow::Result<Joined> {
     let warning = (place.kept.is_none() && is_public(listen_ip)).then(|| {
         format!(
             "apps on this host will listen on the public address {listen_ip}, ports {}, without TLS. The agent's firewall lets only \
-             your balancers connect (`pontoon hosts` warns if it cannot), but the traffic can be read in transit. If there is a \
+             your balancers connect (`pontoon host list` warns if it cannot), but the traffic can be read in transit. If there is a \
              private network or VPN, set --listen-ip to an address in it",
             args.ports
         )
@@ -462,7 +462,7 @@ pub(super) fn address_of(text: &str) -> anyhow::Result<SocketAddr> {
         let host = rest.trim_end_matches('/').rsplit_once(':').map_or(rest, |(host, _)| host);
         return Err(Usage(format!(
             "{text} is a URL of the REST API, but machines join at the gRPC port: write {host}:{GRPC_PORT}, or the address that \
-             `pontoon controllers` shows as GRPC"
+             `pontoon controller list` shows as GRPC"
         ))
         .into());
     }
@@ -470,7 +470,7 @@ pub(super) fn address_of(text: &str) -> anyhow::Result<SocketAddr> {
         text.rsplit_once(':').filter(|(host, _)| !host.contains(':') || host.ends_with(']')).ok_or_else(|| {
             let host = if text.contains(':') { format!("[{text}]") } else { text.to_owned() };
             Usage(format!(
-                "{text} has no port: write {host}:{GRPC_PORT}, or the address that `pontoon controllers` shows as GRPC"
+                "{text} has no port: write {host}:{GRPC_PORT}, or the address that `pontoon controller list` shows as GRPC"
             ))
         })?;
     if port.parse::<u16>().is_err() {
@@ -489,7 +489,7 @@ fn unreachable(address: SocketAddr, error: &io::Error) -> anyhow::Error {
     let why = match error.kind() {
         io::ErrorKind::ConnectionRefused => {
             "the machine answers, but nothing listens on this port. Check that the controller runs, and that this is the port that \
-             `pontoon controllers` shows as GRPC"
+             `pontoon controller list` shows as GRPC"
                 .to_owned()
         }
         io::ErrorKind::TimedOut => format!(
@@ -507,12 +507,12 @@ fn explain(error: JoinError) -> anyhow::Error {
         // The REST port answers with TLS and HTTP, but not with gRPC.
         JoinError::Unreachable { address, why } if why.contains("protocol error") => anyhow::anyhow!(
             "{address} is the port of the REST API, but machines join at the gRPC port: write {}:{GRPC_PORT}, or the address that \
-             `pontoon controllers` shows as GRPC",
+             `pontoon controller list` shows as GRPC",
             host_of(address)
         ),
         JoinError::NotTls { address } => anyhow::anyhow!(
             "{address} does not speak TLS; it may be the REST port of a controller without `rest_tls`. Machines join at the gRPC \
-             port: write {}:{GRPC_PORT}, or the address that `pontoon controllers` shows as GRPC",
+             port: write {}:{GRPC_PORT}, or the address that `pontoon controller list` shows as GRPC",
             host_of(address)
         ),
         JoinError::Role { .. } => Usage(error.to_string()).into(),

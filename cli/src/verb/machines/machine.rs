@@ -27,7 +27,7 @@ pub enum Verb {
 pub struct RevokeArgs {
     /// Role of the machine: controller, agent or balancer
     pub role: MachineRole,
-    /// Name of the machine, as in `pontoon machines`
+    /// Name of the machine, as in `pontoon machine list`
     pub name: String,
 }
 

@@ -1,4 +1,4 @@
-//! `pontoon network`: who reaches whom.
+//! `pontoon machine network`: who reaches whom.
 
 use pontoon_api::call;
 use pontoon_api::machines::network::{Network, NetworkMachine, NetworkPath};

@@ -25,7 +25,7 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 #[derive(Debug, Args)]
 pub struct RebootArgs {
-    /// Names of hosts, as in `pontoon hosts`
+    /// Names of hosts, as in `pontoon host list`
     #[arg(required_unless_present = "all", conflicts_with = "all", value_name = "HOST")]
     hosts: Vec<HostName>,
     /// Reboot all hosts that are up
@@ -94,7 +94,7 @@ fn chosen<'a>(hosts: &'a [Host], args: &RebootArgs) -> anyhow::Result<Vec<&'a Ho
     }
     let find = |name: &HostName| {
         let host = hosts.iter().find(|host| host.name == *name);
-        let host = host.with_context(|| format!("there is no host {name}; `pontoon hosts` lists them"))?;
+        let host = host.with_context(|| format!("there is no host {name}; `pontoon host list` lists them"))?;
         if !matches!(host.state, HostState::Up | HostState::Drained | HostState::Draining) {
             bail!("{name} is {} and not up, so its return after a reboot cannot be detected", host.state);
         }

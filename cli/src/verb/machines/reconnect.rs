@@ -64,7 +64,7 @@ pub async fn run(args: &ReconnectArgs, format: Format) -> anyhow::Result<()> {
     Ok(output::print(format, &made, |_| {
         format!(
             "controller {} is now at {own}\n{lines}\nthe cluster works again within a minute, once a majority of the controllers \
-             is running; check with `pontoon controllers`",
+             is running; check with `pontoon controller list`",
             config.name
         )
     })?)

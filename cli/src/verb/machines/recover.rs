@@ -125,7 +125,7 @@ async fn refuse_if_cluster_is_alive(config: &Config, copy: &StoreContents, path:
         ),
         Survivors::Refuses(address, why) => bail!(
             "{} at {address} runs, but refuses to tell this one whether the cluster still works ({why}). If it does, a recovery would \
-             destroy it. Check there first, with `pontoon controllers`; to recover anyway, add --force; nothing was changed",
+             destroy it. Check there first, with `pontoon controller list`; to recover anyway, add --force; nothing was changed",
             name_of(address).unwrap_or_else(|| "the controller".to_owned()),
         ),
         Survivors::ShutOut => bail!(

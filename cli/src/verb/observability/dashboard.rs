@@ -87,7 +87,7 @@ async fn turn_on(session: &Session, wanted: SetDashboard) -> anyhow::Result<()> 
         )),
     }
     Ok(output::print(session.format, &dashboard, |dashboard| {
-        format!("the dashboard's address is {}; `pontoon user invite EMAIL --admin` creates an account", dashboard.url)
+        format!("the dashboard's address is {}; `pontoon user create EMAIL --admin` creates an account", dashboard.url)
     })?)
 }
 

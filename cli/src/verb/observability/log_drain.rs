@@ -26,7 +26,7 @@ pub enum Verb {
     },
 }
 
-/// Arguments of `log-drain add`.
+/// Arguments of `log-drain create`.
 #[derive(Debug, Args)]
 #[command(
     after_help = "URLs: syslog+tls://HOST:PORT and syslog://HOST:PORT use syslog (RFC 5424) over TCP. https://… \

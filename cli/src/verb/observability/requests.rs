@@ -1,4 +1,4 @@
-//! `pontoon requests` and `pontoon tail-requests`: an app's requests, as statistics and one by one.
+//! `pontoon http stats` and `pontoon http tail`: an app's requests, as statistics and one by one.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub struct TailArgs {
     pub status: Option<String>,
 }
 
-/// `pontoon requests`.
+/// `pontoon http stats`.
 pub async fn show(session: &Session, args: &RequestsArgs) -> anyhow::Result<()> {
     let requests = session.client.send(call::show_requests(&args.app)).await?;
     if !requests.complete {
@@ -67,7 +67,7 @@ fn list(requests: &AppRequests) -> String {
     table(header, all.chain(each))
 }
 
-/// `pontoon tail-requests`: prints requests until interrupted.
+/// `pontoon http tail`: prints requests until interrupted.
 pub async fn tail(session: &Session, args: &TailArgs) -> anyhow::Result<()> {
     if let Some(status) = args.status.as_deref().filter(|status| !is_status(status)) {
         return Err(Usage(format!(

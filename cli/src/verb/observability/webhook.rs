@@ -28,7 +28,7 @@ pub enum Verb {
     },
 }
 
-/// Arguments of `webhook add`.
+/// Arguments of `webhook create`.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Events: deployment.live, deployment.failed, build.failed, host.lost, host.back, certificate.expiring, problem, \

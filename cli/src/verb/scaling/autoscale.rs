@@ -144,7 +144,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             let changed = client.send(call::set_autoscale(&app, &rules)).await?;
             output::print(format, &changed, |_| {
                 format!(
-                    "autoscaling is on for {process} of {app}; `pontoon autoscale log --app {app}` shows each change"
+                    "autoscaling is on for {process} of {app}; `pontoon autoscale logs --app {app}` shows each change"
                 )
             })?;
         }

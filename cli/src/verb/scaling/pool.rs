@@ -85,7 +85,7 @@ pub struct CreateArgs {
     /// Custom URL of the provider's API
     #[arg(long, value_name = "URL")]
     pub endpoint: Option<String>,
-    /// Do not launch or terminate machines; `pontoon pool log NAME` shows what would happen
+    /// Do not launch or terminate machines; `pontoon pool logs NAME` shows what would happen
     #[arg(long)]
     pub dry_run: bool,
     /// Read the provider's API token from standard input

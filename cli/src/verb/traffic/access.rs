@@ -34,7 +34,7 @@ pub enum Verb {
     Password(PasswordArgs),
 }
 
-/// Arguments of `access www`.
+/// Arguments of `domain www`.
 #[derive(Debug, Args)]
 pub struct WwwArgs {
     /// Direction of the redirect
@@ -53,7 +53,7 @@ pub enum WwwChange {
     Off,
 }
 
-/// Arguments of `access password`.
+/// Arguments of `http auth password`.
 #[derive(Debug, Args)]
 pub struct PasswordArgs {
     /// User name; the password is read from the terminal or from standard input

@@ -132,7 +132,7 @@ fn show(acme: &Acme) -> String {
         [one.host.clone(), state(&one.certificate), next, or_none(one.certificate.error.as_ref())]
     };
     if acme.names.is_empty() {
-        return format!("{head}\n\nno app has a domain; add one with `pontoon domain add`");
+        return format!("{head}\n\nno app has a domain; add one with `pontoon domain create`");
     }
     format!("{head}\n\n{}", table(["HOST", "CERTIFICATE", "NEXT ORDER", "LAST ERROR"], acme.names.iter().map(row)))
 }
@@ -148,7 +148,7 @@ pub(super) fn state(one: &NamedCertificate) -> String {
         CertificateState::Ordered => format!("ordered{}", ends()),
         CertificateState::Waits if one.error.is_some() => "none yet: order failed".to_owned(),
         CertificateState::Waits => "being ordered".to_owned(),
-        CertificateState::Wildcard => "none: upload one (`pontoon cert add`)".to_owned(),
+        CertificateState::Wildcard => "none: upload one (`pontoon cert create`)".to_owned(),
         CertificateState::None => NONE.to_owned(),
         CertificateState::Unknown => "unknown to this version of pontoon".to_owned(),
     }
@@ -206,12 +206,12 @@ mod tests {
             account:    being created
             except:     x.a.b
 
-            HOST    CERTIFICATE                             NEXT ORDER   LAST ERROR
-            a.b     ordered, expires in 60d                 in 10m       -
-            b.b     none yet: order failed                  in 10m       port 80 cannot be reached
-            *.c.b   none: upload one (`pontoon cert add`)   -            -
-            d.b     uploaded, expires in 9d                 -            -
-            x.a.b   -                                       -            -"#]]
+            HOST    CERTIFICATE                                NEXT ORDER   LAST ERROR
+            a.b     ordered, expires in 60d                    in 10m       -
+            b.b     none yet: order failed                     in 10m       port 80 cannot be reached
+            *.c.b   none: upload one (`pontoon cert create`)   -            -
+            d.b     uploaded, expires in 9d                    -            -
+            x.a.b   -                                          -            -"#]]
         .assert_eq(&show(&acme));
         acme.names.clear();
         acme.on = false;

@@ -32,7 +32,7 @@ pub enum Verb {
     },
 }
 
-/// Arguments of `cert add`.
+/// Arguments of `cert create`.
 #[derive(Debug, Args)]
 pub struct CreateArgs {
     /// PEM file with the certificate and its intermediates
@@ -96,7 +96,7 @@ fn conversion_advice(bytes: &[u8], path: &Path) -> Option<String> {
     match bytes.get(header..)? {
         [0x02, 0x01, 0x03, ..] => Some(format!(
             "{path} is PKCS#12; convert it to PEM with `openssl pkcs12 -in {path} -nodes -out site.pem`, then run \
-             `pontoon cert add site.pem site.pem`"
+             `pontoon cert create site.pem site.pem`"
         )),
         [0x02, 0x01, ..] => Some(format!(
             "{path} is a binary key (DER); convert it to PEM with `openssl pkey -inform der -in {path} -out site.key`"

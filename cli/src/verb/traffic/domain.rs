@@ -43,7 +43,7 @@ pub enum Verb {
     },
 }
 
-/// Arguments of `domain add` and `domain remove`.
+/// Arguments of `domain create` and `domain remove`.
 #[derive(Debug, Args)]
 pub struct DomainArgs {
     /// Domain such as shop.example.org or *.example.org, optionally with a path prefix, as in example.org/shop
@@ -149,7 +149,7 @@ fn records(host: &str, balancers: &[Balancer]) -> String {
         dialable.iter().filter_map(|one| one.listen.parse::<SocketAddr>().ok()).map(|address| address.ip()).collect();
     if addresses.is_empty() {
         return format!(
-            "create DNS records that point {host} to the balancers; `pontoon balancers` shows them to a cluster admin"
+            "create DNS records that point {host} to the balancers; `pontoon balancer list` shows them to a cluster admin"
         );
     }
     let record = |ip: &std::net::IpAddr| format!("    {host}. {} {ip}", if ip.is_ipv4() { "A" } else { "AAAA" });
@@ -236,6 +236,6 @@ mod tests {
             balancer lb cannot be dialled from outside its site: add its router's address only if that forwards ports 80 and 443
         "#]]
         .assert_eq(&records("a.example", &all));
-        assert!(records("a.example", &[]).contains("`pontoon balancers` shows them"));
+        assert!(records("a.example", &[]).contains("`pontoon balancer list` shows them"));
     }
 }

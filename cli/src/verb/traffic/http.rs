@@ -137,7 +137,7 @@ async fn warn_of_missing_certificates(session: &Session, app: &AppName) {
     if !without.is_empty() {
         output::note(&format!(
             "warning: there is no certificate for {}, so browsers refuse it over HTTPS. Order certificates with `pontoon acme set`, or \
-             upload one with `pontoon cert add`; neither is needed if a proxy in front terminates TLS and the balancers have it in `trusted_proxies`",
+             upload one with `pontoon cert create`; neither is needed if a proxy in front terminates TLS and the balancers have it in `trusted_proxies`",
             without.into_iter().collect::<Vec<_>>().join(", ")
         ));
     }

@@ -15,7 +15,7 @@ use crate::session::Session;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Add, remove or list the domains of apps
+    /// Create, list or remove the domains of apps
     #[command(subcommand)]
     Domain(domain::Verb),
     /// Upload, list or remove certificates for HTTPS

@@ -33,7 +33,7 @@ pub enum Verb {
     },
 }
 
-/// Arguments of `port add`.
+/// Arguments of `port create`.
 #[derive(Debug, Args)]
 pub struct CreateArgs {
     /// Name of the app

@@ -1,4 +1,4 @@
-//! `pontoon routes`: host names and the servos behind them.
+//! `pontoon http routes`: host names and the servos behind them.
 
 use pontoon_api::query::RoutesQuery;
 use pontoon_api::{Route, RouteTarget, call};

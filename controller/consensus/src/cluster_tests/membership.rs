@@ -225,7 +225,7 @@ async fn a_learner_can_be_promoted_and_does_not_join_again_after_a_restart() {
     assert!(cluster.consensus(new).is_settled(), "it does not ask to be let in again");
     cluster.until_vote(&[0, 1, 2, 3]).await;
     let unknown = cluster.ask(0, Ask::Remove { name: "nobody".parse().unwrap(), force: false }).await.unwrap_err();
-    assert!(matches!(&unknown, MembersError::Unknown(why) if why.contains("pontoon controllers")), "{unknown}");
+    assert!(matches!(&unknown, MembersError::Unknown(why) if why.contains("pontoon controller list")), "{unknown}");
     cluster.shut_down().await;
 }
 

@@ -151,7 +151,7 @@ impl Change {
                 }
                 (!ids.iter().any(|id| votes(membership, *id))).then(|| {
                     Progress::Refused(format!(
-                        "{name} is not a voter, so it cannot become the leader; `pontoon controller promote {name}` \
+                        "{name} is not a voter, so it cannot become the leader; `pontoon controller make-voter {name}` \
                          makes it a voter"
                     ))
                 })
@@ -239,7 +239,7 @@ pub(in super::super) fn votes(membership: &Membership, id: u64) -> bool {
 }
 
 fn no_member(name: &ControllerName) -> String {
-    format!("{name} is not a member of this cluster; `pontoon controllers` lists them")
+    format!("{name} is not a member of this cluster; `pontoon controller list` lists them")
 }
 
 pub(super) fn unknown(name: &ControllerName) -> Progress {
@@ -334,7 +334,7 @@ mod tests {
         assert!(refusal(&remove(9), &three).contains("not a member"));
         assert!(refusal(&remove(1), &membership(&[&[1]], 1..=4)).contains("is the only voter"));
         assert_eq!(remove(4).check(&membership(&[&[1]], 1..=4)), None, "a learner may always go");
-        assert!(refusal(&Change::Transfer { to: Some(name(4)) }, &three).contains("promote c4"));
+        assert!(refusal(&Change::Transfer { to: Some(name(4)) }, &three).contains("make-voter c4"));
         assert_eq!(Change::Transfer { to: Some(name(2)) }.check(&three), None);
         let (demote, two) = (|id| Change::Demote { name: name(id) }, membership(&[&[1, 2]], 1..=3));
         assert_eq!([demote(2).check(&two), demote(3).check(&two)], [None, Some(Progress::Done)]);

@@ -60,7 +60,7 @@ impl State {
             >= most
         {
             return Err(Rejected::conflict(format!(
-                "there are {most} tokens already; revoke some with `pontoon token revoke ID`"
+                "there are {most} tokens already; revoke some with `pontoon token remove ID`"
             )));
         }
         let expires_at = command.ttl.map(|ttl| now.plus(ttl));

@@ -110,7 +110,7 @@ impl State {
             // A lost controller is still a Raft member, so revoking it is not enough.
             let first = match role {
                 MachineRole::Controller => format!("pontoon controller remove {name}"),
-                MachineRole::Agent | MachineRole::Balancer => format!("pontoon revoke {role} {name}"),
+                MachineRole::Agent | MachineRole::Balancer => format!("pontoon machine revoke {role} {name}"),
             };
             return Err(Rejected::conflict(format!(
                 "there is {} {name} already, with another key; choose another name, or `{first}` first if that \
@@ -249,7 +249,7 @@ impl State {
         self.require_authority()?;
         if self.trust.authorities.len() > 1 {
             return Err(Rejected::conflict(
-                "the certificate authority is already being rotated; `pontoon ca status` shows which machines still have a certificate of the old one",
+                "the certificate authority is already being rotated; `pontoon ca show` shows which machines still have a certificate of the old one",
             ));
         }
         if self.trust.signing().is_none_or(|signing| signing.fingerprint != command.follows) {
@@ -286,7 +286,7 @@ impl State {
         if !behind.is_empty() && !command.force {
             return Err(Rejected::conflict(format!(
                 "{} still have a certificate of this authority: {}. They renew it automatically once they run and \
-                 reach a controller (`pontoon ca status`). Remove those that are gone with `pontoon revoke`, or use \
+                 reach a controller (`pontoon ca show`). Remove those that are gone with `pontoon machine revoke`, or use \
                  `pontoon ca retire --force`: a machine that was only switched off can still come back",
                 behind.len(),
                 behind.join(", ")

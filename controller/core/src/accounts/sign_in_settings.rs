@@ -31,7 +31,7 @@ impl State {
         // Whoever has a token of the cluster keeps access.
         if had_admin && self.actor.is_some() && self.cluster_admins().next().is_none() {
             return Err(Rejected::conflict(
-                "no cluster admin could sign in after this; first invite one, with `pontoon user invite EMAIL --admin`",
+                "no cluster admin could sign in after this; first invite one, with `pontoon user create EMAIL --admin`",
             ));
         }
         Ok(())
@@ -50,7 +50,7 @@ impl State {
             None => {
                 let previews = self.git.values().filter(|row| row.previews.as_ref().is_some_and(|rules| rules.members));
                 self.apps_for_members().chain(previews.map(|row| &row.app)).next().map(|app| {
-                    format!("members sign in to {app} or its previews at this address; turn that off first: see `pontoon access members --help`")
+                    format!("members sign in to {app} or its previews at this address; turn that off first: see `pontoon http auth members --help`")
                 })
             }
         };

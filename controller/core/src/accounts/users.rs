@@ -92,7 +92,7 @@ impl State {
     pub(super) fn user_or_reject(&self, email: &Email) -> Result<User, Rejected> {
         self.user(email).map(|user| User::clone(user)).ok_or_else(|| {
             Rejected::not_found(format!(
-                "{email} has no account; a cluster admin can run `pontoon user invite {email}`"
+                "{email} has no account; a cluster admin can run `pontoon user create {email}`"
             ))
         })
     }

@@ -54,7 +54,7 @@ impl State {
         }
         if let Some(project) = self.group_named(&command.name) {
             return Err(Rejected::conflict(format!(
-                "the project {0} uses the name {1}; choose another name, or run `pontoon project destroy {0} --volumes` first",
+                "the project {0} uses the name {1}; choose another name, or run `pontoon project remove {0} --volumes` first",
                 project.name, command.name
             )));
         }
@@ -197,7 +197,7 @@ impl State {
         let Some(site) = command.in_site.iter().flat_map(|sites| sites.keys()).find(|site| !known(site)) else {
             return Ok(());
         };
-        Err(Rejected::invalid(format!("there is no host in site {site}; `pontoon hosts` shows the sites")))
+        Err(Rejected::invalid(format!("there is no host in site {site}; `pontoon host list` shows the sites")))
     }
 
     /// Refuses a size that is larger than every host. If hosts only lack free memory now, the planner waits for it.

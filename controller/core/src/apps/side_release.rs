@@ -35,7 +35,7 @@ impl State {
             return Ok(Reply::Done);
         }
         let row = self.release(name, *release).cloned().ok_or_else(|| {
-            Rejected::not_found(format!("{name} has no release {release}; `pontoon releases` lists its releases"))
+            Rejected::not_found(format!("{name} has no release {release}; `pontoon release list` lists its releases"))
         })?;
         check_web(name, row.processes.keys())?;
         refuse_beside(name, &row.settings)?;

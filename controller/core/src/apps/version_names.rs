@@ -11,7 +11,10 @@ impl State {
         let NameRelease { app, release, version } = command;
         let app = self.app_or_reject(app)?;
         let row = self.release(&app.name, *release).cloned().ok_or_else(|| {
-            Rejected::not_found(format!("{} has no release {release}; `pontoon releases` lists its releases", app.name))
+            Rejected::not_found(format!(
+                "{} has no release {release}; `pontoon release list` lists its releases",
+                app.name
+            ))
         })?;
         self.check_version_name(&app, version, Some(row.bundle.digest))?;
         let mut named = Release::clone(&row);

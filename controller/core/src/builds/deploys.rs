@@ -113,7 +113,7 @@ impl State {
         let CancelBuild { app, build: id } = command;
         let build = self.build(*id).filter(|build| build.app == *app).cloned();
         let build = build.ok_or_else(|| {
-            Rejected::not_found(format!("{app} has no build {id}; `pontoon builds` shows the builds"))
+            Rejected::not_found(format!("{app} has no build {id}; `pontoon build list` shows the builds"))
         })?;
         if matches!(build.state, BuildState::Ended { .. }) {
             return Err(Rejected::conflict(format!("build {id} of {app} has already finished")));
@@ -128,7 +128,9 @@ impl State {
         let CancelDeployment { app, deployment: id } = command;
         let row = self.deployment(*id).filter(|row| row.app == *app).cloned();
         let row = row.ok_or_else(|| {
-            Rejected::not_found(format!("{app} has no deployment {id}; `pontoon deployments` lists its deployments"))
+            Rejected::not_found(format!(
+                "{app} has no deployment {id}; `pontoon deployment list` lists its deployments"
+            ))
         })?;
         if row.phase.is_over() || row.phase.switched().is_some() {
             return Err(Rejected::conflict(format!(
@@ -249,7 +251,7 @@ impl State {
     ) -> Outcome {
         let mut app = self.app_or_reject(name)?;
         let of = self.release(name, of).cloned().ok_or_else(|| {
-            Rejected::not_found(format!("{name} has no release {of}; `pontoon releases` lists its releases"))
+            Rejected::not_found(format!("{name} has no release {of}; `pontoon release list` lists its releases"))
         })?;
         let mut env = app.env.clone();
         if !keep_env && !has_own_variables(&of) {

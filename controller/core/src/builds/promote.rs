@@ -11,7 +11,9 @@ impl State {
         let PromoteRelease { app: name, from, release: number, version } = command;
         let mut app = self.app_or_reject(name)?;
         let original = self.release(from, *number).cloned().ok_or_else(|| {
-            Rejected::not_found(format!("{from} has no release {number}; `pontoon releases --app {from}` lists them"))
+            Rejected::not_found(format!(
+                "{from} has no release {number}; `pontoon release list --app {from}` lists them"
+            ))
         })?;
         self.check_promotion(&app, &original)?;
         let build = self.build_of(from, original.bundle.digest).cloned();
@@ -66,7 +68,7 @@ impl State {
         }
         Err(Rejected::invalid(format!(
             "this release needs {}, which {name} does not have, and variables are not promoted; set them with `pontoon env set \
-             --app {name}` or `pontoon service attach`, and promote again",
+             --app {name}` or `pontoon db attach`, and promote again",
             missing.join(", ")
         )))
     }

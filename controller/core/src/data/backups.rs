@@ -80,5 +80,5 @@ impl State {
 }
 
 fn no_target() -> Rejected {
-    Rejected::not_found("scheduled backups are off; turn them on with `pontoon backups set`")
+    Rejected::not_found("scheduled backups are off; turn them on with `pontoon backup set`")
 }

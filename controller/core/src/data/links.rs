@@ -60,13 +60,13 @@ impl State {
         link.process.iter().try_for_each(|process| self.check_process(&target, process))?;
         if link.standby && self.replication_of(&link.app).is_some() {
             return Err(Rejected::conflict(format!(
-                "{0} is replicated, so it already has standbys; `pontoon service url {0} --read` reads from them",
+                "{0} is replicated, so it already has standbys; `pontoon db url {0} --read` reads from them",
                 link.app
             )));
         }
         if link.read && self.replication_of(&link.app).is_none() {
             return Err(Rejected::conflict(format!(
-                "{0} has no standbys to read from; add them with `pontoon service replicas {0} 3`",
+                "{0} has no standbys to read from; add them with `pontoon db replicas {0} 3`",
                 link.app
             )));
         }
@@ -91,7 +91,7 @@ impl State {
                 Err(Rejected::conflict(format!("{service} has the standby {app}; promote or destroy that first")))
             }
             Some((app, ..)) => Err(Rejected::conflict(format!(
-                "{service} is attached to {app}; run `pontoon service detach {service} --app {app}` first"
+                "{service} is attached to {app}; run `pontoon db detach {service} --app {app}` first"
             ))),
         }
     }

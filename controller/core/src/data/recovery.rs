@@ -48,10 +48,10 @@ impl DataCopy {
     /// What continues the app on this copy.
     pub fn command(&self, state: &State, app: &AppName) -> String {
         match self {
-            Self::Standby(standby) => format!("pontoon service promote {standby}"),
+            Self::Standby(standby) => format!("pontoon db failover {standby}"),
             Self::Replica(_) => format!("pontoon volume failover --app {app}"),
-            Self::Archive(_) => format!("pontoon service restore {app} --latest"),
-            Self::Snapshot(_) if state.service(app).is_some() => format!("pontoon service restore {app}"),
+            Self::Archive(_) => format!("pontoon db restore {app} --latest"),
+            Self::Snapshot(_) if state.service(app).is_some() => format!("pontoon db restore {app}"),
             Self::Snapshot(_) => format!("pontoon volume restore --app {app}"),
         }
     }

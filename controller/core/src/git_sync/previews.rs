@@ -36,7 +36,7 @@ impl State {
         let found: BTreeMap<_, _> = found.map(|(name, link)| (name.clone(), link.clone())).collect();
         if found.is_empty() {
             return Err(Rejected::invalid(format!(
-                "{service} is not attached to {app}, so previews cannot get a fork of it; see `pontoon service list`"
+                "{service} is not attached to {app}, so previews cannot get a fork of it; see `pontoon db list`"
             )));
         }
         Ok(found)

@@ -128,7 +128,7 @@ fn approve(row: &mut GitRow, number: u32, commit: &str) -> Result<(), Rejected> 
     let attempt = row.pulls.get(&number).and_then(|pull| pull.attempt.as_ref());
     let Some(waiting) = attempt.filter(|attempt| attempt.outcome == Outcome::NeedsApproval) else {
         return Err(Rejected::conflict(format!(
-            "pull request {number} does not wait for approval; see `pontoon git status --app {}`",
+            "pull request {number} does not wait for approval; see `pontoon git show --app {}`",
             row.app
         )));
     };

@@ -23,7 +23,7 @@ impl State {
             return Err(Rejected::conflict(format!(
                 "host {0} is already served by a later start of its agent ({1}, this is {2}); is a second agent \
                  running under its name? If not, this machine's clock is behind, or its data folder was restored \
-                 from an older copy: correct the clock and start the agent again, or `pontoon revoke agent {0}` and \
+                 from an older copy: correct the clock and start the agent again, or `pontoon machine revoke agent {0}` and \
                  let it join with a new token",
                 command.name, old.incarnation, command.incarnation
             )));
@@ -98,7 +98,7 @@ impl State {
             .get(name)
             .filter(|host| !host.is_shut_out())
             .cloned()
-            .ok_or_else(|| Rejected::not_found(format!("there is no host {name}; `pontoon hosts` lists the hosts")))
+            .ok_or_else(|| Rejected::not_found(format!("there is no host {name}; `pontoon host list` lists the hosts")))
     }
 
     pub(crate) fn report_servos(&mut self, command: &ReportServos) -> Outcome {

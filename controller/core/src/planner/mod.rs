@@ -125,7 +125,7 @@ impl<'a> Draft<'a> {
         let pool = self.state.pools().find(|pool| shortage.concerns(pool) && pool.may_grow()).cloned();
         self.plan.shortages.insert(shortage);
         let Some(pool) = pool else { return Duration::ZERO };
-        self.explain_wait(app, format!("pool {0} is provisioning a machine; see `pontoon pool log {0}`", pool.name));
+        self.explain_wait(app, format!("pool {0} is provisioning a machine; see `pontoon pool logs {0}`", pool.name));
         PoolRow::JOINS_WITHIN
     }
 

@@ -81,7 +81,7 @@ fn outcome(state: &State, step: &Step) -> Option<Result<(), String>> {
             let app = state.app(&step.app)?;
             let mut builds = state.unsettled.builds.iter().filter_map(|id| state.build(*id));
             let is_coming = app.deployment.is_some() || builds.any(|build| build.app == app.name);
-            let failure = || Err(format!("it has not started; see `pontoon service show {}`", app.name));
+            let failure = || Err(format!("it has not started; see `pontoon db show {}`", app.name));
             (!is_coming).then(|| app.live.map_or_else(failure, |_| Ok(())))
         }
         _ => None,

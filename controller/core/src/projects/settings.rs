@@ -91,7 +91,7 @@ impl State {
         let (project, host) = (self.project_or_reject(name)?, &grant.host);
         pontoon_model::Link::check_name(&service.to_ascii_lowercase()).map_err(Rejected::invalid)?;
         if !self.hosts_that_belong().any(|known| known.name == *host) {
-            return Err(Rejected::not_found(format!("there is no host {host}; see `pontoon hosts`")));
+            return Err(Rejected::not_found(format!("there is no host {host}; see `pontoon host list`")));
         }
         if let Some(other) = project.pinned_to().filter(|other| *other != host) {
             return Err(Rejected::conflict(format!(
@@ -189,7 +189,7 @@ impl State {
         let managed = project.services.values().find(|service| service.is_managed).filter(|_| !command.volumes);
         if let Some(service) = managed {
             return Err(Rejected::conflict(format!(
-                "the database {0} would lose its data; add --volumes, or run `pontoon service destroy {0}` first, which takes a last backup",
+                "the database {0} would lose its data; add --volumes, or run `pontoon db remove {0}` first, which takes a last backup",
                 service.app
             )));
         }

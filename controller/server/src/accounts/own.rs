@@ -45,7 +45,7 @@ pub(crate) async fn sign_out(
     key: Key,
 ) -> ApiResult<Applied<Changed>> {
     if caller.token().session.is_none() {
-        return Err(ApiError::forbidden("this is a token and no session; `pontoon token revoke` ends it"));
+        return Err(ApiError::forbidden("this is a token and no session; `pontoon token remove` ends it"));
     }
     cluster.change(key, RevokeApiToken { id: caller.token().id }).await
 }

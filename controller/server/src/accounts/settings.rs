@@ -99,7 +99,7 @@ pub(crate) async fn set_dashboard(
     {
         return Err(ApiError::conflict(format!(
             "{} has no certificate, and would get none; first turn on automatic certificates with `pontoon acme set`, or add one with \
-             `pontoon cert add`",
+             `pontoon cert create`",
             address.host
         )));
     }

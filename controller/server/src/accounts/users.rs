@@ -113,7 +113,7 @@ fn smtp_server(cluster: &Cluster, state: &State) -> ApiResult<Url> {
         }
     }
     Err(ApiError::conflict(
-        "the cluster knows no SMTP server; add one for alerts (see `pontoon webhook add --help`), or send the link yourself",
+        "the cluster knows no SMTP server; add one for alerts (see `pontoon webhook create --help`), or send the link yourself",
     ))
 }
 

@@ -57,7 +57,7 @@ fn check_password_change(state: &State, app: &AppName, change: &ChangeEnv) -> Ap
     match primary.filter(|_| sets(ServiceSettings::PASSWORD) && !sets(ServiceSettings::PREVIOUS_PASSWORD)) {
         None => Ok(()),
         Some(primary) => Err(ApiError::conflict(format!(
-            "{primary} and its standby must have the same password; change it with `pontoon service rotate-password {primary}`"
+            "{primary} and its standby must have the same password; change it with `pontoon db rotate-password {primary}`"
         ))),
     }
 }

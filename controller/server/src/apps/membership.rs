@@ -27,7 +27,7 @@ pub(crate) fn project_for(caller: &Caller, wanted: Option<ProjectName>) -> ApiRe
         (None, several) => {
             let names = Vec::from_iter(several.iter().map(|name| name.as_str())).join(", ");
             return Err(ApiError::invalid(format!(
-                "say which of your projects it belongs to ({names}): add --project to `pontoon app create` or `pontoon service create`"
+                "say which of your projects it belongs to ({names}): add --project to `pontoon app create` or `pontoon db create`"
             )));
         }
     };

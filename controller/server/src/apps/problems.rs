@@ -82,7 +82,7 @@ fn server_errors(app: &AppName, counts: &RequestCounts) -> Option<Problem> {
         let percent = errors * 100 / all;
         let message = format!("{percent}% of its answers in the last 5 minutes were server errors ({errors} of {all})");
         Problem::of_app(Critical, Kind::AppServerErrors, app, message)
-            .next_step(format!("see `pontoon requests {app}` and `pontoon logs --app {app}`"))
+            .next_step(format!("see `pontoon http stats {app}` and `pontoon logs --app {app}`"))
     })
 }
 
@@ -115,7 +115,7 @@ mod tests {
         assert_eq!(
             found(90, 10, false),
             [
-                "shop: 10% of its answers in the last 5 minutes were server errors (10 of 100); see `pontoon requests shop` and \
+                "shop: 10% of its answers in the last 5 minutes were server errors (10 of 100); see `pontoon http stats shop` and \
               `pontoon logs --app shop`"
             ]
         );

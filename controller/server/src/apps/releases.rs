@@ -52,7 +52,7 @@ pub(crate) async fn rollback(
         match to.filter(|number| was_made(number) && state.release(&app, *number).is_none()) {
             Some(number) => ApiError::not_found(format!(
                 "the controllers have deleted {number} of {app}, as they keep only some old releases: deploy it again from source. \
-                 `pontoon releases` shows what is left"
+                 `pontoon release list` shows what is left"
             )),
             None => error,
         }

@@ -126,7 +126,7 @@ async fn an_app_from_heroku_waits_for_its_variables_and_generates_its_secret_onc
 
     let (status, refusal) = start().await;
     let message = refusal["error"]["message"].as_str().unwrap();
-    assert!(status == 400 && message.contains("service create postgres shop-postgres"), "{message}");
+    assert!(status == 400 && message.contains("db create postgres shop-postgres"), "{message}");
     assert!(message.contains("env set STRIPE=VALUE") && env().await == json!({}), "{message}");
 
     api.run(call::change_env(&shop, &from_json(json!({"set": {"STRIPE": "", "DATABASE_URL": "elsewhere"}})))).await;

@@ -23,7 +23,7 @@ pub(super) fn check(
     let env = &find_app(state, app)?.env;
     if manifest.service.is_some() && !env.contains_key(ServiceSettings::PASSWORD) {
         return Err(ApiError::invalid(format!(
-            "pontoon.toml has [service], but {app} is an ordinary app; create the service with `pontoon service create ./FOLDER NAME`"
+            "pontoon.toml has [service], but {app} is an ordinary app; create the service with `pontoon db create ./FOLDER NAME`"
         )));
     }
     let is_set = |name: &String| env.contains_key(name) || preview.is_some_and(|own| own.env.contains_key(name));

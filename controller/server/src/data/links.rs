@@ -48,7 +48,7 @@ pub(crate) fn command(
     // A link bypasses the other app's password at the balancers, and an attachment reveals that of the service.
     change.set.values().try_for_each(|link| caller.check_app(&link.app, Role::Developer))?;
     if change.set.values().any(|link| link.standby) {
-        return Err(ApiError::invalid("a link cannot make a standby; use `pontoon service standby`"));
+        return Err(ApiError::invalid("a link cannot make a standby; use `pontoon db standby`"));
     }
     Ok(command::ChangeLinks {
         app: app.clone(),
@@ -74,7 +74,7 @@ fn urls(cluster: &Cluster, state: &State, app: &AppName, body: &ChangeLinks) -> 
         let Some(variable) = &link.variable else { continue };
         if state.is_former_primary(&link.app) {
             return Err(ApiError::conflict(format!(
-                "{} was replaced by its standby and has old data; attach the new primary (see `pontoon service list`)",
+                "{} was replaced by its standby and has old data; attach the new primary (see `pontoon db list`)",
                 link.app
             )));
         }

@@ -1,4 +1,4 @@
-//! TCP connections to a service over WebSockets, for `pontoon service proxy`. Binary messages carry the bytes, and an empty one ends its
+//! TCP connections to a service over WebSockets, for `pontoon db proxy`. Binary messages carry the bytes, and an empty one ends its
 //! direction.
 
 use std::io;
@@ -47,7 +47,7 @@ pub(crate) async fn open(
         ApiError::busy("too many connections to services go through this controller; close some, or try again later")
     })?;
     let servo = state.running_server_of(&name);
-    let servo = servo.ok_or_else(|| ApiError::busy(format!("{name} is not running; see `pontoon service list`")))?;
+    let servo = servo.ok_or_else(|| ApiError::busy(format!("{name} is not running; see `pontoon db list`")))?;
     // In the name of the service's own host, which may always reach it.
     let purpose = Purpose::Connect { from: servo.host.clone(), servo: servo.id, port, member: Some(MemberUse::Write) };
     let tunnel = api.tunnels.open_for(&servo.host, purpose).await;

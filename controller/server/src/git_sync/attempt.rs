@@ -53,7 +53,7 @@ fn outcome_of(state: &State, build: &Build) -> Option<Outcome> {
     match &build.state {
         BuildState::Queued | BuildState::Running { .. } => return Some(Outcome::Deploying),
         BuildState::Ended { outcome: BuildOutcome::Failed { reason, .. }, .. } => {
-            return Some(Outcome::Failed(format!("{reason}; see `pontoon builds log {}`", build.id)));
+            return Some(Outcome::Failed(format!("{reason}; see `pontoon build logs {}`", build.id)));
         }
         BuildState::Ended { .. } => {}
     }
@@ -96,7 +96,7 @@ pub(super) fn summary(app: &AppName, outcome: &Outcome) -> (Verdict, String) {
         Outcome::Deploying => (Verdict::Pending, "Deploying".into()),
         Outcome::Live(release) => (Verdict::Success, format!("Deployed as {release}")),
         Outcome::Unchanged => (Verdict::Success, "No changes in the app's folder".into()),
-        Outcome::Failed(_) => (Verdict::Failure, format!("Failed; `pontoon git status --app {app}` says why")),
+        Outcome::Failed(_) => (Verdict::Failure, format!("Failed; `pontoon git show --app {app}` says why")),
         Outcome::Closed => (Verdict::Success, "The preview was removed".into()),
     }
 }

@@ -49,7 +49,7 @@ pub(crate) async fn receive(
         return Ok("ignored: this event was received before\n".to_owned());
     }
     api.cluster.propose(Key::none(), ChangeGit { app: app.clone(), change: GitChange::Delivery(digest) }).await?;
-    Ok(format!("checking the repository; `pontoon git status --app {app}` shows the result\n"))
+    Ok(format!("checking the repository; `pontoon git show --app {app}` shows the result\n"))
 }
 
 async fn sign(secret: &str, body: Body) -> Option<hmac::Tag> {

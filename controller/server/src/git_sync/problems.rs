@@ -15,7 +15,7 @@ pub(crate) fn all(state: &State, app: &AppName) -> Vec<Problem> {
     let failed = row.head.as_ref().filter(|head| matches!(head.outcome, Outcome::Failed(_))).map(|head| {
         let message = format!("the newest commit of {} ({}) was not deployed", row.branch(), head.commit.short());
         Problem::of_app(Warning, Kind::GitDeployFailed, app, message)
-            .next_step(format!("`pontoon git status --app {app}` says why"))
+            .next_step(format!("`pontoon git show --app {app}` says why"))
     });
     failing.into_iter().chain(failed).collect()
 }

@@ -45,7 +45,7 @@ pub(crate) async fn check_drain(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Response> {
     if state.host(&host).is_none() {
-        return Err(ApiError::not_found(format!("there is no host {host}; `pontoon hosts` lists them")));
+        return Err(ApiError::not_found(format!("there is no host {host}; `pontoon host list` lists them")));
     }
     let now = cluster.feed.now();
     json_on_worker(move || Json(DrainCheck { obstacles: pontoon_core::what_if::drain::obstacles(&state, &host, now) }))

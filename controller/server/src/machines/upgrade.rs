@@ -97,7 +97,7 @@ fn obstacles(state: &State, controllers: &[Controller]) -> Vec<String> {
     }
     if state.trust().authorities().len() > 1 {
         found.push(
-            "the certificate authority is being rotated: wait until `pontoon ca status` lists no machine with an old certificate, then run \
+            "the certificate authority is being rotated: wait until `pontoon ca show` lists no machine with an old certificate, then run \
              `pontoon ca retire`"
                 .to_owned(),
         );

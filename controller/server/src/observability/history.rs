@@ -57,7 +57,7 @@ pub(crate) async fn of_host(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<History<HostPoint>>> {
     if state.host(&host).is_none() {
-        return Err(ApiError::not_found(format!("there is no host {host}; `pontoon hosts` lists the hosts")));
+        return Err(ApiError::not_found(format!("there is no host {host}; `pontoon host list` lists the hosts")));
     }
     let found = api.history.of_host(host, to_query(&query, &api.cluster)?).await.map_err(unreadable)?;
     let ahead = api.cluster.feed.ahead().as_millis() as u64;

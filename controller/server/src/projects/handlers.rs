@@ -154,7 +154,7 @@ pub(crate) async fn destroy(
 ) -> ApiResult<Applied<Changed>> {
     if project == ProjectName::of_other_apps() {
         return Err(ApiError::invalid(format!(
-            "the apps of {project} are destroyed one by one, with `pontoon app destroy`"
+            "the apps of {project} are destroyed one by one, with `pontoon app remove`"
         )));
     }
     api.cluster.require_level(level::PROJECTS, "a project").await?;

@@ -123,7 +123,7 @@ fn check_renamed(state: &State, wanted: &Wanted, service: &Service) -> ApiResult
     for live in gone.filter_map(|app| state.live_release(app)) {
         if let Some(volume) = live.settings.volumes.keys().find(|volume| service.volumes.contains_key(*volume)) {
             return Err(ApiError::conflict(format!(
-                "the new service {} would share the volume {volume} with {1}, which is no longer in the file; run `pontoon app destroy {1}` \
+                "the new service {} would share the volume {volume} with {1}, which is no longer in the file; run `pontoon app remove {1}` \
                  first, which keeps the volume",
                 service.name, live.app
             )));
@@ -220,7 +220,7 @@ pub(super) fn notes(state: &State, wanted: &Wanted) -> Vec<String> {
         .filter(|app| !apps.contains(app));
     let mut notes: Vec<_> = gone
         .map(|app| {
-            format!("{app} is no longer in the file, but was not removed; `pontoon app destroy {app}` removes it")
+            format!("{app} is no longer in the file, but was not removed; `pontoon app remove {app}` removes it")
         })
         .collect();
     if !wanted.is_group && services.len() > 1 {

@@ -61,7 +61,7 @@ fn check_no_template(state: &State, name: &ProjectName) -> ApiResult<()> {
     let Some(template) = running.and_then(|project| project.template.as_ref()) else { return Ok(()) };
     Err(ApiError::conflict(format!(
         "the project {name} was made from the template {}/{}; choose another name. To replace the template with this file, run `pontoon \
-         project destroy {name}` first, which keeps its volumes",
+         project remove {name}` first, which keeps its volumes",
         template.source, template.name
     )))
 }

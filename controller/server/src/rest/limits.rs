@@ -26,7 +26,7 @@ const FETCHES: usize = 3;
 /// Connected terminal sessions: each may hold 2 MiB of packets on a slow connection.
 const TERMINALS: usize = 64;
 
-/// Connections of `pontoon service proxy`: each has a tunnel, and may hold 1 MiB.
+/// Connections of `pontoon db proxy`: each has a tunnel, and may hold 1 MiB.
 const CONNECTIONS: usize = 256;
 
 /// The permits for each kind of request. Clones share them.

@@ -32,7 +32,7 @@ const READER_TIMEOUT: Duration = Duration::from_secs(60);
 pub enum LogError {
     /// Its agent is connected to no controller.
     #[error(
-        "host {host} is not connected to any controller, so its output cannot be read; `pontoon hosts` shows its state"
+        "host {host} is not connected to any controller, so its output cannot be read; `pontoon host list` shows its state"
     )]
     NotConnected { host: HostName },
 }

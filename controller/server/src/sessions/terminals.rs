@@ -28,7 +28,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(8);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TerminalError {
     #[error(
-        "host {host} is not connected to any controller, so no terminal can be opened in its servos; `pontoon hosts` shows its state"
+        "host {host} is not connected to any controller, so no terminal can be opened in its servos; `pontoon host list` shows its state"
     )]
     NotConnected { host: HostName },
     /// Its agent is of an older version.

@@ -25,7 +25,7 @@ fn dns_failover(trouble: &DnsTrouble) -> Problem {
         }
         DnsTrouble::NoAddress => (
             "no healthy balancer has an address that may be published, so they were left as they are".to_owned(),
-            "see `pontoon balancers`; for private addresses, set `networks` under [dns_failover] on every controller",
+            "see `pontoon balancer list`; for private addresses, set `networks` under [dns_failover] on every controller",
         ),
     };
     let message = format!("the DNS records may point to balancers that are down: {why}");

@@ -7,7 +7,7 @@ use pontoon_model::accounts::{Email, Pending, ProviderKind, Roles};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The dashboard's page for a link of `pontoon user invite`.
+/// The dashboard's page for a link of `pontoon user create`.
 pub const INVITATION_PAGE: &str = "/sign-in/invitation";
 /// Where the identity provider sends browsers back to.
 pub const CALLBACK_PAGE: &str = "/sign-in/callback";

@@ -230,7 +230,7 @@ impl Service {
         if supports.contains(&capability) {
             None
         } else if gains_it {
-            Some(format!("{name} cannot {purpose} with its old scripts; run `pontoon service update {name}` first"))
+            Some(format!("{name} cannot {purpose} with its old scripts; run `pontoon db update {name}` first"))
         } else {
             Some(format!("a {kind} service cannot {purpose}; docs/data/databases.md says what to do instead"))
         }

@@ -68,7 +68,7 @@ impl Variable {
                 let own = &app.as_str()[..app.as_str().len().min(AppName::MAX_LEN.saturating_sub(kind.len() + 1))];
                 let service = format!("{}-{kind}", own.trim_end_matches('-'));
                 Some(format!(
-                    "pontoon service create {kind} {service} && pontoon service attach {service} --as {name} --app {app}"
+                    "pontoon db create {kind} {service} && pontoon db attach {service} --as {name} --app {app}"
                 ))
             }
         }

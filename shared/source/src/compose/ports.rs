@@ -95,7 +95,7 @@ impl Service {
         } else if let Some(port) = port {
             // Files for development often publish a database, which on a server would open it to everybody.
             notes.push(format!(
-                "{path}: port {port} is not HTTP and stays private until you run `pontoon port add {}`",
+                "{path}: port {port} is not HTTP and stays private until you run `pontoon port create {}`",
                 self.app
             ));
             self.process = ProcessName::tcp();

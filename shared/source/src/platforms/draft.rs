@@ -51,7 +51,7 @@ impl<'a> Draft<'a> {
             std::mem::replace(&mut self.unused, outer_unused).into_iter().partition(is_protecting);
         if !protecting.is_empty() {
             self.notes.push(Note::protection(format!(
-                "{file}: not applied, so the app may be less protected here: {}; see `pontoon access` and `pontoon http`",
+                "{file}: not applied, so the app may be less protected here: {}; see `pontoon http auth` and `pontoon http`",
                 listed(&protecting)
             )));
         }

@@ -130,7 +130,7 @@ fn processes(all: Node, web: Option<String>, draft: &mut Draft<'_>) -> anyhow::R
         if web.is_none() {
             draft.note(
                 Note::protection,
-                "the app has no HTTP service on Fly, but here it gets requests; see `pontoon access`",
+                "the app has no HTTP service on Fly, but here it gets requests; see `pontoon http auth`",
             );
         }
         return Ok([(web.unwrap_or_else(|| DEFAULT_GROUP.to_owned()), "web".to_owned())].into());

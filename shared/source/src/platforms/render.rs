@@ -155,7 +155,7 @@ fn web(service: &mut Node, draft: &mut Draft<'_>) -> anyhow::Result<()> {
     draft.health_path(service.take("healthCheckPath").text()?);
     draft.stop_grace(service.take("maxShutdownDelaySeconds").parsed()?);
     for domain in service.take("domains").texts()? {
-        draft.note(Note::info, format!("to serve the app at {domain}, run `pontoon domain add {domain}`"));
+        draft.note(Note::info, format!("to serve the app at {domain}, run `pontoon domain create {domain}`"));
     }
     for mut route in service.take("routes").items() {
         match (text(&route, "type"), text(&route, "source")) {

@@ -277,12 +277,12 @@ envVarGroups:
         [volumes]
         media = { path = "/var/media", size = "10G" }
 
-        warning: render.yaml: not applied, so the app may be less protected here: services.ipAllowList; see `pontoon access` and `pontoon http`
+        warning: render.yaml: not applied, so the app may be less protected here: services.ipAllowList; see `pontoon http auth` and `pontoon http`
         warning: render.yaml: MODE has several values, and all processes get the first
         warning: render.yaml: the service docs is not deployed, because it has its own build or address; make it an app of its own
         warning: render.yaml: the variables of the group at-render are stored at Render; set them with `pontoon env import`
         note: render.yaml: not used: databases.postgresMajorVersion, services.maxmemoryPolicy, services.region
-        note: render.yaml: to serve the app at shop.example.org, run `pontoon domain add shop.example.org`
+        note: render.yaml: to serve the app at shop.example.org, run `pontoon domain create shop.example.org`
     "#]],
     );
     let site = "
@@ -306,7 +306,7 @@ services:
         fallback = "index.html"
         root = "out"
 
-        warning: render.yaml: not applied, so the app may be less protected here: services.headers; see `pontoon access` and `pontoon http`
+        warning: render.yaml: not applied, so the app may be less protected here: services.headers; see `pontoon http auth` and `pontoon http`
         note: render.yaml: not used: services.routes
     "#]],
     );
@@ -425,8 +425,8 @@ fn what_cannot_be_followed_is_refused_with_its_file() {
 fn unread_files_are_named_with_protection_and_scripts_first() {
     let files = ["index.html", "heroku.yml", ".profile", "admin/.htaccess", "Staticfile.auth"].map(|path| (path, ""));
     expect![[r#"
-        warning: Staticfile.auth is for Cloud Foundry, and is not read; see `pontoon access` and `pontoon http`
-        warning: the rules and passwords of admin/.htaccess are for Apache, and do not apply; see `pontoon access` and `pontoon http`
+        warning: Staticfile.auth is for Cloud Foundry, and is not read; see `pontoon http auth` and `pontoon http`
+        warning: the rules and passwords of admin/.htaccess are for Apache, and do not apply; see `pontoon http auth` and `pontoon http`
         warning: .profile does not run before the app starts, unlike on Heroku; begin the commands in the Procfile with `. ./.profile;`
         note: heroku.yml is for Heroku, and is not read; write its settings to pontoon.toml
     "#]].assert_eq(&notes(&plan(&files)));

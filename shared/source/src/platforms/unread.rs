@@ -6,7 +6,7 @@ use crate::{Inspection, Note};
 /// A file or folder, what it is for, and what to do instead.
 type Row = (&'static str, &'static str, &'static str);
 
-const ACCESS: &str = "see `pontoon access` and `pontoon http`";
+const ACCESS: &str = "see `pontoon http auth` and `pontoon http`";
 
 /// What other platforms set for every app.
 const VARIABLES: [(&str, &str, &str); 4] = [

@@ -77,7 +77,7 @@ fn to_deploy<'a, 'b>(
     );
     if let Some(update) = first.filter(|update| existing(update.new).is_empty()) {
         let branch = short(update.name);
-        bail!("{branch} cannot be deleted, as {app} was deployed from it; `pontoon app destroy {app}` removes the app");
+        bail!("{branch} cannot be deleted, as {app} was deployed from it; `pontoon app remove {app}` removes the app");
     }
     Ok(first)
 }
@@ -120,7 +120,7 @@ mod tests {
         assert_eq!(decide(&format!("1 {ZERO} refs/heads/feature")), Ok(None));
         for (input, part) in [
             ("1 2 refs/heads/main\n1 2 refs/heads/master".to_owned(), "push one of them"),
-            (format!("1 {ZERO} refs/heads/main"), "`pontoon app destroy shop`"),
+            (format!("1 {ZERO} refs/heads/main"), "`pontoon app remove shop`"),
         ] {
             let refusal = decide(&input).unwrap_err();
             assert!(refusal.contains(part), "{refusal}");

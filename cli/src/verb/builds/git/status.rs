@@ -1,4 +1,4 @@
-//! `pontoon git status`, and following what the cluster does with a commit.
+//! `pontoon git show`, and following what the cluster does with a commit.
 
 use std::time::{Duration, Instant};
 
@@ -32,7 +32,7 @@ pub(super) async fn until(
     is_done: impl Fn(&GitStatus) -> bool,
 ) -> anyhow::Result<GitStatus> {
     let (progress, began) = (Progress::start(), Instant::now());
-    let continues = format!("the cluster continues; see `pontoon git status --app {app}`");
+    let continues = format!("the cluster continues; see `pontoon git show --app {app}`");
     let waiting = async {
         loop {
             let status = session.client.send(call::show_git(app)).await?;

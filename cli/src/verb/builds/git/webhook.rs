@@ -37,7 +37,7 @@ pub async fn create(session: &Session, args: &WebhookArgs) -> anyhow::Result<()>
     output::print(session.format, &done, |_| url.to_string())?;
     output::note(&format!(
         "add this URL as a webhook for pushes, in the repository's settings; it is shown only once. To disable it, run \
-         `pontoon token revoke {}`",
+         `pontoon token remove {}`",
         made.row.id
     ));
     if let Some(hint) = hint(&controller, client.authorities().is_some()) {

@@ -1,4 +1,4 @@
-//! `pontoon service create` and `pontoon service standby`.
+//! `pontoon db create` and `pontoon db standby`.
 
 use std::path::{Path, PathBuf};
 
@@ -117,17 +117,18 @@ pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<(
     if let Some((app, step)) = app.zip(operation.steps.last()) {
         return print_attached(session, &app, step, format!("attached {name} to {app} as {variable}")).await;
     }
-    let done = format!("{name} is ready; attach it with `pontoon service attach {name} --app APP`");
+    let done = format!("{name} is ready; attach it with `pontoon db attach {name} --app APP`");
     Ok(output::print(session.format, &find(session, &name).await?, |_| done)?)
 }
 
-/// As `pontoon service attach` does.
+/// As `pontoon db attach` does.
 async fn print_attached(session: &Session, app: &AppName, step: &OperationStep, done: String) -> anyhow::Result<()> {
     let Some(id) = step.deployments.first() else {
         let changed =
             Changed { index: step.index.unwrap_or_default(), release: None, deployment: None, operation: None };
         return Ok(output::print(session.format, &changed, |_| done)?);
     };
+    output::note(&done);
     let deployment = session.client.send(call::show_deployment(app, *id)).await?;
     wait::live(session, app, &deployment, Progress::start()).await
 }
@@ -142,7 +143,7 @@ pub(super) async fn standby(session: &Session, StandbyArgs { primary, name, host
     .await?;
     let standby = find(session, &name).await?;
     let done = format!(
-        "{name} on {} follows {primary}; `pontoon service promote {name}` makes it the primary",
+        "{name} on {} follows {primary}; `pontoon db failover {name}` makes it the primary",
         or_none(standby.host.as_ref())
     );
     Ok(output::print(session.format, &standby, |_| done)?)

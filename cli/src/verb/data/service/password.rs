@@ -1,4 +1,4 @@
-//! `pontoon service rotate-password`.
+//! `pontoon db rotate-password`.
 
 use clap::Args;
 use pontoon_api::call;
@@ -23,10 +23,9 @@ pub(super) async fn run(session: &Session, RotateArgs { service, keep_old }: Rot
     let answer = client.send(call::rotate_password(name, &RotatePassword { keep_old })).await;
     operation::until_done(client, operation::started(operation::accepted(client, answer).await?.operation)?).await?;
     let old = match keep_old {
-        true => format!("The old one works until you run `pontoon service rotate-password {name}` again"),
+        true => format!("The old one works until you run `pontoon db rotate-password {name}` again"),
         false => "The old one no longer works".to_owned(),
     };
-    let done =
-        format!("{name} and its attached apps have a new password, which `pontoon service url {name}` shows. {old}");
+    let done = format!("{name} and its attached apps have a new password, which `pontoon db url {name}` shows. {old}");
     Ok(output::print(session.format, &find(session, name).await?, |_| done)?)
 }

@@ -1,4 +1,4 @@
-//! `pontoon service proxy`: a local port that leads to a service.
+//! `pontoon db proxy`: a local port that leads to a service.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;

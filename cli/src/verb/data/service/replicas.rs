@@ -1,4 +1,4 @@
-//! `pontoon service replicas`, `pontoon service promote --force`, and the members in `pontoon service show`.
+//! `pontoon db replicas`, `pontoon db failover --force`, and the members in `pontoon db show`.
 
 use std::time::{Duration, Instant};
 
@@ -66,12 +66,12 @@ pub(super) async fn set(
 }
 
 fn continues(name: &AppName) -> String {
-    format!("the cluster continues to add replicas to {name}; see `pontoon service show {name}`")
+    format!("the cluster continues to add replicas to {name}; see `pontoon db show {name}`")
 }
 
 fn stays_single(name: &AppName) -> String {
     format!(
-        "{name} does not have its replicas yet, and the cluster keeps trying; `pontoon service replicas {name} 1` stops that"
+        "{name} does not have its replicas yet, and the cluster keeps trying; `pontoon db replicas {name} 1` stops that"
     )
 }
 
@@ -125,7 +125,7 @@ async fn until_single(session: &Session, name: &AppName) -> anyhow::Result<Servi
             tokio::time::sleep(wait::POLL * 3).await;
         }
     };
-    wait::unless_interrupted(waiting, &format!("{name} is still restarting; see `pontoon service show {name}`")).await
+    wait::unless_interrupted(waiting, &format!("{name} is still restarting; see `pontoon db show {name}`")).await
 }
 
 pub(super) async fn force(session: &Session, service: &Service, yes: &YesArg) -> anyhow::Result<()> {
@@ -137,9 +137,9 @@ pub(super) async fn force(session: &Session, service: &Service, yes: &YesArg) ->
         let mut problems = replication.into_iter().flat_map(|replication| &replication.problems);
         match problems.find(|problem| problem.kind == ProblemKind::ServiceNotReady) {
             Some(problem) => bail!("{problem}"),
-            None => bail!(
-                "{name} does not wait for a member, so there is nothing to force; see `pontoon service show {name}`"
-            ),
+            None => {
+                bail!("{name} does not wait for a member, so there is nothing to force; see `pontoon db show {name}`")
+            }
         }
     };
     let others: Vec<String> =

@@ -1,4 +1,4 @@
-//! `pontoon service restore` and `pontoon service fork`.
+//! `pontoon db restore` and `pontoon db fork`.
 
 use anyhow::{Context, bail};
 use clap::Args;
@@ -133,7 +133,7 @@ async fn create_copy(
 
 async fn print_copy(session: &Session, new: &AppName, original: &AppName, time: Timestamp) -> anyhow::Result<()> {
     let done = format!(
-        "{new} is a copy of {original} as of {}, with its own password; attach it with `pontoon service attach {new} --app APP`",
+        "{new} is a copy of {original} as of {}, with its own password; attach it with `pontoon db attach {new} --app APP`",
         utc(time)
     );
     Ok(output::print(session.format, &find(session, new).await?, |_| done)?)
@@ -151,7 +151,7 @@ fn ranges(data: &AppData, number: Option<u32>) -> anyhow::Result<Vec<&Restorable
         }
         None => bail!(
             "{app} has no base backup with archived WAL; restore it without --at and --latest. Only PostgreSQL has these; a \
-             PostgreSQL service of an earlier version needs `pontoon service update {app}`"
+             PostgreSQL service of an earlier version needs `pontoon db update {app}`"
         ),
     }
 }
@@ -170,7 +170,7 @@ fn at_time(data: &AppData, number: Option<u32>, time: Timestamp, is_running: boo
         }
         (Some(before), None) if is_running && !data.restorable.iter().any(|range| range.is_open) => format!(
             "its archive ends at {before}, and its current data has no base backup yet. That usually takes a minute or two; `pontoon \
-             service show {app}` then shows which times can be restored"
+             db show {app}` then shows which times can be restored"
         ),
         (Some(before), None) => format!("its archive ends at {before}; --latest restores that state"),
         (None, after) => {
@@ -190,8 +190,8 @@ fn last_archived(data: &AppData, number: Option<u32>) -> anyhow::Result<Source> 
         data.snapshots.iter().any(|found| found.number == snapshot && found.reason() == BaseReason::NewService);
     if let Some(earlier) = ranges.iter().rfind(|earlier| is_new && earlier.snapshot < snapshot) {
         bail!(
-            "{app} was destroyed and created again. `pontoon service restore {app} {} --latest` restores the destroyed service, and \
-             `pontoon service restore {app} {snapshot} --latest` the new one",
+            "{app} was destroyed and created again. `pontoon db restore {app} {} --latest` restores the destroyed service, and \
+             `pontoon db restore {app} {snapshot} --latest` the new one",
             earlier.snapshot
         );
     }
@@ -202,7 +202,7 @@ fn last_archived(data: &AppData, number: Option<u32>) -> anyhow::Result<Source> 
     {
         bail!(
             "{app} has no backup since it was restored; one follows within a minute while it runs. \
-             `pontoon service restore {app} {snapshot} --latest` brings back the state from before that restore"
+             `pontoon db restore {app} {snapshot} --latest` brings back the state from before that restore"
         );
     }
     if let Some(newer) = data.snapshots.last().filter(|newest| number.is_none() && newest.at > time) {

@@ -1,4 +1,4 @@
-//! `pontoon service export` and `import`. The recipe's `transfer.sh` does the work in a one-off, whose memory is not the server's.
+//! `pontoon db export` and `import`. The recipe's `transfer.sh` does the work in a one-off, whose memory is not the server's.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};

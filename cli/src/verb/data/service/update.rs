@@ -1,4 +1,4 @@
-//! `pontoon service update`.
+//! `pontoon db update`.
 
 use anyhow::bail;
 use clap::Args;
@@ -40,7 +40,7 @@ struct Updated {
 pub(super) async fn run(session: &Session, args: UpdateArgs) -> anyhow::Result<()> {
     let service = find(session, &args.service.name).await?;
     if let Some(primary) = &service.standby_of {
-        bail!("{} is a standby; `pontoon service update {primary}` updates both", service.name);
+        bail!("{} is a standby; `pontoon db update {primary}` updates both", service.name);
     }
     let mut servers = vec![service.clone()];
     if let Some(standby) = &service.standby {

@@ -273,7 +273,7 @@ async fn damage(session: &Session, app: &AppName, number: u32) -> Option<anyhow:
 
 async fn snapshot_now(session: &Session, app: &AppName) -> anyhow::Result<AppData> {
     if session.client.send(call::list_services()).await?.iter().any(|service| service.name == *app) {
-        bail!("{app} is a service, whose snapshots are dumps; use `pontoon service export {app}`");
+        bail!("{app} is a service, whose snapshots are dumps; use `pontoon db export {app}`");
     }
     task::run(session, app, VolumeAction::Snapshot).await
 }

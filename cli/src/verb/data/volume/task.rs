@@ -52,7 +52,7 @@ pub(crate) async fn snapshot(session: &Session, app: &AppName) -> anyhow::Result
     if data.volumes.iter().any(|volume| made.location.place == Place::Host(volume.host.clone())) {
         output::note(
             "warning: the snapshot is on the same host as the volumes, so both can be lost together; add a host, or \
-             run `pontoon backups set`",
+             run `pontoon backup set`",
         );
     }
     Ok(())
@@ -85,7 +85,7 @@ impl Source {
         let later = data.restorable.iter().find(|range| range.snapshot == chosen.number && range.until > range.from);
         if let Some(RestorableRange { snapshot, until, .. }) = later {
             output::note(&format!(
-                "note: the archived WAL continues this backup up to {}; `pontoon service restore {app} {snapshot} --latest` restores that state",
+                "note: the archived WAL continues this backup up to {}; `pontoon db restore {app} {snapshot} --latest` restores that state",
                 utc(*until)
             ));
         }
@@ -127,7 +127,7 @@ pub(crate) async fn restore_from(
     let service = session.client.send(call::list_services()).await?.into_iter().find(|service| service.name == *app);
     if let Some(standby) = service.and_then(|service| service.standby) {
         output::note(&format!(
-            "warning: {standby} cannot follow the restored data; run `pontoon service destroy {standby}` and `pontoon service standby {app}`"
+            "warning: {standby} cannot follow the restored data; run `pontoon db remove {standby}` and `pontoon db standby {app}`"
         ));
     }
     Ok(())

@@ -27,7 +27,7 @@ pub async fn run(args: &AdminTokenArgs, format: Format) -> anyhow::Result<()> {
     if format == Format::Table {
         output::note(&format!(
             "created admin token {id}, which is shown only once; log in with `pontoon login URL`\n\
-             the lost token is still valid: find it with `pontoon token list`, then run `pontoon token revoke ID`"
+             the lost token is still valid: find it with `pontoon token list`, then run `pontoon token remove ID`"
         ));
     }
     Ok(output::print(format, &json!({ "id": id, "token": token }), |_| token.clone())?)

@@ -104,9 +104,8 @@ impl Layout {
                 " Controller {name} keeps a copy of the state, and votes once there is a third: two voters would both be needed for \
                  every change."
             ),
-            (2, _) => {
-                " Changes now need both controllers; `pontoon controller demote NAME` makes one enough.".to_owned()
-            }
+            (2, _) => " Changes now need both controllers; `pontoon controller make-learner NAME` makes one enough."
+                .to_owned(),
             _ => String::new(),
         };
         format!(

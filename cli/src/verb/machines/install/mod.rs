@@ -184,7 +184,9 @@ fn about_base_domain(domain: &str) -> String {
             "The public service {WILDCARD_DNS} points these names to one machine, so they fail with its site. For names that \
              survive it, run `pontoon domain base DOMAIN`."
         ),
-        false => format!("Point *.{domain} to the addresses in `pontoon balancers`, except those that only dial out."),
+        false => {
+            format!("Point *.{domain} to the addresses in `pontoon balancer list`, except those that only dial out.")
+        }
     };
     format!("Apps are served at http://APP.{domain}/. {advice}")
 }

@@ -153,7 +153,7 @@ impl Facts {
         ensure!(
             configured.values().all(|other| *other == (own_name, own_site)),
             "the roles of {label} have different names or sites: manage them one by one, with `pontoon ROLE join` and `pontoon \
-             revoke`"
+             machine revoke`"
         );
         ensure!(
             name.is_none_or(|name| name.as_str() == own_name) && site.is_none_or(|site| site.as_str() == own_site),

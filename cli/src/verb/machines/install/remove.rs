@@ -29,7 +29,7 @@ use crate::{output, wait};
 
 #[derive(Debug, Args)]
 pub struct RemoveArgs {
-    /// Name of the machine, as in `pontoon machines`
+    /// Name of the machine, as in `pontoon machine list`
     name: HostName,
     /// SSH address of the machine [default: the one given to `machine add`]
     #[arg(long, value_name = "[USER@]HOST[:PORT]")]
@@ -113,7 +113,7 @@ async fn roles_to_remove(client: &Client, args: &RemoveArgs) -> anyhow::Result<R
     let name = args.name.as_str();
     let (own, others): (Vec<_>, Vec<_>) =
         client.send(call::list_machines()).await?.into_iter().partition(|one| one.name == name);
-    ensure!(!own.is_empty() || args.address.is_some(), "there is no machine {name}; `pontoon machines` lists them");
+    ensure!(!own.is_empty() || args.address.is_some(), "there is no machine {name}; `pontoon machine list` lists them");
     if args.destroy_cluster {
         ensure!(
             others.is_empty(),

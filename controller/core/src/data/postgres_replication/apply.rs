@@ -39,7 +39,7 @@ impl State {
                 let is_single = row.term.stage == Stage::Single;
                 if !is_single && !(Members { state: self, row: &row }).is_serving() {
                     return Err(Rejected::conflict(format!(
-                        "{app} is not serving, so it is not known which member has all commits; see `pontoon service show {app}`"
+                        "{app} is not serving, so it is not known which member has all commits; see `pontoon db show {app}`"
                     )));
                 }
                 self.dissolve_members(app, "the service became a single server");
@@ -64,7 +64,7 @@ impl State {
             Rejected::invalid(format!("{app} is not a PostgreSQL service; only these can have replicas"))
         })?;
         if self.running_server_of(app).is_none() {
-            return Err(Rejected::conflict(format!("{app} is not running; see `pontoon service show {app}`")));
+            return Err(Rejected::conflict(format!("{app} is not running; see `pontoon db show {app}`")));
         }
         postgres_replication::check_room(self, app, &data.host, volumes::loader_size(self, app).memory)
     }
@@ -72,8 +72,7 @@ impl State {
     pub(crate) fn force_primary(&mut self, ForcePrimary { app, member }: &ForcePrimary) -> Outcome {
         self.app_or_reject(app)?;
         let row = self.replicated(app).cloned();
-        let row =
-            row.ok_or_else(|| Rejected::conflict(format!("{app} has no replicas; see `pontoon service list`")))?;
+        let row = row.ok_or_else(|| Rejected::conflict(format!("{app} has no replicas; see `pontoon db list`")))?;
         if (Members { state: self, row: &row }).survivor()? != *member {
             return Err(Rejected::conflict(format!("the members of {app} have changed meanwhile; try again")));
         }

@@ -163,13 +163,13 @@ impl<'a> Members<'a> {
             && !matches!(self.row.term.stage, Stage::Single | Stage::Securing)
         {
             return Err(Rejected::conflict(format!(
-                "{app} has enough members to recover by itself without losing a commit; see `pontoon service show {app}`"
+                "{app} has enough members to recover by itself without losing a commit; see `pontoon db show {app}`"
             )));
         }
         let best = left.max_by_key(|(id, member)| (self.position(member), *id == self.row.term.primary));
         best.map(|(id, _)| id).ok_or_else(|| {
             Rejected::conflict(format!(
-                "no member of {app} can run; `pontoon service show {app}` says why. If their data is lost, {}",
+                "no member of {app} can run; `pontoon db show {app}` says why. If their data is lost, {}",
                 recovery::advice(self.state, app)
             ))
         })
@@ -225,7 +225,7 @@ pub fn check_room(state: &State, app: &AppName, first: &HostName, memory: Memory
         true => Ok(()),
         false => Err(Rejected::conflict(format!(
             "{} replicas need as many hosts, but only {found} can run {app}{why}. Each needs {memory} of free memory, the \
-             architecture of {first} and an up-to-date agent; add a host, or see `pontoon hosts`",
+             architecture of {first} and an up-to-date agent; add a host, or see `pontoon host list`",
             ReplicationRow::REPLICAS
         ))),
     }

@@ -304,7 +304,7 @@ pub(crate) fn hosts_for<'a>(
     if candidates.is_empty() {
         return Err(Rejected::conflict(match only {
             Some(host) if only == except => format!("the data of {app} is already on {host}; choose another host"),
-            Some(host) => format!("there is no host {host}; see `pontoon hosts`"),
+            Some(host) => format!("there is no host {host}; see `pontoon host list`"),
             None => format!("there is no other host for the data of {app}; add one"),
         }));
     }

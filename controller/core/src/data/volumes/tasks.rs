@@ -75,7 +75,7 @@ impl State {
             VolumeAction::Snapshot => drop(self.readable_volumes(app)?),
             VolumeAction::Destroy if self.group_named(app).is_some() => {
                 return Err(Rejected::conflict(format!(
-                    "the volumes of {app} belong to a project; take a snapshot, and run `pontoon project destroy`"
+                    "the volumes of {app} belong to a project; take a snapshot, and run `pontoon project remove`"
                 )));
             }
             VolumeAction::Destroy => {
@@ -155,7 +155,7 @@ impl State {
         let refusal = if !self.mounts_volume(app, volume) {
             format!("{app} has no volume {volume}; add it to [volumes] in its pontoon.toml, and deploy that first")
         } else if self.replication_of(app).is_some() || self.primary_of(app).is_some() {
-            format!("{app} replicates its data; use `pontoon service import`")
+            format!("{app} replicates its data; use `pontoon db import`")
         } else if !volumes::has_updates(self, &host) {
             format!("{host} runs an older Pontoon, which cannot import volumes; upgrade it first")
         } else {
@@ -205,7 +205,7 @@ impl State {
     }
 
     fn standby_or_reject(&self, app: &AppName) -> Result<AppName, Rejected> {
-        let none = || Rejected::conflict(format!("{app} has no standby; `pontoon service standby {app}` adds one"));
+        let none = || Rejected::conflict(format!("{app} has no standby; `pontoon db standby {app}` adds one"));
         self.standby_of(app).cloned().ok_or_else(none)
     }
 
@@ -234,7 +234,7 @@ impl State {
         })?;
         if snapshot.is_missing() {
             return Err(Rejected::conflict(format!(
-                "snapshot {number} of {source} is missing from the backup target; choose another, or run `pontoon backups check` if its \
+                "snapshot {number} of {source} is missing from the backup target; choose another, or run `pontoon backup check` if its \
                  files are back"
             )));
         }
@@ -258,11 +258,11 @@ impl State {
         let service = self.live_release(app).and_then(|release| release.settings.service.as_ref());
         match &snapshot.dump_of {
             Some(kind) if service.is_none_or(|service| service.kind != *kind) => Err(Rejected::conflict(format!(
-                "snapshot {number} is a dump, which only a {kind} service can load; run `pontoon service create {kind} {app}` first"
+                "snapshot {number} is a dump, which only a {kind} service can load; run `pontoon db create {kind} {app}` first"
             ))),
             Some(_) if snapshot.base.is_some() && !wal_archive::has_base_backups(self, app) => {
                 Err(Rejected::conflict(format!(
-                    "snapshot {number} is a base backup, which this version of {app} cannot load; run `pontoon service update {app}` first"
+                    "snapshot {number} is a base backup, which this version of {app} cannot load; run `pontoon db update {app}` first"
                 )))
             }
             _ => Ok(()),

@@ -19,7 +19,7 @@ pub(super) fn routes() -> Routes {
     ]
 }
 
-/// `pontoon builds log` prints all lines.
+/// `pontoon build logs` prints all lines.
 const SHOWN: usize = 1_000;
 
 type Numbered = Path<(AppName, String)>;

@@ -84,7 +84,7 @@ async fn stored(api: Api) -> Answer<Markup> {
         |one| html! { th scope="row" { (one.name) } td { (time(one.at.0)) } td { (MemoryBytes(one.size)) } },
     );
     Ok(Page::new(Section::Backups, "Stored")
-        .about("`pontoon restore` makes a new cluster from one.")
+        .about("`pontoon backup restore` makes a new cluster from one.")
         .without_updates()
         .show(html! { div.card { (list) } }))
 }

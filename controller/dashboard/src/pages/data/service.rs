@@ -141,7 +141,7 @@ fn members(name: &AppName, replication: &Replication) -> Markup {
 async fn url(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
     let found = api.send(call::show_service_url(&app)).await?;
     let content = html! {
-        p { "It has the password, and works in attached apps. From your computer, use " code { "pontoon service connect " (app) } "." }
+        p { "It has the password, and works in attached apps. From your computer, use " code { "pontoon db connect " (app) } "." }
         (ui::to_copy(&found.url))
         @if let Some(url) = &found.read_url { p { "This one reads from the nearest standby:" } (ui::to_copy(url)) }
     };

@@ -29,7 +29,7 @@ fn unusable(row: &BackupsRow) -> Option<Problem> {
         (None, None) => return None,
     };
     let problem = Problem::new(severity, Kind::BackupTargetUnusable, Problem::CLUSTER, what);
-    Some(problem.next_step("`pontoon backups check` checks it again"))
+    Some(problem.next_step("`pontoon backup check` checks it again"))
 }
 
 fn second_writer(state: &State, row: &BackupsRow) -> Option<Problem> {
@@ -39,7 +39,7 @@ fn second_writer(state: &State, row: &BackupsRow) -> Option<Problem> {
         let what =
             "another cluster writes to the same place in the backup target, and each deletes backups of the other";
         return Some(
-            problem(Critical, what.into()).next_step("stop it, or give it another target with `pontoon backups set`"),
+            problem(Critical, what.into()).next_step("stop it, or give it another target with `pontoon backup set`"),
         );
     }
     let names: Vec<&str> = others.iter().map(|folder| name_of_writer(folder)).collect();
@@ -53,7 +53,7 @@ fn missing_backup(row: &BackupsRow) -> Option<Problem> {
         format!("the backup {} has disappeared from the backup target", row.check.findings.missing_backup.as_ref()?);
     let problem = Problem::new(Warning, Kind::BackupMissing, Problem::CLUSTER, what);
     Some(problem.next_step(
-        "check that its drive is mounted and that nothing else deletes there, then run `pontoon backups check`",
+        "check that its drive is mounted and that nothing else deletes there, then run `pontoon backup check`",
     ))
 }
 
@@ -63,13 +63,13 @@ fn not_taken_over(state: &State, row: &BackupsRow) -> Option<Problem> {
     }
     let what = "this cluster was restored, and deletes none of the former cluster's snapshots in the backup target";
     let problem = Problem::new(Warning, Kind::BackupsNotTakenOver, Problem::CLUSTER, what);
-    Some(problem.next_step("if that cluster is gone for good, run `pontoon backups take-over`"))
+    Some(problem.next_step("if that cluster is gone for good, run `pontoon backup take-over`"))
 }
 
 fn stale_latest(row: &BackupsRow) -> Option<Problem> {
     let why = row.latest_error.as_ref()?;
     let what = format!("the backup target lacks the latest state, so a restore would miss the newest snapshots: {why}");
-    Some(Problem::new(Warning, Kind::BackupOverdue, Problem::CLUSTER, what).next_step("see `pontoon backups show`"))
+    Some(Problem::new(Warning, Kind::BackupOverdue, Problem::CLUSTER, what).next_step("see `pontoon backup show`"))
 }
 
 fn overdue_backup(row: &BackupsRow, now: Timestamp) -> Option<Problem> {
@@ -80,5 +80,5 @@ fn overdue_backup(row: &BackupsRow, now: Timestamp) -> Option<Problem> {
     };
     let why = row.progress.trouble.as_ref().map(|trouble| format!(": {}", trouble.error)).unwrap_or_default();
     let problem = Problem::new(Warning, Kind::BackupOverdue, Problem::CLUSTER, format!("{what}{why}"));
-    Some(problem.next_step("see `pontoon backups show`"))
+    Some(problem.next_step("see `pontoon backup show`"))
 }

@@ -93,7 +93,7 @@ impl Target {
         }
         Err(TargetError::Content(format!(
             "{} has backups of another cluster named {cluster}, which this one would delete; choose another folder, or bring that \
-             cluster back with `pontoon restore`",
+             cluster back with `pontoon backup restore`",
             self.url()
         )))
     }
@@ -277,6 +277,6 @@ mod tests {
         assert!(check("new").await.unwrap_err().to_string().contains("another cluster named home"));
         assert_eq!(check("secret").await, Ok(()));
         target.mark("home", &own, minute(1)).await.unwrap();
-        assert_eq!(check("new").await, Ok(()), "after `backups off`, a cluster has a new passphrase");
+        assert_eq!(check("new").await, Ok(()), "after `backup off`, a cluster has a new passphrase");
     }
 }

@@ -40,7 +40,7 @@ impl Replicas {
                 "--failover is only for 2 replicas; PostgreSQL with 3 always fails over".into()
             }
             (true, ..) => format!(
-                "a PostgreSQL service has 1 or 3 replicas, not {count}; with two, `pontoon service standby` gives a standby that you promote yourself"
+                "a PostgreSQL service has 1 or 3 replicas, not {count}; with two, `pontoon db standby` gives a standby that you promote yourself"
             ),
             (false, ..) => format!(
                 "only a service of the kind postgres can have 3 replicas; a {kind} service has 1 or 2, not {count}"
@@ -64,8 +64,8 @@ pub(crate) async fn set_replicas(
 ) -> ApiResult<Applied<ReplicasSet>> {
     find_app(&state, &app)?;
     let service = state.live_release(&app).and_then(|release| release.settings.service.as_ref());
-    let service = service
-        .ok_or_else(|| ApiError::conflict(format!("{app} is not a running service; see `pontoon service list`")))?;
+    let service =
+        service.ok_or_else(|| ApiError::conflict(format!("{app} is not a running service; see `pontoon db list`")))?;
     let replicas = Replicas::of(&service.kind, body.replicas, body.failover)?;
     let replicated = replicas == Replicas::Members;
     let set = command::SetReplicated { app: app.clone(), replicated };

@@ -43,7 +43,7 @@ fn not_serving(members: Members<'_>) -> Option<Problem> {
         let problem = Problem::of_app(Critical, Kind::ServiceNotReady, app, format!("no primary is serving: {}", unwell(members).join(", ")));
         problem.next_step(match members.survivor() {
             Ok(_) => format!(
-                "it waits for another member, so as to lose no commit. If none returns, `pontoon service promote {app} --force` goes on without them"
+                "it waits for another member, so as to lose no commit. If none returns, `pontoon db failover {app} --force` goes on without them"
             ),
             Err(rejected) => rejected.message,
         })
@@ -68,7 +68,7 @@ fn no_failover(members: Members<'_>) -> Option<Problem> {
         );
         let is_one_away = members.all().any(|(_, member)| member.away_since.is_some());
         let replaced = if is_one_away { "; a member that stays away for 30 minutes is replaced" } else { "" };
-        problem.next_step(format!("see `pontoon service show {app}`{replaced}"))
+        problem.next_step(format!("see `pontoon db show {app}`{replaced}"))
     })
 }
 
@@ -134,6 +134,6 @@ fn ignored_settings(members: Members<'_>) -> Option<Problem> {
     let settings: Vec<String> = all.iter().map(|(name, why)| format!("{name} ({why})")).collect();
     let message = format!("it runs without settings with which PostgreSQL does not start: {}", settings.join(", "));
     Some(Problem::of_app(Warning, Kind::SettingIgnored, app, message).next_step(format!(
-        "correct them with `pontoon service connect {app}`, for example by ALTER SYSTEM RESET {first}, and run `pontoon restart --app {app}`"
+        "correct them with `pontoon db connect {app}`, for example by ALTER SYSTEM RESET {first}, and run `pontoon restart --app {app}`"
     )))
 }

@@ -92,7 +92,7 @@ fn checked_data(
         }
         if !find(state, &from)?.is_running() {
             return Err(ApiError::conflict(format!(
-                "{from} is not running; `pontoon service restore {from} --into {}` makes a copy from its backups",
+                "{from} is not running; try again when it is ready, or make a copy from its backups with `pontoon db restore {from} --into {}`",
                 body.name
             )));
         }
@@ -236,7 +236,7 @@ fn parts_of_standby(cluster: &Cluster, state: &State, body: &CreateService, prim
         )));
     }
     if state.primary_of(primary).is_some() || state_of(state, primary) != ServiceState::Ready {
-        return Err(ApiError::conflict(format!("{primary} is not a running primary; see `pontoon service list`")));
+        return Err(ApiError::conflict(format!("{primary} is not a running primary; see `pontoon db list`")));
     }
     let host = volumes::standby_host(state, primary, body.host.as_ref())?;
     parts_like(state, primary, credentials_of(cluster, state, primary)?, Some(host))
@@ -273,7 +273,7 @@ async fn check_source(fetcher: &Fetcher, body: &CreateService, parts: &Parts) ->
     if let Some((original, source)) = body.standby_of.as_ref().or(body.like.as_ref()).zip(parts.source) {
         fetcher.ensure(&source).await.map_err(|_| {
             ApiError::conflict(format!(
-                "the source of {original} is no longer stored; `pontoon service update {original} --scripts-only` stores it again, as \
+                "the source of {original} is no longer stored; `pontoon db update {original} --scripts-only` stores it again, as \
                  does a deploy of your own service"
             ))
         })?;

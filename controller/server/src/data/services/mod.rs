@@ -28,7 +28,7 @@ fn find(state: &State, name: &AppName) -> ApiResult<Service> {
 }
 
 fn no_such_service(name: &AppName) -> ApiError {
-    ApiError::not_found(format!("there is no service {name}; see `pontoon service list`"))
+    ApiError::not_found(format!("there is no service {name}; see `pontoon db list`"))
 }
 
 fn service(state: &State, name: &AppName, usage: &[ReportedUsage]) -> Option<Service> {

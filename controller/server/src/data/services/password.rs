@@ -34,7 +34,7 @@ pub(super) async fn start(
     }
     if let Some(primary) = state.primary_of(name) {
         return Err(ApiError::conflict(format!(
-            "{name} is a standby; `pontoon service rotate-password {primary}` changes the password of both"
+            "{name} is a standby; `pontoon db rotate-password {primary}` changes the password of both"
         )));
     }
     // One that runs is refused by name, although it has restarted a server.

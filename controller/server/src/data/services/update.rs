@@ -97,9 +97,7 @@ async fn check_update(builder: &Builder, state: &State, name: &AppName, how: &Se
         let (path, check) = (builder.store.path(&digest), if has_source { is_built_in } else { is_bundle_built_in });
         let read = pontoon_kit::spawn_blocking(move || check(std::fs::File::open(path)?)).await;
         if !read.map_err(|error| ApiError::internal(&error))?.map_err(|error| ApiError::internal(&error))? {
-            return Err(own(&format!(
-                ", or go back to the built-in one with `pontoon service update {name} --replace`"
-            )));
+            return Err(own(&format!(", or go back to the built-in one with `pontoon db update {name} --replace`")));
         }
     }
     Ok(kind)
@@ -114,7 +112,7 @@ fn replication_password(cluster: &Cluster, state: &State, name: &AppName) -> Api
     let password = match state.primary_of(name) {
         None => random_password(),
         Some(primary) => variable_of(cluster, state, primary, variable)?.ok_or_else(|| {
-            ApiError::conflict(format!("{name} is a standby; `pontoon service update {primary}` updates both"))
+            ApiError::conflict(format!("{name} is a standby; `pontoon db update {primary}` updates both"))
         })?,
     };
     let set = env::sealed(cluster, state, name, &[(variable.to_owned(), password)].into())?;

@@ -142,7 +142,7 @@ async fn read(
     if snapshot.added.is_none() {
         return Err(ApiError::conflict(format!(
             "snapshot {number} is a dump or was taken by an older Pontoon, so it can only be restored as a whole; for a database, \
-             use `pontoon service export`"
+             use `pontoon db export`"
         )));
     }
     let stores = |host: &&_| snapshot.location.place == Place::Host(pontoon_model::HostName::clone(host));
@@ -153,8 +153,9 @@ async fn read(
     // That host has had the key before.
     let own = |host: &&_| state.volumes_of(app).is_some_and(|row| row.host == **host);
     let host = able.filter(|host| volumes::has_updates(state, host)).max_by_key(|host| (own(host), stores(host)));
-    let host =
-        host.ok_or_else(|| ApiError::conflict("no host that can read snapshots is up; see `pontoon hosts`"))?.clone();
+    let host = host
+        .ok_or_else(|| ApiError::conflict("no host that can read snapshots is up; see `pontoon host list`"))?
+        .clone();
 
     let (copier, app, location, job) = (Copier::of(api), app.clone(), snapshot.location.clone(), job(snapshot.digest));
     let (sender, parts) = mpsc::channel(1);

@@ -126,7 +126,7 @@ pub(crate) fn snapshot_missing(state: &State, app: &AppName) -> Option<Problem> 
         ),
     };
     let severity = if snapshots.last() == Some(newest) { Critical } else { Warning };
-    let step = "check that its drive is mounted and that nothing else deletes there, then run `pontoon backups check`";
+    let step = "check that its drive is mounted and that nothing else deletes there, then run `pontoon backup check`";
     Some(Problem::of_app(severity, Kind::SnapshotMissing, app, what).next_step(step))
 }
 
@@ -188,7 +188,7 @@ fn no_remote_snapshot(state: &State, row: &VolumesRow) -> Option<Problem> {
             format!("it has no snapshot outside {host}, where its volumes are, so losing that host loses its data");
         let step = match volumes::is_apart(state, row, &volumes::snapshot_place(state, row)) {
             true => format!("run `pontoon volume snapshot --app {app}`"),
-            false => "add a host, or set a backup target with `pontoon backups set`".to_owned(),
+            false => "add a host, or set a backup target with `pontoon backup set`".to_owned(),
         };
         Problem::of_app(Warning, Kind::NoRemoteSnapshot, app, message).next_step(step)
     })
@@ -198,7 +198,7 @@ fn test_restore_failed(state: &State, app: &AppName) -> Option<Problem> {
     let why = state.copies_of(app)?.snapshots.last().filter(|last| last.dump_of.is_some())?.unverified.as_ref()?;
     let message = format!("the test restore of its last dump failed: {why}");
     let problem = Problem::of_app(Warning, Kind::TestRestoreFailed, app, message);
-    Some(problem.next_step(format!("`pontoon service backup {app}` makes a new dump")))
+    Some(problem.next_step(format!("`pontoon db backup {app}` makes a new dump")))
 }
 
 fn archive_failing(state: &State, app: &AppName) -> Option<Problem> {
@@ -212,9 +212,7 @@ fn archive_gap(state: &State, app: &AppName) -> Option<Problem> {
     let message = "it has discarded WAL that was not archived, so its recent writes are in no backup";
     let problem = Problem::of_app(Critical, Kind::WalArchiveGap, app, message.to_owned());
     Some(
-        problem.next_step(format!(
-            "a base backup follows once archiving works; `pontoon service show {app}` shows the gap"
-        )),
+        problem.next_step(format!("a base backup follows once archiving works; `pontoon db show {app}` shows the gap")),
     )
 }
 

@@ -80,7 +80,7 @@ impl Copier {
         let row =
             self.feed.look(|state| state.backups().filter(|row| row.target.url == url).cloned()).ok_or_else(|| {
                 io::Error::other(format!(
-                    "{url} is no longer the backup target; set it again with `pontoon backups set`"
+                    "{url} is no longer the backup target; set it again with `pontoon backup set`"
                 ))
             })?;
         Target::with_passphrase(&row.target, &self.sealing).map_err(io::Error::other)

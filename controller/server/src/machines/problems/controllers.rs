@@ -133,7 +133,7 @@ fn even_voters(rows: &[Controller]) -> Option<Problem> {
     match voters {
         2 => Some(
             problem("only 2 controllers vote: if either fails, nothing can be changed".to_owned())
-                .next_step(format!("add a third with {ADD_ONE}, or run `pontoon controller demote {follower}`, so that only the other is needed")),
+                .next_step(format!("add a third with {ADD_ONE}, or run `pontoon controller make-learner {follower}`, so that only the other is needed")),
         ),
         4.. if voters.is_multiple_of(2) => Some(
             problem(format!("{voters} controllers vote, which tolerates no more failures than {} would", voters - 1))
@@ -155,7 +155,7 @@ fn clock_behind(name: &ControllerName, behind: Duration) -> Option<Problem> {
          fast. Tokens expire by the cluster's time"
     );
     let problem = Problem::new(Warning, Kind::ControllerClockBehind, name, message);
-    Some(problem.next_step("correct the clocks (`pontoon controllers` shows their offsets)"))
+    Some(problem.next_step("correct the clocks (`pontoon controller list` shows their offsets)"))
 }
 
 #[cfg(test)]

@@ -74,8 +74,9 @@ fn unreachable_servos(hosts: &[&Host], graph: &Graph) -> Vec<Problem> {
     let problem = |host: &&Host| {
         let message =
             format!("no balancer reaches the servos on host {} in {}, so they get no requests", host.name, host.site);
-        Problem::new(Critical, Kind::ServosUnreachable, &host.name, message)
-            .next_step("see `pontoon network`; a balancer needs the host's ports, or a controller that both can dial")
+        Problem::new(Critical, Kind::ServosUnreachable, &host.name, message).next_step(
+            "see `pontoon machine network`; a balancer needs the host's ports, or a controller that both can dial",
+        )
     };
     hosts.iter().filter(|host| is_reached.get(host.name.as_str()) == Some(&false)).map(problem).collect()
 }

@@ -54,7 +54,7 @@ pub(super) fn gap_of(
         Effect::ElectsPrimary if has_asynchronous_commits(state, app) => {
             let what = "pauses until a standby has taken over, and loses the commits of its last seconds, since a database or a role \
                 has turned synchronous_commit off";
-            let step = format!("find it with \\drds in `pontoon service connect {app}`, and reset it");
+            let step = format!("find it with \\drds in `pontoon db connect {app}`, and reset it");
             (GapKind::Data, Warning, what.into(), Some(step))
         }
         Effect::ElectsPrimary => {
@@ -63,8 +63,7 @@ pub(super) fn gap_of(
         }
         Effect::LosesMembers { left } => {
             let what = format!("takes no writes until members return; healthy members left: {left}");
-            let step =
-                format!("it needs a quorum, and a member in each of three sites; see `pontoon service show {app}`");
+            let step = format!("it needs a quorum, and a member in each of three sites; see `pontoon db show {app}`");
             (GapKind::Data, Critical, what, Some(step))
         }
     };
@@ -119,16 +118,16 @@ fn protection(state: &State, app: &AppName, failure: &Failure<'_>) -> String {
     let group = state.group_named(app);
     match state.service(app) {
         _ if group.is_some_and(|project| project.pinned_to().is_some()) => {
-            "its grants tie it to its host; `pontoon backups set` keeps its snapshots elsewhere".into()
+            "its grants tie it to its host; `pontoon backup set` keeps its snapshots elsewhere".into()
         }
         _ if volume_replica::check_sites(state, app).is_err() => join("a host", "agent", failure),
         _ if volume_replica::wanted(state, app) == Some(Failover::Auto) => {
             format!("see `pontoon volume show --app {app}`")
         }
         Some(service) if service.kind == ServiceSettings::POSTGRES => {
-            format!("replicate it: `pontoon service replicas {app} 3`")
+            format!("replicate it: `pontoon db replicas {app} 3`")
         }
-        Some(_) => format!("replicate it: `pontoon service replicas {app} 2 --failover auto`"),
+        Some(_) => format!("replicate it: `pontoon db replicas {app} 2 --failover auto`"),
         None if group.is_some() => "add `x-pontoon: { replicas: 2, failover: auto }` to its compose file".into(),
         None => "set `replicas = 2` and `failover = \"auto\"` under [volumes] in its pontoon.toml".into(),
     }

@@ -17,7 +17,7 @@ fn failing_provider(pool: &PoolRow) -> Option<Problem> {
         name,
         format!("requests to the provider of pool {name} fail: {why}"),
     );
-    Some(problem.next_step(format!("they are retried; see `pontoon pool log {name}`")))
+    Some(problem.next_step(format!("they are retried; see `pontoon pool logs {name}`")))
 }
 
 fn cannot_provision(pool: &PoolRow, now: Timestamp) -> Option<Problem> {
@@ -26,7 +26,7 @@ fn cannot_provision(pool: &PoolRow, now: Timestamp) -> Option<Problem> {
     let next_step = if pool.has_given_up() {
         format!("it gave up after {failures} failures; `pontoon pool resize {name}` makes it retry")
     } else if now.since(*at).as_secs() < 3600 {
-        format!("see `pontoon pool log {name}`")
+        format!("see `pontoon pool logs {name}`")
     } else {
         // It was not retried, so no host is needed any more.
         return None;

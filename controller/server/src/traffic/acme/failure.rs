@@ -130,7 +130,7 @@ impl Failure {
             ),
             Self::NoBalancer => format!(
                 "no balancer is connected, so nothing would answer when the authority validates {host}; start one \
-                 (`pontoon balancers` lists them)"
+                 (`pontoon balancer list` lists them)"
             ),
             Self::Slow => {
                 "the authority is slow to validate the name or to issue the certificate; the cluster keeps asking"
@@ -304,7 +304,7 @@ mod tests {
             (Failure::Refused(problem("externalAccountRequired", "who?")), ["EAB key id", "--eab-kid", "who?"]),
             (Failure::Refused(problem("rejectedIdentifier", "policy")), ["for this name", "--except", "policy"]),
             (Failure::Authority { why: "refused".into() }, ["cannot be reached", "refused", "pontoon acme show"]),
-            (Failure::NoBalancer, ["no balancer is connected", "validates a.b", "`pontoon balancers`"]),
+            (Failure::NoBalancer, ["no balancer is connected", "validates a.b", "`pontoon balancer list`"]),
         ] {
             let message = failure.explain("a.b", &[[192, 0, 2, 1].into()]);
             for part in parts {

@@ -169,7 +169,7 @@ fn has_failed(draft: &mut Draft<'_>, members: Members<'_>, app: &App, deployment
     let Some(release) = rollout::release_to_start(draft, app, deployment) else { return true };
     let memory = release.main_process().map(|process| app.scale_of(process).size.memory).unwrap_or_default();
     let mut why = (members.row.members.len() > 1 && !can_run_members(members))
-        .then(|| format!("{} cannot run replicas; use `pontoon service update {}`", release.number, app.name));
+        .then(|| format!("{} cannot run replicas; use `pontoon db update {}`", release.number, app.name));
     for (id, member) in members.all().filter(|(_, member)| !members.is_broken(member)) {
         let host = &member.host;
         let own =
@@ -200,7 +200,7 @@ fn has_failed(draft: &mut Draft<'_>, members: Members<'_>, app: &App, deployment
         }
         let reason = format!("{reason}, and the others only restart while all members run");
         if has_passed(draft, since.max(deployment.started_at), PATIENCE) {
-            why = Some(format!("{reason}; see `pontoon service show {}`", app.name));
+            why = Some(format!("{reason}; see `pontoon db show {}`", app.name));
         } else if since < deployment.started_at {
             // The members that the deployment restarts itself are away only briefly.
             draft.explain_wait(&app.name, reason);
