@@ -27,6 +27,7 @@ pub fn provider(url: &str) -> IdentityProvider {
         client_secret,
         groups_claim,
         trust_emails: false,
+        scopes: None,
     }
 }
 
@@ -36,7 +37,7 @@ fn address(host: &str) -> ChangeSignIn {
 
 fn rules(groups: &[&str], require_sso: Option<bool>) -> ChangeSignIn {
     let groups = groups.iter().map(|group| (group.to_string(), Roles { admin: true, ..Roles::default() })).collect();
-    ChangeSignIn { change: SignInChange::Rules { groups, require_sso, require_totp: None } }
+    ChangeSignIn { change: SignInChange::Rules { groups, require_sso, require_totp: None, allow_from: None } }
 }
 
 fn sso(subject: &str, group: &str) -> Proof {
@@ -203,12 +204,18 @@ fn every_change_of_who_may_visit_gives_the_edge_table_a_new_version() {
             2 => world.change(person, UserChange::SetRole { project, role: flag.then_some(Role::Viewer), force: true }),
             3 => world.apply(RevokeApiToken { id: world.state.api_tokens().last().unwrap().id }),
             4 => world.apply(ChangeSignIn {
-                change: SignInChange::Rules { groups: [].into(), require_sso: None, require_totp: Some(flag) },
+                change: SignInChange::Rules {
+                    groups: [].into(),
+                    require_sso: None,
+                    require_totp: Some(flag),
+                    allow_from: None,
+                },
             }),
             5 => world.apply(AddToProject {
                 project: if flag { project } else { name("default") },
                 app: name("shop"),
                 create: false,
+                keep: true,
                 env: [].into(),
             }),
             6 => world.apply(DestroyProject { project, volumes: true }),

@@ -218,7 +218,11 @@ pub(crate) async fn finish_sso(
         Some(mut error) => {
             // Anybody can make such a link, so it shows a code and no sentence.
             error.retain(|sign| sign.is_ascii_lowercase() || sign == '_');
-            Err(Failure::invalid(format!("the identity provider has not signed you in: {error:.30}")))
+            let advice = match error.as_str() {
+                "invalid_scope" => "; an admin can run `pontoon sign-in connect` with --scopes profile",
+                _ => "",
+            };
+            Err(Failure::invalid(format!("the identity provider has not signed you in: {error:.30}{advice}")))
         }
         None => start_session(&origin, &headers, Credentials::Sso { flow, state, code }, &next).await,
     };

@@ -53,24 +53,27 @@ pub struct ConnectArgs {
     #[arg(long)]
     secret_stdin: bool,
     /// The URL is a GitHub Enterprise Server
-    #[arg(long, conflicts_with_all = ["groups_claim", "trust_emails"])]
+    #[arg(long, conflicts_with_all = ["groups_claim", "trust_emails", "scopes"])]
     github: bool,
     /// Claim that lists a person's groups [default: groups]
     #[arg(long, value_name = "NAME")]
     groups_claim: Option<String>,
-    /// Accept addresses without email_verified; only if people cannot choose theirs
+    /// Accept addresses that the provider has not verified; only if people cannot choose theirs
     #[arg(long)]
     trust_emails: bool,
+    /// Scopes to request besides openid and email, separated by commas [default: profile and groups, if offered]
+    #[arg(long, value_name = "SCOPES", value_delimiter = ',')]
+    scopes: Option<Vec<String>>,
 }
 
 pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     let (client, nothing) = (&session.client, ChangeSignIn::default());
     match verb {
         Verb::Show => {}
-        Verb::Connect(ConnectArgs { url, client_id, secret_stdin, github, groups_claim, trust_emails }) => {
+        Verb::Connect(ConnectArgs { url, client_id, secret_stdin, github, groups_claim, trust_emails, scopes }) => {
             let kind =
                 if github || url.trim_end_matches('/') == GITHUB { ProviderKind::Github } else { ProviderKind::Oidc };
-            let provider = IdentityProvider { kind, url, client_id, groups_claim, trust_emails };
+            let provider = IdentityProvider { kind, url, client_id, groups_claim, trust_emails, scopes };
             client
                 .send(call::connect_provider(&ConnectProvider {
                     provider,

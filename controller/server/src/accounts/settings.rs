@@ -25,10 +25,16 @@ async fn apply(cluster: &Cluster, key: Key, change: SignInChange) -> ApiResult<A
 
 pub(crate) async fn show(Snapshot(state): Snapshot) -> Json<SignInSettings> {
     let settings = state.sign_in_settings().clone();
-    let provider =
-        settings.provider.map(|IdentityProvider { kind, url, client_id, groups_claim, trust_emails, .. }| {
-            api::IdentityProvider { kind, url, client_id, groups_claim: Some(groups_claim), trust_emails }
-        });
+    let provider = settings.provider.map(
+        |IdentityProvider { kind, url, client_id, groups_claim, trust_emails, scopes, .. }| api::IdentityProvider {
+            kind,
+            url,
+            client_id,
+            groups_claim: Some(groups_claim),
+            trust_emails,
+            scopes,
+        },
+    );
     let (groups, require_sso, require_totp) = (settings.groups, settings.require_sso, settings.require_totp);
     Json(SignInSettings { provider, redirect_url: sso::redirect_url(&state), groups, require_sso, require_totp })
 }
@@ -47,7 +53,7 @@ pub(crate) async fn connect(
     key: Key,
     Json(body): Json<ConnectProvider>,
 ) -> ApiResult<Applied<Changed>> {
-    let api::IdentityProvider { kind, url, client_id, groups_claim, trust_emails } = body.provider;
+    let api::IdentityProvider { kind, url, client_id, groups_claim, trust_emails, scopes } = body.provider;
     let (secret, groups_claim) = (body.client_secret.trim(), groups_claim.unwrap_or("groups".into()));
     if [&url, &client_id, secret, &groups_claim]
         .iter()
@@ -57,7 +63,14 @@ pub(crate) async fn connect(
             "the URL, the client's id and secret, and the claim must each be one line of 1 to {MAX_TEXT} bytes"
         )));
     }
-    let provider = IdentityProvider { kind, url, client_id, client_secret: secret.into(), groups_claim, trust_emails };
+    let is_scope = |scope: &String| !scope.is_empty() && scope.bytes().all(|byte| byte.is_ascii_graphic());
+    if scopes.as_ref().is_some_and(|all| !all.iter().all(is_scope) || all.concat().len() > MAX_TEXT) {
+        return Err(ApiError::invalid(format!(
+            "each scope must be one word, and all together at most {MAX_TEXT} bytes"
+        )));
+    }
+    let provider =
+        IdentityProvider { kind, url, client_id, client_secret: secret.into(), groups_claim, trust_emails, scopes };
     sso::check(&*api.cluster.newest_state().await?, &provider).await?;
     let command = |state: &State| {
         let client_secret = api.cluster.sealing.seal(state.trust(), &SecretPlace::IdentityProvider, secret)?;

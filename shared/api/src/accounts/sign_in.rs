@@ -110,9 +110,12 @@ pub struct IdentityProvider {
     /// `groups` by default.
     #[serde(default)]
     pub groups_claim: Option<String>,
-    /// For a provider that sends no `email_verified`, and where people cannot choose their address.
+    /// Ignores `email_verified`. Only for a provider where people cannot choose their address.
     #[serde(default)]
     pub trust_emails: bool,
+    /// Requested besides `openid` and `email`. By default `profile` and `groups`, if the provider lists them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scopes: Option<Vec<String>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -23,6 +23,7 @@ pub struct SignInSettings {
     pub removed: BTreeMap<Email, Option<String>>,
 }
 
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdentityProvider {
     pub kind: ProviderKind,
@@ -31,8 +32,11 @@ pub struct IdentityProvider {
     pub client_id: String,
     pub client_secret: Secret,
     pub groups_claim: String,
-    /// Addresses count as verified unless the provider says that they are not.
+    /// Addresses count as verified, whatever the provider says.
     pub trust_emails: bool,
+    /// Requested besides `openid` and `email`. `None`: `profile` and `groups`, if the provider lists them.
+    #[since(6)]
+    pub scopes: Option<Vec<String>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -56,7 +56,10 @@ impl Verifier<'_> {
         if !claims["iss"].is_string() {
             return Err("names a list of issuers".into());
         }
-        if claims["aud"].as_array().is_some_and(|all| all.iter().any(|audience| audience != self.client_id)) {
+        // Zitadel always adds its project. `azp` then says which client the token was issued to.
+        let has_others =
+            claims["aud"].as_array().is_some_and(|all| all.iter().any(|audience| audience != self.client_id));
+        if has_others && claims.get("azp").is_none_or(|party| party != self.client_id) {
             return Err("is meant for other clients, too".into());
         }
         Ok(claims)

@@ -199,7 +199,8 @@ pub(super) async fn finish(
         ));
     }
     let Identity { subject, email, mut groups } = flow.bounded(flow.identify(code), TRY_AGAIN).await?;
-    let unverified = "the identity provider does not confirm your e-mail address; verify it there, and try again";
+    let unverified = "the identity provider does not confirm your e-mail address; verify it there, or ask an admin to run \
+                      `pontoon sign-in connect` with --trust-emails";
     let email = email.ok_or_else(|| ApiError::forbidden(unverified))?;
     let email = email.parse().map_err(|_| {
         ApiError::forbidden("your e-mail address at the identity provider is not plain ASCII; use another")

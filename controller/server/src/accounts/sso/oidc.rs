@@ -46,9 +46,12 @@ impl Claims {
         }
     }
 
-    /// A claim that is a list of names, or one name.
+    /// A claim that is a list of names, one name, or an object with the names as its keys, as the roles of Zitadel are.
     fn names(&self, claim: &str) -> Option<BTreeSet<String>> {
         let value = self.0.get(claim)?;
+        if let Some(object) = value.as_object() {
+            return Some(object.keys().cloned().collect());
+        }
         let all = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
         Some(all.iter().filter_map(Value::as_str).map(str::to_owned).collect())
     }
@@ -61,8 +64,11 @@ async fn discover(flow: &Flow<'_>) -> Result<(Metadata, JwkSet), String> {
     if metadata.issuer != *issuer {
         return Err(format!("its issuer is {:?}, and the URL must be exactly that", metadata.issuer));
     }
-    let keys = read(flow.http.get(&metadata.jwks_uri)).await?;
-    Ok((metadata, keys))
+    // Authentik publishes `{}` while it signs with the client's secret. A key that cannot be read may be one for encryption.
+    let published: Value = read(flow.http.get(&metadata.jwks_uri)).await?;
+    let keys = published["keys"].as_array().into_iter().flatten();
+    let keys = keys.filter_map(|key| serde_json::from_value(key.clone()).ok()).collect();
+    Ok((metadata, JwkSet { keys }))
 }
 
 fn nonce(flow: &Flow<'_>) -> String {
@@ -74,7 +80,12 @@ pub(super) async fn authorization_url(flow: &Flow<'_>) -> Result<Url, String> {
     // Some providers send groups only with one of these, and others refuse a scope that they do not know.
     let offered = metadata.scopes_supported.iter().flatten().map(String::as_str);
     let mut scopes = vec!["openid", "email"];
-    scopes.extend(offered.filter(|scope| matches!(*scope, "profile" | "groups")));
+    match &flow.provider.scopes {
+        Some(chosen) => {
+            scopes.extend(chosen.iter().map(String::as_str).filter(|scope| !matches!(*scope, "openid" | "email")))
+        }
+        None => scopes.extend(offered.filter(|scope| matches!(*scope, "profile" | "groups"))),
+    }
     let query = [
         ("response_type", "code"),
         ("client_id", &flow.provider.client_id),
@@ -103,7 +114,7 @@ pub(super) async fn identify(flow: &Flow<'_>, code: &str) -> Result<Identity, St
     let subject = claims.text("sub").ok_or("its ID token has no subject")?;
 
     let verified_email = |claims: &Claims, is_verified: Option<bool>| {
-        let is_trusted = is_verified.unwrap_or(flow.provider.trust_emails);
+        let is_trusted = flow.provider.trust_emails || is_verified == Some(true);
         if is_trusted { claims.text("email").map(str::to_owned) } else { None }
     };
     let mut email = verified_email(&claims, claims.is_email_verified());

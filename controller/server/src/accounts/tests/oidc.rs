@@ -39,7 +39,7 @@ impl Provider {
         let provider = Self { url: format!("http://{}", listener.local_addr().unwrap()), method };
         let routes = Router::new()
             .route("/.well-known/openid-configuration", get(metadata))
-            .route("/keys", get(async || Json(json!({"keys": []}))))
+            .route("/keys", get(async || Json(json!({}))))
             .route("/token", post(exchange))
             .route("/userinfo", get(user_info));
         pontoon_kit::spawn(axum::serve(listener, routes.with_state(provider.clone())).into_future());
@@ -49,6 +49,9 @@ impl Provider {
     fn sign(&self, mut claims: Value) -> String {
         claims["iss"] = json!(self.url);
         claims["aud"] = json!("id");
+        if claims["sub"] == "zitadel" {
+            (claims["aud"], claims["azp"]) = (json!(["id", "project"]), json!("id"));
+        }
         signed_with(SECRET, &claims)
     }
 }
@@ -90,6 +93,7 @@ async fn user_info(State(provider): State<Provider>, headers: HeaderMap) -> Resp
     match person {
         "quoted" => info["email_verified"] = json!("true"),
         "unverified" => info["email_verified"] = json!("false"),
+        "zitadel" => info["groups"] = json!({"qa": {"17": "example.org"}}),
         "swapped" => info["sub"] = json!("dev"),
         "signed" => return ([("content-type", "application/jwt")], provider.sign(info)).into_response(),
         _ => {}
@@ -117,7 +121,7 @@ async fn people_sign_in_through_providers_of_different_habits() {
             json!({"method": "sso", "flow": begun.flow, "state": query["state"], "code": code})
         };
 
-        for person in ["dev", "quoted", "signed"] {
+        for person in ["dev", "quoted", "signed", "zitadel"] {
             let session = api.ok("", sign_in(visit(person).await)).await.token;
             assert_eq!(api.ok(&session, call::list_apps()).await.len(), 2, "{person}");
         }
@@ -127,4 +131,21 @@ async fn people_sign_in_through_providers_of_different_habits() {
         with_stolen_code["code"] = visit("dev").await["code"].take();
         api.refuses("", sign_in(with_stolen_code), "invalid_grant").await;
     }
+}
+
+#[tokio::test]
+async fn an_admin_can_trust_unverified_addresses_and_choose_the_scopes() {
+    let (provider, api) = (Provider::start("client_secret_post").await, Fixture::with_address().await);
+    api.until_newest_level().await;
+    let provider =
+        json!({"kind": "oidc", "url": provider.url, "client_id": "id", "trust_emails": true, "scopes": ["profile"]});
+    api.ok(TOKEN, call::connect_provider(&from_json(json!({"provider": provider, "client_secret": SECRET})))).await;
+    api.ok(TOKEN, call::invite_user(&from_json(json!({"email": email("unverified")})))).await;
+
+    let begun = api.ok("", call::begin_sso()).await;
+    let query: Fields = reqwest::Url::parse(&begun.url).unwrap().query_pairs().into_owned().collect();
+    assert_eq!(query["scope"], "openid email profile");
+    let code = format!("unverified {} {}", query["code_challenge"], query["nonce"]);
+    let credentials = json!({"method": "sso", "flow": begun.flow, "state": query["state"], "code": code});
+    assert_eq!(api.ok("", sign_in(credentials)).await.user, email("unverified"));
 }

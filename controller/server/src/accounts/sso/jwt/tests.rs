@@ -97,3 +97,14 @@ fn the_provider_chooses_the_algorithm_and_the_key() {
     let with_public_key = signed_with(key["n"].as_str().unwrap(), &claims());
     assert_refused(verify(&with_public_key, &signed["keys"], "HS256"), "wrong signature");
 }
+
+#[test]
+fn a_token_for_several_audiences_must_have_been_issued_to_this_client() {
+    let issued_to = |party: &str| {
+        let mut claims = claims();
+        (claims["aud"], claims["azp"]) = (json!(["pontoon", "other"]), json!(party));
+        verify(&signed_with(&secret(), &claims), &json!([]), "HS256")
+    };
+    assert!(issued_to("pontoon").is_ok());
+    assert_refused(issued_to("other"), "other clients, too");
+}
