@@ -61,7 +61,7 @@ pub(super) struct Pull {
     pub(super) number: u32,
     /// With the author and the title of the pull request.
     pub(super) head: Commit,
-    /// `None` if it comes from a fork.
+    /// `None` if it comes from a fork or a bot.
     pub(super) branch: Option<String>,
 }
 
@@ -148,13 +148,12 @@ impl ForgeClient {
         let is_own = from.is_u64() && from == field("/base/repo/id", "/target_project_id");
         let [author, title] =
             [field("/user/login", "/author/username"), &pull["title"]].map(|text| text.as_str().unwrap_or_default());
+        let branch = field("/head/ref", "/source_branch").as_str();
+        let is_trusted = is_own && pull["user"]["type"] != "Bot" && !is_of_bot(author, branch.unwrap_or_default());
         Some(Pull {
             number: field("/number", "/iid").as_u64()?.try_into().ok()?,
             head: Commit::new(field("/head/sha", "/sha").as_str()?, author, title).ok()?,
-            branch: field("/head/ref", "/source_branch")
-                .as_str()
-                .filter(|name| is_own && GitSource::is_branch(name))
-                .map(str::to_owned),
+            branch: branch.filter(|name| is_trusted && GitSource::is_branch(name)).map(str::to_owned),
         })
     }
 
@@ -266,4 +265,15 @@ fn rate_limit(status: StatusCode, headers: &HeaderMap, message: &str, now: u64) 
     let is_limit = status == StatusCode::TOO_MANY_REQUESTS
         || (status == StatusCode::FORBIDDEN && (asked.is_some() || message.contains("rate limit")));
     is_limit.then(|| Duration::from_secs(asked.unwrap_or(PAUSE.0).clamp(1, PAUSE.1)))
+}
+
+/// Bots push new versions of packages that nobody has reviewed, so their pull requests count as those of outsiders. Gitea marks no
+/// bots, and Renovate often runs as an ordinary user; its branches tell.
+fn is_of_bot(author: &str, branch: &str) -> bool {
+    let is_gitlab_token =
+        ["project_", "group_"].iter().any(|start| author.starts_with(start)) && author.contains("_bot");
+    author.ends_with("[bot]")
+        || is_gitlab_token
+        || author.starts_with("service_account_")
+        || ["dependabot/", "renovate/"].iter().any(|start| branch.starts_with(start))
 }

@@ -1,7 +1,7 @@
 //! Keeps a preview for each open pull request.
 //!
 //! Code is trusted only if it is fetched from a branch of the repository itself, to which only its members can push. What the forge says
-//! about an author does not count.
+//! about an author only takes trust away, from bots.
 
 use std::collections::BTreeMap;
 

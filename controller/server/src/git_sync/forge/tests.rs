@@ -126,3 +126,21 @@ fn a_rate_limit_lasts_as_long_as_the_forge_says() {
         "a missing permission"
     );
 }
+
+#[tokio::test]
+async fn the_pull_requests_of_bots_count_as_those_of_outsiders() {
+    let pull = |(login, kind, branch): (&str, &str, &str)| {
+        json!({ "number": 7, "state": "open", "user": { "login": login, "type": kind },
+            "head": { "ref": branch, "sha": SHA, "repo": { "id": 3 } }, "base": { "ref": "main", "repo": { "id": 3 } } })
+    };
+    let pulls = [
+        ("abbot", "User", "topic"),
+        ("Copilot", "Bot", "topic"),
+        ("dependabot[bot]", "", "topic"),
+        ("project_12_bot_4f", "", "topic"),
+        ("updates", "User", "renovate/serde"),
+    ];
+    let (mut forge, _) = forge(ForgeKind::GitHub, vec![(200, json!(pulls.map(pull)))]).await;
+    let trusted = Vec::from_iter(forge.open_pulls("main").await.unwrap().iter().map(|pull| pull.branch.is_some()));
+    assert_eq!(trusted, [true, false, false, false, false]);
+}
