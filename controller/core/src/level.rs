@@ -111,3 +111,7 @@ pub const OPERATIONS: u32 = 6;
 
 /// From this level on, what a compose file overrides of an image is a setting of the release, not a variable.
 pub const RELEASE_OVERRIDES: u32 = 6;
+
+/// From this level on projects are walls (decision 0050): their data stays theirs, new ones have a closed network, and the state knows on
+/// whose authority things work.
+pub const WALLS: u32 = 6;

@@ -27,4 +27,5 @@ mod sleeping;
 mod teams;
 mod trust;
 mod undo;
+mod walls;
 mod workers;

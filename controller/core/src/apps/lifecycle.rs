@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use pontoon_model::{
-    App, AppName, MemoryBytes, Phase, ProcessName, ReleaseNumber, ReleaseReason, Scale, Secret, SiteName, Size, Undo,
+    App, AppName, MemoryBytes, Phase, ProcessName, ProjectName, ReleaseNumber, ReleaseReason, Scale, Secret, SiteName,
+    Size, Undo,
 };
 
 use super::commands::{ChangeEnv, CreateApp, DestroyApp, SetScale, StageEnv};
@@ -49,22 +50,29 @@ impl State {
     }
 
     pub(crate) fn create_app(&mut self, command: &CreateApp) -> Outcome {
-        if self.apps.contains_key(&command.name) {
-            return Err(Rejected::conflict(format!("app {} exists already; choose another name", command.name)));
-        }
-        if let Some(project) = self.group_named(&command.name) {
-            return Err(Rejected::conflict(format!(
-                "the project {0} uses the name {1}; choose another name, or run `pontoon project remove {0} --volumes` first",
-                project.name, command.name
-            )));
-        }
-        self.add_app(&command.name).map(|()| Reply::Done)
+        self.create_app_in(&ProjectName::of_other_apps(), &command.name).map(|()| Reply::Done)
     }
 
-    pub(crate) fn add_app(&mut self, name: &AppName) -> Result<(), Rejected> {
+    pub(crate) fn create_app_in(&mut self, project: &ProjectName, name: &AppName) -> Result<(), Rejected> {
+        if self.apps.contains_key(name) {
+            return Err(Rejected::conflict(format!("app {name} exists already; choose another name")));
+        }
+        if let Some(project) = self.group_named(name) {
+            return Err(Rejected::conflict(format!(
+                "the project {0} uses the name {name}; choose another name, or run `pontoon project remove {0} --volumes` first",
+                project.name
+            )));
+        }
+        self.add_app(project, name)
+    }
+
+    /// Every app is made here.
+    pub(crate) fn add_app(&mut self, project: &ProjectName, name: &AppName) -> Result<(), Rejected> {
         self.check_labels(name)?;
         self.check_default_host(name)?;
-        self.put_app(App::new(name.clone(), self.header.time));
+        self.check_inheritance(project, name)?;
+        let project = self.project(project).map(|row| row.name.clone());
+        self.put_app(App { project, ..App::new(name.clone(), self.header.time) });
         self.record_first_id(name);
         self.forget_former_app(name);
         // An app that was destroyed at an older feature level has left them.

@@ -144,9 +144,9 @@ impl State {
         let parent = self.app_or_reject(&of.app)?;
         let project = parent.project_name();
         let before = self.usage_of(&project);
-        self.add_app(name)?;
+        self.add_app(&project, name)?;
         let app = self.app_or_reject(name)?;
-        self.put_app(App { preview_of: Some(of.clone()), scale, project: parent.project, ..app });
+        self.put_app(App { preview_of: Some(of.clone()), scale, ..app });
         self.check_quota(&project, before, self.usage_of(&project))
     }
 

@@ -129,14 +129,6 @@ pub fn clone_project(state: &State, of: &ProjectName, to: &ProjectName, clones: 
 }
 
 fn of_app(state: &State, kind: Kind, app: &AppName, steps: Vec<Step>, author: Author) -> Plan {
-    Plan { kind, app: Some(app.clone()), project: project_of(state, app), author, steps, created: Vec::new() }
-}
-
-/// Also for a group, and for the data of a destroyed app.
-fn project_of(state: &State, name: &AppName) -> ProjectName {
-    if let Some(app) = state.app(name) {
-        return app.project_name();
-    }
-    let owner = state.group_named(name).or_else(|| state.projects().find(|project| project.former_apps.contains(name)));
-    owner.map_or_else(ProjectName::of_other_apps, |project| project.name.clone())
+    let project = state.owning_project(app).unwrap_or_else(ProjectName::of_other_apps);
+    Plan { kind, app: Some(app.clone()), project, author, steps, created: Vec::new() }
 }

@@ -167,6 +167,10 @@ pub(crate) fn spec(state: &State, servo: &Servo) -> Option<GroupSpec> {
 }
 
 /// A project's group gets the first of these that is free.
-pub fn names_for(project: &ProjectName) -> impl Iterator<Item = AppName> {
-    [project.to_string(), format!("{project}-data")].into_iter().filter_map(|name| name.parse().ok())
+pub fn names_for(state: &State, project: &ProjectName) -> impl Iterator<Item = AppName> + use<> {
+    // Each removed project of this name may have left snapshots under one.
+    let last = if state.feature_level() >= crate::level::WALLS { 1_000 } else { 1 };
+    let (first, data) = (project.to_string(), format!("{project}-data"));
+    let names = [first, data.clone()].into_iter().chain((2..=last).map(move |number| format!("{data}-{number}")));
+    names.filter_map(|name| name.parse().ok())
 }

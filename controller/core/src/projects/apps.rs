@@ -46,9 +46,9 @@ impl State {
                 "there are volumes under the name {to}; choose another name for the project"
             )));
         }
-        self.create_app(&CreateApp { name: to.clone() })?;
+        self.create_app_in(project, to)?;
         let (App { scale, shared_env, labels, .. }, new) = (self.app_or_reject(from)?, self.app_or_reject(to)?);
-        self.put_app(App { project: Some(project.clone()), scale, shared_env, labels, ..new });
+        self.put_app(App { scale, shared_env, labels, ..new });
         self.set_env(to, env, &[])?;
         self.set_traffic(&SetTraffic { app: to.clone(), traffic: self.edge.traffic_of(from).0, after: None })?;
         self.set_access(&SetAccess { app: to.clone(), access: self.edge.access_of(from).0, after: None })?;
@@ -63,7 +63,10 @@ impl State {
         self.check_project_exists(project)?;
         let before = self.usage_of(project);
         if *create {
-            self.create_app(&CreateApp { name: name.clone() })?;
+            self.create_app_in(project, name)?;
+        } else if self.is_left_data(name) {
+            self.give_data(name, Some(project));
+            return Ok(());
         }
         let app = self.app_or_reject(name)?;
         if app.preview_of.is_some() || self.project_of(name).is_some() || self.primary_of(name).is_some() {
@@ -138,21 +141,6 @@ impl State {
         };
         if keys.filter(|key| app.shared_env.remove(*key)).count() > 0 {
             self.put_app(app);
-        }
-    }
-
-    /// Keeps the data of an app that is being destroyed within its project.
-    pub(crate) fn note_former_app(&mut self, app: &App) {
-        let Some(project) = app.project.as_ref().and_then(|name| self.project(name)).cloned() else { return };
-        let kept = project.former_apps.iter().filter(|name| self.has_data(name)).chain([&app.name]).cloned().collect();
-        self.change_project(&project.name, |project| project.former_apps = kept);
-    }
-
-    /// For a name that is used again.
-    pub(crate) fn forget_former_app(&mut self, name: &AppName) {
-        let found = self.projects().find(|project| project.former_apps.contains(name)).cloned();
-        if let Some(project) = found {
-            self.change_project(&project.name, |project| project.former_apps.retain(|other| other != name));
         }
     }
 }

@@ -64,8 +64,9 @@ impl State {
             (self.app(name).is_none() || members.clone().any(|app| app == name))
                 && self.volumes_of(name).is_none()
                 && self.group_named(name).is_none()
+                && self.check_inheritance(project, name).is_ok()
         };
-        let name = groups::names_for(project).find(is_free).ok_or_else(|| {
+        let name = groups::names_for(self, project).find(is_free).ok_or_else(|| {
             Rejected::conflict(format!(
                 "other apps or volumes use the name {project}; choose another name for the project"
             ))
@@ -92,7 +93,7 @@ impl State {
             )));
         }
         if self.app(app).is_none() {
-            self.add_app(app)?;
+            self.add_app(name, app)?;
         }
         let mut row = self.app_or_reject(app)?;
         if self.project_of(app).is_none() {

@@ -3,5 +3,6 @@
 mod apps;
 pub(crate) mod commands;
 mod deploys;
+mod left_data;
 pub(crate) mod plan;
 mod settings;

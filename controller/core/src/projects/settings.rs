@@ -205,12 +205,14 @@ impl State {
         if had_volumes && !command.volumes {
             return Ok(());
         }
+        let removed = self.project_or_reject(name)?;
         self.projects.remove(name);
         // Its snapshots and the files that were set aside are of no use without its passwords and keys.
         if had_volumes && !project.variables.is_empty() {
             self.ensure_project(name)?;
             self.change_project(name, |new| new.variables = project.variables);
         }
+        self.release_data(&removed);
         Ok(())
     }
 

@@ -42,6 +42,26 @@ impl State {
         self.volumes_of(name).is_some() || self.copies_of(name).is_some()
     }
 
+    /// The project of an app, of a group, or of the data that a destroyed one has left; `None` if that project was removed.
+    pub fn owning_project(&self, name: &AppName) -> Option<ProjectName> {
+        if let Some(app) = self.app(name) {
+            return Some(app.project_name());
+        }
+        if self.copies_of(name).is_some_and(|copies| copies.has_no_project) {
+            return None;
+        }
+        let owner =
+            self.group_named(name).or_else(|| self.projects().find(|project| project.former_apps.contains(name)));
+        Some(owner.map_or_else(ProjectName::of_other_apps, |project| project.name.clone()))
+    }
+
+    /// Its apps, and the names under which it keeps the data of its group and of destroyed apps.
+    pub fn names_in<'a>(&'a self, project: &'a ProjectName) -> impl Iterator<Item = &'a AppName> {
+        let data = |row: &'a Arc<Project>| row.group.iter().map(|group| &group.name).chain(&row.former_apps);
+        let data = self.project(project).into_iter().flat_map(data).filter(|name| self.app(name).is_none());
+        self.apps_in(project).map(|app| &app.name).chain(data)
+    }
+
     /// The group that the app is a member of.
     pub fn group_of(&self, app: &AppName) -> Option<(&Project, &Group)> {
         let project = self.project_of(app)?;

@@ -79,9 +79,9 @@ fn file(bits: u8) -> Vec<Service> {
 
 /// Does what the leader and the agents do for the next step of a move.
 fn advance_move(world: &mut World) {
-    let Some(task) = world.state.volume_task(&name("shop")).cloned() else { return };
+    let Some(task) = world.state.volume_task(&group(world)).cloned() else { return };
     for step in [TaskStep::Copied(["files".into()].into()), TaskStep::Halt] {
-        let _ = world.apply(AdvanceVolumeTask { app: name("shop"), attempt: task.attempt, step });
+        let _ = world.apply(AdvanceVolumeTask { app: group(world), attempt: task.attempt, step });
     }
 }
 
@@ -121,7 +121,7 @@ fn take(world: &mut World, step: &Step) {
             return report(world, service, ServoStatus::exited(exit));
         }
         Step::Unhealthy(service) => return report(world, service, ServoStatus::Unhealthy { http_status: None }),
-        Step::Move(host) => StartVolumeTask::new(name("shop"), VolumeAction::Move { to: Some(name(host)) }).into(),
+        Step::Move(host) => StartVolumeTask::new(group(world), VolumeAction::Move { to: Some(name(host)) }).into(),
         Step::Drain(host, drain) => DrainHost { host: name(host), drain }.into(),
         Step::Silence(host) => return world.silent.push(name(host)),
         Step::Hear => return world.silent.clear(),
@@ -147,6 +147,12 @@ fn writers(world: &World) -> BTreeSet<HostName> {
     running.map(|servo| servo.host.clone()).collect()
 }
 
+/// It has another name than the project if a removed project has left data under that.
+fn group(world: &World) -> AppName {
+    let group = world.state.project(&name("shop")).and_then(|project| project.group.as_ref());
+    group.map_or(name("shop"), |group| group.name.clone())
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 100, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -156,7 +162,7 @@ proptest! {
         let mut world = world();
         for step in &steps {
             take(&mut world, step);
-            let holder = world.state.volumes_of(&name("shop")).map(|row| row.host.clone());
+            let holder = world.state.volumes_of(&group(&world)).map(|row| row.host.clone());
             prop_assert!(writers(&world).iter().all(|host| Some(host) == holder.as_ref()), "{:?}", step);
         }
         take(&mut world, &Step::Hear);

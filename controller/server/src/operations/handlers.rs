@@ -30,7 +30,7 @@ pub(crate) async fn list(
     let waiting = api.wait_reasons.by_app(&state);
     let is_selected =
         |plan: &Plan| query.app.as_ref().is_none_or(|app| plan.steps.iter().any(|step| step.apps().contains(&app)));
-    let shown = state.operations().rev().filter(|row| is_selected(&row.plan) && can_read(&caller, &state, &row.plan));
+    let shown = state.operations().rev().filter(|row| is_selected(&row.plan) && can_read(&caller, &state, row));
     paging.page(shown.map(|row| convert::operation(&state, row, &waiting)))
 }
 
@@ -60,14 +60,18 @@ pub(crate) async fn cancel(
 }
 
 fn find<'a>(caller: &Caller, state: &'a State, id: OperationId) -> ApiResult<&'a Arc<Operation>> {
-    state.operation(id).filter(|row| can_read(caller, state, &row.plan)).ok_or_else(|| no_such_operation(id))
+    state.operation(id).filter(|row| can_read(caller, state, row)).ok_or_else(|| no_such_operation(id))
 }
 
 fn no_such_operation(id: OperationId) -> ApiError {
     ApiError::not_found(format!("there is no operation {id}; see `pontoon operation list`. Old ones are deleted"))
 }
 
-fn can_read(caller: &Caller, state: &State, plan: &Plan) -> bool {
+fn can_read(caller: &Caller, state: &State, Operation { plan, started_at, .. }: &Operation) -> bool {
+    let is_of_removed_project = state.project(&plan.project).is_some_and(|project| project.created_at > *started_at);
+    if is_of_removed_project {
+        return caller.can_read_all();
+    }
     if caller.check_role(&plan.project, Role::Viewer).is_ok() {
         return true;
     }

@@ -161,11 +161,11 @@ fn check_scopes(caller: &Caller, state: &State, project: &Project) -> ApiResult<
             caller.check_admin(&format!(", as it moves {app} into {}", project.name))?;
         }
     }
-    // Its group would get the snapshots that are kept under one of these names.
-    let is_new = caller.user().is_some() && state.project(&project.name).is_none_or(|known| known.group.is_none());
-    for name in
-        pontoon_core::placement::groups::names_for(&project.name).filter(|name| is_new && state.app(name).is_none())
-    {
+    // Below that level, its group would get the snapshots that are kept under one of these names.
+    let is_new = state.project(&project.name).is_none_or(|known| known.group.is_none());
+    let may_inherit = is_new && caller.user().is_some() && state.feature_level() < level::WALLS;
+    let names = pontoon_core::placement::groups::names_for(state, &project.name);
+    for name in names.filter(|name| may_inherit && state.app(name).is_none()) {
         check_name(state, caller, &name)?;
     }
     Ok(())

@@ -25,12 +25,7 @@ impl Person {
         let found = state.roles_behind(token);
         let (pending, roles, mut apps) = (found.as_ref().err().copied(), found.unwrap_or_default(), BTreeMap::new());
         for (name, role) in roles.projects.iter().filter(|_| !roles.admin) {
-            let data = state
-                .project(name)
-                .into_iter()
-                .flat_map(|row| row.group.iter().map(|group| &group.name).chain(&row.former_apps));
-            let names = state.apps_in(name).map(|app| &app.name).chain(data.filter(|name| state.app(name).is_none()));
-            apps.extend(names.map(|name| (name.clone(), *role)));
+            apps.extend(state.names_in(name).map(|name| (name.clone(), *role)));
         }
         Some(Self { email, roles, pending, apps })
     }

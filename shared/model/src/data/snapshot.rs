@@ -333,6 +333,9 @@ pub struct Copies {
     pub repositories: Vec<Repository>,
     #[since(5)]
     pub replica: Option<Replica>,
+    /// The project that the data belonged to was removed. Only cluster admins reach it, and no new app gets it.
+    #[since(6)]
+    pub has_no_project: bool,
 }
 
 impl Copies {
