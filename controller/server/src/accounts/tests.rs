@@ -39,7 +39,7 @@ fn code(text: impl ToString) -> OneTimeCode {
 }
 
 impl Fixture {
-    async fn call_as<T>(&self, token: &str, call: Call<T>) -> Answered {
+    pub(crate) async fn call_as<T>(&self, token: &str, call: Call<T>) -> Answered {
         let request = call.into_request();
         let body = request.body().map(|body| serde_json::from_slice(body).unwrap());
         self.ask(request.method(), request.target(), Some(token), body, HERE).await
@@ -51,7 +51,7 @@ impl Fixture {
         from_json(answer.body)
     }
 
-    async fn refuses<T>(&self, token: &str, call: Call<T>, part: &str) {
+    pub(crate) async fn refuses<T>(&self, token: &str, call: Call<T>, part: &str) {
         let answer = self.call_as(token, call).await;
         assert!(answer.status >= 400 && answer.message().contains(part), "not {part:?}: {}", answer.body);
     }
@@ -77,7 +77,7 @@ impl Fixture {
         [used, next, recovery.remove(0)]
     }
 
-    async fn with_address() -> Self {
+    pub(crate) async fn with_address() -> Self {
         let api = Self::with_apps().await;
         api.refuses(TOKEN, call::set_dashboard(&Default::default()), "has no certificate").await;
         api.ok(TOKEN, call::set_dashboard(&from_json(json!({"behind_proxy": true})))).await;

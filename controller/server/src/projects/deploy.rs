@@ -29,7 +29,7 @@ use crate::rest::extract::Key;
 use crate::rest::operation::as_operation;
 use crate::rest::worker::on_worker;
 use crate::rest::{Api, Cluster};
-use crate::traffic::edge::check_host;
+use crate::traffic::domain_rights;
 
 /// A translated compose file, and what a template adds to it.
 pub(super) struct Wanted {
@@ -129,7 +129,7 @@ fn deploy_command(
     let plan = Plan::new(cluster, state, wanted, sources)?;
     if caller.user().is_some() {
         for service in plan.services.values() {
-            service.domains.iter().try_for_each(|domain| check_host(state, caller, &service.app, domain))?;
+            service.domains.iter().try_for_each(|domain| domain_rights::check(state, caller, &service.app, domain))?;
         }
     }
     if plan.changes != shown.changes {

@@ -1,6 +1,7 @@
 //! Tests deploys of projects up to their builds, and who may start them.
 
 mod templates;
+mod walls;
 
 use axum::body::Body;
 use http::Request;

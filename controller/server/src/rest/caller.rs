@@ -99,6 +99,11 @@ impl Caller {
         self.token.owner.as_ref()
     }
 
+    /// Whether it must learn nothing of other projects than its own. Released tokens of the cluster are told which scope they lack.
+    pub(crate) fn is_of_projects(&self) -> bool {
+        self.user().is_some()
+    }
+
     pub(crate) fn pending(&self) -> Option<Pending> {
         self.person.as_ref()?.pending
     }

@@ -16,6 +16,7 @@ use pontoon_model::{self as model, AppName, CertificateOrigin, Digest, SecretPla
 use serde_json::Value;
 
 use super::acme::describe::by_host;
+use super::domain_rights;
 use crate::certificate_chain;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
@@ -57,7 +58,9 @@ pub(crate) async fn add_domain(
 ) -> ApiResult<impl IntoResponse> {
     let domain = parse(&domain)?;
     domain.check_reachable().map_err(|error| ApiError::invalid(error.to_string()))?;
-    api.cluster.feed.look(|state| check_host(state, &caller, &app, &domain))?;
+    api.cluster
+        .feed
+        .look(|state| domain_rights::check(state, &caller, state.owning_project(&app).as_ref(), &app, &domain))?;
     if api.cluster.feed.look(|state| state.app(&app).is_some() && default_host_of(state, &app) == domain.host()) {
         return Err(ApiError::new(
             ErrorCode::Conflict,
@@ -67,34 +70,6 @@ pub(crate) async fn add_domain(
     let already = api.cluster.feed.look(|state| state.edge().domain(&domain).is_some_and(|row| row.app == app));
     let Applied { index, body: changed } = api.cluster.change(key, command::AddDomain { app, domain }).await?;
     Ok(Applied { index, body: DomainAdded { changed, already } })
-}
-
-/// Checks that the caller may change the app that would lose requests to `domain`, if there is one.
-pub(crate) fn check_host(state: &State, caller: &Caller, app: &AppName, domain: &model::Domain) -> ApiResult<()> {
-    match host_of_another(state, app, domain).filter(|other| !caller.can_change(other)) {
-        None => Ok(()),
-        Some(_) if caller.user().is_some() => Err(ApiError::conflict(format!(
-            "{} is taken by an app of another project; choose another name, or ask a cluster admin",
-            domain.host()
-        ))),
-        Some(other) => caller.check_admin(&format!(", or deploy:{other} too, whose host {} is", domain.host())),
-    }
-}
-
-/// Another app that already answers on the domain's host, by another path or a wildcard. Adding the domain would take
-/// over some of its requests.
-fn host_of_another(state: &State, app: &AppName, domain: &model::Domain) -> Option<AppName> {
-    let host = domain.host();
-    let below = host.find('.').map(|dot| &host[dot..]);
-    let named = |row: &model::DomainRow| row.domain.host() == host;
-    let is_below = |row: &model::DomainRow| below.is_some() && row.domain.wildcard() == below;
-    let domains = || state.edge().domains();
-    let other = domains().find(|row| row.app != *app && named(row)).or_else(|| {
-        // A host below another app's wildcard that this app already has is its own.
-        let own = domains().any(|row| row.app == *app && named(row));
-        domains().find(|row| !own && row.app != *app && is_below(row))
-    });
-    other.map(|row| row.app.clone())
 }
 
 pub(crate) async fn remove_domain(

@@ -44,6 +44,10 @@ pub(crate) async fn add(
             range.0, range.1
         ))?;
     }
+    let state = api.cluster.newest_state().await?;
+    if let Some(taken) = state.edge().ports().find(|row| Some(row.port) == body.port && !caller.can_read(&row.app)) {
+        return Err(ApiError::conflict(format!("port {} is taken; choose another, or leave it out", taken.port)));
+    }
     let defaults = PortSettings::default();
     let settings = PortSettings {
         proxy_protocol: body.proxy_protocol,
