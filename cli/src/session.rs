@@ -36,7 +36,10 @@ impl Session {
 
     /// Sends a change, and prints `done` or its JSON.
     pub async fn change(&self, call: pontoon_api::Call<pontoon_api::Changed>, done: String) -> anyhow::Result<()> {
-        Ok(output::print(self.format, &self.client.send(call).await?, |_| done)?)
+        let changed = self.client.send(call).await?;
+        output::print(self.format, &changed, |_| done)?;
+        changed.notes.iter().for_each(|note| output::note(note));
+        Ok(())
     }
 
     /// Takes addresses and token from the environment, the context with the given name, or the current context.

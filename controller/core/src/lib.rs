@@ -45,6 +45,6 @@ pub use plan::plan;
 pub use planner::observed::{BalancerStatus, HostHeartbeat, Observed};
 pub use planner::op::Op;
 pub use planner::{Plan, PlanInput};
-pub use state::{Acme, Change, Edge, Firewall, FirstIdRow, Row, RowKey, Settings, State, Trust};
+pub use state::{Acme, Change, Edge, Firewall, FirstIdRow, Row, RowKey, Settings, State, Trust, Work};
 
 pontoon_model::kinds!(Core);

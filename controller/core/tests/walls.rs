@@ -1,8 +1,10 @@
 //! What belongs to a project stays with it (decision 0050).
 
-use pontoon_core::Outcome;
 use pontoon_core::RejectedKind::Conflict;
 use pontoon_core::command::*;
+use pontoon_core::view::internal_names;
+use pontoon_core::{Outcome, Reply, Work};
+use pontoon_model::accounts::Role;
 use pontoon_model::*;
 
 use crate::accounts::{self, name};
@@ -58,4 +60,86 @@ fn the_data_of_a_removed_project_passes_to_nobody_until_it_is_handed_over() {
     world.apply(moving("files", "ours")).unwrap();
     create(&mut world, "files", "ours").unwrap();
     assert!(world.state.volumes_of(&name("files")).is_some());
+}
+
+/// `site` runs in `ours`, and `store` in `theirs`.
+fn running() -> World {
+    let mut world = world();
+    for (app, project) in [("site", "ours"), ("store", "theirs")] {
+        create(&mut world, app, project).unwrap();
+        world.build(&name(app)).unwrap();
+    }
+    world.converge();
+    world
+}
+
+fn set_role(world: &mut World, project: &str, role: Option<Role>) {
+    world.change("dev", UserChange::SetRole { project: name(project), role, force: true }).unwrap();
+}
+
+/// A developer of both projects. Returns their session.
+fn contractor(world: &mut World) -> TokenId {
+    world.person("dev", false);
+    ["ours", "theirs"].into_iter().for_each(|project| set_role(world, project, Some(Role::Developer)));
+    world.state.tokens_of(&accounts::email("dev")).next().unwrap().id
+}
+
+fn link() -> ChangeLinks {
+    let set = [("store".to_owned(), Link::to(name("store")))].into();
+    ChangeLinks { app: name("site"), set, unset: Vec::new(), env: [].into(), stage: true }
+}
+
+#[test]
+fn the_repository_jobs_and_one_offs_of_a_person_stop_with_their_role() {
+    let mut world = running();
+    let (dev, site) = (contractor(&mut world), name::<AppName>("site"));
+    let remote = git::GitRemote {
+        url: "https://example.org/site".into(),
+        token: None,
+        deploy_key: None,
+        host_key: None,
+        forge: None,
+        webhook_secret: "s".into(),
+        webhook_url: None,
+        poll_secs: 60,
+    };
+    let change_git = |change| ChangeGit { app: name("site"), change };
+    let connect = change_git(GitChange::Connect(git::GitSource::default(), remote.into()));
+    let job = Job { schedule: "0 3 * * *".into(), command: "tidy".into(), timezone: None, timeout_secs: None };
+    let set_job = SetJob { app: site.clone(), name: "tidy".into(), job: Some(job) };
+    let run_job = RunJob { app: site.clone(), job: "tidy".into(), planned: world.state.time() };
+    world.apply_as(dev, connect.clone()).unwrap();
+    world.apply_as(dev, set_job.clone()).unwrap();
+    let started = world.apply_as(dev, RunOneOff { app: site.clone(), command: "sleep 9999".into() });
+    let Ok(Reply::Servo(one_off)) = started else { panic!("{started:?}") };
+    world.apply(change_git(GitChange::Sync)).unwrap();
+
+    set_role(&mut world, "ours", Some(Role::Viewer));
+    assert_eq!(world.state.servo(one_off).unwrap().desired, Desired::Stop);
+    refused(world.apply(run_job.clone()), Conflict, "is paused, because dev@example.org");
+    refused(world.apply(change_git(GitChange::Sync)), Conflict, "is paused, because dev@example.org");
+
+    world.apply(connect).unwrap();
+    world.apply(set_job).unwrap();
+    assert_eq!(world.state.paused(world.state.app(&site).unwrap()).count(), 0);
+    world.apply(run_job).unwrap();
+}
+
+#[test]
+fn a_link_to_another_project_works_while_its_author_has_a_role_in_both() {
+    let mut world = running();
+    let dev = contractor(&mut world);
+    let works = |world: &World| {
+        internal_names::table(&world.state, &name("a")).apps[&name::<AppName>("site")].names.contains_key("store")
+    };
+    world.apply_as(dev, link()).unwrap();
+    assert!(works(&world));
+    for project in ["ours", "theirs"] {
+        set_role(&mut world, project, None);
+        assert!(!works(&world) && world.state.paused_for(&name("site"), Work::Link(&name("store"))).is_some());
+        set_role(&mut world, project, Some(Role::Developer));
+        assert!(works(&world));
+    }
+    world.change("dev", UserChange::Remove { force: false }).unwrap();
+    assert!(!works(&world));
 }

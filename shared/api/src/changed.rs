@@ -18,6 +18,9 @@ pub struct Changed {
     /// The operation that it has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<pontoon_model::OperationId>,
+    /// For people: what else it has changed, or has left as it was.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 /// The result of one item of a list of changes.

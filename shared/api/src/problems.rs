@@ -71,6 +71,8 @@ pub enum ProblemKind {
     AppWaiting,
     GitSyncFailing,
     GitDeployFailed,
+    /// Somebody who has lost their role has set up a repository, job or link of the app.
+    AuthorGone,
     /// The subject is `APP/VOLUME`.
     VolumeFull,
     VolumeHostLost,

@@ -24,7 +24,7 @@ pub mod wire;
 pub use access::sealed::{BrokenSeal, Sealed, SealingKey, SealingKeyId, SecretPlace};
 pub use access::token::{ApiToken, Scope};
 pub use access::trust::{AuthorityRow, Founding, JoinToken, Machine, MachineRole, RevokedKey, Secret};
-pub use apps::app::{App, Count, Live, Scale, Size};
+pub use apps::app::{App, Authors, Count, Live, Scale, Size};
 pub use apps::container::{Completion, ContainerSettings, ImageMount, VolumeUse};
 pub use apps::deployment::{Deployment, Phase};
 pub use apps::job::{Job, JobRun, JobsRow};

@@ -89,9 +89,8 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             return session.change(call::disconnect_provider(), done.into()).await;
         }
         Verb::Group { name, roles, .. } => {
-            client
-                .send(call::change_sign_in(&ChangeSignIn { groups: [(name, Roles::from(roles))].into(), ..nothing }))
-                .await?;
+            let change = ChangeSignIn { groups: [(name, Roles::from(roles))].into(), ..nothing };
+            client.send(call::change_sign_in(&change)).await?.notes.iter().for_each(|note| output::note(note));
         }
         Verb::Require { sso, totp } => {
             let (require_sso, require_totp) = (sso.map(bool::from), totp.map(bool::from));

@@ -44,7 +44,7 @@ pub enum Verb {
         #[arg(long)]
         totp: bool,
     },
-    /// Remove an account, and end its sessions, tokens and terminals
+    /// Remove an account; its sessions and tokens end, and what it has set up is paused
     Remove {
         /// Address of the account
         email: Email,
@@ -125,7 +125,7 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             session.change(call::change_user(&email, &ChangeUser { admin: !off }), done).await
         }
         Verb::Remove { email, force, yes } => {
-            yes.confirm(&email, &format!("removes {email}, and revokes all tokens that they have created"))?;
+            yes.confirm(&email, &format!("removes {email}, revokes their tokens, and pauses the repositories, cron jobs and links to other projects that they have set up"))?;
             let done =
                 format!("removed {email}, with all sessions and tokens; change the secrets that they could read");
             session.change(call::remove_user(&email, &RemoveUserQuery { force }), done).await

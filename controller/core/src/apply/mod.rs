@@ -92,6 +92,11 @@ impl State {
         if before.is_some_and(|before| before != self.dashboard_entry()) {
             self.change_edge(|_| ());
         }
+        if outcome.is_ok() && may_take_roles(command) && self.header.feature_level >= level::WALLS {
+            self.stop_unauthorized_one_offs();
+            // Links may be paused now.
+            self.touch_plan();
+        }
         outcome
     }
 
@@ -305,6 +310,11 @@ fn may_change_visitors(command: &Command) -> bool {
             | Command::AdvanceOperation(_)
             | Command::CancelOperation(_)
     )
+}
+
+/// Whether a person may have another role for an app after a command. A sign-in brings their groups.
+fn may_take_roles(command: &Command) -> bool {
+    matches!(command, Command::ChangeUser(_) | Command::SignIn(_) | Command::ChangeSignIn(_) | Command::AddToProject(_))
 }
 
 /// Whether a retry must be recognised. Reports and plans may be applied twice without harm, changes by clients may not.

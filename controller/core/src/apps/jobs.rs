@@ -9,6 +9,7 @@ use super::commands::{RunJob, SetJob};
 use crate::level::FACTS;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
+use crate::state::Work;
 
 /// Of an app itself; they are stored in its row.
 const MOST_JOBS: usize = 50;
@@ -51,6 +52,7 @@ impl State {
             self.change_runs(app, |row| drop(row.runs.remove(name)));
         }
         self.put_app(row);
+        self.set_author(app, Work::Job(name), self.author().filter(|_| job.is_some()));
         Ok(Reply::Done)
     }
 
@@ -58,6 +60,12 @@ impl State {
         let RunJob { app: name, job, planned } = command;
         let app = self.app_or_reject(name)?;
         let wanted = self.jobs_of(&app).get(job).ok_or_else(|| no_such_job(name, job))?.0.clone();
+        if let Some(author) = self.paused_for(name, Work::Job(job)) {
+            return Err(Rejected::conflict(format!(
+                "the job {job} is paused, because {author} has set it and is no longer a developer there; check its command, and set it \
+                 again with `pontoon cron set`"
+            )));
+        }
         if self.runs_of(name, job).last().is_some_and(|last| last.planned >= *planned) {
             return Ok(Reply::Done);
         }
@@ -69,7 +77,9 @@ impl State {
             let reason = "skipped, as the run before it had not ended".to_owned();
             run.ended = Some((now, Exit { code: Exit::NOT_STARTED, reason, last_lines: Vec::new() }));
         } else {
-            run.servo = Some(self.place_one_off(&app, None, &ProcessName::cron(), &wanted.command)?);
+            let servo = self.place_one_off(&app, None, &ProcessName::cron(), &wanted.command)?;
+            self.set_one_off_author(servo, app.authors.jobs.get(job).cloned());
+            run.servo = Some(servo);
         }
         let reply = run.servo.map_or(Reply::Done, Reply::Servo);
         self.change_runs(name, |row| {

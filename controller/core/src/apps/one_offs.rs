@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use pontoon_model::accounts::Email;
 use pontoon_model::{App, AppName, Desired, Live, MemoryBytes, ProcessName, ReleaseNumber, Servo, ServoId, Size};
 
 use super::commands::{EndOneOff, RestartServo};
@@ -24,7 +25,25 @@ impl State {
             return Err(Rejected::invalid(format!("the command must be 1 to {MAX_COMMAND} bytes without NUL")));
         }
         let release = release.map(|release| self.running_release(&app, release)).transpose()?;
-        Ok(Reply::Servo(self.place_one_off(&app, release, &ProcessName::run(), command)?))
+        let servo = self.place_one_off(&app, release, &ProcessName::run(), command)?;
+        self.set_one_off_author(servo, self.author());
+        Ok(Reply::Servo(servo))
+    }
+
+    pub(super) fn set_one_off_author(&mut self, id: ServoId, author: Option<Email>) {
+        if let Some((servo, author)) = self.servo(id).cloned().zip(author) {
+            self.put_servo(Servo { author: Some(author.into()), ..Servo::clone(&servo) });
+        }
+    }
+
+    /// Stops the one-offs of people who are no longer developers of their apps.
+    pub(crate) fn stop_unauthorized_one_offs(&mut self) {
+        let is_unauthorized = |servo: &&Arc<Servo>| {
+            servo.desired.is_run() && servo.author.as_ref().is_some_and(|author| !self.may_develop(author, &servo.app))
+        };
+        for servo in Vec::from_iter(self.servos().filter(is_unauthorized).cloned()) {
+            self.put_servo(Servo { desired: Desired::Stop, ..Servo::clone(&servo) });
+        }
     }
 
     /// The live release or a side release, with its deployment.

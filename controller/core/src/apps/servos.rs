@@ -42,6 +42,7 @@ impl State {
             last_exit: None,
             limits_enforced: true,
             waits_for: None,
+            author: None,
         });
         id
     }

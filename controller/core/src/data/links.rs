@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pontoon_model::accounts::Email;
 use pontoon_model::{App, AppName, Link, Phase, Secret};
 
 use super::commands::ChangeLinks;
+use crate::Work;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
@@ -45,6 +47,11 @@ impl State {
         self.stop_sharing(name, env.keys());
         let has_new_names = links.keys().any(|name| !before.contains_key(name));
         self.edit_links(name, |all| *all = links);
+        let is_member = |author: &Email| self.user(author).is_none_or(|user| !self.roles_of(user).admin);
+        let author = self.author().filter(is_member);
+        for link in set.values() {
+            self.set_author(name, Work::Link(&link.app), author.clone().filter(|_| self.are_apart(name, &link.app)));
+        }
         let Some(live) = app.live.filter(|_| !stage) else { return Ok(Reply::Done) };
         match self.deploy_env(name, env.keys().cloned().chain(dropped).collect(), has_new_values)? {
             Reply::Done if has_new_names => {
@@ -102,6 +109,10 @@ impl State {
         let found: Vec<_> =
             self.links_to(from).map(|(app, name, link)| (app.clone(), name.clone(), link.clone())).collect();
         for (app, name, link) in found {
+            let author = self.app(&app).and_then(|row| row.authors.links.get(from).cloned());
+            if let Some(to) = to.filter(|_| author.is_some()) {
+                self.set_author(&app, Work::Link(to), author);
+            }
             self.edit_links(&app, |links| match to.filter(|_| !link.standby) {
                 Some(to) => drop(links.insert(name, Link { app: to.clone(), ..link })),
                 None => drop(links.remove(&name)),

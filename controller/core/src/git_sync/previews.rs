@@ -9,6 +9,7 @@ use pontoon_model::{Access, App, AppName, AutoscaleRules, Count, Link, ProcessNa
 use crate::apps::lifecycle::{MAX_ENV_TOTAL, check_env_name, check_scale};
 use crate::outcome::Rejected;
 use crate::state::State;
+use crate::state::Work;
 use crate::traffic::commands::SetAccess;
 
 /// Of one app. The leader sees this many pull requests.
@@ -33,6 +34,7 @@ impl State {
     /// The links by which `app` has `service` attached.
     pub fn attachments(&self, app: &AppName, service: &AppName) -> Result<BTreeMap<String, Link>, Rejected> {
         let found = self.links_of(app).filter(|(_, link)| link.app == *service && link.variable.is_some());
+        let found = found.filter(|_| self.paused_for(app, Work::Link(service)).is_none());
         let found: BTreeMap<_, _> = found.map(|(name, link)| (name.clone(), link.clone())).collect();
         if found.is_empty() {
             return Err(Rejected::invalid(format!(

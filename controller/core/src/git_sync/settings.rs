@@ -8,6 +8,7 @@ use pontoon_model::git::{GitRow, Outcome, Part};
 use super::commands::{ChangeGit, GitChange, GitNote, NoteGit};
 use crate::outcome::Rejected;
 use crate::state::State;
+use crate::state::Work;
 
 /// Webhook deliveries that are recognised when they come again. An older one only causes a needless check.
 const KEPT_DELIVERIES: usize = 32;
@@ -59,6 +60,7 @@ impl State {
                 }
                 (row.source, row.remote, row.since) = (source.clone(), Some((**remote).clone()), now);
                 (row.head, row.generation) = (None, self.next_id());
+                self.set_author(app, Work::Repository, self.author());
             }
             _ if row.remote.is_none() => {
                 return Err(Rejected::conflict(format!(
@@ -68,22 +70,38 @@ impl State {
             GitChange::Disconnect => {
                 self.close_previews(app);
                 row = GitRow { source: row.source, ..GitRow::new(app.clone()) };
+                self.set_author(app, Work::Repository, None);
             }
             GitChange::Previews(rules) => {
                 rules.iter().try_for_each(|rules| self.check_preview_rules(&row, rules))?;
                 self.restart_previews(&mut row);
                 (row.previews, row.generation) = (rules.as_deref().cloned(), self.next_id());
             }
-            GitChange::Sync => row.retry = index,
+            GitChange::Sync => {
+                self.check_repository_not_paused(app)?;
+                row.retry = index;
+            }
             GitChange::Delivery(digest) => {
                 row.deliveries.push((now, *digest));
                 row.deliveries.drain(..row.deliveries.len().saturating_sub(KEPT_DELIVERIES));
             }
-            GitChange::Approve { number, commit } => approve(&mut row, *number, commit)?,
+            GitChange::Approve { number, commit } => {
+                self.check_repository_not_paused(app)?;
+                approve(&mut row, *number, commit)?;
+            }
         }
         row.asked = index;
         self.git.insert(app.clone(), row.into());
         Ok(())
+    }
+
+    pub fn check_repository_not_paused(&self, app: &AppName) -> Result<(), Rejected> {
+        self.paused_for(app, Work::Repository).map_or(Ok(()), |author| {
+            Err(Rejected::conflict(format!(
+                "the repository of {app} is paused, because {author} has connected it and is no longer a developer there; check who can \
+                 push to it, and run `pontoon git connect` again"
+            )))
+        })
     }
 
     /// The pull requests keep their comments, which the leader then updates.
@@ -96,6 +114,7 @@ impl State {
     }
 
     pub(crate) fn note_git(&mut self, NoteGit { app, generation, note }: &NoteGit) -> Result<(), Rejected> {
+        self.check_repository_not_paused(app)?;
         let row = self.git.get(app).filter(|row| row.generation == *generation && row.remote.is_some());
         let mut row =
             GitRow::clone(row.ok_or_else(|| Rejected::conflict(format!("the git settings of {app} have changed")))?);

@@ -3,6 +3,7 @@
 mod accounts;
 mod acme;
 mod answers;
+mod authority;
 mod changes;
 mod data;
 mod difference;
@@ -45,6 +46,7 @@ use crate::level;
 pub use acme::Acme;
 pub(crate) use answers::{Answers, KeyStatus};
 pub use answers::{CLIENT_KEPT, CLIENT_KEPT_FOR, KEPT};
+pub use authority::Work;
 pub(crate) use changes::Touched;
 pub use changes::{Change, Row, RowKey};
 pub use edge::Edge;

@@ -164,7 +164,7 @@ impl Unsettled {
 /// Called by the functions in `tables.rs` whenever they write a row.
 impl State {
     /// Records that this entry changes something that plans depend on.
-    pub(super) fn touch_plan(&mut self) {
+    pub(crate) fn touch_plan(&mut self) {
         self.unsettled.changed = Stamp(self.header.index);
     }
 

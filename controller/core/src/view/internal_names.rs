@@ -8,6 +8,7 @@ use pontoon_model::{
 };
 
 use crate::state::State;
+use crate::state::Work;
 
 /// Gives a servo of `release` the names of its app's links and of its own process types.
 pub(crate) fn add_names(state: &State, release: &Release, spec: &mut ServoSpec) {
@@ -36,7 +37,8 @@ fn routes(state: &State, host: &Host, app: &AppName) -> InternalRoutes {
     for servo in state.servos_of(app).filter(|servo| servo.one_off.is_none()) {
         names.entry(own_name(&servo.process)).or_default().extend(target(state, host, servo));
     }
-    for (name, link) in state.links_of(app) {
+    let works = |from: &AppName, to: &AppName| state.paused_for(from, Work::Link(to)).is_none();
+    for (name, link) in state.links_of(app).filter(|(_, link)| works(app, &link.app)) {
         let is_meant = |servo: &Servo| {
             let main = || state.release(&link.app, servo.release)?.main_process();
             servo.one_off.is_none() && link.process.as_ref().or_else(main) == Some(&servo.process)
@@ -62,7 +64,7 @@ fn routes(state: &State, host: &Host, app: &AppName) -> InternalRoutes {
             names.insert(key, member_target(state, host, member, MemberUse::Replicate).into_iter().collect());
         }
     }
-    let calling = state.links_to(app).map(|(from, ..)| from).chain([app]);
+    let calling = state.links_to(app).map(|(from, ..)| from).filter(|from| works(from, app)).chain([app]);
     let callers = calling.flat_map(|app| state.servos_of(app)).map(|servo| servo.host.clone()).collect();
     InternalRoutes { names, callers }
 }

@@ -1,10 +1,13 @@
 //! The frame around every page.
 
+use axum::response::{IntoResponse, Response};
 use maud::{DOCTYPE, Markup, Render, html};
 use pontoon_model::AppName;
 
 use super::navigation::{Section, Tab};
 use super::{Icon, Tone, card, notice, refusal, to_copy};
+use crate::failure::Answer;
+use crate::submit::done;
 use crate::text::message;
 use crate::{assets, visit};
 
@@ -72,6 +75,14 @@ impl Page {
     pub(crate) fn result(self, title: &str, content: Markup, next: &str) -> Markup {
         self.without_updates()
             .show(card(title).show(html! { (content) div.actions { a.button.primary href=(next) { "Continue" } } }))
+    }
+
+    /// Like [`crate::submit::done`], but shows the notes of the change, if it has any.
+    pub(crate) fn done_with_notes(self, title: &str, notes: &[String], next: &str) -> Answer<Response> {
+        Ok(match notes {
+            [] => done(next, title)?.into_response(),
+            _ => self.result(title, super::notices(Tone::Warning, notes), next).into_response(),
+        })
     }
 
     pub(crate) fn secret(self, title: &str, about: &str, secret: &str) -> Markup {

@@ -1,5 +1,6 @@
 //! People: their accounts, and how they sign in to the dashboard, the CLI and apps (decision 0046).
 
+pub(crate) mod departure;
 mod guesses;
 pub(crate) mod own;
 mod passwords;

@@ -10,6 +10,7 @@ use pontoon_model::SecretPlace;
 use pontoon_model::accounts::{DashboardAddress, IdentityProvider};
 
 use super::sso;
+use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Snapshot};
@@ -40,12 +41,15 @@ pub(crate) async fn show(Snapshot(state): Snapshot) -> Json<SignInSettings> {
 }
 
 pub(crate) async fn change(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
+    caller: Caller,
     key: Key,
     Json(body): Json<api::ChangeSignIn>,
 ) -> ApiResult<Applied<Changed>> {
     let api::ChangeSignIn { groups, require_sso, require_totp } = body;
-    apply(&api.cluster, key, SignInChange::Rules { groups, require_sso, require_totp }).await
+    cluster.require_level(level::ACCOUNTS, "signing in").await?;
+    let change = SignInChange::Rules { groups, require_sso, require_totp };
+    super::departure::change_roles(&cluster, &caller, key, ChangeSignIn { change }).await
 }
 
 pub(crate) async fn connect(

@@ -13,6 +13,7 @@ use pontoon_model::accounts::{Email, Method, User};
 use pontoon_model::{Digest, SecretPlace};
 use reqwest::Url;
 
+use super::departure::change_roles;
 use super::new_secret;
 use crate::mail::{self, Mail};
 use crate::rest::caller::Caller;
@@ -119,11 +120,12 @@ fn smtp_server(cluster: &Cluster, state: &State) -> ApiResult<Url> {
 
 pub(crate) async fn change(
     Context(cluster): Context<Cluster>,
+    caller: Caller,
     key: Key,
     Path(email): Path<Email>,
     Json(body): Json<api::ChangeUser>,
 ) -> ApiResult<Applied<Changed>> {
-    cluster.change(key, ChangeUser { email, change: UserChange::SetAdmin(body.admin) }).await
+    change_roles(&cluster, &caller, key, ChangeUser { email, change: UserChange::SetAdmin(body.admin) }).await
 }
 
 pub(crate) async fn remove(
@@ -133,7 +135,6 @@ pub(crate) async fn remove(
     Path(email): Path<Email>,
     Query(RemoveUserQuery { force }): Query<RemoveUserQuery>,
 ) -> ApiResult<Applied<Changed>> {
-    api.cluster
-        .change(key, ChangeUser { email, change: UserChange::Remove { force: force && caller.user().is_none() } })
-        .await
+    let change = UserChange::Remove { force: force && caller.user().is_none() };
+    change_roles(&api.cluster, &caller, key, ChangeUser { email, change }).await
 }

@@ -92,7 +92,8 @@ impl ScheduledJob {
         let (planned, last) = (self.schedule.last(now)?, state.runs_of(&self.app, &self.name).last());
         let is_new = planned > self.since && last.is_none_or(|run| planned > run.planned);
         let run = RunJob { app: self.app.clone(), job: self.name.clone(), planned };
-        (is_new && now.since(planned) <= LATE).then(|| run.into())
+        let is_paused = state.paused_for(&self.app, pontoon_core::Work::Job(&self.name)).is_some();
+        (is_new && !is_paused && now.since(planned) <= LATE).then(|| run.into())
     }
 }
 

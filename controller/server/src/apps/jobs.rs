@@ -32,7 +32,11 @@ pub(crate) async fn list(
         schedule: job.schedule.clone(),
         timezone: job.timezone.clone(),
         command: command_line_for(&caller, &app, job.command.clone()),
-        next: Schedule::of(job).ok().and_then(|schedule| schedule.next(now)).map(|time| time.0),
+        next: Schedule::of(job)
+            .ok()
+            .filter(|_| state.paused_for(&app, pontoon_core::Work::Job(name)).is_none())
+            .and_then(|schedule| schedule.next(now))
+            .map(|time| time.0),
         runs: state.runs_of(&app, name).iter().rev().map(|run| run_of(&state, run)).collect(),
     };
     Ok(Json(state.jobs_of(row).into_iter().map(to_response).collect()))

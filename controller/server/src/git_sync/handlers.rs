@@ -26,6 +26,7 @@ pub(crate) async fn show(Path(app): Path<AppName>, Snapshot(state): Snapshot) ->
     }
     let row = state.git_of(&app).cloned().unwrap_or_else(|| GitRow::new(app).into());
     let Check { asked: checked, error } = row.checks.get(&Part::Branch).cloned().unwrap_or_default();
+    let error = state.check_repository_not_paused(&row.app).err().map(|why| why.message).or(error);
     let connection = row.remote.as_ref().map(|remote| GitConnection {
         url: remote.url.clone(),
         forge: remote.forge.as_ref().map(|forge| forge.kind),

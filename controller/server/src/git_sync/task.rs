@@ -45,7 +45,10 @@ impl LeaderTask for GitSync {
         let (mut feed, mut running) = (self.api.cluster.feed.clone(), BTreeMap::new());
         loop {
             let mut before = std::mem::take(&mut running);
-            for row in feed.snapshot().git_rows().filter(|row| row.remote.is_some()) {
+            let state = feed.snapshot();
+            let is_followed =
+                |row: &&Arc<GitRow>| row.remote.is_some() && state.check_repository_not_paused(&row.app).is_ok();
+            for row in state.git_rows().filter(is_followed) {
                 let has_pulls = row.previews.is_some() || !row.pulls.is_empty();
                 for part in [Part::Branch].into_iter().chain(has_pulls.then_some(Part::PullRequests)) {
                     let connection =
@@ -55,7 +58,7 @@ impl LeaderTask for GitSync {
                         .insert((row.generation, part), before.remove(&(row.generation, part)).unwrap_or_else(start));
                 }
             }
-            drop(before);
+            drop((before, state));
             tokio::join!(feed.changed(), sleep(STATE_PAUSE));
         }
     }

@@ -7,6 +7,7 @@ use pontoon_core::command::{ChangeUser, UserChange};
 use pontoon_model::ProjectName;
 use pontoon_model::accounts::{Email, Role};
 
+use crate::accounts::departure::change_roles;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::ApiResult;
@@ -42,7 +43,7 @@ pub(crate) async fn set(
     Path(member): Path<(ProjectName, Email)>,
     Json(SetMember { role }): Json<SetMember>,
 ) -> ApiResult<Applied<Changed>> {
-    api.cluster.change(key, command(&caller, member, Some(role))?).await
+    change_roles(&api.cluster, &caller, key, command(&caller, member, Some(role))?).await
 }
 
 pub(crate) async fn remove(
@@ -51,7 +52,7 @@ pub(crate) async fn remove(
     key: Key,
     Path(member): Path<(ProjectName, Email)>,
 ) -> ApiResult<Applied<Changed>> {
-    cluster.change(key, command(&caller, member, None)?).await
+    change_roles(&cluster, &caller, key, command(&caller, member, None)?).await
 }
 
 /// A cluster admin may leave a project without an admin of its own.

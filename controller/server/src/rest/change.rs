@@ -83,7 +83,7 @@ impl Cluster {
 
 impl From<(Reply, u64)> for Applied<Changed> {
     fn from((reply, index): (Reply, u64)) -> Self {
-        let mut body = Changed { index, release: None, deployment: None, operation: None };
+        let mut body = Changed { index, ..Changed::default() };
         match reply {
             Reply::Release { number, deployment } => (body.release, body.deployment) = (Some(number), Some(deployment)),
             Reply::Deployment(deployment) => body.deployment = Some(deployment),

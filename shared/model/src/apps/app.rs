@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::accounts::Email;
 use crate::labels::Labels;
 use crate::{
     AppName, CpuMillis, DeploymentId, MemoryBytes, ProcessName, ReleaseNumber, Secret, SiteName, Timestamp, wire,
@@ -45,6 +46,8 @@ pub struct App {
     /// Cron jobs besides those of the live release, and when each was set. They take precedence.
     #[since(5)]
     pub jobs: BTreeMap<String, (crate::Job, Timestamp)>,
+    #[since(6)]
+    pub authors: Authors,
     /// Stands in for a field of a later Pontoon version; exists only in test builds.
     #[cfg(feature = "next-level")]
     #[since(7)]
@@ -69,6 +72,7 @@ impl App {
             preview_of: None,
             shared_env: BTreeSet::new(),
             jobs: BTreeMap::new(),
+            authors: Authors::default(),
             #[cfg(feature = "next-level")]
             note: String::new(),
         }
@@ -87,6 +91,17 @@ impl App {
     pub fn scale_of(&self, process: &ProcessName) -> Scale {
         self.scale.get(process).cloned().unwrap_or_else(|| Scale::default_of(process))
     }
+}
+
+/// The people on whose authority parts of an app work. Such a part is paused while its author lacks the role that it needs.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Authors {
+    pub repository: Option<Email>,
+    /// By the name of a job in [`App::jobs`].
+    pub jobs: BTreeMap<String, Email>,
+    /// By the app of another project that it has a link to. Links of cluster admins are the cluster's, as grants are.
+    pub links: BTreeMap<AppName, Email>,
 }
 
 /// The live release, and the deployment that made it live.

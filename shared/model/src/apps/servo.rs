@@ -43,6 +43,9 @@ pub struct Servo {
     pub limits_enforced: bool,
     #[since(5)]
     pub waits_for: Option<WaitsFor>,
+    /// Of a one-off: the person who has started it, or set its job. It is stopped when they lose their role.
+    #[since(6)]
+    pub author: Option<Box<crate::accounts::Email>>,
 }
 
 impl Servo {
@@ -184,6 +187,6 @@ mod tests {
     #[test]
     fn a_row_stays_small() {
         // A million of them are kept in memory.
-        assert!(size_of::<Servo>() <= 224, "{}", size_of::<Servo>());
+        assert!(size_of::<Servo>() <= 232, "{}", size_of::<Servo>());
     }
 }

@@ -61,7 +61,7 @@ pub enum MemberVerb {
         /// Role: viewer, developer or admin
         role: Role,
     },
-    /// Remove a member; their terminals and streams end
+    /// Remove a member; their terminals end, and what they have set up is paused
     Remove {
         #[command(flatten)]
         name: Name,

@@ -124,8 +124,13 @@ pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<(
 /// As `pontoon db attach` does.
 async fn print_attached(session: &Session, app: &AppName, step: &OperationStep, done: String) -> anyhow::Result<()> {
     let Some(id) = step.deployments.first() else {
-        let changed =
-            Changed { index: step.index.unwrap_or_default(), release: None, deployment: None, operation: None };
+        let changed = Changed {
+            notes: Vec::new(),
+            index: step.index.unwrap_or_default(),
+            release: None,
+            deployment: None,
+            operation: None,
+        };
         return Ok(output::print(session.format, &changed, |_| done)?);
     };
     output::note(&done);

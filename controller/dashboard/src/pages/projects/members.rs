@@ -29,7 +29,7 @@ pub(super) async fn draw(api: &Api, project: &ProjectName) -> Answer<Markup> {
             td {
                 div.actions {
                     (change.fields([role_field(one.role)]).dialog("It also applies to their tokens."))
-                    @if !one.by_group { (remove.ask("Their terminals in this project end, and their tokens stop working for it.")) }
+                    @if !one.by_group { (remove.ask("Their terminals in this project end, and their tokens stop working for it. The repositories, cron jobs and links to other projects that they have set up are paused.")) }
                 }
             }
         }
@@ -39,14 +39,15 @@ pub(super) async fn draw(api: &Api, project: &ProjectName) -> Answer<Markup> {
     Ok(card("Members").action(add.dialog("They need an account, for which a cluster admin invites them.")).show(list))
 }
 
-async fn set(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Done> {
-    form.send(call::set_member(&project, &form.get("email")?, &SetMember { role: form.get("role")? }))
+async fn set(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Response> {
+    let changed = form
+        .send(call::set_member(&project, &form.get("email")?, &SetMember { role: form.get("role")? }))
         .await
         .about("email")?;
-    done(page_of(&project), "Saved the member")
+    Page::new(Section::Projects, &project).done_with_notes("Saved the member", &changed.notes, &page_of(&project))
 }
 
-async fn remove(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Done> {
-    form.send(call::remove_member(&project, &form.get("item")?)).await?;
-    done(page_of(&project), "Removed the member")
+async fn remove(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Response> {
+    let changed = form.send(call::remove_member(&project, &form.get("item")?)).await?;
+    Page::new(Section::Projects, &project).done_with_notes("Removed the member", &changed.notes, &page_of(&project))
 }

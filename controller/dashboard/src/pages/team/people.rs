@@ -57,7 +57,7 @@ fn actions(user: &User) -> Markup {
     html! {
         (admin.dialog_behind("Edit", "Roles in a project are set on its page."))
         (reset.ask("The password and all sessions stop working now. You get a link with which they choose a new one."))
-        (form(Endpoint::RemoveUser, "remove", "Remove").ask("All their sessions, tokens and terminals end. This cannot be undone."))
+        (form(Endpoint::RemoveUser, "remove", "Remove").ask("All their sessions, tokens and terminals end. The repositories, cron jobs and links to other projects that they have set up are paused. This cannot be undone."))
     }
 }
 
@@ -98,12 +98,12 @@ async fn reset(form: Submitted) -> Answer<Markup> {
     ))
 }
 
-async fn set_admin(form: Submitted) -> Answer<Done> {
-    form.send(call::change_user(&form.get("item")?, &ChangeUser { admin: form.is_on("admin") })).await?;
-    done("/people", "Saved the role")
+async fn set_admin(form: Submitted) -> Answer<Response> {
+    let changed = form.send(call::change_user(&form.get("item")?, &ChangeUser { admin: form.is_on("admin") })).await?;
+    Page::of(Section::People).done_with_notes("Saved the role", &changed.notes, "/people")
 }
 
-async fn remove(form: Submitted) -> Answer<Done> {
-    form.send(call::remove_user(&form.get("item")?, &Default::default())).await?;
-    done("/people", "Removed the account")
+async fn remove(form: Submitted) -> Answer<Response> {
+    let changed = form.send(call::remove_user(&form.get("item")?, &Default::default())).await?;
+    Page::of(Section::People).done_with_notes("Removed the account", &changed.notes, "/people")
 }

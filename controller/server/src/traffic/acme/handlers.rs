@@ -81,5 +81,5 @@ pub(crate) async fn retry(
         return Err(ApiError::invalid(format!("{which}; `pontoon acme show` lists the names and their status")));
     }
     let (_, index) = api.cluster.propose_all(key, commands).await?;
-    Ok(Applied { index, body: Changed { index, release: None, deployment: None, operation: None } })
+    Ok(Applied { index, body: Changed { index, release: None, deployment: None, operation: None, notes: Vec::new() } })
 }
