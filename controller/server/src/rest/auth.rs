@@ -6,7 +6,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use axum::BoxError;
+use axum::body::{Body, Bytes};
 use axum::response::{IntoResponse, Response};
+use futures_util::{FutureExt, Stream, StreamExt, stream};
 use http::header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use pontoon_api::ErrorCode;
@@ -148,6 +151,23 @@ async fn find_again(api: &Api, hash: &Digest) -> TokenLookup {
 const RECHECK_EVERY: Duration = Duration::from_millis(if cfg!(test) { 100 } else { 1_000 });
 
 impl Api {
+    /// A download that breaks off when the caller loses access. It fails, so that no client takes a part for the whole.
+    pub(crate) fn while_allowed<E: Into<BoxError>>(
+        &self,
+        caller: &Caller,
+        parts: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
+    ) -> Body {
+        let parts = parts.map(|part| part.map_err(Into::into)).boxed().take_until(self.until_revoked(caller).boxed());
+        let with_end = stream::unfold(Some(parts), async |parts| {
+            let mut parts = parts?;
+            match parts.next().await {
+                Some(part) => Some((part, Some(parts))),
+                None => parts.take_result().map(|()| (Err(BoxError::from("the access has ended")), None)),
+            }
+        });
+        Body::from_stream(with_end)
+    }
+
     /// Returns when the caller's token was revoked, has expired or has lost access, at most [`RECHECK_EVERY`] later.
     pub(crate) fn until_revoked(&self, caller: &Caller) -> impl Future<Output = ()> + Send + use<> {
         let (api, caller) = (self.clone(), caller.clone());

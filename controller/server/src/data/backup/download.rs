@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use axum::body::Body;
 use axum::extract::State as Context;
 use axum::response::{IntoResponse, Response};
 use http::header::CONTENT_TYPE;
@@ -49,7 +48,7 @@ pub(crate) async fn make(
         error: None,
         index: Some(index.clone()),
     });
-    let body = Body::from_stream(stream(source, permit, api.shutdown.clone()));
+    let body = api.while_allowed(&caller, stream(source, permit, api.shutdown.clone()));
     let headers = [(CONTENT_TYPE, HeaderValue::from_static("application/x-tar")), (INDEX_HEADER, index)];
     Ok((headers, body).into_response())
 }

@@ -119,13 +119,14 @@ pub(crate) async fn list(
 
 pub(crate) async fn export(
     Context(api): Context<Api>,
+    caller: Caller,
     Owner(app): Owner,
     Query(SnapshotQuery { snapshot, path }): Query<SnapshotQuery>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Response> {
     let data = read(&api, &state, &app, snapshot, |snapshot| RepositoryJob::Export { snapshot, path }).await?;
     let data = data.inspect_err(move |error| tracing::warn!(%app, %error, "the export of a snapshot has failed"));
-    Ok(([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(data)).into_response())
+    Ok(([(CONTENT_TYPE, "application/octet-stream")], api.while_allowed(&caller, data)).into_response())
 }
 
 /// What a job puts out. Returns once it has begun to, so that an early failure is the response.

@@ -1,9 +1,13 @@
 //! What the members and tokens of one project cannot do to another (docs/security.md).
 
+use futures_util::{StreamExt, stream};
+use http_body_util::BodyExt;
 use pontoon_api::call;
+use pontoon_model::Digest;
 use serde_json::json;
 
-use crate::fixture::{Fixture, TOKEN, from_json, parsed};
+use crate::fixture::{ELECTED, Fixture, HERE, TOKEN, from_json, parsed};
+use crate::rest::caller::Caller;
 
 /// With `site` in the project `ours`, and `store` in `theirs`. Returns the session of `dev`, a developer of `ours`.
 async fn agency() -> (Fixture, String) {
@@ -42,4 +46,18 @@ async fn a_taken_port_does_not_name_the_app_of_another_project() {
     let add = |app: &str| call::add_port(&parsed(app), &from_json(json!({"port": 10_001})));
     api.ok(TOKEN, add("store")).await;
     assert_eq!(api.call_as(&dev, add("site")).await.message(), "port 10001 is taken; choose another, or leave it out");
+}
+
+#[tokio::test]
+async fn a_download_breaks_off_when_its_person_loses_the_role() {
+    let (api, dev) = agency().await;
+    let state = api.state();
+    let caller = Caller::new(state.api_token_of(&Digest::of(dev.as_bytes())).unwrap().clone(), HERE, &state);
+    let part = || stream::iter([std::io::Result::Ok("part".into())]);
+    assert_eq!(api.api.while_allowed(&caller, part()).collect().await.unwrap().to_bytes(), "part");
+
+    let endless = api.api.while_allowed(&caller, part().chain(stream::pending()));
+    api.ok(TOKEN, call::remove_member(&parsed("ours"), &parsed("dev@example.org"))).await;
+    let ended = tokio::time::timeout(ELECTED, endless.collect()).await.expect("it ends");
+    assert!(ended.is_err());
 }
