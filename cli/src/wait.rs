@@ -16,6 +16,7 @@ use crate::follow::{FollowError, Follower};
 use crate::progress::Progress;
 use crate::session::Session;
 use crate::{output, scale};
+use pontoon_api::projects::ProjectChanged;
 
 /// Interval between two requests: short compared with the start of a container, long compared with a request.
 pub(crate) const POLL: Duration = Duration::from_millis(100);
@@ -237,6 +238,19 @@ pub(crate) async fn unless_interrupted<T>(
             Err(error) => Err(error.into()),
         },
     }
+}
+
+/// Prints the notes of a change, and waits for the apps that it restarts. `unless_restarted` begins the error for those that do not.
+pub async fn restarts(client: &Client, changed: &ProjectChanged, unless_restarted: &str) -> anyhow::Result<()> {
+    changed.changed.notes.iter().for_each(|note| output::note(note));
+    let mut failed = Vec::new();
+    for (app, id) in &changed.restarted {
+        output::note(&format!("restarting {app}"));
+        let ended = deployment(client, app, *id, &Progress::start()).await;
+        failed.extend(ended.err().map(|error| format!("{app}: {error:#}")));
+    }
+    anyhow::ensure!(failed.is_empty(), "{unless_restarted}:\n{}", failed.join("\n"));
+    Ok(())
 }
 
 #[cfg(test)]

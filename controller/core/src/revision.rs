@@ -28,6 +28,7 @@ pub enum Edited<'a> {
     Project(&'a ProjectName),
     Members(&'a ProjectName),
     Quota(&'a ProjectName),
+    Network(&'a ProjectName),
     Backups,
     Acme,
     Pools,
@@ -54,6 +55,7 @@ impl<'a> Edited<'a> {
                 Self::Members(project)
             }
             Command::ChangeProject(command) => Self::Project(&command.project),
+            Command::SetProjectNetwork(command) => Self::Network(&command.project),
             Command::SetQuota(command) => Self::Quota(&command.project),
             Command::SetBackups(_) => Self::Backups,
             Command::SetAcme(_) => Self::Acme,
@@ -81,6 +83,7 @@ impl fmt::Display for Edited<'_> {
             Self::Shares(app) => write!(f, "the previews or the canary of {app}"),
             Self::Members(project) => write!(f, "the members of {project}"),
             Self::Project(project) => write!(f, "the variables or grants of {project}"),
+            Self::Network(project) => write!(f, "the network of {project}"),
             Self::Quota(project) => write!(f, "the quota of {project}"),
             Self::Backups => f.write_str("the backup settings"),
             Self::Acme => f.write_str("the ACME settings"),
@@ -118,6 +121,7 @@ impl State {
             }
             Edited::Project(name) => Digest::of_json(&self.project(name).map(|row| (&row.variables, &row.grants))),
             Edited::Quota(name) => Digest::of_json(&self.project(name).map(|row| &row.quota)),
+            Edited::Network(name) => Digest::of_json(&self.project(name).map(|row| &row.network)),
             Edited::Backups => Digest::of_json(&self.backups().map(|row| &row.target)),
             Edited::Acme => Digest::of_json(&self.acme().row().map(|row| row.version)),
             Edited::Pools => of_all(self.pools().map(|row| (&row.name, &row.settings))),

@@ -456,6 +456,7 @@ fn commands() -> Vec<Command> {
         StartOperation { plan: operation().plan, commands: Some(vec![CreateApp { name: name("db") }.into()]) }.into(),
         AdvanceOperation { operation: OperationId(1), step: 2, advance: Advance::Begin(Vec::new()) }.into(),
         CancelOperation { operation: OperationId(1) }.into(),
+        SetProjectNetwork { project: name("team"), allowed: [name("host:80"), name("10.0.0.0/8")].into() }.into(),
     ]
 }
 

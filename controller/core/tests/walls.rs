@@ -143,3 +143,31 @@ fn a_link_to_another_project_works_while_its_author_has_a_role_in_both() {
     world.change("dev", UserChange::Remove { force: false }).unwrap();
     assert!(!works(&world));
 }
+
+#[test]
+fn a_new_project_is_closed_and_a_released_one_stays_open_until_an_admin_closes_it() {
+    let mut world = accounts::world();
+    world.apply(CreateProject { project: name("old"), copy: None }).unwrap();
+    world.apply(RaiseFeatureLevel { to: 6 }).unwrap();
+    world.apply(CreateProject { project: name("new"), copy: None }).unwrap();
+    for app in ["old", "new"] {
+        create(&mut world, app, app).unwrap();
+        world.build(&name(app)).unwrap();
+    }
+    world.converge();
+    let servo = |world: &World, app: &str| {
+        crate::common::assignment(&world.state, &name("a"))
+            .servos
+            .into_iter()
+            .find(|spec| spec.app.as_str() == app)
+            .unwrap()
+    };
+    assert_eq!(servo(&world, "new").wall, Some(Wall { project: name("new"), allowed: [].into() }));
+    let open = servo(&world, "old");
+    assert_eq!(open.wall, None);
+
+    world.apply(SetProjectNetwork { project: name("old"), allowed: [name("host:5432")].into() }).unwrap();
+    world.converge();
+    let closed = servo(&world, "old");
+    assert!(closed.id != open.id && closed.wall.is_some_and(|wall| wall.allowed == [name("host:5432")].into()));
+}

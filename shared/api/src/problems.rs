@@ -63,6 +63,7 @@ pub enum ProblemKind {
     /// The subject is the host.
     ServosUnreachable,
     PlainBetweenSites,
+    ProjectNetworkOpen,
     AppServosMissing,
     /// The subject is `APP/PROCESS`, for process types other than `web`.
     ProcessServosMissing,

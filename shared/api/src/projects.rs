@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_model::accounts::{Email, Role};
 use pontoon_model::{
-    AppName, BuildId, DeploymentId, Digest, Grant, HostName, ProjectName, Quota, ReleaseNumber, TemplateOrigin,
+    AppName, BuildId, DeploymentId, Destination, Digest, Grant, HostName, ProjectName, Quota, ReleaseNumber,
+    TemplateOrigin,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -31,6 +32,9 @@ pub struct Project {
     pub deploy: Option<ProjectDeploy>,
     pub quota: Quota,
     pub used: QuotaUse,
+    /// What it may reach besides the internet, its links and the balancers. Null: all that its hosts reach.
+    #[serde(default)]
+    pub network: Option<BTreeSet<Destination>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -201,10 +205,16 @@ pub struct NamedProject {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ProjectNetwork {
+    pub allowed: BTreeSet<Destination>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ProjectChanged {
     #[serde(flatten)]
     pub changed: crate::changed::Changed,
-    /// The apps that restart with the new values.
+    /// The apps that restart because of it.
     pub restarted: BTreeMap<AppName, DeploymentId>,
     /// The apps that keep values of their own, with the names of these variables.
     pub overridden: BTreeMap<AppName, Vec<String>>,

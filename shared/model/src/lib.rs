@@ -81,6 +81,7 @@ pub use projects::overrides::Overrides;
 pub use projects::project::{
     Deployed, Group, GroupSpec, Project, ProjectService, Quota, TemplateOrigin, TemplateSources,
 };
+pub use projects::wall::{Destination, InvalidDestination, Wall};
 pub use scaling::autoscale::{AutoscaleRow, AutoscaleRules, ForecastMode, Reported, ScaleDecision};
 pub use scaling::pool::{
     MachineStage, MachineTemplate, PoolChange, PoolEvent, PoolMachine, PoolRow, PoolSettings, Provider,
@@ -89,6 +90,7 @@ pub use traffic::access::{Access, AccessRow, AppLimits, Login, Www};
 pub use traffic::acme::{
     AcmeAccount, AcmeRow, AcmeSettings, Challenge, ChallengeKind, ExternalAccount, OrderRow, Trouble,
 };
+pub use traffic::address_range::{AddressRange, InvalidAddressRange};
 pub use traffic::certificate::{Certificate, CertificateOrigin};
 pub use traffic::dns_failover::{DnsFailoverRow, DnsTrouble};
 pub use traffic::domain::{Domain, DomainRow, InvalidDomain};

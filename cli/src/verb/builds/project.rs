@@ -2,6 +2,7 @@
 
 mod env;
 pub(super) mod follow;
+mod network;
 mod team;
 
 use anyhow::ensure;
@@ -31,6 +32,8 @@ pub enum Verb {
     /// List and set the variables for its apps, and for ${NAME} in its compose file
     #[command(subcommand)]
     Env(env::Verb),
+    /// Show or change what its apps and builds may reach of their hosts and of private networks
+    Network(network::NetworkArgs),
     /// Let a service use paths, devices or privileges of a host
     Grant(GrantArgs),
     /// Take grants back; services that use them stop
@@ -107,6 +110,7 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Logs(args) => print_logs(session, args).await,
         Verb::Team(verb) => team::run(session, verb).await,
         Verb::Env(verb) => env::run(session, verb).await,
+        Verb::Network(args) => network::run(session, args).await,
         Verb::Grant(args) => grant(session, args).await,
         Verb::Revoke(RevokeArgs { name: Name { project }, mut services }) => {
             if services.is_empty() {
@@ -164,6 +168,7 @@ fn show(project: &Project) -> String {
     facts.extend(owner.map(|owner| ("volumes", format!("see `pontoon volume show --app {owner}`"))));
     facts.extend((!project.variables.is_empty()).then(|| ("variables", project.variables.join(", "))));
     facts.extend((project.quota != pontoon_model::Quota::default()).then(|| ("quota", team::quota(project))));
+    facts.push(("reaches", network::describe(project)));
     for (service, Grant { host, privileges }) in &project.grants {
         facts.push((
             "grant",

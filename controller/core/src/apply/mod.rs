@@ -157,6 +157,7 @@ impl State {
             Command::ChangeSignIn(command) => self.as_a_whole(|state| state.change_sign_in(&command.change)),
             Command::CreateProject(command) => self.as_a_whole(|state| state.create_project(command)),
             Command::SetQuota(command) => self.set_quota(command),
+            Command::SetProjectNetwork(command) => self.set_project_network(command),
             Command::AddToProject(command) => self.as_a_whole(|state| state.add_to_project(command)),
             Command::StartOperation(command) => self.start_operation(command),
             Command::AdvanceOperation(command) => self.advance_operation(command),

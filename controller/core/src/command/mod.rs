@@ -204,6 +204,7 @@ commands! {
     StartOperation,
     AdvanceOperation,
     CancelOperation,
+    SetProjectNetwork,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

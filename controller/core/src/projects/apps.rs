@@ -27,7 +27,9 @@ impl State {
         let Some(ProjectCopy { of, variables, apps }) = copy else { return Ok(()) };
         let original = self.project_or_reject(of)?;
         self.set_project_variables(name, variables.iter().map(|(key, value)| (key, Some(value))))?;
-        self.change_project(name, |project| (project.quota, project.shared) = (original.quota, original.shared));
+        self.change_project(name, |project| {
+            (project.quota, project.shared, project.network) = (original.quota, original.shared, original.network);
+        });
         self.change_all_roles(|roles| {
             roles.projects.extend(roles.projects.get(of).copied().map(|role| (name.clone(), role)))
         });

@@ -111,3 +111,11 @@ pub struct AddToProject {
     /// The project's shared variables, sealed for the app. They take effect with its next release.
     pub env: BTreeMap<String, Secret>,
 }
+
+/// Closes the network of a project, if it is open, and replaces what it may reach.
+#[wire(kind = 276, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetProjectNetwork {
+    pub project: ProjectName,
+    pub allowed: BTreeSet<pontoon_model::Destination>,
+}

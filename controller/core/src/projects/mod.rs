@@ -4,5 +4,6 @@ mod apps;
 pub(crate) mod commands;
 mod deploys;
 mod left_data;
+mod network;
 pub(crate) mod plan;
 mod settings;

@@ -9,6 +9,7 @@ use pontoon_model::{
 use super::commands::{ChangeProject, DestroyProject, SetQuota, SetTemplateSource};
 use crate::apps::commands::DestroyApp;
 use crate::apps::lifecycle::{MAX_ENV_TOTAL, MAX_ENV_VALUE};
+use crate::level::WALLS;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::placement::groups;
 use crate::state::State;
@@ -44,7 +45,8 @@ impl State {
                 "the project {name} only lists the apps that belong to no other one; choose another name"
             )));
         }
-        let new = Project::new(name.clone(), self.header.time);
+        let network = (self.header.feature_level >= WALLS).then(BTreeSet::new);
+        let new = Project { network, ..Project::new(name.clone(), self.header.time) };
         self.projects.entry(name.clone()).or_insert_with(|| new.into());
         Ok(())
     }
@@ -201,7 +203,10 @@ impl State {
             self.end_volume_task(owner, Some("the project was destroyed".into()));
             self.set_aside(owner, |_| command.volumes, "the project was destroyed", None);
         }
-        self.change_project(name, |project| (project.grants, project.deploy) = Default::default());
+        self.change_project(name, |project| {
+            (project.grants, project.deploy) = Default::default();
+            project.network.iter_mut().for_each(BTreeSet::clear);
+        });
         if had_volumes && !command.volumes {
             return Ok(());
         }

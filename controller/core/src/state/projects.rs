@@ -32,6 +32,12 @@ impl State {
         self.apps().filter(move |app| app.project.as_ref() == stored)
     }
 
+    /// `None` in `default`, and in a project whose network was never closed.
+    pub fn wall_of(&self, app: &AppName) -> Option<pontoon_model::Wall> {
+        let project = self.project(self.app(app)?.project.as_ref()?)?;
+        Some(pontoon_model::Wall { project: project.name.clone(), allowed: project.network.clone()? })
+    }
+
     /// Databases and previews get none, and a compose file says itself what its services get.
     pub fn takes_shared_variables(&self, app: &App) -> bool {
         app.preview_of.is_none() && self.service(&app.name).is_none() && self.project_of(&app.name).is_none()

@@ -178,6 +178,7 @@ fn servo_spec<E>(
         group: groups::spec(state, servo),
         entrypoint: overrides.entrypoint,
         arguments: overrides.command,
+        wall: state.wall_of(&servo.app),
     };
     if let Some(orders) = spec.member.as_ref().filter(|orders| !orders.standalone) {
         spec.env.insert(ReplicationRow::MEMBER_VARIABLE.to_owned(), orders.member.to_string());
@@ -267,6 +268,7 @@ fn build_spec<E>(
         dockerfile,
         cache_id: state.first_id_of(&build.app),
         layered: state.hosts_that_belong().all(|host| host.has_level_5()),
+        wall: state.wall_of(&build.app),
     })
 }
 

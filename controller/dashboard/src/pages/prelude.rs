@@ -1,6 +1,7 @@
 //! What nearly every page uses.
 
 pub(super) use axum::extract::Path;
+pub(super) use axum::response::{IntoResponse as _, Response};
 pub(super) use maud::{Markup, html};
 pub(super) use pontoon_api::{Endpoint, call};
 pub(super) use pontoon_model::AppName;

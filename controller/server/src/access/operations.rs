@@ -51,6 +51,7 @@ fn edited_by(endpoint: Endpoint, query: &OperationsQuery) -> Option<Edited<'_>> 
         Endpoint::SetMember => project.map(Edited::Members),
         Endpoint::ChangeProject => project.map(Edited::Project),
         Endpoint::SetQuota => project.map(Edited::Quota),
+        Endpoint::SetProjectNetwork => project.map(Edited::Network),
         Endpoint::SetBackups => Some(Edited::Backups),
         Endpoint::SetAcme => Some(Edited::Acme),
         Endpoint::PutPool => Some(Edited::Pools),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
-use pontoon_api::projects::NamedProject;
+use pontoon_api::projects::{NamedProject, ProjectChanged};
 use pontoon_core::command::{AddToProject, CreateApp};
 use pontoon_core::state::host_names::default_host_of;
 use pontoon_core::{State, level};
@@ -15,6 +15,7 @@ use super::env;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::state_at;
 use crate::rest::extract::{Json, Key, Path};
 use crate::rest::{Api, Cluster};
 
@@ -86,6 +87,20 @@ pub(crate) async fn move_app(
         })
     };
     Ok(api.cluster.propose_sealed(key, command).await?.into())
+}
+
+/// The answer to a change that may have restarted apps of a project.
+pub(crate) async fn with_restarts(
+    cluster: &Cluster,
+    before: &State,
+    project: &ProjectName,
+    Applied { index, body: changed }: Applied<Changed>,
+) -> ApiResult<Applied<ProjectChanged>> {
+    let after = state_at(&cluster.feed, index).await?;
+    let is_own = |app: &AppName| after.app(app).is_some_and(|row| row.project_name() == *project);
+    let started = after.deployments().filter(|row| is_own(&row.app) && before.deployment(row.id).is_none());
+    let restarted = started.map(|row| (row.app.clone(), row.id)).collect();
+    Ok(Applied { index, body: ProjectChanged { changed, restarted, overridden: BTreeMap::new() } })
 }
 
 fn shared_variables(

@@ -57,6 +57,7 @@ pub(crate) fn of_cluster(
         problems.extend(balancers::disconnected(state, &reports.balancers));
     }
     problems.extend(network::all(state, &reports.controllers, &reports.network));
+    problems.extend(crate::projects::network::problems(state));
     problems.extend(backup::problems::all(state, now));
     problems.extend(traffic::problems::all(state, now, acme_by_dns));
     problems.extend(log_drain::problems::all(state));

@@ -32,6 +32,7 @@ pub(super) fn project(state: &State, row: &Project, waiting: &WaitReasons, calle
         name: row.name.clone(),
         services,
         quota: row.quota,
+        network: row.network.clone(),
         used: api::QuotaUse { apps: used.apps, servos: used.servos, memory: used.memory_bytes },
         host: row.group.as_ref().and_then(|group| group.host.clone()),
         has_volumes,

@@ -8,6 +8,7 @@ mod deploy;
 mod difference;
 pub(crate) mod handlers;
 pub(crate) mod members;
+pub(crate) mod network;
 mod plan;
 pub(crate) mod templates;
 #[cfg(test)]

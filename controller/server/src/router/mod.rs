@@ -237,6 +237,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::CreateProject => route(endpoint, projects::handlers::create),
         Endpoint::CloneProject => route(endpoint, projects::clone::clone),
         Endpoint::SetQuota => route(endpoint, projects::handlers::set_quota),
+        Endpoint::SetProjectNetwork => route(endpoint, projects::network::set),
         Endpoint::MoveApp => route(endpoint, apps::membership::move_app),
         Endpoint::ListMembers => route(endpoint, projects::members::list),
         Endpoint::SetMember => route(endpoint, projects::members::set),

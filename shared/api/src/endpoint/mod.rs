@@ -239,6 +239,10 @@ generate::endpoints! {
         /// Replaces a project's quota. What already runs keeps running.
         SetQuota: PUT "/v1/projects/{project}/quota", Admin,
             set_quota(project: &ProjectName), body pontoon_model::Quota => Changed;
+        /// Replaces what a project may reach besides the internet, its links and the balancers. If it could reach everything, its apps
+        /// restart.
+        SetProjectNetwork: PUT "/v1/projects/{project}/network", Admin,
+            set_project_network(project: &ProjectName), body projects::ProjectNetwork => projects::ProjectChanged;
         /// Moves an app or a database into another project.
         MoveApp: PUT "/v1/apps/{app}/project", Admin,
             move_app(app: &AppName), body projects::NamedProject => Changed;
@@ -746,6 +750,7 @@ impl Endpoint {
         Self::SetMember,
         Self::ChangeProject,
         Self::SetQuota,
+        Self::SetProjectNetwork,
         Self::SetBackups,
         Self::SetAcme,
         Self::PutPool,

@@ -5,7 +5,10 @@ use std::borrow::Cow;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 
 use crate::labels::Labels;
-use crate::{AppName, BalancerName, ControllerName, Digest, HostName, ProcessName, ProjectName, Scope, SiteName};
+use crate::{
+    AddressRange, AppName, BalancerName, ControllerName, Destination, Digest, HostName, ProcessName, ProjectName,
+    Scope, SiteName,
+};
 
 macro_rules! texts {
     ($($name:ident: $schema:tt;)*) => {$(
@@ -31,5 +34,7 @@ texts! {
     ControllerName: { "type": "string", "pattern": "^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$", "maxLength": ControllerName::MAX_LEN };
     Digest: { "type": "string", "pattern": "^[0-9a-f]{64}$", "description": "A SHA-256 hash." };
     Scope: { "type": "string", "pattern": "^(admin|read|deploy:.+)$" };
+    AddressRange: { "type": "string", "description": "An IP address, or a network as in `10.0.0.0/8`." };
+    Destination: { "type": "string", "description": "An IPv4 address, a network or `host`, with or without `:PORT`." };
     Labels: { "type": "object", "additionalProperties": { "type": "string" } };
 }

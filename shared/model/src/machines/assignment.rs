@@ -127,6 +127,9 @@ pub struct ServoSpec {
     /// Replace the command of its image.
     #[since(5)]
     pub arguments: Option<Vec<String>>,
+    /// `None`: it reaches all that its host does.
+    #[since(6)]
+    pub wall: Option<crate::Wall>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -177,6 +180,7 @@ impl ServoSpec {
             group: None,
             entrypoint: None,
             arguments: None,
+            wall: None,
         }
     }
 
@@ -217,6 +221,9 @@ pub struct BuildSpec {
     /// Whether all hosts can run a bundle whose dependencies are layers of their own.
     #[since(5)]
     pub layered: bool,
+    /// As in [`ServoSpec::wall`].
+    #[since(6)]
+    pub wall: Option<crate::Wall>,
 }
 
 impl BuildSpec {
@@ -238,6 +245,7 @@ impl BuildSpec {
             dockerfile: None,
             cache_id: None,
             layered: false,
+            wall: None,
         }
     }
 

@@ -4,3 +4,4 @@ pub(crate) mod deploy;
 pub(crate) mod grant;
 pub(crate) mod overrides;
 pub(crate) mod project;
+pub(crate) mod wall;

@@ -34,6 +34,9 @@ pub struct Project {
     /// Destroyed apps whose volumes or snapshots are still the project's.
     #[since(5)]
     pub former_apps: BTreeSet<AppName>,
+    /// As in [`crate::Wall::allowed`]. `None` for a project of an earlier level, which reaches all that its hosts do.
+    #[since(6)]
+    pub network: Option<BTreeSet<crate::Destination>>,
 }
 
 /// Limits of all apps and databases of a project together.
@@ -64,6 +67,7 @@ impl Project {
             shared,
             quota,
             former_apps,
+            network: None,
         }
     }
 

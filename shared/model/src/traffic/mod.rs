@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod acme;
+pub mod address_range;
 pub mod certificate;
 pub mod dns_failover;
 pub mod domain;

@@ -79,21 +79,12 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     for (app, names) in &changed.overridden {
         output::note(&format!("{app} keeps its own {}", names.join(", ")));
     }
-    let (apps, mut failed) = (Vec::from_iter(changed.restarted.keys().map(|app| app.as_str())).join(", "), Vec::new());
+    let apps = Vec::from_iter(changed.restarted.keys().map(|app| app.as_str())).join(", ");
     if !apps.is_empty() {
-        output::note(&format!("restarting {apps}; services of a compose file get the new values with its next deploy"));
+        output::note("services of a compose file get the new values with its next deploy");
     }
-    for (app, id) in &changed.restarted {
-        let progress = crate::progress::Progress::start();
-        failed.extend(
-            crate::wait::deployment(client, app, *id, &progress).await.err().map(|error| format!("{app}: {error:#}")),
-        );
-    }
-    ensure!(
-        failed.is_empty(),
-        "{project} has the new values, but these apps keep the old ones:\n{}",
-        failed.join("\n")
-    );
+    crate::wait::restarts(client, &changed, &format!("{project} has the new values, but these apps keep the old ones"))
+        .await?;
     Ok(output::print(session.format, &changed, |_| match apps.is_empty() {
         true => format!("changed; no app restarts, and it takes effect with the next deploy of {project}"),
         false => format!("changed; restarted {apps}"),

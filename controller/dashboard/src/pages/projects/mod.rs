@@ -1,7 +1,7 @@
 //! Projects, with their apps and their last deploy.
 
 pub(crate) mod members;
-mod settings;
+pub(crate) mod settings;
 
 use pontoon_api::escaped::Escaped;
 use pontoon_api::projects::{NamedProject, Project, ProjectDeploy};

@@ -1,7 +1,10 @@
 //! A project's variables and quota; cloning and destroying it.
 
-use pontoon_api::projects::{ChangeProject, CloneProject, Project};
+use std::collections::BTreeSet;
+
+use pontoon_api::projects::{ChangeProject, CloneProject, Project, ProjectChanged, ProjectNetwork};
 use pontoon_api::query::DestroyProjectQuery;
+use pontoon_model::Destination;
 use pontoon_model::{MemoryBytes, ProjectName, Quota};
 
 use super::{action, page_of};
@@ -14,12 +17,13 @@ pub(super) fn routes() -> Routes {
     vec![
         ("/projects/{project}/variables", post(change_variables)),
         ("/projects/{project}/quota", post(set_quota)),
+        ("/projects/{project}/network", post(set_network)),
         ("/projects/{project}/clone", post(clone)),
         ("/projects/{project}/destroy", post(destroy)),
     ]
 }
 
-pub(super) async fn draw(api: &Api, Project { name, quota, used, services, .. }: &Project) -> Answer<Markup> {
+pub(super) async fn draw(api: &Api, Project { name, quota, used, services, network, .. }: &Project) -> Answer<Markup> {
     if *name == ProjectName::of_other_apps() {
         return Ok(html! {});
     }
@@ -62,8 +66,63 @@ pub(super) async fn draw(api: &Api, Project { name, quota, used, services, .. }:
             @if let Some(values) = &values { (card("Variables").about("For its apps and its compose file.").action(editor).show(variables::list(values))) }
             (card("Quota").action(limits.dialog("Empty: no limit. It does not stop what already runs.")).show(usage))
         }
+        (network_card(name, network.as_ref()))
         (card("Clone or destroy").action(copy.dialog("Copies its members, variables, apps and databases, as for staging.")).action(destroy).show(""))
     })
+}
+
+fn network_card(project: &ProjectName, allowed: Option<&BTreeSet<Destination>>) -> Markup {
+    let field = Field::text("allowed", "It may also reach")
+        .value(joined(allowed.into_iter().flatten()))
+        .example("192.168.1.5:5432, host:11434")
+        .hint("IPv4 addresses, networks or `host`, each with or without a port.")
+        .wide();
+    let (verb, effect) = match allowed {
+        Some(_) => ("Change the network", "It takes effect within seconds, also for open connections."),
+        None => (
+            "Close the network",
+            "Its apps restart, and then reach only the internet, their links, the balancers and these.",
+        ),
+    };
+    let form = action(Endpoint::SetProjectNetwork, project, "network", verb).fields([field]);
+    card("Network").action(form.dialog(effect)).show(html! {
+        p {
+            @match allowed {
+                None => "Its apps and builds reach the ports of their hosts, and private networks.",
+                Some(allowed) => {
+                    "Its apps and builds reach the internet, their links and the balancers"
+                    @for destination in allowed { ", " code { (destination) } } "."
+                }
+            }
+        }
+    })
+}
+
+/// Leads to the restarts that a change has begun, if there are any.
+pub(crate) fn restarts(project: &ProjectName, title: &str, changed: &ProjectChanged, next: &str) -> Answer<Response> {
+    let page = Page::new(Section::Projects, project);
+    if changed.restarted.is_empty() {
+        return page.done_with_notes(title, &changed.changed.notes, next);
+    }
+    Ok(page
+        .result(title, html! { (restart_links(changed)) (notices(Tone::Warning, &changed.changed.notes)) }, next)
+        .into_response())
+}
+
+fn restart_links(changed: &ProjectChanged) -> Markup {
+    html! {
+        @for (app, id) in &changed.restarted { p { (app) " is restarting: " a href={ "/apps/" (app) "/deployments/" (id.0) } { "see how that ends" } } }
+    }
+}
+
+async fn set_network(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Response> {
+    let body = ProjectNetwork { allowed: form.words("allowed")? };
+    restarts(
+        &project,
+        "Saved the network",
+        &form.send(call::set_project_network(&project, &body)).await?,
+        &page_of(&project),
+    )
 }
 
 async fn change_variables(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Markup> {
@@ -79,7 +138,7 @@ async fn change_variables(form: Submitted, Path(project): Path<ProjectName>) -> 
         .await
         .about("env")?;
     let content = html! {
-        @for (app, id) in &changed.restarted { p { (app) " is restarting: " a href={ "/apps/" (app) "/deployments/" (id.0) } { "see how that ends" } } }
+        (restart_links(&changed))
         (notices(Tone::Warning, changed.overridden.iter().map(|(app, names)| format!("{app} keeps its own value of {}.", joined(names)))))
     };
     Ok(Page::new(Section::Projects, &project).result("The variables are saved", content, &page_of(&project)))

@@ -1,0 +1,59 @@
+//! What the containers of a project may connect to.
+
+use pontoon_model::{AddressRange, App, AppName, HostName, Phase, ProjectName};
+
+use super::commands::SetProjectNetwork;
+use crate::outcome::{Outcome, Rejected, Reply};
+use crate::state::State;
+
+impl State {
+    pub(crate) fn set_project_network(
+        &mut self,
+        SetProjectNetwork { project: name, allowed }: &SetProjectNetwork,
+    ) -> Outcome {
+        if *name == ProjectName::of_other_apps() {
+            return Err(Rejected::invalid(format!(
+                "the apps of {name} reach all that their hosts do; move them into a project with `pontoon app move`"
+            )));
+        }
+        let was_open = self.project_or_reject(name)?.network.is_none();
+        if allowed.len() > AddressRange::MOST {
+            return Err(Rejected::invalid(format!(
+                "a project may reach {} destinations; allow whole networks",
+                AddressRange::MOST
+            )));
+        }
+        let apps = Vec::from_iter(self.apps_in(name).map(|app| app.name.clone()));
+        // A group has had a network of its own all along.
+        let moving = Vec::from_iter(apps.iter().filter(|app| was_open && self.group_of(app).is_none()));
+        self.restart_all(&moving)?;
+        self.change_project(name, |project| project.network = Some(allowed.clone()));
+        let servos = apps.iter().flat_map(|app| self.servos_of(app));
+        for host in Vec::<HostName>::from_iter(servos.map(|servo| servo.host.clone())) {
+            self.touch_assignment(&host);
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Replaces the servos of those apps that are live, for a setting that only new containers get. Changes nothing if it fails.
+    pub(super) fn restart_all(&mut self, apps: &[&AppName]) -> Result<(), Rejected> {
+        let rows = Vec::from_iter(apps.iter().filter_map(|name| self.app(name)).cloned());
+        rows.iter().try_for_each(|app| self.check_not_deploying(app))?;
+        for app in rows {
+            if let Some(live) = app.live {
+                self.begin_deployment(&app.name, live.release, Phase::Starting);
+            }
+        }
+        Ok(())
+    }
+
+    /// A restart would take the place of a deployment that has not gone live.
+    pub(super) fn check_not_deploying(&self, app: &App) -> Result<(), Rejected> {
+        match app.deployment.and_then(|id| self.deployment(id)).filter(|row| row.phase.switched().is_none()) {
+            None => Ok(()),
+            Some(_) => {
+                Err(Rejected::conflict(format!("{} is being deployed; try again when that has ended", app.name)))
+            }
+        }
+    }
+}

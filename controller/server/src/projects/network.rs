@@ -1,0 +1,64 @@
+//! What the containers of a project may connect to, and where that is not enforced.
+
+use axum::extract::State as Context;
+use pontoon_api::problems::{Problem, ProblemKind, Severity};
+use pontoon_api::projects::{ProjectChanged, ProjectNetwork};
+use pontoon_core::command::SetProjectNetwork;
+use pontoon_core::{State, level};
+use pontoon_model::accounts::Role;
+use pontoon_model::{Project, ProjectName};
+
+use crate::apps::membership::with_restarts;
+use crate::rest::Cluster;
+use crate::rest::change::Applied;
+use crate::rest::error::ApiResult;
+use crate::rest::extract::{Json, Key, Path};
+
+pub(crate) async fn set(
+    Context(cluster): Context<Cluster>,
+    key: Key,
+    Path(project): Path<ProjectName>,
+    Json(ProjectNetwork { allowed }): Json<ProjectNetwork>,
+) -> ApiResult<Applied<ProjectChanged>> {
+    cluster.require_level(level::WALLS, "closing a project's network").await?;
+    let before = cluster.newest_state().await?;
+    let applied = cluster.change(key, SetProjectNetwork { project: project.clone(), allowed }).await?;
+    with_restarts(&cluster, &before, &project, applied).await
+}
+
+pub(crate) fn problems(state: &State) -> Vec<Problem> {
+    if state.feature_level() < level::WALLS {
+        return Vec::new();
+    }
+    let default = Project::new(ProjectName::of_other_apps(), Default::default());
+    let in_use =
+        state.projects().map(|row| &**row).chain([&default]).filter(|row| state.apps_in(&row.name).next().is_some());
+    in_use.filter_map(|project| problem(state, project)).collect()
+}
+
+fn problem(state: &State, Project { name, network, .. }: &Project) -> Option<Problem> {
+    let has_developers = || state.users().any(|user| state.roles_of(user).projects.get(name) >= Some(&Role::Developer));
+    let (why, next_step) = match network {
+        // Its apps are those of the cluster's admins, until somebody else may change them.
+        None if *name == ProjectName::of_other_apps() => {
+            has_developers().then_some(())?;
+            (String::new(), "`pontoon app move` moves them into a project, whose network is closed".to_owned())
+        }
+        None => (
+            String::new(),
+            format!("`pontoon project network {name} --close` ends that, and --allow keeps what they need"),
+        ),
+        Some(_) => {
+            let mut hosts = state
+                .apps_in(name)
+                .flat_map(|app| state.servos_of(&app.name))
+                .filter_map(|servo| state.host(&servo.host));
+            let host = hosts.find(|host| !host.facts.privileged).filter(|_| has_developers())?;
+            (format!(" on {}", host.name), "run its agent as root, with Docker".to_owned())
+        }
+    };
+    let message = format!(
+        "the apps and builds of the project {name}{why} can reach the ports of their host, and its private networks"
+    );
+    Some(Problem::new(Severity::Warning, ProblemKind::ProjectNetworkOpen, name, message).next_step(next_step))
+}
