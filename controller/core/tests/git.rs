@@ -189,7 +189,9 @@ fn a_preview_is_for_the_members_of_its_project_and_can_wake_within_the_quota() {
     );
     open(&mut world, 1, true).unwrap();
     world.apply(CreateProject { project: project.clone(), copy: None }).unwrap();
-    world.apply(AddToProject { project: project.clone(), app: name("shop"), create: false, env: [].into() }).unwrap();
+    world
+        .apply(AddToProject { project: project.clone(), app: name("shop"), create: false, env: [].into(), keep: false })
+        .unwrap();
     assert!(world.state.apps_for_members().eq([&preview]) && world.state.apps_in(&project).count() == 2);
 
     world.apply(SetQuota { project, quota: Quota { servos: Some(2), ..Quota::default() } }).unwrap();

@@ -437,8 +437,14 @@ fn commands() -> Vec<Command> {
             quota: Quota { apps: Some(1), servos: Some(2), memory: Some(MemoryBytes(3)) },
         }
         .into(),
-        AddToProject { project: name("team"), app: name("web"), create: true, env: [("A".into(), "b".into())].into() }
-            .into(),
+        AddToProject {
+            project: name("team"),
+            app: name("web"),
+            create: true,
+            env: [("A".into(), "b".into())].into(),
+            keep: false,
+        }
+        .into(),
         SetJob { app: name("web"), name: "tidy".into(), job: Some(nightly()) }.into(),
         IfUnchanged { revision: Digest::of(b"null") }.into(),
         TakeOverBackups {}.into(),

@@ -49,7 +49,7 @@ fn service_source(app: &AppName) -> StepCommand {
 }
 
 fn add_to_project(app: &str) -> AddToProject {
-    AddToProject { project: name("shop"), app: name(app), create: true, env: [].into() }
+    AddToProject { project: name("shop"), app: name(app), create: true, env: [].into(), keep: false }
 }
 
 fn set(app: &AppName, variable: &str) -> StepCommand {

@@ -10,7 +10,7 @@ use crate::accounts::{self, email, name};
 use crate::common::{World, refused};
 
 fn add(app: &str) -> AddToProject {
-    AddToProject { project: name("team"), app: name(app), create: true, env: [].into() }
+    AddToProject { project: name("team"), app: name(app), create: true, env: [].into(), keep: false }
 }
 
 /// `one` and `two` run in the project `team`.

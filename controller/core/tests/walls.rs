@@ -24,7 +24,7 @@ fn world() -> World {
 }
 
 fn moving(app: &str, project: &str) -> AddToProject {
-    AddToProject { project: name(project), app: name(app), create: false, env: [].into() }
+    AddToProject { project: name(project), app: name(app), create: false, env: [].into(), keep: false }
 }
 
 fn create(world: &mut World, app: &str, project: &str) -> Outcome {
@@ -170,4 +170,33 @@ fn a_new_project_is_closed_and_a_released_one_stays_open_until_an_admin_closes_i
     world.converge();
     let closed = servo(&world, "old");
     assert!(closed.id != open.id && closed.wall.is_some_and(|wall| wall.allowed == [name("host:5432")].into()));
+}
+
+#[test]
+fn a_move_takes_the_variables_and_links_of_a_project_along_only_when_told_to() {
+    let mut world = running();
+    let site = name::<AppName>("site");
+    create(&mut world, "api", "ours").unwrap();
+    let value = || [("KEY".to_owned(), Secret::from("secret"))].into();
+    let (variables, copies) =
+        ([("KEY".into(), Some("secret".into()))].into(), [(site.clone(), value()), (name("api"), value())].into());
+    world
+        .apply(ChangeProject { project: name("ours"), variables, grant: [].into(), revoke: [].into(), copies })
+        .unwrap();
+    world.converge();
+    world.apply(ChangeLinks { set: [("api".to_owned(), Link::to(name("api")))].into(), ..link() }).unwrap();
+
+    let steps = "pontoon env unset KEY --app site\n  pontoon link remove api --app site";
+    refused(world.apply(moving("site", "theirs")), Conflict, steps);
+    refused(world.apply(moving("api", "theirs")), Conflict, "pontoon link remove api --app site");
+    world.apply(StageEnv { app: site.clone(), set: [].into(), unset: vec!["KEY".into()] }).unwrap();
+    refused(world.apply(moving("site", "theirs")), Conflict, steps);
+    world.apply(ChangeEnv { app: site.clone(), set: [].into(), unset: vec!["KEY".into()] }).unwrap();
+    world.converge();
+    world.apply(AddToProject { keep: true, ..moving("api", "theirs") }).unwrap();
+    world.apply(moving("site", "theirs")).unwrap();
+    world.converge();
+
+    world.apply(Rollback { app: site.clone(), to: Some(ReleaseNumber(2)) }).unwrap();
+    assert!(world.state.releases(&site).all(|release| release.env.is_empty()));
 }

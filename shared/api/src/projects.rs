@@ -206,6 +206,15 @@ pub struct NamedProject {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+pub struct MoveApp {
+    pub project: ProjectName,
+    /// Takes the shared variables and links of its project along. Without it, an app that has any is refused, except one of `default`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub struct ProjectNetwork {
     pub allowed: BTreeSet<Destination>,
 }
@@ -215,8 +224,10 @@ pub struct ProjectChanged {
     #[serde(flatten)]
     pub changed: crate::changed::Changed,
     /// The apps that restart because of it.
+    #[serde(default)]
     pub restarted: BTreeMap<AppName, DeploymentId>,
     /// The apps that keep values of their own, with the names of these variables.
+    #[serde(default)]
     pub overridden: BTreeMap<AppName, Vec<String>>,
 }
 

@@ -25,13 +25,16 @@ pub enum Verb {
         #[arg(long)]
         project: Option<pontoon_model::ProjectName>,
     },
-    /// Move an app or a database into another project
+    /// Move an app, a database, or the data of a removed one into another project
     Move {
         #[command(flatten)]
         which: Which,
         /// Project that gets it
         #[arg(long, value_name = "PROJECT")]
         to: pontoon_model::ProjectName,
+        /// Take the shared variables and the links of its present project along
+        #[arg(long)]
+        keep: bool,
     },
     /// List the apps
     List,
@@ -92,11 +95,15 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     let client = &session.client;
     match verb {
         Verb::Label(args) => label::run(session, args).await?,
-        Verb::Move { which, to } => {
+        Verb::Move { which, to, keep } => {
             let name = which.name()?;
-            let done =
-                format!("{name} is in the project {to}; that project's variables take effect with its next release");
-            session.change(call::move_app(&name, &pontoon_api::projects::NamedProject { project: to }), done).await?;
+            let body = pontoon_api::projects::MoveApp { project: to.clone(), keep };
+            let changed = client.send(call::move_app(&name, &body)).await?;
+            let failed = format!("{name} is in {to}, but keeps its former network until `pontoon restart` succeeds");
+            crate::wait::restarts(client, &changed, &failed).await?;
+            output::print(session.format, &changed, |_| {
+                format!("{name} is in the project {to}; that project's variables take effect with its next release")
+            })?;
         }
         Verb::Create { name, project } => {
             let app = client.send(call::create_app(&CreateApp { name: name.clone(), project })).await?;

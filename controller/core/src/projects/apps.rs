@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use pontoon_model::{App, AppName, ProjectName, Secret};
 
 use super::commands::{AddToProject, ChangeProject, CreateProject, ProjectCopy};
-use crate::apps::commands::CreateApp;
 use crate::apps::lifecycle::check_env_name;
 use crate::outcome::Rejected;
 use crate::state::State;
@@ -61,7 +60,7 @@ impl State {
     }
 
     pub(crate) fn add_to_project(&mut self, command: &AddToProject) -> Result<(), Rejected> {
-        let AddToProject { project, app: name, create, env } = command;
+        let AddToProject { project, app: name, create, env, keep } = command;
         self.check_project_exists(project)?;
         let before = self.usage_of(project);
         if *create {
@@ -82,7 +81,11 @@ impl State {
             Some(&row.name) == standby.as_ref() || row.preview_of.as_ref().is_some_and(|of| of.app == *name)
         };
         let moved = self.apps().filter(|row| row.project != stored && (row.name == *name || follows(row)));
-        for row in moved.cloned().collect::<Vec<_>>() {
+        let moved = Vec::from_iter(moved.cloned());
+        if !moved.is_empty() && self.feature_level() >= crate::level::WALLS {
+            self.prepare_move(&app, &moved, project, *keep)?;
+        }
+        for row in Vec::from_iter(moved.iter().filter_map(|row| self.app(&row.name)).cloned()) {
             // What it has got from its former project becomes its own.
             self.put_app(App { project: stored.clone(), shared_env: [].into(), ..App::clone(&row) });
         }

@@ -110,6 +110,9 @@ pub struct AddToProject {
     pub create: bool,
     /// The project's shared variables, sealed for the app. They take effect with its next release.
     pub env: BTreeMap<String, Secret>,
+    /// It may take the shared variables of its former project along, and links between it and other projects may stay.
+    #[since(6)]
+    pub keep: bool,
 }
 
 /// Closes the network of a project, if it is open, and replaces what it may reach.

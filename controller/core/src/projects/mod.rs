@@ -4,6 +4,7 @@ mod apps;
 pub(crate) mod commands;
 mod deploys;
 mod left_data;
+mod moves;
 mod network;
 pub(crate) mod plan;
 mod settings;

@@ -4,20 +4,21 @@ use std::collections::BTreeMap;
 
 use axum::extract::State as Context;
 use pontoon_api::Changed;
-use pontoon_api::projects::{NamedProject, ProjectChanged};
+use pontoon_api::projects::{MoveApp, ProjectChanged};
 use pontoon_core::command::{AddToProject, CreateApp};
 use pontoon_core::state::host_names::default_host_of;
 use pontoon_core::{State, level};
 use pontoon_model::accounts::Role;
-use pontoon_model::{AppName, ProjectName, Secret, SecretPlace};
+use pontoon_model::{AppName, ProjectName, Scope, Secret, SecretPlace};
 
 use super::env;
+use crate::accounts::departure;
+use crate::rest::Cluster;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::state_at;
 use crate::rest::extract::{Json, Key, Path};
-use crate::rest::{Api, Cluster};
 
 /// The project for a new app, if the caller may create one there. `None` is `default`.
 pub(crate) fn project_for(caller: &Caller, wanted: Option<ProjectName>) -> ApiResult<Option<ProjectName>> {
@@ -67,26 +68,63 @@ pub(crate) async fn create(
     let command = |state: &State| {
         check_name(state, caller, app)?;
         let env = shared_variables(cluster, state, &project, app)?;
-        Ok(AddToProject { project: project.clone(), app: app.clone(), create: true, env })
+        Ok(AddToProject { project: project.clone(), app: app.clone(), create: true, env, keep: false })
     };
     Ok(cluster.propose_sealed(key, command).await?.1)
 }
 
 pub(crate) async fn move_app(
-    Context(api): Context<Api>,
+    Context(cluster): Context<Cluster>,
+    caller: Caller,
     key: Key,
     Path(app): Path<AppName>,
-    Json(NamedProject { project }): Json<NamedProject>,
-) -> ApiResult<Applied<Changed>> {
+    Json(MoveApp { project, keep }): Json<MoveApp>,
+) -> ApiResult<Applied<ProjectChanged>> {
     let command = |state: &State| {
-        Ok(AddToProject {
-            project: project.clone(),
-            app: app.clone(),
-            create: false,
-            env: shared_variables(&api.cluster, state, &project, &app)?,
-        })
+        let env = shared_variables(&cluster, state, &project, &app)?;
+        // Below that level, everything is kept.
+        let keep = keep && state.feature_level() >= level::WALLS;
+        Ok(AddToProject { project: project.clone(), app: app.clone(), create: false, env, keep })
     };
-    Ok(api.cluster.propose_sealed(key, command).await?.into())
+    let before = cluster.newest_state().await?;
+    let mut applied: Applied<Changed> = cluster.propose_sealed(key, command).await?.into();
+    let after = state_at(&cluster.feed, applied.index).await?;
+    applied.body.notes = [taken_along(&before, &after, &app), departure::notes(&caller, &before, &after)].concat();
+    with_restarts(&cluster, &before, &project, applied).await
+}
+
+/// What still ties a moved app to other projects, and what has changed for it.
+fn taken_along(before: &State, after: &State, name: &AppName) -> Vec<String> {
+    let Some((old, new)) = before.app(name).zip(after.app(name)).filter(|(old, new)| old.project != new.project) else {
+        return Vec::new();
+    };
+    let (from, to, mut notes) = (old.project_name(), new.project_name(), Vec::new());
+    if !old.shared_env.is_empty() {
+        notes.push(format!(
+            "{name} keeps the values that {from} has for {}",
+            pontoon_source::listed(&Vec::from_iter(&old.shared_env))
+        ));
+    }
+    let links = after
+        .links_of(name)
+        .map(|(_, link)| (name, &link.app))
+        .chain(after.links_to(name).map(|(user, ..)| (user, name)));
+    let across = links.filter(|(user, target)| after.are_apart(user, target));
+    notes.extend(
+        across.map(|(user, target)| format!("{user} keeps its link to {target}, which is now in another project")),
+    );
+    let is_for_app = |scope: &Scope| scope.app() == Some(name);
+    let tokens = after.api_tokens().filter(|token| token.owner.is_none() && token.scopes.iter().any(is_for_app));
+    notes.extend(tokens.map(|token| format!("the token {} ({}) still deploys {name}", token.id, token.name)));
+    if before.wall_of(name).is_none() && after.wall_of(name).is_some() {
+        notes.push(format!(
+            "{name} no longer reaches its host and private networks; `pontoon project network {to} --allow …` lets it"
+        ));
+    }
+    if old.project.is_some() && old.live.is_some() {
+        notes.push(format!("the members of {to} can read its own variables, its data, its logs and its builds"));
+    }
+    notes
 }
 
 /// The answer to a change that may have restarted apps of a project.

@@ -243,9 +243,9 @@ generate::endpoints! {
         /// restart.
         SetProjectNetwork: PUT "/v1/projects/{project}/network", Admin,
             set_project_network(project: &ProjectName), body projects::ProjectNetwork => projects::ProjectChanged;
-        /// Moves an app or a database into another project.
+        /// Moves an app, a database, or the data of a destroyed one into another project. It restarts if that changes its network.
         MoveApp: PUT "/v1/apps/{app}/project", Admin,
-            move_app(app: &AppName), body projects::NamedProject => Changed;
+            move_app(app: &AppName), body projects::MoveApp => projects::ProjectChanged;
         /// The members of a project.
         ListMembers: GET "/v1/projects/{project}/members", Member,
             list_members(project: &ProjectName) => List<projects::ProjectMember>;

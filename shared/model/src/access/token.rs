@@ -21,6 +21,16 @@ pub enum Scope {
     Deploy(AppName),
 }
 
+impl Scope {
+    /// The one app that it is for.
+    pub fn app(&self) -> Option<&AppName> {
+        match self {
+            Self::Deploy(app) => Some(app),
+            Self::Admin | Self::Read => None,
+        }
+    }
+}
+
 impl fmt::Display for Scope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

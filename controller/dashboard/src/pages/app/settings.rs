@@ -1,7 +1,7 @@
 //! An app's labels, limits and project, and destroying it.
 
 use pontoon_api::ChangeLabels;
-use pontoon_api::projects::NamedProject;
+use pontoon_api::projects::MoveApp;
 use pontoon_model::labels::Labels;
 use pontoon_model::{AppLimits, VolumeAction};
 
@@ -32,7 +32,9 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         projects.into_iter().map(|one| one.name).chain([pontoon_model::ProjectName::of_other_apps()]),
     );
     let project = Field::one_of("project", "Project", names).value(super::project_of(&row));
-    let project = Form::new(Endpoint::MoveApp, format!("/apps/{app}/project"), "Move").subject(&app).fields([project]);
+    let keep = Field::switch("keep", "Take the variables and links of its present project along", false);
+    let project =
+        Form::new(Endpoint::MoveApp, format!("/apps/{app}/project"), "Move").subject(&app).fields([project, keep]);
     let service = services.iter().find(|service| service.name == app);
     let backup = service
         .filter(|service| service.standby_of.is_none())
@@ -92,9 +94,10 @@ async fn set_limits(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
     done(Tab::Settings.of(&app), "Saved the limits")
 }
 
-async fn set_project(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
-    let changed = form.send(call::move_app(&app, &NamedProject { project: form.get("project")? })).await?;
-    watch(changed, &app, Tab::Settings.of(&app), "Moved the app")
+async fn set_project(form: Submitted, Path(app): Path<AppName>) -> Answer<Response> {
+    let body = MoveApp { project: form.get("project")?, keep: form.is_on("keep") };
+    let changed = form.send(call::move_app(&app, &body)).await?;
+    crate::pages::projects::settings::restarts(&body.project, "Moved the app", &changed, &Tab::Settings.of(&app))
 }
 
 async fn destroy(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {

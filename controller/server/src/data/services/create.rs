@@ -124,7 +124,7 @@ pub(crate) async fn commands(
         None => command::CreateApp { name }.into(),
         Some(project) => {
             membership::check_name(state, caller, &name)?;
-            command::AddToProject { project, app: name, create: true, env: BTreeMap::new() }.into()
+            command::AddToProject { project, app: name, create: true, env: BTreeMap::new(), keep: false }.into()
         }
     };
     set_up(builder, state, vec![create], body, parts).await
