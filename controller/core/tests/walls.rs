@@ -200,3 +200,72 @@ fn a_move_takes_the_variables_and_links_of_a_project_along_only_when_told_to() {
     world.apply(Rollback { app: site.clone(), to: Some(ReleaseNumber(2)) }).unwrap();
     assert!(world.state.releases(&site).all(|release| release.env.is_empty()));
 }
+
+fn limit_memory(world: &mut World, mib: u64) {
+    let quota = Quota { memory: Some(MemoryBytes::mib(mib)), ..Quota::default() };
+    world.apply(SetQuota { project: name("ours"), quota }).unwrap();
+}
+
+fn scale(world: &mut World, process: &str, count: Option<u32>, mib: Option<u64>) -> Outcome {
+    let memory = mib.map(MemoryBytes::mib);
+    world.apply(SetScale {
+        app: name("site"),
+        process: name(process),
+        anywhere: count,
+        in_site: None,
+        memory,
+        cpu: None,
+    })
+}
+
+#[test]
+fn a_memory_quota_gives_every_servo_a_limit() {
+    let mut world = running();
+    let container = ContainerSettings { has_no_memory_limit: true, ..Default::default() };
+    world
+        .build_with(&name("site"), HealthCheck::default(), ReleaseSettings { container, ..Default::default() })
+        .unwrap();
+    let servo = |world: &mut World| {
+        world.converge();
+        let servos = crate::common::assignment(&world.state, &name("a")).servos;
+        servos.into_iter().find(|spec| spec.app.as_str() == "site").unwrap()
+    };
+    let free = servo(&mut world);
+    assert!(free.container.has_no_memory_limit);
+    limit_memory(&mut world, 512);
+    let bound = servo(&mut world);
+    assert!(!bound.container.has_no_memory_limit && bound.id != free.id);
+}
+
+#[test]
+fn a_quota_counts_previews_hooks_one_offs_and_what_a_failure_restores() {
+    let (mut world, site) = (running(), name::<AppName>("site"));
+    world.build_of(&site, &["web", "worker"]).unwrap();
+    world.converge();
+    limit_memory(&mut world, 1024);
+    let mut attempt = |part: &str, steps: &dyn Fn(&mut World) -> Outcome| {
+        let before = world.state.clone();
+        refused(steps(&mut world), Conflict, part);
+        world.restart_from(before);
+    };
+    attempt("may have 1G", &|world| {
+        world.build_preview(&site, PreviewPlan { processes: [(name("worker"), 9)].into(), ..Default::default() })
+    });
+    attempt("may have 1G", &|world| {
+        let beside =
+            |count| SetSideRelease { app: name("site"), release: ReleaseNumber(1), share: 0, count: Some(count) };
+        world.apply(beside(1)).unwrap();
+        world.apply(beside(9))
+    });
+    attempt("would have 4G", &|world| scale(world, "worker", Some(0), Some(4096)));
+    attempt("may have 1G", &|world| {
+        scale(world, "web", None, Some(64)).unwrap();
+        scale(world, "web", Some(16), None)
+    });
+    attempt("may have 1G", &|world| {
+        scale(world, "web", Some(0), Some(768)).unwrap();
+        world.converge();
+        world.apply(RunOneOff { app: name("site"), command: "sleep 9999".into() }).unwrap();
+        scale(world, "worker", Some(2), None)
+    });
+}

@@ -85,9 +85,13 @@ impl State {
 
     fn apply_command(&mut self, command: &Command) -> Outcome {
         let before = may_change_visitors(command).then(|| self.dashboard_entry());
-        let outcome = match changes_settings_of(command) {
-            Some(app) => self.with_undo(app, |state| state.dispatch(command)),
-            None => self.dispatch(command),
+        let change = |state: &mut Self| match changes_settings_of(command) {
+            Some(app) => state.with_undo(app, |state| state.dispatch(command)),
+            None => state.dispatch(command),
+        };
+        let outcome = match may_grow(command).filter(|_| self.header.feature_level >= level::WALLS) {
+            Some(app) => self.within_quota_of(app, change),
+            None => change(self),
         };
         if before.is_some_and(|before| before != self.dashboard_entry()) {
             self.change_edge(|_| ());
@@ -156,7 +160,7 @@ impl State {
             Command::SignIn(command) => self.as_a_whole(|state| state.begin_session(command)),
             Command::ChangeSignIn(command) => self.as_a_whole(|state| state.change_sign_in(&command.change)),
             Command::CreateProject(command) => self.as_a_whole(|state| state.create_project(command)),
-            Command::SetQuota(command) => self.set_quota(command),
+            Command::SetQuota(command) => self.as_a_whole(|state| state.set_quota(command)),
             Command::SetProjectNetwork(command) => self.set_project_network(command),
             Command::AddToProject(command) => self.as_a_whole(|state| state.add_to_project(command)),
             Command::StartOperation(command) => self.start_operation(command),
@@ -283,6 +287,22 @@ fn changes_settings_of(command: &Command) -> Option<&AppName> {
         Command::PromoteRelease(command) => &command.app,
         Command::Rollback(command) => &command.app,
         Command::AdvanceVolumeTask(command) => &command.app,
+        _ => return None,
+    })
+}
+
+/// The app that may run more after a command. Scaling and projects check their quotas themselves.
+fn may_grow(command: &Command) -> Option<&AppName> {
+    Some(match command {
+        Command::BuildSource(command) => &command.app,
+        Command::StartBuild(command) => &command.app,
+        Command::StartSideBuild(command) => &command.app,
+        Command::SetSideRelease(command) => &command.app,
+        Command::PromoteRelease(command) => &command.app,
+        Command::Rollback(command) => &command.app,
+        Command::RollbackFiles(command) => &command.app,
+        Command::RunOneOff(command) => &command.app,
+        Command::RunInRelease(command) => &command.app,
         _ => return None,
     })
 }

@@ -142,6 +142,7 @@ impl State {
         app.scale.insert(command.process.clone(), scale);
         if grows {
             self.check_limits(&app, 0)?;
+            self.check_size(&app.name, app.scale_of(&command.process).size.memory)?;
         }
         let live = app.live;
         self.put_app(app);

@@ -2,8 +2,11 @@
 
 use std::iter::Sum;
 
-use pontoon_model::{App, AppName, MemoryBytes, ProcessName, ProjectName, Quota, Scale};
+use pontoon_model::{
+    App, AppLimits, AppName, Count, MemoryBytes, ProcessName, ProjectName, Quota, Scale, SideRelease, SideReleaseOrigin,
+};
 
+use crate::level::WALLS;
 use crate::outcome::{Outcome, Rejected};
 use crate::state::State;
 
@@ -50,25 +53,72 @@ impl State {
             let after = others.chain([app]).map(|app| self.reserved_by(app)).chain([more]).sum();
             self.check_quota(project, self.usage_of(project), after)?;
         }
-        let Some(limits) = self.edge.access_of(&app.name).0.limits else { return Ok(()) };
         let scaled = app.scale.values().map(|scale| Usage::of(scale.count.total(), scale));
-        let usage: Usage = scaled.chain([more, self.extra_servos(app)]).sum();
-        let excess = usage.excess(Usage::default(), Quota { apps: None, servos: limits.servos, memory: limits.memory });
-        excess.map_or(Ok(()), |excess| {
+        self.check_app_limits(&app.name, Usage::default(), scaled.chain([more, self.extra_servos(app)]).sum())
+    }
+
+    fn check_app_limits(&self, app: &AppName, before: Usage, after: Usage) -> Result<(), Rejected> {
+        let Some(AppLimits { servos, memory }) = self.edge.access_of(app).0.limits else { return Ok(()) };
+        after.excess(before, Quota { servos, memory, ..Quota::default() }).map_or(Ok(()), |excess| {
             Err(Rejected::conflict(format!(
-                "{} would have {excess}; an admin can change that with `pontoon app limit`",
-                app.name
+                "{app} would have {excess}; an admin can change that with `pontoon app limit`"
             )))
         })
     }
 
+    /// The lower one of the app's own limit and its project's.
+    pub fn memory_quota_of(&self, app: &AppName) -> Option<MemoryBytes> {
+        let of_project = self.app(app).and_then(|row| self.project(row.project.as_ref()?)?.quota.memory);
+        of_project.into_iter().chain(self.edge.access_of(app).0.limits.and_then(|limits| limits.memory)).min()
+    }
+
+    /// A release command runs with the size of a process type that may have no servos, and then counts as nothing.
+    pub(crate) fn check_size(&self, app: &AppName, memory: MemoryBytes) -> Result<(), Rejected> {
+        match self.memory_quota_of(app).filter(|most| memory > *most && self.feature_level() >= WALLS) {
+            None => Ok(()),
+            Some(most) => Err(Rejected::conflict(format!(
+                "a servo of {app} would have {memory} of memory, and may have {most} by its quota; ask a cluster admin"
+            ))),
+        }
+    }
+
     /// Side releases and one-offs.
     fn extra_servos(&self, app: &App) -> Usage {
-        let web = app.scale_of(&ProcessName::web());
-        let beside = self.edge.beside_of(&app.name).iter().map(|beside| beside.wanted(web.count.total())).sum::<u32>();
-        let one_offs =
-            self.servos_of(&app.name).filter(|servo| servo.one_off.is_some() && servo.desired.is_run()).count();
-        Usage::of(beside + one_offs as u32, &web)
+        let (web, beside) = (app.scale_of(&ProcessName::web()), self.edge.beside_of(&app.name));
+        let of_web = Usage::of(beside.iter().map(|beside| beside.wanted(web.count.total())).sum(), &web);
+        let one_offs = self.servos_of(&app.name).filter(|servo| servo.one_off.is_some() && servo.desired.is_run());
+        if self.feature_level() < WALLS {
+            return [of_web, Usage::of(one_offs.count() as u32, &web)].into_iter().sum();
+        }
+        let one_offs = one_offs.map(|servo| Usage { apps: 0, servos: 1, memory_bytes: servo.size.memory.0 });
+        let plan = |beside: &SideRelease| match beside.what {
+            SideReleaseOrigin::Build(id) => self.build(id)?.settings.preview.as_ref(),
+            SideReleaseOrigin::Release { .. } => self.release(&app.name, beside.release()?)?.settings.preview.as_ref(),
+        };
+        let processes = beside.iter().filter_map(plan).flat_map(|plan| &plan.processes);
+        let processes = processes.map(|(process, count)| Usage::of(*count, &app.scale_of(process)));
+        one_offs.chain(processes).chain([of_web]).sum()
+    }
+
+    /// Adds to the scale what the app has if its builds and its deployment go live, or if that fails.
+    fn add_what_may_come(&self, app: &mut App) {
+        let builds =
+            self.unsettled.builds.iter().filter_map(|id| self.build(*id)).filter(|build| build.app == app.name);
+        let next = app.deployment.and_then(|id| self.release(&app.name, self.deployment(id)?.release));
+        let processes = builds.map(|build| &build.processes).chain(next.map(|release| &release.processes));
+        for process in Vec::from_iter(processes.flat_map(|all| all.keys())) {
+            app.scale.entry(process.clone()).or_insert_with_key(Scale::default_of);
+        }
+        let deployments = [app.deployment, app.live.map(|live| live.deployment)];
+        for undo in deployments.into_iter().flatten().filter_map(|id| self.undo.get(&id)).map(|row| &row.undo) {
+            for (process, scale) in &mut app.scale {
+                let Scale { count, size } = Scale::default_of(process);
+                let earlier = undo.sizes.get(process).map(|earlier| earlier.unwrap_or(size).memory);
+                scale.size.memory = scale.size.memory.max(earlier.unwrap_or_default());
+                let earlier = undo.counts.get(process).map(|earlier| earlier.as_ref().unwrap_or(&count).total());
+                scale.count = Count::anywhere(scale.count.total().max(earlier.unwrap_or_default()));
+            }
+        }
     }
 
     /// With what its builds and its project's deploy are about to start. An empty app counts as one servo, so that its first deploy fits.
@@ -90,9 +140,12 @@ impl State {
         for process in unscaled {
             app.scale.entry(process).or_insert_with_key(Scale::default_of);
         }
+        if self.feature_level() >= WALLS {
+            self.add_what_may_come(&mut app);
+        }
         let copies =
             if self.replication_of(&app.name).is_some() { pontoon_model::ReplicationRow::REPLICAS as u32 } else { 1 };
-        let scaled = app.scale.values().map(|scale| Usage::of(scale.count.total() * copies, scale));
+        let scaled = app.scale.values().map(|scale| Usage::of(scale.count.total().saturating_mul(copies), scale));
         Usage { apps: 1, ..scaled.chain([self.extra_servos(&app)]).sum() }
     }
 
@@ -110,12 +163,22 @@ impl State {
         })
     }
 
-    /// Keeps a change of an app only if its project stays within the quota.
-    pub(crate) fn within_quota_of(&mut self, app: &AppName, change: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
-        let Some(project) = self.app(app).and_then(|app| app.project.clone()) else { return change(self) };
+    /// Keeps a change of an app only if the app and its project stay within their quotas.
+    pub(crate) fn within_quota_of(&mut self, name: &AppName, change: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
+        let project = self.app(name).and_then(|app| self.project(app.project.as_ref()?));
+        let project = project.filter(|project| project.quota != Quota::default()).map(|project| project.name.clone());
+        let has_limits = self.feature_level() >= WALLS && self.edge.access_of(name).0.limits.is_some();
+        if project.is_none() && !has_limits {
+            return change(self);
+        }
         let mut trial = self.clone();
         let reply = change(&mut trial)?;
-        self.check_quota(&project, self.usage_of(&project), trial.usage_of(&project))?;
+        if let Some(project) = project {
+            self.check_quota(&project, self.usage_of(&project), trial.usage_of(&project))?;
+        }
+        if let Some((before, after)) = self.app(name).zip(trial.app(name)).filter(|_| has_limits) {
+            self.check_app_limits(name, self.reserved_by(before), trial.reserved_by(after))?;
+        }
         self.adopt(trial);
         Ok(reply)
     }

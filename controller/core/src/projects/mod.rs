@@ -7,4 +7,5 @@ mod left_data;
 mod moves;
 mod network;
 pub(crate) mod plan;
+mod quota;
 mod settings;

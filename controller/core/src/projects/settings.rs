@@ -19,13 +19,6 @@ const MOST_PRIVILEGES: usize = 200;
 const MOST_SOURCES: usize = 20;
 
 impl State {
-    pub(crate) fn set_quota(&mut self, SetQuota { project, quota }: &SetQuota) -> Outcome {
-        self.check_project_exists(project)?;
-        self.ensure_project(project)?;
-        self.change_project(project, |project| project.quota = *quota);
-        Ok(Reply::Done)
-    }
-
     /// Runs a command of many steps, and keeps its changes only if it succeeds.
     pub(crate) fn as_a_whole(&mut self, command: impl FnOnce(&mut Self) -> Result<(), Rejected>) -> Outcome {
         let mut trial = self.clone();

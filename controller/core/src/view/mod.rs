@@ -183,6 +183,7 @@ fn servo_spec<E>(
     if let Some(orders) = spec.member.as_ref().filter(|orders| !orders.standalone) {
         spec.env.insert(ReplicationRow::MEMBER_VARIABLE.to_owned(), orders.member.to_string());
     }
+    spec.container.has_no_memory_limit &= state.memory_quota_of(&servo.app).is_none();
     add_volumes(state, release, servo, &mut spec);
     if host.facts.privileged {
         internal_names::add_names(state, release, &mut spec);

@@ -67,6 +67,7 @@ pub(super) async fn run(api: &Api, caller: &Caller, wanted: Wanted, dry_run: boo
     let state = api.cluster.state_to_seal_by().await?;
     let plan = Plan::new(&api.cluster, &state, &wanted, &sources)?;
     let mut body = describe(&state, &wanted, &plan);
+    body.notes.extend(plan::notes_of_walls(&state, &wanted, &sources));
     if body.is_update {
         let unkept = crate::apps::unkept::unkept_files(api, &state).await;
         let replaced = body.services.iter().filter(|service| !service.changes.is_empty());

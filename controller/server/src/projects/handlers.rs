@@ -119,8 +119,10 @@ pub(crate) async fn set_quota(
     key: Key,
     Path(project): Path<ProjectName>,
     Json(quota): Json<model::Quota>,
-) -> ApiResult<Applied<Changed>> {
-    cluster.change(key, command::SetQuota { project, quota }).await
+) -> ApiResult<Applied<ProjectChanged>> {
+    let before = cluster.newest_state().await?;
+    let applied = cluster.change(key, command::SetQuota { project: project.clone(), quota }).await?;
+    crate::apps::membership::with_restarts(&cluster, &before, &project, applied).await
 }
 
 pub(crate) async fn env(

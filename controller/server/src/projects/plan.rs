@@ -208,6 +208,29 @@ pub(super) fn missing_grants(state: &State, project: &Project) -> Vec<String> {
     project.services.iter().filter_map(command).collect()
 }
 
+/// Where the project's quota or network makes a service work differently than in Docker Compose.
+pub(super) fn notes_of_walls(state: &State, wanted: &Wanted, sources: &[Source]) -> Vec<String> {
+    let (project, mut notes) = (&wanted.project.name, Vec::new());
+    let known = state.project(project);
+    let is_closed = known.map_or(state.feature_level() >= level::WALLS, |known| known.network == Some(BTreeSet::new()));
+    for (service, source) in wanted.project.services.iter().zip(sources) {
+        let (name, container) = (&service.name, &source.detected.settings.container);
+        if container.has_no_memory_limit && known.is_some_and(|known| known.quota.memory.is_some()) {
+            let memory = scale_now(state, service).map_or(Service::MEMORY, |scale| scale.size.memory);
+            notes.push(format!(
+                "{name} is limited to {memory}, as {project} has a memory quota; `mem_limit` gives it more"
+            ));
+        }
+        if is_closed && !container.extra_hosts.is_empty() && !container.host.network {
+            notes.push(format!(
+                "{name} has `extra_hosts`, but reaches neither its host nor private networks; a cluster admin can run `pontoon project \
+                 network {project} --allow host:PORT`"
+            ));
+        }
+    }
+    notes
+}
+
 /// What a deploy leaves as it is, although the file no longer has it.
 pub(super) fn notes(state: &State, wanted: &Wanted) -> Vec<String> {
     let Project { name: project, services, .. } = &wanted.project;

@@ -236,9 +236,9 @@ generate::endpoints! {
         /// Copies a project's members, quota, variables, apps and databases. Without `detach`, it answers once the new databases are ready.
         CloneProject: POST "/v1/projects/{project}/clone", Admin,
             clone_project(project: &ProjectName), body projects::CloneProject => projects::ClonedProject;
-        /// Replaces a project's quota. What already runs keeps running.
+        /// Replaces a project's quota. What already runs keeps running; apps without a memory limit restart with one.
         SetQuota: PUT "/v1/projects/{project}/quota", Admin,
-            set_quota(project: &ProjectName), body pontoon_model::Quota => Changed;
+            set_quota(project: &ProjectName), body pontoon_model::Quota => projects::ProjectChanged;
         /// Replaces what a project may reach besides the internet, its links and the balancers. If it could reach everything, its apps
         /// restart.
         SetProjectNetwork: PUT "/v1/projects/{project}/network", Admin,

@@ -95,7 +95,9 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
                 Quota { apps: apps.or(old.apps), servos: servos.or(old.servos), memory: memory.or(old.memory) }
             };
             if new != old {
-                client.send(call::set_quota(&project, &new)).await?;
+                let changed = client.send(call::set_quota(&project, &new)).await?;
+                let failed = "the quota is set, but these apps have no memory limit until they restart; `pontoon scale --memory` gives them more";
+                crate::wait::restarts(client, &changed, failed).await?;
             }
             Ok(output::print(format, &client.send(call::show_project(&project)).await?, quota)?)
         }

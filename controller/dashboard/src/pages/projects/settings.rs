@@ -64,7 +64,7 @@ pub(super) async fn draw(api: &Api, Project { name, quota, used, services, netwo
     Ok(html! {
         div.columns {
             @if let Some(values) = &values { (card("Variables").about("For its apps and its compose file.").action(editor).show(variables::list(values))) }
-            (card("Quota").action(limits.dialog("Empty: no limit. It does not stop what already runs.")).show(usage))
+            (card("Quota").action(limits.dialog("Empty: no limit. It does not stop what already runs, but apps without a memory limit restart with one.")).show(usage))
         }
         (network_card(name, network.as_ref()))
         (card("Clone or destroy").action(copy.dialog("Copies its members, variables, apps and databases, as for staging.")).action(destroy).show(""))
@@ -144,10 +144,9 @@ async fn change_variables(form: Submitted, Path(project): Path<ProjectName>) -> 
     Ok(Page::new(Section::Projects, &project).result("The variables are saved", content, &page_of(&project)))
 }
 
-async fn set_quota(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Done> {
+async fn set_quota(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Response> {
     let quota = Quota { apps: form.number("apps")?, servos: form.number("servos")?, memory: form.optional("memory")? };
-    form.send(call::set_quota(&project, &quota)).await?;
-    done(page_of(&project), "Saved the quota")
+    restarts(&project, "Saved the quota", &form.send(call::set_quota(&project, &quota)).await?, &page_of(&project))
 }
 
 async fn clone(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Markup> {

@@ -1,0 +1,23 @@
+//! The quota of a project. `apps::limits` counts what it runs.
+
+use super::commands::SetQuota;
+use crate::level::WALLS;
+use crate::{Rejected, State};
+
+impl State {
+    pub(crate) fn set_quota(&mut self, SetQuota { project: name, quota }: &SetQuota) -> Result<(), Rejected> {
+        self.check_project_exists(name)?;
+        self.ensure_project(name)?;
+        if quota.memory.is_some() && self.feature_level() >= WALLS {
+            // Only new containers get the limit.
+            let is_unlimited = |app: &&pontoon_model::AppName| {
+                let live = self.live_release(app).filter(|_| self.memory_quota_of(app).is_none());
+                live.is_some_and(|release| release.settings.container.has_no_memory_limit)
+            };
+            let unlimited = Vec::from_iter(self.apps_in(name).map(|app| &app.name).filter(is_unlimited).cloned());
+            self.restart_all(&Vec::from_iter(&unlimited))?;
+        }
+        self.change_project(name, |project| project.quota = *quota);
+        Ok(())
+    }
+}
