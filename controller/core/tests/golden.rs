@@ -434,7 +434,7 @@ fn commands() -> Vec<Command> {
         .into(),
         SetQuota {
             project: name("team"),
-            quota: Quota { apps: Some(1), servos: Some(2), memory: Some(MemoryBytes(3)) },
+            quota: Quota { apps: Some(1), servos: Some(2), memory: Some(MemoryBytes(3)), disk: None },
         }
         .into(),
         AddToProject {
@@ -462,6 +462,7 @@ fn commands() -> Vec<Command> {
         StartOperation { plan: operation().plan, commands: Some(vec![CreateApp { name: name("db") }.into()]) }.into(),
         AdvanceOperation { operation: OperationId(1), step: 2, advance: Advance::Begin(Vec::new()) }.into(),
         CancelOperation { operation: OperationId(1) }.into(),
+        NoteDiskUse { project: name("team"), used: MemoryBytes(5) }.into(),
         SetProjectNetwork { project: name("team"), allowed: [name("host:80"), name("10.0.0.0/8")].into() }.into(),
     ]
 }

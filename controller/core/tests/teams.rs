@@ -41,7 +41,7 @@ fn a_quota_counts_all_apps_together_and_allows_shrinking() {
     let mut world = world();
     let quota = |apps, servos| SetQuota {
         project: name("team"),
-        quota: Quota { apps: Some(apps), servos: Some(servos), memory: None },
+        quota: Quota { apps: Some(apps), servos: Some(servos), ..Quota::default() },
     };
     world.apply(quota(2, 4)).unwrap();
     refused(world.apply(add("three")), Conflict, "3 apps and databases, and may have 2");

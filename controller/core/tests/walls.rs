@@ -269,3 +269,20 @@ fn a_quota_counts_previews_hooks_one_offs_and_what_a_failure_restores() {
         scale(world, "worker", Some(2), None)
     });
 }
+
+#[test]
+fn a_project_above_its_disk_quota_gets_no_builds_and_imports() {
+    let (mut world, site) = (running(), name::<AppName>("site"));
+    world.build_with_volume(&site).unwrap();
+    world.converge();
+    let quota = Quota { disk: Some(MemoryBytes::mib(100)), ..Quota::default() };
+    world.apply(SetQuota { project: name("ours"), quota }).unwrap();
+    let note = |mib| NoteDiskUse { project: name("ours"), used: MemoryBytes::mib(mib) };
+    world.apply(note(101)).unwrap();
+    let volume = world.state.volumes_of(&site).unwrap().volumes.keys().next().unwrap().clone();
+    refused(world.start_build(&site), Conflict, "uses 101M of disk space, and may use 100M");
+    refused(world.apply(BeginImport { app: site.clone(), volume }), Conflict, "disk space");
+    world.start_build(&name("store")).unwrap();
+    world.apply(note(100)).unwrap();
+    world.start_build(&site).unwrap();
+}

@@ -366,6 +366,7 @@ impl Parts {
         runner.add(crate::operations::Operator { builder: builds::start::Builder::of(api), copier });
         let (downloads, repositories) = (Downloads::new(&self.config.source_networks), self.repositories.clone());
         runner.add(crate::git_sync::GitSync { api: api.clone(), downloads, repositories });
+        runner.add(crate::projects::disk::DiskMeter(api.clone()));
         observability::add_leader_tasks(runner, api);
     }
 

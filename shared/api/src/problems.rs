@@ -64,6 +64,7 @@ pub enum ProblemKind {
     ServosUnreachable,
     PlainBetweenSites,
     ProjectNetworkOpen,
+    ProjectDiskFull,
     AppServosMissing,
     /// The subject is `APP/PROCESS`, for process types other than `web`.
     ProcessServosMissing,

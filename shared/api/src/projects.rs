@@ -196,6 +196,9 @@ pub struct QuotaUse {
     pub servos: u32,
     /// In bytes.
     pub memory: u64,
+    /// In bytes; only measured while there is a quota for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -162,6 +162,7 @@ impl State {
             Command::CreateProject(command) => self.as_a_whole(|state| state.create_project(command)),
             Command::SetQuota(command) => self.as_a_whole(|state| state.set_quota(command)),
             Command::SetProjectNetwork(command) => self.set_project_network(command),
+            Command::NoteDiskUse(command) => self.note_disk_use(command),
             Command::AddToProject(command) => self.as_a_whole(|state| state.add_to_project(command)),
             Command::StartOperation(command) => self.start_operation(command),
             Command::AdvanceOperation(command) => self.advance_operation(command),
@@ -360,6 +361,7 @@ fn needs_deduplication(command: &Command) -> bool {
             | Command::ReportMetric(_)
             | Command::ScaleByRules(_)
             | Command::NoteLogDrain(_)
+            | Command::NoteDiskUse(_)
             | Command::RegisterHost(_)
             | Command::RegisterBalancer(_)
             | Command::RegisterPeer(_)

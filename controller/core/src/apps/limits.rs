@@ -163,6 +163,19 @@ impl State {
         })
     }
 
+    /// Refuses what would store more for an app or a group whose project is over its disk quota.
+    pub(crate) fn check_disk_quota(&self, name: &AppName) -> Result<(), Rejected> {
+        let project = self.owning_project(name).and_then(|project| self.project(&project));
+        let Some((project, (used, most))) = project.zip(project.and_then(|row| row.disk_excess())) else {
+            return Ok(());
+        };
+        Err(Rejected::conflict(format!(
+            "the project {} uses {used} of disk space, and may use {most}; delete files or snapshots (`pontoon volume prune`), or ask a \
+             cluster admin for more",
+            project.name
+        )))
+    }
+
     /// Keeps a change of an app only if the app and its project stay within their quotas.
     pub(crate) fn within_quota_of(&mut self, name: &AppName, change: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
         let project = self.app(name).and_then(|app| self.project(app.project.as_ref()?));

@@ -41,6 +41,7 @@ impl State {
         if let Some(wanted) = command.beside {
             self.check_side_build(&app, wanted, command)?;
         }
+        self.check_disk_quota(&app.name)?;
         if command.processes.is_empty() {
             return Err(Rejected::invalid("the source names no process to start"));
         }

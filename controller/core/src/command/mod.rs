@@ -205,6 +205,7 @@ commands! {
     AdvanceOperation,
     CancelOperation,
     SetProjectNetwork,
+    NoteDiskUse,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

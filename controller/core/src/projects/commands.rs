@@ -122,3 +122,10 @@ pub struct SetProjectNetwork {
     pub project: ProjectName,
     pub allowed: BTreeSet<pontoon_model::Destination>,
 }
+
+#[wire(kind = 277, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteDiskUse {
+    pub project: ProjectName,
+    pub used: pontoon_model::MemoryBytes,
+}

@@ -1,8 +1,9 @@
 //! The quota of a project. `apps::limits` counts what it runs.
 
-use super::commands::SetQuota;
+use super::commands::{NoteDiskUse, SetQuota};
 use crate::level::WALLS;
-use crate::{Rejected, State};
+use crate::outcome::{Outcome, Rejected, Reply};
+use crate::state::State;
 
 impl State {
     pub(crate) fn set_quota(&mut self, SetQuota { project: name, quota }: &SetQuota) -> Result<(), Rejected> {
@@ -17,7 +18,14 @@ impl State {
             let unlimited = Vec::from_iter(self.apps_in(name).map(|app| &app.name).filter(is_unlimited).cloned());
             self.restart_all(&Vec::from_iter(&unlimited))?;
         }
-        self.change_project(name, |project| project.quota = *quota);
+        self.change_project(name, |project| {
+            (project.quota, project.disk_used) = (*quota, project.disk_used.filter(|_| quota.disk.is_some()));
+        });
         Ok(())
+    }
+
+    pub(crate) fn note_disk_use(&mut self, NoteDiskUse { project, used }: &NoteDiskUse) -> Outcome {
+        self.change_project(project, |project| project.disk_used = project.quota.disk.map(|_| *used));
+        Ok(Reply::Done)
     }
 }

@@ -141,6 +141,7 @@ fn servo_spec<E>(
     // A process that does not speak HTTP cannot answer a GET.
     let path = release.health.path.clone().filter(|_| !tcp);
     let health = HealthCheck { path, ..release.health.clone() };
+    let project = state.app(&servo.app).and_then(|app| state.project(app.project.as_ref()?));
     let mut spec = ServoSpec {
         id: servo.id,
         app: servo.app.clone(),
@@ -167,7 +168,7 @@ fn servo_spec<E>(
         stop_signal: release.settings.stop_signals.get(servo.process.as_str()).cloned(),
         replaces: replaced_by(state, servo),
         max_tasks: release.settings.max_tasks,
-        max_disk: release.settings.max_disk,
+        max_disk: release.settings.max_disk.into_iter().chain(project.and_then(|row| row.quota.disk)).min(),
         files,
         volumes: BTreeMap::new(),
         names: Vec::new(),

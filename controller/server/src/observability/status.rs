@@ -89,6 +89,8 @@ fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, repo
         };
         problems.extend(problems::of_cluster(state, reports, &this, now, api.acme_by_dns));
     }
+    let own_projects = state.projects().filter(|project| caller.can_read_project(project));
+    problems.extend(own_projects.filter_map(|project| crate::projects::disk::problem(project)));
     let waiting = api.wait_reasons.by_app(state);
     let facts = AppFacts { apps: &apps, serving: &servos.serving, waiting: &waiting };
     problems.extend(problems::of_apps(state, reports, &facts, now));
@@ -160,6 +162,7 @@ mod tests {
 
     fn servo(id: u64, change: impl FnOnce(&mut Servo)) -> Arc<Servo> {
         let mut servo = Servo {
+            author: None,
             id: ServoId(id),
             app: "shop".parse().unwrap(),
             process: ProcessName::web(),

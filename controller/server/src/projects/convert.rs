@@ -33,7 +33,12 @@ pub(super) fn project(state: &State, row: &Project, waiting: &WaitReasons, calle
         services,
         quota: row.quota,
         network: row.network.clone(),
-        used: api::QuotaUse { apps: used.apps, servos: used.servos, memory: used.memory_bytes },
+        used: api::QuotaUse {
+            apps: used.apps,
+            servos: used.servos,
+            memory: used.memory_bytes,
+            disk: row.disk_used.map(|used| used.0),
+        },
         host: row.group.as_ref().and_then(|group| group.host.clone()),
         has_volumes,
         data_owner,

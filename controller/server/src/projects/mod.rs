@@ -6,6 +6,7 @@ pub(crate) mod clone;
 mod convert;
 mod deploy;
 mod difference;
+pub(crate) mod disk;
 pub(crate) mod handlers;
 pub(crate) mod members;
 pub(crate) mod network;

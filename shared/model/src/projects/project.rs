@@ -37,15 +37,22 @@ pub struct Project {
     /// As in [`crate::Wall::allowed`]. `None` for a project of an earlier level, which reaches all that its hosts do.
     #[since(6)]
     pub network: Option<BTreeSet<crate::Destination>>,
+    /// As the leader has last measured it, if there is a quota for that.
+    #[since(6)]
+    pub disk_used: Option<crate::MemoryBytes>,
 }
 
 /// Limits of all apps and databases of a project together.
+#[wire]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Quota {
     pub apps: Option<u32>,
     pub servos: Option<u32>,
     pub memory: Option<crate::MemoryBytes>,
+    /// Volumes with their copies, snapshots and releases.
+    #[since(6)]
+    pub disk: Option<crate::MemoryBytes>,
 }
 
 impl Project {
@@ -68,6 +75,7 @@ impl Project {
             quota,
             former_apps,
             network: None,
+            disk_used: None,
         }
     }
 
@@ -97,6 +105,11 @@ impl Project {
     /// Whether a grant amounts to root on a host. Its other services can use that through their network and volumes.
     pub fn needs_admin(&self) -> bool {
         self.grants.values().flat_map(|grant| &grant.privileges).any(crate::Privilege::is_root)
+    }
+
+    /// What it uses and may use, if that is too much.
+    pub fn disk_excess(&self) -> Option<(crate::MemoryBytes, crate::MemoryBytes)> {
+        self.disk_used.zip(self.quota.disk).filter(|(used, most)| used > most)
     }
 
     pub fn running_deploy(&self) -> Option<&ProjectDeploy> {

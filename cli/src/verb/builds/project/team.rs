@@ -41,8 +41,11 @@ pub enum Verb {
         /// Maximum total memory of all servos, e.g. 4G
         #[arg(long)]
         memory: Option<MemoryBytes>,
+        /// Maximum disk space of volumes, snapshots and releases, e.g. 50G
+        #[arg(long)]
+        disk: Option<MemoryBytes>,
         /// Remove the quota
-        #[arg(long, conflicts_with_all = ["apps", "servos", "memory"])]
+        #[arg(long, conflicts_with_all = ["apps", "servos", "memory", "disk"])]
         none: bool,
     },
 }
@@ -87,12 +90,17 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             operation::until_done(client, operation::started(cloned.operation)?).await?;
             Ok(output::print(format, &cloned, |cloned| describe(&to, cloned, with_data))?)
         }
-        Verb::Quota { name: Name { project }, apps, servos, memory, none } => {
+        Verb::Quota { name: Name { project }, apps, servos, memory, disk, none } => {
             let old = client.send(call::show_project(&project).linearizable()).await?.quota;
             let new = if none {
                 Quota::default()
             } else {
-                Quota { apps: apps.or(old.apps), servos: servos.or(old.servos), memory: memory.or(old.memory) }
+                Quota {
+                    apps: apps.or(old.apps),
+                    servos: servos.or(old.servos),
+                    memory: memory.or(old.memory),
+                    disk: disk.or(old.disk),
+                }
             };
             if new != old {
                 let changed = client.send(call::set_quota(&project, &new)).await?;
@@ -132,12 +140,16 @@ pub(super) fn quota(Project { quota, used, .. }: &Project) -> String {
     fn part<T: std::fmt::Display>(what: &str, used: T, most: Option<T>) -> String {
         most.map_or(format!("{what} {used} (no limit)"), |most| format!("{what} {used} of {most}"))
     }
-    [
+    let mut parts = vec![
         part("apps", used.apps, quota.apps),
         part("servos", used.servos, quota.servos),
         part("memory", MemoryBytes(used.memory), quota.memory),
-    ]
-    .join(", ")
+    ];
+    parts.extend(quota.disk.map(|most| match used.disk {
+        Some(used) => part("disk", MemoryBytes(used), Some(most)),
+        None => format!("disk up to {most} (being measured)"),
+    }));
+    parts.join(", ")
 }
 
 fn describe(to: &ProjectName, cloned: &ClonedProject, with_data: bool) -> String {

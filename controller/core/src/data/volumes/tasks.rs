@@ -151,6 +151,7 @@ impl State {
 
     pub(crate) fn begin_import(&mut self, BeginImport { app, volume }: &BeginImport) -> Outcome {
         self.check_no_task(app)?;
+        self.check_disk_quota(app)?;
         let host = self.readable_volumes(app)?.host.clone();
         let refusal = if !self.mounts_volume(app, volume) {
             format!("{app} has no volume {volume}; add it to [volumes] in its pontoon.toml, and deploy that first")

@@ -67,6 +67,9 @@ fn remedy(problem: &Problem) -> Markup {
         LogDrainFailing => ui::offer(Endpoint::ListLogDrains, "/log-drains", "Check the drain"),
         WebhookFailing => ui::offer(Endpoint::ListWebhooks, "/alerts", "Check the alert"),
         PoolProviderFailing | PoolCannotProvision => ui::offer(Endpoint::ListPools, "/pools", "Open the pool"),
-        Unknown => of_app(Tab::Overview, "Open the app"),
+        ProjectNetworkOpen | ProjectDiskFull => {
+            ui::offer(Endpoint::ListProjects, format!("/projects/{}", problem.subject), "Open the project")
+        }
+        AuthorGone | Unknown => of_app(Tab::Overview, "Open the app"),
     }
 }

@@ -34,12 +34,14 @@ pub(super) async fn draw(api: &Api, Project { name, quota, used, services, netwo
         Field::number("apps", "Most apps").maybe(quota.apps),
         Field::number("servos", "Most servos").maybe(quota.servos),
         Field::text("memory", "Most memory").example("8G").maybe(quota.memory.map(text::exact_size)),
+        Field::text("disk", "Most disk space").example("50G").maybe(quota.disk.map(text::exact_size)),
     ]);
     let usage = html! {
         dl.facts {
-            (fact("Apps", html! { (used.apps) @if let Some(most) = quota.apps { " of " (most) } }))
-            (fact("Servos", html! { (used.servos) @if let Some(most) = quota.servos { " of " (most) } }))
-            (fact("Memory", html! { (MemoryBytes(used.memory)) @if let Some(most) = quota.memory { " of " (most) } }))
+            (fact("Apps", html! { (used.apps) @if let Some(most) = quota.apps { " of " (most) } @else { " (no limit)" } }))
+            (fact("Servos", html! { (used.servos) @if let Some(most) = quota.servos { " of " (most) } @else { " (no limit)" } }))
+            (fact("Memory", html! { (MemoryBytes(used.memory)) @if let Some(most) = quota.memory { " of " (most) } @else { " (no limit)" } }))
+            @if let Some(most) = quota.disk { (fact("Disk space", html! { (or_dash(used.disk.map(MemoryBytes))) " of " (most) })) }
         }
     };
     let copy = action(Endpoint::CloneProject, name, "clone", "Clone").subject(name);
@@ -145,7 +147,12 @@ async fn change_variables(form: Submitted, Path(project): Path<ProjectName>) -> 
 }
 
 async fn set_quota(form: Submitted, Path(project): Path<ProjectName>) -> Answer<Response> {
-    let quota = Quota { apps: form.number("apps")?, servos: form.number("servos")?, memory: form.optional("memory")? };
+    let quota = Quota {
+        apps: form.number("apps")?,
+        servos: form.number("servos")?,
+        memory: form.optional("memory")?,
+        disk: form.optional("disk")?,
+    };
     restarts(&project, "Saved the quota", &form.send(call::set_quota(&project, &quota)).await?, &page_of(&project))
 }
 
