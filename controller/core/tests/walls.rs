@@ -1,5 +1,6 @@
 //! What belongs to a project stays with it (decision 0050).
 
+use pontoon_core::Op;
 use pontoon_core::RejectedKind::Conflict;
 use pontoon_core::command::*;
 use pontoon_core::view::internal_names;
@@ -15,7 +16,12 @@ fn world() -> World {
     let mut world = accounts::world();
     world.apply(RaiseFeatureLevel { to: 6 }).unwrap();
     let incarnation = world.state.host(&name("a")).unwrap().incarnation;
-    let facts = HostFacts { privileged: true, instance: Some(Digest([1; 32])), ..HostFacts::default() };
+    let facts = HostFacts {
+        architecture: Some(name("amd64")),
+        privileged: true,
+        instance: Some(Digest([1; 32])),
+        ..HostFacts::default()
+    };
     world.apply(DescribeHost { host: name("a"), incarnation, facts }).unwrap();
     for project in ["ours", "theirs"] {
         world.apply(CreateProject { project: name(project), copy: None }).unwrap();
@@ -285,4 +291,23 @@ fn a_project_above_its_disk_quota_gets_no_builds_and_imports() {
     world.start_build(&name("store")).unwrap();
     world.apply(note(100)).unwrap();
     world.start_build(&site).unwrap();
+}
+
+#[test]
+fn a_push_does_not_wait_behind_the_new_apps_of_any_project() {
+    let mut world = running();
+    world.host("b", "east", MemoryBytes::mib(16_384));
+    for (number, project) in (0..3).flat_map(|number| [(number, "ours"), (number, "theirs")]) {
+        let app = format!("{project}-{number}");
+        create(&mut world, &app, project).unwrap();
+        world.start_build(&name(&app)).unwrap();
+    }
+    world.start_build(&name("site")).unwrap();
+    let placed = |op: &Op| match op {
+        Op::PlaceBuild { build, .. } => Some(*build),
+        _ => None,
+    };
+    let order = Vec::from_iter(world.plan().ops.iter().filter_map(placed));
+    let apps = Vec::from_iter(order.iter().map(|id| world.state.build(*id).unwrap().app.as_str()));
+    assert!(apps.len() >= 2 && apps[..2].contains(&"site") && apps[..2].contains(&"theirs-0"), "{apps:?}");
 }

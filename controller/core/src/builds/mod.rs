@@ -7,3 +7,4 @@ pub(crate) mod plan;
 mod promote;
 mod side_builds;
 pub mod storage;
+mod turns;

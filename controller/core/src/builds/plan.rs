@@ -1,12 +1,12 @@
 //! Step 2: place builds on hosts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_model::{
-    AppName, Build, BuildState, HostName, HostState, ProcessName, Release, ReleaseNumber, ReleaseReason,
-    SideReleaseOrigin, Timestamp,
+    Build, BuildState, HostName, HostState, ProcessName, Release, ReleaseNumber, ReleaseReason, SideReleaseOrigin,
+    Timestamp,
 };
 
 use crate::apps::plan::rollout;
@@ -102,22 +102,12 @@ fn overtaken_by(state: &State, build: &Build) -> Option<ReleaseNumber> {
     })
 }
 
-/// Places queued builds, one on each host. The apps take turns, so that nobody waits for all builds of another app.
+/// Places queued builds, one on each host.
 fn place_all(draft: &mut Draft<'_>, queued: Vec<Build>) {
     let open = draft.builds().into_iter().filter_map(|id| draft.state.build(id).cloned());
     let running: Vec<_> = open.filter(|build| matches!(build.state, BuildState::Running { .. })).collect();
     let mut busy: BTreeSet<HostName> = running.iter().filter_map(|build| build.host.clone()).collect();
-    let mut of_app: BTreeMap<AppName, u32> = BTreeMap::new();
-    running.iter().for_each(|build| *of_app.entry(build.app.clone()).or_default() += 1);
-    let state = draft.state.clone();
-    let turn = |build: Build| {
-        let ahead = of_app.entry(build.app.clone()).or_default();
-        *ahead += 1;
-        ((*ahead, state.last_build(&build.app).map(|last| last.id), build.id), build)
-    };
-    let mut turns: Vec<_> = queued.into_iter().map(turn).collect();
-    turns.sort_by_key(|(turn, _)| *turn);
-    for (_, build) in turns {
+    for build in super::turns::in_order(&draft.state, &running, queued) {
         busy.extend(place(draft, &build, &busy));
     }
 }
