@@ -462,8 +462,13 @@ fn commands() -> Vec<Command> {
         StartOperation { plan: operation().plan, commands: Some(vec![CreateApp { name: name("db") }.into()]) }.into(),
         AdvanceOperation { operation: OperationId(1), step: 2, advance: Advance::Begin(Vec::new()) }.into(),
         CancelOperation { operation: OperationId(1) }.into(),
+        SetProjectNetwork {
+            project: name("team"),
+            allowed: ["host:80", "10.0.0.0/8"].map(|text| text.parse().unwrap()).into(),
+        }
+        .into(),
         NoteDiskUse { project: name("team"), used: MemoryBytes(5) }.into(),
-        SetProjectNetwork { project: name("team"), allowed: [name("host:80"), name("10.0.0.0/8")].into() }.into(),
+        NoteUpload { app: name("shop"), source: Digest([7; 32]) }.into(),
     ]
 }
 
@@ -1144,8 +1149,10 @@ fn golden_bytes_of_every_row() {
         last_exit: Some(exit().into()),
         limits_enforced: false,
         waits_for: None,
+        author: None,
     };
     row(&mut text, "Servo", &servo);
+    row(&mut text, "Servo.author", &Servo { author: Some(user().email.into()), ..servo.clone() });
     row(&mut text, "Servo.waits_for", &Servo { waits_for: Some(WaitsFor::BaseImage), ..servo.clone() });
     row(&mut text, "Servo", &Servo { status: ServoStatus::Unhealthy { http_status: Some(500) }, ..servo });
     let capacity = Capacity { memory: MemoryBytes::mib(1), cpu: CpuMillis(2000) };
@@ -1381,7 +1388,14 @@ fn golden_bytes_of_every_row() {
     row(
         &mut text,
         "SignInSettings",
-        &accounts::SignInSettings { provider, groups, require_sso: true, require_totp: true, removed },
+        &accounts::SignInSettings {
+            provider,
+            groups,
+            require_sso: true,
+            require_totp: true,
+            removed,
+            allow_from: Vec::new(),
+        },
     );
     row(
         &mut text,
@@ -1408,6 +1422,30 @@ fn golden_bytes_of_every_row() {
         &AccessRow { app: name("web"), access: Access { limits, ..Access::default() }, version: 3 },
     );
     row(&mut text, "App.jobs", &App { jobs: [("tidy".into(), (nightly(), at))].into(), ..App::new(name("web"), at) });
+    let mut of_level_6 = App { uploads: vec![Digest([7; 32])], ..App::new(name("web"), at) };
+    of_level_6.authors.repository = Some(user().email);
+    of_level_6.authors.jobs.insert("tidy".into(), user().email);
+    of_level_6.authors.links.insert(name("db"), user().email);
+    row(&mut text, "App of level 6", &of_level_6);
+    let allow_from = vec!["10.0.0.0/8".parse().unwrap()];
+    row(
+        &mut text,
+        "SignInSettings.allow_from",
+        &accounts::SignInSettings { allow_from: allow_from.clone(), ..Default::default() },
+    );
+    row(
+        &mut text,
+        "AccessRow.allow_from",
+        &AccessRow { app: name("web"), access: Access { allow_from, ..Access::default() }, version: 3 },
+    );
+    let (network, disk) = (Some(["host:80".parse().unwrap()].into()), Some(MemoryBytes(9)));
+    let walled = Project {
+        network,
+        disk_used: disk,
+        quota: Quota { disk, ..Quota::default() },
+        ..Project::new(name("team"), at)
+    };
+    row(&mut text, "Project of level 6", &walled);
     row(&mut text, "App.shared_env", &App { shared_env: ["A".into()].into(), ..App::new(name("web"), at) });
     let (shared, quota, former_apps) =
         (["A".into()].into(), Quota { apps: Some(1), ..Quota::default() }, [name("db")].into());

@@ -163,6 +163,7 @@ impl State {
             Command::SetQuota(command) => self.as_a_whole(|state| state.set_quota(command)),
             Command::SetProjectNetwork(command) => self.set_project_network(command),
             Command::NoteDiskUse(command) => self.note_disk_use(command),
+            Command::NoteUpload(command) => self.note_upload(command),
             Command::AddToProject(command) => self.as_a_whole(|state| state.add_to_project(command)),
             Command::StartOperation(command) => self.start_operation(command),
             Command::AdvanceOperation(command) => self.advance_operation(command),
@@ -362,6 +363,7 @@ fn needs_deduplication(command: &Command) -> bool {
             | Command::ScaleByRules(_)
             | Command::NoteLogDrain(_)
             | Command::NoteDiskUse(_)
+            | Command::NoteUpload(_)
             | Command::RegisterHost(_)
             | Command::RegisterBalancer(_)
             | Command::RegisterPeer(_)

@@ -65,3 +65,11 @@ pub struct PromoteRelease {
     /// Instead of the release's own version name.
     pub version: Option<String>,
 }
+
+/// Records that a source was uploaded for an app.
+#[wire(kind = 278, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteUpload {
+    pub app: AppName,
+    pub source: pontoon_model::Digest,
+}

@@ -8,3 +8,4 @@ mod promote;
 mod side_builds;
 pub mod storage;
 mod turns;
+mod uploads;

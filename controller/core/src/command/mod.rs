@@ -206,6 +206,7 @@ commands! {
     CancelOperation,
     SetProjectNetwork,
     NoteDiskUse,
+    NoteUpload,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

@@ -24,6 +24,7 @@ pub(crate) async fn start(
     Path(app): Path<AppName>,
     Json(body): Json<StartBuild>,
 ) -> ApiResult<Applied<Build>> {
+    super::source::check_may_build(&api, &caller, body.source).await?;
     let started = Builder::of(&api).start(&caller, key, &app, body).await?;
     convert::started(&api.cluster, &api.wait_reasons, &app, started).await
 }

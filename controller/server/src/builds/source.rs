@@ -12,7 +12,9 @@ use pontoon_api::builds::source::{MAX_IMAGE_PACKED, MAX_PACKED};
 use pontoon_api::observability::usage::UnkeptFiles;
 use pontoon_api::query::UploadQuery;
 use pontoon_api::{DownloadSource, ErrorCode, Source};
+use pontoon_core::command::NoteUpload;
 use pontoon_core::{State, level};
+use pontoon_model::Digest;
 use pontoon_model::{AppName, ProcessName};
 use pontoon_source::{Detected, History, Inspection, Prepared};
 use tokio::sync::SemaphorePermit;
@@ -22,7 +24,9 @@ use super::download::Downloads;
 use crate::apps::unkept::unkept_files;
 use crate::blobs::{BlobError, Incoming};
 use crate::rest::Api;
+use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::Key;
 use crate::rest::extract::{Json, Path, Query};
 use crate::rest::params::find_app;
 use crate::rest::worker::on_worker;
@@ -42,7 +46,11 @@ pub(crate) async fn upload(
 ) -> ApiResult<Json<Source>> {
     let allowed = if dry_run { Ok(()) } else { find_app(&api.cluster.feed.snapshot(), &app).map(drop) };
     let (_permit, incoming) = receive(&api, allowed, &headers, body).await?;
-    accept(&api, Some(&app), dry_run, incoming).await.map(Json)
+    let source = accept(&api, Some(&app), dry_run, incoming).await?;
+    if !dry_run {
+        note_upload(&api, app, &source).await?;
+    }
+    Ok(Json(source))
 }
 
 pub(crate) async fn inspect(Context(api): Context<Api>, headers: HeaderMap, body: Body) -> ApiResult<Json<Source>> {
@@ -91,7 +99,29 @@ pub(crate) async fn download(
     while let Some(bytes) = download.next().await? {
         incoming.write(&bytes).await?;
     }
-    accept(&api, Some(&app), false, incoming).await.map(Json)
+    let source = accept(&api, Some(&app), false, incoming).await?;
+    note_upload(&api, app, &source).await?;
+    Ok(Json(source))
+}
+
+async fn note_upload(api: &Api, app: AppName, source: &Source) -> ApiResult<()> {
+    if api.cluster.feed.look(State::feature_level) >= level::WALLS {
+        api.cluster.propose(Key::none(), NoteUpload { app, source: source.digest }).await?;
+    }
+    Ok(())
+}
+
+/// Checks that the caller has more than the digest of a source, which every viewer sees. An unknown one gets the same answer.
+pub(super) async fn check_may_build(api: &Api, caller: &Caller, source: Digest) -> ApiResult<()> {
+    let is_own = |state: &State| {
+        state.feature_level() < level::WALLS
+            || state.apps_with_source(source).any(|app| caller.check_change(state, app).is_ok())
+    };
+    // It may have just been uploaded through another controller.
+    if caller.is_admin() || api.cluster.feed.look(is_own) || is_own(&*api.cluster.newest_state().await?) {
+        return Ok(());
+    }
+    Err(ApiError::not_found(format!("the source {source} was not uploaded for any of your apps; upload it again")))
 }
 
 pub(crate) fn permit(api: &Api) -> ApiResult<SemaphorePermit<'_>> {

@@ -48,6 +48,9 @@ pub struct App {
     pub jobs: BTreeMap<String, (crate::Job, Timestamp)>,
     #[since(6)]
     pub authors: Authors,
+    /// The last sources that were uploaded for it, oldest first. Knowing a digest is no right to build it.
+    #[since(6)]
+    pub uploads: Vec<crate::Digest>,
     /// Stands in for a field of a later Pontoon version; exists only in test builds.
     #[cfg(feature = "next-level")]
     #[since(7)]
@@ -73,6 +76,7 @@ impl App {
             shared_env: BTreeSet::new(),
             jobs: BTreeMap::new(),
             authors: Authors::default(),
+            uploads: Vec::new(),
             #[cfg(feature = "next-level")]
             note: String::new(),
         }

@@ -61,3 +61,19 @@ async fn a_download_breaks_off_when_its_person_loses_the_role() {
     let ended = tokio::time::timeout(ELECTED, endless.collect()).await.expect("it ends");
     assert!(ended.is_err());
 }
+
+#[tokio::test]
+async fn the_digest_of_a_source_of_another_project_builds_nothing() {
+    let (api, dev) = agency().await;
+    api.ok(
+        TOKEN,
+        call::set_member(&parsed("theirs"), &parsed("dev@example.org"), &from_json(json!({"role": "viewer"}))),
+    )
+    .await;
+    let files = || crate::fixture::archive(&[("index.html", "theirs")]);
+    let build = from_json(json!({"source": api.upload("store", files()).await.1["digest"]}));
+    api.ok(TOKEN, call::start_build(&parsed("store"), &build)).await;
+    api.refuses(&dev, call::start_build(&parsed("site"), &build), "was not uploaded for any of your apps").await;
+    api.upload("site", files()).await;
+    api.ok(&dev, call::start_build(&parsed("site"), &build)).await;
+}
