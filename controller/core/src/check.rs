@@ -164,7 +164,7 @@ fn tokens(state: &State, found: &mut Vec<String>) {
         found.push("there are API tokens, but none with the scope admin that does not expire".to_owned());
     }
     for token in state.api_tokens() {
-        let gone = |scope: &&Scope| matches!(scope, Scope::Deploy(app) if state.app(app).is_none());
+        let gone = |scope: &&Scope| scope.app().is_some_and(|app| state.app(app).is_none());
         if let Some(scope) = token.scopes.iter().find(gone) {
             found.push(format!("{}: there is no app for {scope}", token.id));
         }

@@ -22,7 +22,7 @@ mod traffic;
 pub mod wire;
 
 pub use access::sealed::{BrokenSeal, Sealed, SealingKey, SealingKeyId, SecretPlace};
-pub use access::token::{ApiToken, Scope};
+pub use access::token::{ApiToken, Scope, TokenAccess};
 pub use access::trust::{AuthorityRow, Founding, JoinToken, Machine, MachineRole, RevokedKey, Secret};
 pub use apps::app::{App, Authors, Count, Live, Scale, Size};
 pub use apps::container::{Completion, ContainerSettings, ImageMount, VolumeUse};

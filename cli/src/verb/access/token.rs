@@ -63,7 +63,8 @@ impl FromStr for AnyId {
 /// Arguments of `token create`.
 #[derive(Debug, Args)]
 pub struct CreateArgs {
-    /// Create an API token with this scope: admin, read, or deploy:APP; can be repeated
+    /// Create an API token with this scope: admin, read, deploy:APP, deploy-only:APP (no variables, terminals or data), or
+    /// project:NAME:read, :deploy-only or :deploy; can be repeated
     #[arg(long = "scope", value_name = "SCOPE", required_unless_present = "role", conflicts_with_all = ["role", "site", "uses"])]
     pub scopes: Vec<Scope>,
     /// Create a join token for machines of this role: controller, agent or balancer

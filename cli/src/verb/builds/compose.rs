@@ -81,7 +81,8 @@ pub(super) async fn run(session: &Session, args: DeployArgs) -> anyhow::Result<(
     let local = Local::open(&args)?;
     check_level(&session.client).await?;
     let stored = match session.client.send(call::show_project_env(&local.name)).await {
-        Err(error) if error.is_not_found() => Values::new(),
+        // A token that only deploys cannot read them. The controller fills them in all the same.
+        Err(error) if error.is_not_found() || error.code() == Some(pontoon_api::ErrorCode::Forbidden) => Values::new(),
         found => found?,
     };
     // Only the controller knows whether it is a group, and it refuses what a group cannot have.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pontoon_model::accounts::Email;
 use pontoon_model::token::check_token_name;
-use pontoon_model::{ApiToken, AppName, Digest, Scope, TokenId};
+use pontoon_model::{ApiToken, Digest, Scope, TokenId};
 
 use super::commands::{AdoptApiToken, CreateApiToken, NoteTokenUse, RevokeApiToken};
 use crate::outcome::{Outcome, Rejected, Reply};
@@ -38,7 +38,13 @@ impl State {
             return Err(Rejected::invalid("the lifetime of a token must be above zero and at most ten years"));
         }
         for scope in &command.scopes {
-            if let Scope::Deploy(app) = scope {
+            if !scope.is_released() && self.header.feature_level < crate::level::WALLS {
+                return Err(Rejected::needs_level(crate::level::WALLS, self.header.feature_level));
+            }
+            if let Some(project) = scope.project() {
+                self.project_or_reject(project)?;
+            }
+            if let Some(app) = scope.app() {
                 if let Some(project) = self.project(&app.into()).filter(|_| self.app(app).is_none()) {
                     let scopes: String = project.apps().map(|app| format!(" --scope deploy:{app}")).collect();
                     return Err(Rejected::not_found(format!("{app} is a project; name each of its apps:{scopes}")));
@@ -104,13 +110,13 @@ impl State {
         Ok(Reply::Done)
     }
 
-    /// Removes the access of tokens to an app, so that a later app of the same name does not inherit it.
-    pub(crate) fn remove_token_scopes_of(&mut self, app: &AppName) {
-        let scope = Scope::Deploy(app.clone());
-        let of_app: Vec<_> = self.api_tokens.values().filter(|token| token.scopes.contains(&scope)).cloned().collect();
-        for token in of_app {
+    /// Removes the access of tokens to an app or project, so that a later one of the same name does not inherit it.
+    pub(crate) fn remove_token_scopes(&mut self, is_gone: impl Fn(&Scope) -> bool) {
+        let found: Vec<_> =
+            self.api_tokens.values().filter(|token| token.scopes.iter().any(&is_gone)).cloned().collect();
+        for token in found {
             let mut token = ApiToken::clone(&token);
-            token.scopes.remove(&scope);
+            token.scopes.retain(|scope| !is_gone(scope));
             if token.scopes.is_empty() {
                 self.remove_api_token(token.id);
             } else {

@@ -113,7 +113,7 @@ impl State {
         self.remove_app(&app.name);
         self.jobs.remove(&app.name);
         self.autoscale.remove(&app.name);
-        self.remove_token_scopes_of(&app.name);
+        self.remove_token_scopes(|scope| scope.app() == Some(&app.name));
         self.remove_log_drains_of(&app.name);
         self.remove_webhooks_of(&app.name);
         self.first_ids.remove(&app.name);

@@ -6,7 +6,7 @@ use pontoon_model::{
     AppName, Grant, HostName, Overrides, Project, ProjectName, ReleaseSettings, Secret, TemplateSources,
 };
 
-use super::commands::{ChangeProject, DestroyProject, SetQuota, SetTemplateSource};
+use super::commands::{ChangeProject, DestroyProject, SetTemplateSource};
 use crate::apps::commands::DestroyApp;
 use crate::apps::lifecycle::{MAX_ENV_TOTAL, MAX_ENV_VALUE};
 use crate::level::WALLS;
@@ -27,7 +27,7 @@ impl State {
         Ok(Reply::Done)
     }
 
-    pub(super) fn project_or_reject(&self, name: &ProjectName) -> Result<Project, Rejected> {
+    pub(crate) fn project_or_reject(&self, name: &ProjectName) -> Result<Project, Rejected> {
         let found = self.project(name).map(|project| Project::clone(project));
         found.ok_or_else(|| Rejected::not_found(format!("there is no project {name}; see `pontoon project list`")))
     }
@@ -177,6 +177,7 @@ impl State {
             )));
         }
         self.change_all_roles(|roles| roles.projects.retain(|project, _| project != name));
+        self.remove_token_scopes(|scope| scope.project() == Some(name));
         let owners: BTreeSet<AppName> = match &project.group {
             Some(group) => [group.name.clone()].into(),
             None => project.members().cloned().collect(),

@@ -28,9 +28,10 @@ pub(crate) async fn show(
 fn is_allowed(caller: &Caller, state: &State, endpoint: Endpoint, query: &OperationsQuery) -> bool {
     let path = endpoint.path().replace("{app}", query.app.as_ref().map_or("", |app| app.as_str()));
     let project = query.project.as_ref().filter(|_| path.contains("{project}"));
+    let caller = caller.clone().calling(state, endpoint.needs(), &path);
     caller.check(state, endpoint.needs(), &path).is_ok()
         && project.is_none_or(|project| match endpoint.needs() {
-            Needs::OwnApps => caller.check_project(state, project).is_ok(),
+            Needs::OwnApps | Needs::DeployApps => caller.check_project(state, project).is_ok(),
             Needs::ProjectAdmin => caller.check_role(project, Role::Admin).is_ok(),
             Needs::Any if state.project(project).is_some_and(|row| caller.can_read_project(row)) => true,
             _ => caller.check_role(project, Role::Viewer).is_ok(),

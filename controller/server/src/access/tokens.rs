@@ -9,6 +9,8 @@ use pontoon_api::{CreateToken, CreatedToken, Token};
 use pontoon_consensus::StateFeed;
 use pontoon_core::command;
 use pontoon_kit::pki::new_api_token;
+use pontoon_model::TokenAccess;
+use pontoon_model::accounts::Role;
 use pontoon_model::{ApiToken, Scope};
 
 use crate::rest::auth::TokenHash;
@@ -51,8 +53,12 @@ pub(crate) async fn create(
         return Err(ApiError::invalid("give a token 1 to 20 scopes"));
     }
     for scope in &body.scopes {
-        if let Scope::Deploy(app) = scope {
-            caller.check_app(app, pontoon_model::accounts::Role::Developer)?;
+        let role = if scope.access() == Some(TokenAccess::Read) { Role::Viewer } else { Role::Developer };
+        scope.app().into_iter().try_for_each(|app| caller.check_app(app, role))?;
+        scope.project().into_iter().try_for_each(|project| caller.check_role(project, role))?;
+        if !scope.is_released() {
+            // An older controller could not read the command.
+            api.cluster.require_level(pontoon_core::level::WALLS, &format!("the scope {scope}")).await?;
         }
     }
     until_first_is_committed(&api).await;

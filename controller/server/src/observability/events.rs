@@ -155,10 +155,10 @@ impl Filter {
         if let Some(apps) = &mut self.apps {
             let name = change.app()?;
             // A member also sees apps that are added later, but not what an app does while it is in another project.
-            if let Some(Row::App(app)) = change.row.as_ref().filter(|_| self.caller.user().is_some()) {
+            if let Some(Row::App(app)) = change.row.as_ref().filter(|_| self.caller.is_of_projects()) {
                 if self.caller.check_role(&app.project_name(), Role::Viewer).is_ok() {
                     apps.insert(name.clone(), app.created_at);
-                } else if !self.caller.token().scopes.contains(&pontoon_model::Scope::Deploy(name.clone())) {
+                } else if !self.caller.token().scopes.iter().any(|scope| scope.app() == Some(name)) {
                     apps.remove(name);
                 }
             }

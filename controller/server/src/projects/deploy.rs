@@ -128,9 +128,11 @@ fn deploy_command(
     shown: &Plan,
 ) -> ApiResult<command::DeployProject> {
     let plan = Plan::new(cluster, state, wanted, sources)?;
-    if caller.user().is_some() {
+    if caller.is_of_projects() {
         for service in plan.services.values() {
-            service.domains.iter().try_for_each(|domain| domain_rights::check(state, caller, &service.app, domain))?;
+            service.domains.iter().try_for_each(|domain| {
+                domain_rights::check(state, caller, Some(&wanted.project.name), &service.app, domain)
+            })?;
         }
     }
     if plan.changes != shown.changes {
@@ -158,13 +160,13 @@ fn check_scopes(caller: &Caller, state: &State, project: &Project) -> ApiResult<
         } else {
             caller.check_app(app, Role::Developer)?;
         }
-        if caller.user().is_some() && state.app(app).is_some_and(|app| app.project.is_none()) {
+        if caller.is_of_projects() && state.app(app).is_some_and(|app| app.project.is_none()) {
             caller.check_admin(&format!(", as it moves {app} into {}", project.name))?;
         }
     }
     // Below that level, its group would get the snapshots that are kept under one of these names.
     let is_new = state.project(&project.name).is_none_or(|known| known.group.is_none());
-    let may_inherit = is_new && caller.user().is_some() && state.feature_level() < level::WALLS;
+    let may_inherit = is_new && caller.is_of_projects() && state.feature_level() < level::WALLS;
     let names = pontoon_core::placement::groups::names_for(state, &project.name);
     for name in names.filter(|name| may_inherit && state.app(name).is_none()) {
         check_name(state, caller, &name)?;

@@ -11,12 +11,13 @@ use pontoon_api::{ErrorCode, Needs};
 use pontoon_core::State;
 use pontoon_model::accounts::{Email, Pending, Role};
 use pontoon_model::operations::{Author, Plan};
-use pontoon_model::{ApiToken, AppName, Project, ProjectName, Scope, TokenId};
+use pontoon_model::{ApiToken, AppName, Project, ProjectName, Scope, TokenAccess, TokenId};
 
 use super::auth::{self, TokenHash};
 use super::error::{ApiError, ApiResult};
 use super::params::{find_app, pushed_project};
 use super::person::Person;
+use super::scopes::ScopedApps;
 
 const NO_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
@@ -27,6 +28,9 @@ pub(crate) struct Caller {
     from: IpAddr,
     /// Both the token's scopes and this person's roles must allow a request.
     person: Option<Arc<Person>>,
+    scoped: Arc<ScopedApps>,
+    /// In a request that deploys, `deploy-only` counts like `deploy`.
+    is_deploying: bool,
 }
 
 impl Caller {
@@ -44,7 +48,14 @@ impl Caller {
     }
 
     pub(crate) fn new(token: Arc<ApiToken>, from: IpAddr, state: &State) -> Self {
-        Self { person: Person::behind(&token, state).map(Arc::new), token, from }
+        let (person, scoped) = (Person::behind(&token, state), ScopedApps::of(&token, Some(state)));
+        Self { person: person.map(Arc::new), scoped: Arc::new(scoped), token, from, is_deploying: false }
+    }
+
+    /// The same caller, in a request to an endpoint at `path`. To deploy a database is to touch its data.
+    pub(crate) fn calling(self, state: &State, needs: Needs, path: &str) -> Self {
+        let is_database = || app_in(path).parse().is_ok_and(|app| state.service(&app).is_some());
+        Self { is_deploying: needs == Needs::DeployApps || (needs == Needs::DeployApp && !is_database()), ..self }
     }
 
     /// For what the cluster reads by itself, such as the problems for alerts. It can change nothing.
@@ -72,7 +83,8 @@ impl Caller {
                 state.api_token(*id).ok_or_else(revoked)?.clone()
             }
         };
-        Ok(Self::new(token, NO_ADDRESS, state))
+        // With `deploy-only`, it can only have started a deploy.
+        Ok(Self { is_deploying: true, ..Self::new(token, NO_ADDRESS, state) })
     }
 
     pub(crate) fn as_author(&self) -> Author {
@@ -83,7 +95,9 @@ impl Caller {
     }
 
     fn of_the_cluster(scopes: BTreeSet<Scope>) -> Self {
-        Self { token: Arc::new(stand_in("the cluster", scopes)), from: NO_ADDRESS, person: None }
+        let token = Arc::new(stand_in("the cluster", scopes));
+        let scoped = Arc::new(ScopedApps::of(&token, None));
+        Self { token, from: NO_ADDRESS, person: None, scoped, is_deploying: false }
     }
 
     pub(crate) fn token(&self) -> &Arc<ApiToken> {
@@ -101,7 +115,7 @@ impl Caller {
 
     /// Whether it must learn nothing of other projects than its own. Released tokens of the cluster are told which scope they lack.
     pub(crate) fn is_of_projects(&self) -> bool {
-        self.user().is_some()
+        self.user().is_some() || !self.token.scopes.iter().all(Scope::is_released)
     }
 
     pub(crate) fn pending(&self) -> Option<Pending> {
@@ -112,7 +126,9 @@ impl Caller {
     pub(super) fn keeps_access(&self, token: &ApiToken, state: &State) -> bool {
         let has_kept =
             |before: &Arc<Person>| Person::behind(token, state).is_some_and(|now| now.has_kept(before, state));
-        token.scopes == self.token.scopes && self.person.as_ref().is_none_or(has_kept)
+        token.scopes == self.token.scopes
+            && ScopedApps::of(token, Some(state)).has_kept(&self.scoped, state)
+            && self.person.as_ref().is_none_or(has_kept)
     }
 
     /// The person, unless that is a cluster admin.
@@ -131,8 +147,21 @@ impl Caller {
         self.token.scopes.contains(&Scope::Admin) || (role == Role::Viewer && self.token.scopes.contains(&Scope::Read))
     }
 
-    fn deploys(&self, app: &AppName) -> bool {
-        self.token.scopes.iter().any(|scope| matches!(scope, Scope::Deploy(own) if own == app))
+    /// Whether a scope for an app or project allows what `role` does, in this request.
+    fn suffices(&self, access: TokenAccess, role: Role) -> bool {
+        match role {
+            Role::Viewer => true,
+            Role::Developer => {
+                access == TokenAccess::Deploy || (access == TokenAccess::DeployOnly && self.is_deploying)
+            }
+            Role::Admin => false,
+        }
+    }
+
+    /// Whether a scope that `is_wanted` selects allows what `role` does.
+    fn has_own_scope(&self, role: Role, is_wanted: impl Fn(&Scope) -> bool) -> bool {
+        let mut scopes = self.token.scopes.iter().filter(|scope| is_wanted(scope));
+        scopes.any(|scope| scope.access().is_some_and(|access| self.suffices(access, role)))
     }
 
     pub(crate) fn is_admin(&self) -> bool {
@@ -146,7 +175,8 @@ impl Caller {
 
     fn can(&self, app: &AppName, role: Role) -> bool {
         self.member().is_none_or(|person| person.role_for(app) >= Some(role))
-            && (self.has_scope_for(role) || (role < Role::Admin && self.deploys(app)))
+            && (self.has_scope_for(role)
+                || self.scoped.access_to(app).is_some_and(|access| self.suffices(access, role)))
     }
 
     pub(crate) fn can_read(&self, app: &AppName) -> bool {
@@ -186,6 +216,7 @@ impl Caller {
     pub(crate) fn check_role(&self, project: &ProjectName, role: Role) -> ApiResult<()> {
         match self.member().filter(|person| person.roles.of(project) < Some(role)) {
             Some(person) => Err(person.lacks(&format!("the role {role} in the project {project}"))),
+            None if self.has_own_scope(role, |scope| scope.project() == Some(project)) => Ok(()),
             None => self.check_scope(role),
         }
     }
@@ -221,7 +252,7 @@ impl Caller {
         let by_role = self.check_role(name, Role::Developer);
         let Some(project) = state.project(name) else { return by_role.and(self.check_admin("")) };
         if by_role.is_err()
-            && (project.services.is_empty() || self.person.is_some() && !self.covers(project, Role::Developer))
+            && (project.services.is_empty() || self.is_of_projects() && !self.covers(project, Role::Developer))
         {
             return by_role;
         }
@@ -239,7 +270,7 @@ impl Caller {
     /// Like [`Self::check_project`], but any token of the cluster may make a new project of apps that it can change, which the caller
     /// checks. Earlier versions have deployed compose files with such tokens, and made no project.
     pub(crate) fn check_project_if_any(&self, state: &State, name: &ProjectName) -> ApiResult<()> {
-        if state.project(name).is_none() && self.person.is_none() { Ok(()) } else { self.check_project(state, name) }
+        if state.project(name).is_none() && !self.is_of_projects() { Ok(()) } else { self.check_project(state, name) }
     }
 
     /// Checks that it may call an endpoint at `path`.
@@ -249,16 +280,19 @@ impl Caller {
             _ if self.is_admin() => Ok(()),
             Needs::Any | Needs::SigningIn => Ok(()),
             Needs::ReadApp => self.check_path(state, path, Role::Viewer),
-            Needs::OwnApp => self.check_path(state, path, Role::Developer),
+            Needs::OwnApp | Needs::DeployApp => self.check_path(state, path, Role::Developer),
             Needs::AdminApp => self.check_path(state, path, Role::Admin),
             // The handler checks the apps, which are in the body.
-            Needs::OwnApps if self.token.scopes.iter().any(|scope| *scope != Scope::Read) => Ok(()),
-            Needs::OwnApps => Err(self.lacks_scope("deploy:APP of each app")),
+            Needs::OwnApps | Needs::DeployApps => {
+                let can_write = self.has_scope_for(Role::Developer) || self.has_own_scope(Role::Developer, |_| true);
+                if can_write { Ok(()) } else { Err(self.lacks_scope("deploy:APP of each app")) }
+            }
             Needs::ProjectAdmin => match self.member().filter(|_| self.administered().is_empty()) {
                 Some(person) => Err(person.lacks("the role admin in a project")),
                 None => self.check_scope(Role::Admin),
             },
             Needs::Account => self.check_scope(Role::Admin),
+            Needs::Member if self.has_own_scope(Role::Viewer, |scope| scope.project().is_some()) => Ok(()),
             Needs::Member => self.check_scope(Role::Viewer),
             Needs::Read if self.member().is_none() => self.check_scope(Role::Viewer),
             Needs::Read | Needs::Admin | Needs::Signature | Needs::Nothing => self.check_admin(""),
@@ -290,8 +324,10 @@ impl Caller {
             (false, Some(_)) => None,
         };
         let with_root = state.project_of(name).filter(|project| project.needs_admin());
-        let is_visible =
-            |project: &&Arc<Project>| self.member().is_none_or(|person| person.roles.of(&project.name).is_some());
+        let is_visible = |project: &&Arc<Project>| match self.member() {
+            Some(person) => person.roles.of(&project.name).is_some(),
+            None => !self.is_of_projects() || self.can_read(name) || self.can_read_project(project),
+        };
         match (role, whole.or(with_root).filter(is_visible)) {
             (Role::Viewer, _) if whole.is_some_and(|project| self.covers(project, role)) => Ok(()),
             (Role::Viewer, _) | (_, None) => self.check_app(name, role),

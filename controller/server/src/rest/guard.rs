@@ -91,7 +91,7 @@ where
 
     // A single async block: each additional async function would reserve space for the request, and a thousand requests
     // may be in-flight.
-    fn call(self, request: Request, state: S) -> Self::Future {
+    fn call(self, mut request: Request, state: S) -> Self::Future {
         Box::pin(async move {
             if matches!(self.needs, Needs::Signature | Needs::Nothing) {
                 return (self.handler)(request, state).await;
@@ -100,6 +100,8 @@ where
             let Some(caller) = request.extensions().get::<Caller>().cloned() else {
                 return missing_caller().into_response();
             };
+            let caller = api.cluster.feed.look(|state| caller.calling(state, self.needs, request.uri().path()));
+            request.extensions_mut().insert(caller.clone());
             let wants_controllers = controllers_header::is_requested(request.headers());
             // Cheap clones; only the audit log's writer copies the data.
             let change = self.changes.then(|| (request.method().clone(), request.uri().clone()));

@@ -19,6 +19,7 @@ pub(crate) mod operation;
 pub(crate) mod paging;
 pub(crate) mod params;
 mod person;
+mod scopes;
 mod sealing;
 mod serve;
 mod service;

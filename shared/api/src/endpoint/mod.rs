@@ -60,7 +60,7 @@ generate::endpoints! {
         DestroyApp: DELETE "/v1/apps/{app}", AdminApp,
             destroy_app(app: &AppName) => Changed;
         /// Replaces all servos.
-        Restart: POST "/v1/apps/{app}/restart", OwnApp,
+        Restart: POST "/v1/apps/{app}/restart", DeployApp,
             restart(app: &AppName) => Changed;
         /// The environment variables, with their values.
         ShowEnv: GET "/v1/apps/{app}/env", OwnApp,
@@ -118,14 +118,14 @@ generate::endpoints! {
     Builds {
         /// Uploads a source as tar.gz, zip, tar or tar.zst. The response has what was detected, and the `digest` with which
         /// a build is started.
-        UploadSource: POST "/v1/apps/{app}/source", OwnApp,
+        UploadSource: POST "/v1/apps/{app}/source", DeployApp,
             upload_source(app: &AppName), query UploadQuery, upload Archive => Source;
         /// Has the controller download a source from a URL.
-        DownloadSource: POST "/v1/apps/{app}/source/download", OwnApp,
+        DownloadSource: POST "/v1/apps/{app}/source/download", DeployApp,
             download_source(app: &AppName), body DownloadSource => Source;
         /// Builds a source and deploys the result: as the live release, or with `beside` as a preview or canary. Poll the
         /// build until it names its deployment, then poll that.
-        StartBuild: POST "/v1/apps/{app}/builds", OwnApp,
+        StartBuild: POST "/v1/apps/{app}/builds", DeployApp,
             start_build(app: &AppName), body StartBuild => Build;
         /// The builds of all apps or of one, newest first.
         ListBuilds: GET "/v1/builds", Any,
@@ -134,10 +134,10 @@ generate::endpoints! {
         ShowBuild: GET "/v1/apps/{app}/builds/{build}", ReadApp,
             show_build(app: &AppName, build: BuildId) => Build;
         /// Cancels a build.
-        CancelBuild: DELETE "/v1/apps/{app}/builds/{build}", OwnApp,
+        CancelBuild: DELETE "/v1/apps/{app}/builds/{build}", DeployApp,
             cancel_build(app: &AppName, build: BuildId) => Changed;
         /// Builds and deploys the source of a build with `can_retry` again, with the app's present variables and without a version name.
-        RetryBuild: POST "/v1/apps/{app}/builds/{build}/retry", OwnApp,
+        RetryBuild: POST "/v1/apps/{app}/builds/{build}/retry", DeployApp,
             retry_build(app: &AppName, build: BuildId) => Build;
         /// The output of a build. With `follow`, the stream ends with the build.
         BuildLog: GET "/v1/apps/{app}/builds/{build}/log", ReadApp,
@@ -149,40 +149,40 @@ generate::endpoints! {
         ShowDeployment: GET "/v1/apps/{app}/deployments/{deployment}", ReadApp,
             show_deployment(app: &AppName, deployment: DeploymentId) => Deployment;
         /// Cancels a deployment that has not gone live.
-        CancelDeployment: DELETE "/v1/apps/{app}/deployments/{deployment}", OwnApp,
+        CancelDeployment: DELETE "/v1/apps/{app}/deployments/{deployment}", DeployApp,
             cancel_deployment(app: &AppName, deployment: DeploymentId) => Changed;
         /// An app's releases, newest first.
         ListReleases: GET "/v1/apps/{app}/releases", ReadApp,
             list_releases(app: &AppName) => List<Release>;
         /// Deploys an older release again; by default the one that was live before.
-        Rollback: POST "/v1/apps/{app}/rollback", OwnApp,
+        Rollback: POST "/v1/apps/{app}/rollback", DeployApp,
             rollback(app: &AppName), optional_body Rollback => Changed;
         /// Deploys the build of another app, with this app's variables. The token must cover both apps.
-        PromoteFrom: POST "/v1/apps/{app}/promote", OwnApp,
+        PromoteFrom: POST "/v1/apps/{app}/promote", DeployApp,
             promote_from(app: &AppName), body side_release::PromoteFrom => Changed;
         /// An app's canaries and previews, including those that are still being built.
         ListBeside: GET "/v1/apps/{app}/beside", ReadApp,
             list_beside(app: &AppName) => Vec<side_release::SideRelease>;
         /// Starts a canary or changes its share of the requests. A share of 0 makes it a preview.
-        SetBeside: PUT "/v1/apps/{app}/beside/{release}", OwnApp,
+        SetBeside: PUT "/v1/apps/{app}/beside/{release}", DeployApp,
             set_beside(app: &AppName, release: ReleaseNumber), body side_release::SetSideRelease => Changed;
         /// Makes a canary or preview the live release.
-        PromoteBeside: POST "/v1/apps/{app}/beside/{release}/promote", OwnApp,
+        PromoteBeside: POST "/v1/apps/{app}/beside/{release}/promote", DeployApp,
             promote_beside(app: &AppName, release: ReleaseNumber), optional_body side_release::Promote => Changed;
         /// Stops a canary or preview.
-        StopBeside: DELETE "/v1/apps/{app}/beside/{release}", OwnApp,
+        StopBeside: DELETE "/v1/apps/{app}/beside/{release}", DeployApp,
             stop_beside(app: &AppName, release: ReleaseNumber) => Changed;
         /// The first request of `git push`, in git's smart HTTP protocol. `app` may end with `.git`. The token is the
         /// password, and errors are plain text.
-        BeginPush: GET "/git/{app}/info/refs", OwnApp,
+        BeginPush: GET "/git/{app}/info/refs", DeployApp,
             begin_push(app: &AppName), query GitServiceQuery => Git;
         /// The second request of `git push`, which sends the commits and deploys them. The body is in git's smart HTTP
         /// protocol.
-        Push: POST "/git/{app}/git-receive-pack", OwnApp,
+        Push: POST "/git/{app}/git-receive-pack", DeployApp,
             push(app: &AppName) => Git;
         /// For the push webhook of GitHub, GitLab, Gitea, Forgejo or Bitbucket: fetches and deploys the branch that the event
         /// names. The token is the password, and errors are plain text.
-        Pull: POST "/git/{app}/pull", OwnApp,
+        Pull: POST "/git/{app}/pull", DeployApp,
             pull(app: &AppName), query PullQuery, upload PushEvent => Progress<Text>;
         /// An app's git settings, the newest commit of its repository, and the previews of its pull requests.
         ShowGit: GET "/v1/apps/{app}/git", ReadApp,
@@ -203,7 +203,7 @@ generate::endpoints! {
         DisconnectGit: DELETE "/v1/apps/{app}/git", OwnApp,
             disconnect_git(app: &AppName) => git_sync::GitChanged;
         /// Checks the repository now, and retries commits that have failed.
-        SyncGit: POST "/v1/apps/{app}/git/sync", OwnApp,
+        SyncGit: POST "/v1/apps/{app}/git/sync", DeployApp,
             sync_git(app: &AppName) => Changed;
         /// Gives each pull request a preview. Existing ones are made anew.
         SetPreviews: PUT "/v1/apps/{app}/git/previews", AdminApp,
@@ -263,10 +263,10 @@ generate::endpoints! {
             show_project_env(project: &ProjectName) => BTreeMap<String, String>;
         /// Deploys a compose file, which is the body or in an archive. Poll the project until its deploy has ended. New apps need
         /// `admin`; otherwise the token must cover all apps of the project.
-        DeployProject: POST "/v1/projects/{project}/deploy", OwnApps,
+        DeployProject: POST "/v1/projects/{project}/deploy", DeployApps,
             deploy_project(project: &ProjectName), query DeployProjectQuery, upload Archive => projects::ProjectPlan;
         /// Cancels the deploy of a project. Services that have gone live stay so.
-        CancelProjectDeploy: DELETE "/v1/projects/{project}/deploy", OwnApps,
+        CancelProjectDeploy: DELETE "/v1/projects/{project}/deploy", DeployApps,
             cancel_project_deploy(project: &ProjectName) => Changed;
         /// Deploys a template as a project, or updates one. Poll the project until its deploy has ended.
         DeployTemplate: POST "/v1/projects/{project}/template", ProjectAdmin,
@@ -805,7 +805,10 @@ mod tests {
         assert_eq!(rows.len(), Endpoint::ALL.len());
         for row in Endpoint::ALL {
             let of_app = ["/v1/apps/{app}", "/git/{app}/"].iter().any(|start| row.path().starts_with(start));
-            assert!(of_app || !matches!(row.needs(), Needs::ReadApp | Needs::OwnApp | Needs::AdminApp), "{row:?}");
+            assert!(
+                of_app || !matches!(row.needs(), Needs::ReadApp | Needs::DeployApp | Needs::OwnApp | Needs::AdminApp),
+                "{row:?}"
+            );
             // A change is never open to tokens with read access.
             assert!(
                 row.method() == "GET"

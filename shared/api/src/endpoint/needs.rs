@@ -10,6 +10,10 @@ pub enum Needs {
     Read,
     /// Read access to the app in the path.
     ReadApp,
+    /// As `OwnApp`, or a scope that only deploys.
+    DeployApp,
+    /// As `OwnApps`, or a scope that only deploys.
+    DeployApps,
     /// Full access to the app in the path, including its environment.
     OwnApp,
     /// Full access to every app in the body; the handler checks this.
@@ -39,6 +43,7 @@ impl Needs {
             Self::Any => "any; a `deploy:APP` token or a project's member sees only what belongs to their apps",
             Self::Read => "`read` or `admin`",
             Self::ReadApp => "`read`, `deploy:APP` or `admin`. Role: viewer",
+            Self::DeployApp | Self::DeployApps => "`deploy-only:APP`, `deploy:APP` or `admin`. Role: developer",
             Self::OwnApp | Self::OwnApps => "`deploy:APP` or `admin`. Role: developer",
             Self::AdminApp | Self::ProjectAdmin => "`admin`. Role: admin of the project",
             Self::Member => "`read` or `admin`. Role: any",

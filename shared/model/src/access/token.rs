@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{AppName, Digest, Timestamp, TokenId, wire};
+use crate::{AppName, Digest, ProjectName, Timestamp, TokenId, wire};
 
 /// What a token gives access to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -19,15 +19,61 @@ pub enum Scope {
     Read,
     /// Full access to one app, including its environment, but not to create or destroy apps.
     Deploy(AppName),
+    /// [`TokenAccess::DeployOnly`] for one app. Needs feature level 6, like the next.
+    DeployOnly(AppName),
+    /// For all apps of a project, also later ones.
+    Project(ProjectName, TokenAccess),
+}
+
+/// What a token may do with an app. Each includes the one before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum TokenAccess {
+    Read,
+    /// Also deploy, roll back and restart. No variables, terminals, data or settings.
+    DeployOnly,
+    /// All that a developer may do.
+    Deploy,
+}
+
+impl TokenAccess {
+    const ALL: [Self; 3] = [Self::Read, Self::DeployOnly, Self::Deploy];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::DeployOnly => "deploy-only",
+            Self::Deploy => "deploy",
+        }
+    }
 }
 
 impl Scope {
     /// The one app that it is for.
     pub fn app(&self) -> Option<&AppName> {
         match self {
-            Self::Deploy(app) => Some(app),
-            Self::Admin | Self::Read => None,
+            Self::Deploy(app) | Self::DeployOnly(app) => Some(app),
+            Self::Admin | Self::Read | Self::Project(..) => None,
         }
+    }
+
+    /// The one project that it is for.
+    pub fn project(&self) -> Option<&ProjectName> {
+        if let Self::Project(project, _) = self { Some(project) } else { None }
+    }
+
+    /// What it allows with its app or project. `None` if it is for the cluster.
+    pub fn access(&self) -> Option<TokenAccess> {
+        match self {
+            Self::Admin | Self::Read => None,
+            Self::Deploy(_) => Some(TokenAccess::Deploy),
+            Self::DeployOnly(_) => Some(TokenAccess::DeployOnly),
+            Self::Project(_, access) => Some(*access),
+        }
+    }
+
+    /// Whether versions before feature level 6 know it.
+    pub fn is_released(&self) -> bool {
+        matches!(self, Self::Admin | Self::Read | Self::Deploy(_))
     }
 }
 
@@ -37,6 +83,8 @@ impl fmt::Display for Scope {
             Self::Admin => f.write_str("admin"),
             Self::Read => f.write_str("read"),
             Self::Deploy(app) => write!(f, "deploy:{app}"),
+            Self::DeployOnly(app) => write!(f, "deploy-only:{app}"),
+            Self::Project(project, access) => write!(f, "project:{project}:{}", access.name()),
         }
     }
 }
@@ -45,11 +93,22 @@ impl FromStr for Scope {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        match (text, text.strip_prefix("deploy:")) {
-            ("admin", _) => Ok(Self::Admin),
-            ("read", _) => Ok(Self::Read),
-            (_, Some(app)) => app.parse().map(Self::Deploy).map_err(|error: crate::InvalidName| error.to_string()),
-            _ => Err(format!("{text:?} is not a scope: use admin, read or deploy:APP")),
+        let unknown = || {
+            format!(
+                "{text:?} is not a scope: use admin, read, deploy:APP, deploy-only:APP, or project:NAME: with read, deploy-only or deploy"
+            )
+        };
+        let invalid = |error: crate::InvalidName| error.to_string();
+        match Vec::from_iter(text.split(':'))[..] {
+            ["admin"] => Ok(Self::Admin),
+            ["read"] => Ok(Self::Read),
+            ["deploy", app] => app.parse().map(Self::Deploy).map_err(invalid),
+            ["deploy-only", app] => app.parse().map(Self::DeployOnly).map_err(invalid),
+            ["project", project, access] => {
+                let access = TokenAccess::ALL.into_iter().find(|known| known.name() == access).ok_or_else(unknown)?;
+                Ok(Self::Project(project.parse().map_err(invalid)?, access))
+            }
+            _ => Err(unknown()),
         }
     }
 }
@@ -129,10 +188,22 @@ mod tests {
 
     #[test]
     fn scopes_read_back_and_others_are_refused_in_words() {
-        for text in ["admin", "read", "deploy:guestbook"] {
+        for text in
+            ["admin", "read", "deploy:guestbook", "deploy-only:shop", "project:team:read", "project:team:deploy-only"]
+        {
             assert_eq!(text.parse::<Scope>().unwrap().to_string(), text);
         }
-        for bad in ["", "Admin", "deploy", "deploy:", "deploy:Not a name", "write", "read "] {
+        for bad in [
+            "",
+            "Admin",
+            "deploy",
+            "deploy:",
+            "deploy:Not a name",
+            "write",
+            "read ",
+            "project:team",
+            "project:team:admin",
+        ] {
             assert!(bad.parse::<Scope>().unwrap_err().len() > 20, "{bad}");
         }
     }

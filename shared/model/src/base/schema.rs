@@ -33,7 +33,7 @@ texts! {
     BalancerName: { "type": "string", "pattern": "^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$", "maxLength": BalancerName::MAX_LEN };
     ControllerName: { "type": "string", "pattern": "^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$", "maxLength": ControllerName::MAX_LEN };
     Digest: { "type": "string", "pattern": "^[0-9a-f]{64}$", "description": "A SHA-256 hash." };
-    Scope: { "type": "string", "pattern": "^(admin|read|deploy:.+)$" };
+    Scope: { "type": "string", "pattern": "^(admin|read|(deploy|deploy-only|project):.+)$" };
     AddressRange: { "type": "string", "description": "An IP address, or a network as in `10.0.0.0/8`." };
     Destination: { "type": "string", "description": "An IPv4 address, a network or `host`, with or without `:PORT`." };
     Labels: { "type": "object", "additionalProperties": { "type": "string" } };

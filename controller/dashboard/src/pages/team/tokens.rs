@@ -23,9 +23,9 @@ async fn show(api: Api) -> Answer<Markup> {
             td { div.actions { (revoke.ask("Every program and browser that uses it is refused from now on.")) } }
         }
     });
-    let scope = Field::text("scope", "What it may do")
-        .example("deploy:shop")
-        .hint("`admin`, `read` or `deploy:APP`; never more than you may do.");
+    let scope = Field::text("scope", "What it may do").example("deploy:shop").hint(
+        "`admin`, `read`, `deploy:APP`, `deploy-only:APP` or `project:NAME:deploy-only`; never more than you may do.",
+    );
     let form = Form::new(Endpoint::CreateToken, "/tokens", "Create the token").fields([
         Field::text("name", "What it is for").example("CI of the shop").required(),
         scope.required(),

@@ -26,6 +26,7 @@ struct Scene {
 /// `shop` is in the project `team`, `blog` in `default`, and `foreign-app` in `foreign`.
 async fn scene() -> Scene {
     let api = Fixture::with_apps().await;
+    api.until_newest_level().await;
     for (project, app) in [("team", "spare"), (FOREIGN, "foreign-app")] {
         api.ok(TOKEN, call::create_project(&from_json(json!({"project": project})))).await;
         api.ok(TOKEN, call::create_app(&from_json(json!({"name": app, "project": project})))).await;
@@ -50,10 +51,15 @@ async fn scene() -> Scene {
         ("without-code", api.sign_in("careful").await.token),
         ("outsider", member("foreign-admin", FOREIGN, "admin").await),
         ("deploy:blog", api.token(&["deploy:blog"], None).await.1),
+        ("other-project:deploy", api.token(&["project:foreign:deploy"], None).await.1),
+        ("project:read", api.token(&["project:team:read"], None).await.1),
         ("viewer's-admin-token", token_of(&viewer, "admin").await),
         ("viewer", viewer),
         ("read", api.token(&["read"], None).await.1),
         ("admin's-read-token", token_of(&admin, "read").await),
+        ("deploy-only:shop", api.token(&["deploy-only:shop"], None).await.1),
+        ("project:deploy-only", api.token(&["project:team:deploy-only"], None).await.1),
+        ("project:deploy", api.token(&["project:team:deploy"], None).await.1),
         ("deploy:shop", api.token(&["deploy:shop"], None).await.1),
         ("developer", member("developer", "team", "developer").await),
         ("project-admin", member("lead", "team", "admin").await),
@@ -104,7 +110,10 @@ async fn got_through(caller: &str, what: &str, answer: axum::response::Response)
         ![429, 500].contains(&status) && !text.contains("there is nothing at"),
         "{what} as {caller}: {status} {text:.300}"
     );
-    if ["anybody", "without-code", "viewer", "viewer's-admin-token", "developer", "project-admin"].contains(&caller) {
+    if ["anybody", "without-code", "viewer", "viewer's-admin-token", "developer", "project-admin"].contains(&caller)
+        || caller.starts_with("project:")
+        || caller == "deploy-only:shop"
+    {
         assert!(!text.contains(FOREIGN), "{what} as {caller}: {text:.2000}");
     }
     !(is_sent_away || [401, 403].contains(&status) || text.contains("there is no app shop in the projects of"))

@@ -16,7 +16,7 @@ pub(crate) struct Owner(pub(crate) AppName);
 impl Owner {
     /// Checks that the caller may read the files of `app`, or change them.
     pub(crate) fn of(state: &State, caller: &Caller, app: &AppName) -> ApiResult<Self> {
-        if caller.user().is_some() && state.app(app).is_some() {
+        if caller.is_of_projects() && state.app(app).is_some() {
             // Before a refusal could name its project.
             caller.check_app(app, Role::Developer)?;
         }

@@ -77,3 +77,20 @@ async fn the_digest_of_a_source_of_another_project_builds_nothing() {
     api.upload("site", files()).await;
     api.ok(&dev, call::start_build(&parsed("site"), &build)).await;
 }
+
+#[tokio::test]
+async fn a_token_of_a_project_deploys_its_later_apps_and_ends_with_it() {
+    let (api, _) = agency().await;
+    api.ok(TOKEN, call::create_project(&from_json(json!({"project": "team"})))).await;
+    let (_, token) = api.token(&["project:team:deploy-only"], None).await;
+    let later = parsed("later");
+    api.ok(TOKEN, call::create_app(&from_json(json!({"name": "later", "project": "team"})))).await;
+    let source = api.upload("later", crate::fixture::archive(&[("index.html", "x")])).await.1;
+    api.ok(&token, call::start_build(&later, &from_json(json!({"source": source["digest"]})))).await;
+    api.refuses(&token, call::show_env(&later), "this needs deploy:later").await;
+    api.refuses(&token, call::show_app(&parsed("store")), "this needs read").await;
+
+    api.ok(TOKEN, call::destroy_app(&later)).await;
+    assert_eq!(api.call(http::Method::DELETE, "/v1/projects/team", None).await.0, 200);
+    api.refuses(&token, call::show_app(&later), "was revoked").await;
+}
