@@ -146,6 +146,8 @@ impl Check {
             Ok(answer) => answer,
             Err(_) => Err(NoAnswer::Nothing(format!("had no answer within {} s", timeout.as_secs()))),
         };
+        // A query may hold a token, and viewers read this.
+        let path = path.split_once('?').map_or(path, |(path, _)| path);
         match (answer, self.path.is_some()) {
             (Ok(200..=399), _) | (Ok(400..=499) | Err(NoAnswer::NotHttp), false) => Health::Good,
             (Ok(status), false) => Health::ServerError(status),

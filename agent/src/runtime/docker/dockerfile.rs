@@ -157,6 +157,9 @@ pub(super) enum Cause {
 impl Cause {
     /// Adds to an error of Docker what to do.
     pub(super) fn explain(cause: Option<Self>, error: &str, memory: MemoryBytes) -> String {
+        // Docker quotes the command of a failed step. It may hold a secret, and viewers read the reason.
+        let code = error.rsplit_once(" code: ").and_then(|(_, code)| code.trim().parse::<i32>().ok());
+        let error = code.map_or_else(|| error.to_owned(), |code| format!("a RUN step ended with exit code: {code}"));
         match cause {
             Some(Self::BaseImage) => format!(
                 "Docker cannot pull a base image: {error}. Check its name and tag, and that this host reaches its registry; a private \
@@ -166,7 +169,7 @@ impl Cause {
                 format!("{error}. `pontoon deploy -v` lists the files that ignore rules leave out of the source")
             }
             Some(Self::Killed) => format!("{error}. It was probably killed because builds have {memory} of memory"),
-            None => error.to_owned(),
+            None => error,
         }
     }
 }

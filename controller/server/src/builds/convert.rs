@@ -9,12 +9,13 @@ use pontoon_model::{AppName, Build, BuildId, BuildOutcome, BuildState};
 use crate::apps::convert::WaitReasons;
 use crate::leader;
 use crate::rest::Cluster;
+use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::ApiResult;
 use crate::rest::extract::state_at;
 use crate::rest::params::find_build;
 
-pub(crate) fn build(state: &State, build: &Build, waiting: &WaitReasons) -> api::Build {
+fn build(state: &State, build: &Build, waiting: &WaitReasons) -> api::Build {
     let (build_state, reason, last_lines) = match &build.state {
         BuildState::Queued => {
             (api::states::BuildState::Queued, waiting.get(&build.app).map(|sentences| sentences.join("; ")), Vec::new())
@@ -48,6 +49,12 @@ pub(crate) fn build(state: &State, build: &Build, waiting: &WaitReasons) -> api:
         can_retry: super::retry::is_possible(state, build),
         architecture: build.settings.rebuilds.as_ref().map(|wanted| wanted.architecture.clone()),
     }
+}
+
+/// A build as the caller may see it.
+pub(super) fn build_for(caller: &Caller, state: &State, row: &Build, waiting: &WaitReasons) -> api::Build {
+    let build = build(state, row, waiting);
+    if caller.can_read_commands(&row.app) { build } else { api::Build { last_lines: Vec::new(), ..build } }
 }
 
 /// A build that has just been queued.

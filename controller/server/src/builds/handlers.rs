@@ -39,8 +39,11 @@ pub(crate) async fn list(
 ) -> ApiResult<Paged<Build>> {
     let is_selected = caller.selector(&query, &state)?;
     let waiting = api.wait_reasons.by_app(&state);
-    let mut builds: Vec<Build> =
-        state.builds().filter(|row| is_selected(&row.app)).map(|row| convert::build(&state, row, &waiting)).collect();
+    let mut builds: Vec<Build> = state
+        .builds()
+        .filter(|row| is_selected(&row.app))
+        .map(|row| convert::build_for(&caller, &state, row, &waiting))
+        .collect();
     builds.reverse();
     Ok(paging.page(builds))
 }
@@ -55,11 +58,12 @@ pub(crate) async fn cancel(
 
 pub(crate) async fn show(
     Context(api): Context<Api>,
+    caller: Caller,
     Path((app, build)): Path<(AppName, String)>,
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<Build>> {
     let build = find_build(&state, &app, parse_id(&build)?)?;
-    Ok(Json(convert::build(&state, build, &api.wait_reasons.by_app(&state))))
+    Ok(Json(convert::build_for(&caller, &state, build, &api.wait_reasons.by_app(&state))))
 }
 
 /// An app's deployments, newest first.

@@ -43,7 +43,7 @@ fn row(row: &Row, caller: &Caller) -> Value {
     match row {
         Row::App(row) => app(row),
         Row::Release(row) => release(row),
-        Row::Build(row) => build(row),
+        Row::Build(row) => build(row, caller),
         Row::Deployment(row) => deployment(row),
         Row::Servo(row) => servo(row, caller),
         Row::Host(row) => host(row),
@@ -137,13 +137,13 @@ fn release(row: &Release) -> Value {
     })
 }
 
-fn build(row: &Build) -> Value {
+fn build(row: &Build, caller: &Caller) -> Value {
     let (state, reason, last_lines) = match &row.state {
         BuildState::Queued => ("queued", None, None),
         BuildState::Running { .. } => ("running", None, None),
         BuildState::Ended { outcome: BuildOutcome::Succeeded { .. }, .. } => ("succeeded", None, None),
         BuildState::Ended { outcome: BuildOutcome::Failed { reason, last_lines }, .. } => {
-            ("failed", Some(reason), Some(last_lines))
+            ("failed", Some(reason), Some(last_lines).filter(|_| caller.can_read_commands(&row.app)))
         }
     };
     json!({

@@ -9,12 +9,16 @@ use pontoon_core::{PlanInput, State};
 use pontoon_model::operations::{Author, ImportSource, Kind, Operation, Step, Stop};
 
 use crate::apps::convert::WaitReasons;
+use crate::rest::caller::Caller;
 
-pub(super) fn operation(state: &State, row: &Operation, waiting: &WaitReasons) -> api::Operation {
+pub(super) fn operation(caller: &Caller, state: &State, row: &Operation, waiting: &WaitReasons) -> api::Operation {
     let (error, last_lines) = match row.outcome.as_ref().and_then(|outcome| outcome.stop.clone()) {
         Some(Stop::Failed { reason, last_lines }) => (Some(reason), last_lines),
         Some(Stop::Cancelled) | None => (None, Vec::new()),
     };
+    // They may be those of a build.
+    let is_shown = row.plan.steps.iter().flat_map(|step| step.apps()).all(|app| caller.can_read_commands(app));
+    let last_lines = if is_shown { last_lines } else { Vec::new() };
     let token_name = match &row.plan.author {
         Author::Token { name, .. } => Some(name.clone()),
         Author::Cluster | Author::Person { .. } => None,

@@ -31,7 +31,7 @@ pub(crate) async fn list(
     let is_selected =
         |plan: &Plan| query.app.as_ref().is_none_or(|app| plan.steps.iter().any(|step| step.apps().contains(&app)));
     let shown = state.operations().rev().filter(|row| is_selected(&row.plan) && can_read(&caller, &state, row));
-    paging.page(shown.map(|row| convert::operation(&state, row, &waiting)))
+    paging.page(shown.map(|row| convert::operation(&caller, &state, row, &waiting)))
 }
 
 pub(crate) async fn show(
@@ -41,7 +41,7 @@ pub(crate) async fn show(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<api::Operation>> {
     let row = find(&caller, &state, parse_id(&id)?)?;
-    Ok(Json(convert::operation(&state, row, &api.wait_reasons.by_app(&state))))
+    Ok(Json(convert::operation(&caller, &state, row, &api.wait_reasons.by_app(&state))))
 }
 
 pub(crate) async fn cancel(
@@ -56,7 +56,7 @@ pub(crate) async fn cancel(
     let (_, index) = api.cluster.propose(key, CancelOperation { operation: id }).await?;
     let state = state_at(&api.cluster.feed, index).await?;
     let row = state.operation(id).ok_or_else(|| no_such_operation(id))?;
-    Ok(Applied { index, body: convert::operation(&state, row, &api.wait_reasons.by_app(&state)) })
+    Ok(Applied { index, body: convert::operation(&caller, &state, row, &api.wait_reasons.by_app(&state)) })
 }
 
 fn find<'a>(caller: &Caller, state: &'a State, id: OperationId) -> ApiResult<&'a Arc<Operation>> {

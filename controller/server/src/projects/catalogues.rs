@@ -32,7 +32,8 @@ pub(super) fn url_of(text: &str) -> ApiResult<Url> {
     Ok(url)
 }
 
-async fn text(downloads: &Downloads, url: &Url) -> ApiResult<String> {
+/// Errors name the source, since its URL may hold a token.
+async fn text(downloads: &Downloads, source: &str, url: &Url) -> ApiResult<String> {
     let failed = |error| match error {
         DownloadError::Private { host, address } => refused(format!(
             "{host} is at the private address {address}; allow its network with `source_networks` in the controllers' configuration, or \
@@ -52,18 +53,22 @@ async fn text(downloads: &Downloads, url: &Url) -> ApiResult<String> {
         }
         pontoon_kit::text::decode(&all).map_err(refused)
     };
+    let file = url.path().rsplit('/').next().unwrap_or_default();
     let late = |_| Err(refused(format!("it has not arrived within {} s; try again", TIMEOUT.as_secs())));
     tokio::time::timeout(TIMEOUT, reading)
         .await
         .unwrap_or_else(late)
-        .map_err(|error| error.within(&format!("cannot read {url}")))
+        .map_err(|error| error.within(&format!("cannot read {file} of the catalogue {source}")))
 }
 
 pub(super) async fn read(downloads: &Downloads, source: &str, url: &str) -> ApiResult<Vec<Listed>> {
     let (source, url) = (source.to_owned(), url_of(url)?);
-    let text = text(downloads, &url).await?;
-    on_worker(move || templates::catalogue(&source, &text).map_err(|why| refused(format!("cannot use {url}: {why:#}"))))
-        .await
+    let text = text(downloads, &source, &url).await?;
+    on_worker(move || {
+        templates::catalogue(&source, &text)
+            .map_err(|why| refused(format!("cannot use the catalogue {source}: {why:#}")))
+    })
+    .await
 }
 
 pub(super) async fn find(
@@ -86,8 +91,8 @@ pub(super) async fn find(
             let base = url_of(&url)?;
             let [compose, settings] = listed.files().map(|file| base.join(&file).map_err(refused));
             Definition::Dokploy {
-                compose: text(downloads, &compose?).await?,
-                settings: text(downloads, &settings?).await?,
+                compose: text(downloads, source, &compose?).await?,
+                settings: text(downloads, source, &settings?).await?,
             }
         }
     };

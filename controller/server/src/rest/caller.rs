@@ -183,6 +183,11 @@ impl Caller {
         self.can(app, Role::Viewer)
     }
 
+    /// For an app that it can read: whether it may also see the output of its builds, which quotes their commands.
+    pub(crate) fn can_read_commands(&self, app: &AppName) -> bool {
+        self.member().is_none_or(|person| person.role_for(app) >= Some(Role::Developer))
+    }
+
     pub(crate) fn can_change(&self, app: &AppName) -> bool {
         self.can(app, Role::Developer)
     }
@@ -280,12 +285,19 @@ impl Caller {
             _ if self.is_admin() => Ok(()),
             Needs::Any | Needs::SigningIn => Ok(()),
             Needs::ReadApp => self.check_path(state, path, Role::Viewer),
+            Needs::ReadCommands => {
+                self.check_path(state, path, Role::Viewer)?;
+                match app_in(path).parse() {
+                    Ok(app) if !self.can_read_commands(&app) => self.check_app(&app, Role::Developer),
+                    _ => Ok(()),
+                }
+            }
             Needs::OwnApp | Needs::DeployApp => self.check_path(state, path, Role::Developer),
             Needs::AdminApp => self.check_path(state, path, Role::Admin),
             // The handler checks the apps, which are in the body.
             Needs::OwnApps | Needs::DeployApps => {
                 let can_write = self.has_scope_for(Role::Developer) || self.has_own_scope(Role::Developer, |_| true);
-                if can_write { Ok(()) } else { Err(self.lacks_scope("deploy:APP of each app")) }
+                if can_write { Ok(()) } else { Err(self.lacks_scope("deploy:APP of each app, or project:NAME:deploy")) }
             }
             Needs::ProjectAdmin => match self.member().filter(|_| self.administered().is_empty()) {
                 Some(person) => Err(person.lacks("the role admin in a project")),

@@ -140,7 +140,7 @@ generate::endpoints! {
         RetryBuild: POST "/v1/apps/{app}/builds/{build}/retry", DeployApp,
             retry_build(app: &AppName, build: BuildId) => Build;
         /// The output of a build. With `follow`, the stream ends with the build.
-        BuildLog: GET "/v1/apps/{app}/builds/{build}/log", ReadApp,
+        BuildLog: GET "/v1/apps/{app}/builds/{build}/log", ReadCommands,
             build_log(app: &AppName, build: BuildId), query OutputQuery => Log;
         /// An app's deployments, newest first.
         ListDeployments: GET "/v1/apps/{app}/deployments", ReadApp,
@@ -737,7 +737,7 @@ generate::endpoints! {
 
 impl Endpoint {
     /// Those that take [`permissions::REVISION_HEADER`].
-    pub const WITH_REVISION: [Self; 20] = [
+    pub const WITH_REVISION: [Self; 21] = [
         Self::ChangeEnv,
         Self::SetScale,
         Self::SetAutoscale,

@@ -10,6 +10,8 @@ pub enum Needs {
     Read,
     /// Read access to the app in the path.
     ReadApp,
+    /// As `ReadApp`, but a person needs the developer role: it shows command lines, which may hold secrets.
+    ReadCommands,
     /// As `OwnApp`, or a scope that only deploys.
     DeployApp,
     /// As `OwnApps`, or a scope that only deploys.
@@ -43,6 +45,7 @@ impl Needs {
             Self::Any => "any; a `deploy:APP` token or a project's member sees only what belongs to their apps",
             Self::Read => "`read` or `admin`",
             Self::ReadApp => "`read`, `deploy:APP` or `admin`. Role: viewer",
+            Self::ReadCommands => "`read`, `deploy:APP` or `admin`. Role: developer",
             Self::DeployApp | Self::DeployApps => "`deploy-only:APP`, `deploy:APP` or `admin`. Role: developer",
             Self::OwnApp | Self::OwnApps => "`deploy:APP` or `admin`. Role: developer",
             Self::AdminApp | Self::ProjectAdmin => "`admin`. Role: admin of the project",

@@ -138,6 +138,8 @@ pub fn unhealthy(state: &State, servo: &Servo) -> Option<String> {
         return Some(format!("servo {} on {} fails its health command", servo.id, servo.host));
     }
     let path = release.and_then(|release| release.health.path.as_deref()).unwrap_or("/");
+    // A query may hold a token, and viewers read this.
+    let path = path.split_once('?').map_or(path, |(path, _)| path);
     let answers = http_status.map_or_else(|| "does not answer".to_owned(), |status| format!("answers {status} to"));
     Some(format!("servo {} on {} {answers} GET {path}", servo.id, servo.host))
 }

@@ -72,7 +72,7 @@ async fn only_a_catalogue_that_can_be_read_is_added() {
         (format!("{url}/huge.json"), "larger than 16M"),
         (format!("{url}/page.json"), "a web page"),
         (format!("{url}/empty.json"), "lists no templates"),
-        (format!("{url}/folder"), "/folder/meta.json"),
+        (format!("{url}/folder"), "cannot read meta.json of the catalogue own"),
         (url.replace("127.0.0.2", "127.0.0.1"), "private address"),
         (url.replace("//", "//user:password@"), "cannot have a password"),
         ("file:///etc/passwd".into(), "needs an http://"),
@@ -91,7 +91,8 @@ async fn a_search_names_the_catalogues_that_it_could_not_read() {
     assert_eq!(search().await["templates"][0]["name"], "wiki");
     catalogue.server.abort();
     let _ = catalogue.server.await;
-    assert!(search().await["errors"][0].as_str().unwrap().contains(&catalogue.url));
+    let error = search().await["errors"][0].to_string();
+    assert!(error.contains("the catalogue own") && !error.contains(&catalogue.url), "{error}");
     assert_ne!(install(&api, json!({})).await.0, 200);
 }
 

@@ -94,3 +94,16 @@ async fn a_token_of_a_project_deploys_its_later_apps_and_ends_with_it() {
     assert_eq!(api.call(http::Method::DELETE, "/v1/projects/team", None).await.0, 200);
     api.refuses(&token, call::show_app(&later), "was revoked").await;
 }
+
+#[tokio::test]
+async fn a_viewer_does_not_see_the_commands_of_metrics() {
+    let (api, dev) = agency().await;
+    let viewer = api.person("viewer", json!({"projects": {"ours": "viewer"}})).await;
+    let rules =
+        json!({"web": {"min": 1, "max": 2, "metrics": {"jobs": 5}, "commands": {"jobs": "count --key hunter2"}}});
+    api.ok(&dev, call::set_autoscale(&parsed("site"), &from_json(rules))).await;
+    for (person, sees) in [(&dev, true), (&viewer, false)] {
+        let shown = api.call_as(person, call::show_autoscale(&parsed("site"))).await.body;
+        assert_eq!(shown.to_string().contains("hunter2"), sees, "{shown}");
+    }
+}

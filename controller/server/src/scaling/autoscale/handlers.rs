@@ -10,6 +10,8 @@ use pontoon_model::{App, AppName, AutoscaleRow, AutoscaleRules, ForecastMode, Pr
 
 use super::forecast::hour_of;
 use super::{ByProcess, ScalingStatuses, check, past_of};
+use crate::apps::servos::command_line_for;
+use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
@@ -19,6 +21,7 @@ use crate::rest::{Api, Cluster};
 const HOUR_MS: u64 = 3_600_000;
 
 pub(crate) async fn show(
+    caller: Caller,
     Context(api): Context<Api>,
     Context(statuses): Context<ScalingStatuses>,
     Path(name): Path<AppName>,
@@ -33,7 +36,11 @@ pub(crate) async fn show(
     };
     let decisions = row.decisions.iter().cloned().collect();
     let status = status(&api, &statuses, app, row).await;
-    Ok(Json(Autoscale { rules: row.rules.clone(), metrics: row.metrics.clone(), status, decisions, forecast }))
+    let mut rules = row.rules.clone();
+    for command in rules.values_mut().flat_map(|rules| rules.commands.values_mut()) {
+        *command = command_line_for(&caller, &app.name, std::mem::take(command));
+    }
+    Ok(Json(Autoscale { rules, metrics: row.metrics.clone(), status, decisions, forecast }))
 }
 
 /// The leader's latest evaluation of each process type, or why there is none.
