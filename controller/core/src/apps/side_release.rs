@@ -267,8 +267,8 @@ impl State {
         let Ok(first) = previews.parse::<AppName>() else { return Ok(()) };
         let mut near = self.apps.range(first..).take_while(|(other, _)| other.as_str().starts_with(&previews));
         match near.find(|(other, _)| is_preview(other)) {
-            Some((other, _)) => Err(Rejected::conflict(format!(
-                "a release of {name} would get the host name of app {other}; choose another name"
+            Some(_) => Err(Rejected::conflict(format!(
+                "a release of {name} would get the host name of another app; choose another name"
             ))),
             None => Ok(()),
         }

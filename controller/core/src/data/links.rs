@@ -6,9 +6,9 @@ use pontoon_model::accounts::Email;
 use pontoon_model::{App, AppName, Link, Phase, Secret};
 
 use super::commands::ChangeLinks;
-use crate::Work;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
+use crate::state::Work;
 
 impl State {
     pub(crate) fn change_links(&mut self, command: &ChangeLinks) -> Outcome {
@@ -97,6 +97,9 @@ impl State {
             Some((app, _, link)) if link.standby => {
                 Err(Rejected::conflict(format!("{service} has the standby {app}; promote or destroy that first")))
             }
+            Some((app, ..)) if self.are_apart(app, service) => Err(Rejected::conflict(format!(
+                "{service} is attached to an app of another project; ask somebody of both projects to run `pontoon db detach` first"
+            ))),
             Some((app, ..)) => Err(Rejected::conflict(format!(
                 "{service} is attached to {app}; run `pontoon db detach {service} --app {app}` first"
             ))),

@@ -237,10 +237,10 @@ impl State {
             near.find(|(domain, _)| self.preview_at(domain.host(), name).is_some())
         };
         match own.or_else(of_previews) {
-            Some((domain, row)) => Err(Rejected::conflict(format!(
-                "{domain} belongs to app {} and would be a host name of {name}; choose another name, or \
-                 `pontoon domain remove {domain} --app {}` first",
-                row.app, row.app
+            // That app may be of another project.
+            Some((domain, _)) => Err(Rejected::conflict(format!(
+                "{} is a domain of another app and would be a host name of {name}; choose another name, or remove that domain first",
+                domain.host()
             ))),
             None => Ok(()),
         }

@@ -28,9 +28,12 @@ pub(crate) async fn list(
         Some(_) => api.usage.of_all(api.consensus.id(), &api.members.peers).await,
         None => Vec::new(),
     };
-    paging.page(
-        state.apps().filter(|app| caller.can_read(&app.name)).filter_map(|app| service(&state, &app.name, &usage)),
-    )
+    let shown = |name: &AppName| {
+        let mut service = service(&state, name, &usage)?;
+        service.attached.retain(|user| !caller.is_of_projects() || caller.can_read(&user.app));
+        Some(service)
+    };
+    paging.page(state.apps().filter(|app| caller.can_read(&app.name)).filter_map(|app| shown(&app.name)))
 }
 
 pub(crate) async fn url(

@@ -54,6 +54,11 @@ pub(super) async fn start(
             )));
         }
     }
+    if caller.is_of_projects() && !attachments(&state, name).keys().all(|app| caller.can_read(app)) {
+        return Err(ApiError::forbidden(format!(
+            "{name} is attached to an app of another project, which would restart; ask somebody of both projects"
+        )));
+    }
     attachments(&state, name).keys().try_for_each(|app| caller.check_access(&state, app, Role::Developer))?;
     let plan = steps::rotate_password(&state, name, keep_old, caller.as_author());
     cluster.start_operation(key, plan, Some(vec![add(cluster, &state, name)?])).await
