@@ -101,6 +101,24 @@ pub struct ServerOnly {
     pub ignored: Vec<std::ffi::OsString>,
 }
 
+/// The whole list: it replaces the one before.
+#[derive(Debug, clap::Args)]
+#[group(skip)]
+pub struct Allowlist {
+    /// All addresses and networks to admit, as in 203.0.113.7 10.0.0.0/8; they replace the list
+    #[arg(value_name = "ADDRESS", required_unless_present = "off", value_delimiter = ',')]
+    pub addresses: Vec<pontoon_model::AddressRange>,
+    /// Admit every address again
+    #[arg(long, conflicts_with = "addresses")]
+    pub off: bool,
+}
+
+impl Allowlist {
+    pub fn text(list: &[pontoon_model::AddressRange]) -> String {
+        if list.is_empty() { "off".into() } else { Vec::from_iter(list.iter().map(ToString::to_string)).join(" ") }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

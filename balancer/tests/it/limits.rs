@@ -92,6 +92,22 @@ async fn the_other_name_redirects_and_a_password_is_required() {
 }
 
 #[tokio::test]
+async fn an_allowlist_refuses_other_addresses_whatever_they_claim() {
+    let (fixture, servo) = treated(Traffic::default()).await;
+    let allowing = |range: &str| {
+        let access = Access { allow_from: vec![range.parse().unwrap()], ..Access::default() };
+        vec![EdgeEntry::Access { app: app(), access }]
+    };
+    fixture.treat(2, Traffic::default(), allowing("203.0.113.0/24"));
+    let claim = "GET / HTTP/1.1\r\nHost: a.example\r\nX-Forwarded-For: 203.0.113.7\r\n\r\n";
+    let refused = ask(fixture.address(), claim).await;
+    assert_eq!((refused.status(), refused.header("x-pontoon-error")), (403, Some("not-allowed")));
+    assert_eq!(servo.seen.connections(), 0);
+    fixture.treat(3, Traffic::default(), allowing("127.0.0.0/8"));
+    assert_eq!(ask(fixture.address(), claim).await.text(), "fine");
+}
+
+#[tokio::test]
 async fn https_only_redirects_and_keeps_path_and_method() {
     let (fixture, servo) = treated(Traffic { https_only: true, hsts_seconds: 60, ..Traffic::default() }).await;
     let answer =

@@ -57,8 +57,9 @@ pub(crate) fn client(headers: &HeaderMap, proxy: &Client, trusted: &TrustedProxi
 
 /// The items of a comma-separated header, which may span several lines.
 fn items<'h>(headers: &'h HeaderMap, name: &HeaderName) -> impl Iterator<Item = &'h str> {
-    let lines = headers.get_all(name).iter().filter_map(|value| value.to_str().ok());
-    lines.flat_map(|line| line.split(',')).map(str::trim).filter(|item| !item.is_empty())
+    // A proxy appends to the client's line, so what the client has written must not spoil the rest of it.
+    let items = headers.get_all(name).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+    items.map(|item| str::from_utf8(item).unwrap_or("unknown").trim()).filter(|item| !item.is_empty())
 }
 
 /// A parameter of a `Forwarded` element (RFC 7239), such as `for="[2001:db8::1]:80";proto=https`.
@@ -102,6 +103,7 @@ mod tests {
             (&[("x-forwarded-for", "6.6.6.6, unknown, 10.0.0.2")], "10.0.0.2"),
             (&[("forwarded", "for=6.6.6.6, For=\"[2a00::1]:80\";proto=https")], "2a00::1"),
             (&[("x-real-ip", "203.0.113.9")], "203.0.113.9"),
+            (&[("x-forwarded-for", "é, 203.0.113.9"), ("x-real-ip", "6.6.6.6")], "203.0.113.9"),
         ] {
             assert_eq!(behind(lines).0, expected, "{lines:?}");
         }

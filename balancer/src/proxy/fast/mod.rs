@@ -305,6 +305,7 @@ impl<S: Stream> Connection<'_, S> {
         if let Some(access) = route.app.guard().as_ref().map(|guard| &guard.access) {
             let gate = Gate { table: &worker.table, host: &host, secure: client.secure };
             if access.www.is_some()
+                || !pontoon_model::AddressRange::admit(&access.allow_from, client.address)
                 || access.login.is_some()
                 || (access.members && gate.rewrite(request, &route.app.name).is_none())
             {

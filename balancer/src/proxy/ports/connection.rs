@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use pontoon_model::AddressRange;
 use pontoon_model::PortSettings;
 use tokio::io::copy_bidirectional;
 use tokio::net::TcpStream;
@@ -18,8 +19,9 @@ use crate::proxy::upstream::progress::{CHECK_INTERVAL, Metered, Progress, abando
 use crate::proxy::worker::DRAIN_TIMEOUT;
 use crate::table::Servo;
 
-/// Status codes for logs and counters: the connection was carried, or there was no servo.
+/// Status codes for logs and counters: the connection was carried, its client is not on the allowlist, or there was no servo.
 const CARRIED: u16 = 200;
+const NOT_ALLOWED: u16 = 403;
 const NO_SERVO: u16 = 503;
 
 pub(super) async fn serve(permit: ConnectionPermit, client: TcpStream, peer: SocketAddr) {
@@ -57,6 +59,10 @@ async fn carry(shared: &Shared, mut client: TcpStream, peer: SocketAddr) {
         log.answered(NO_SERVO, None);
     }
     let Some(mut route) = route else { return };
+    if route.app.guard().as_ref().is_some_and(|guard| !AddressRange::admit(&guard.access.allow_from, from.ip())) {
+        log.iter_mut().for_each(|log| log.answered(NOT_ALLOWED, None));
+        return;
+    }
     let (_counted, started) = (shared.parts.table.begin(&route), Instant::now());
     let hold = Duration::from_millis(route.app.settings().traffic.hold_ms.into());
     let reached = reach::servo(shared, &client, &mut route, hold, &first).await;

@@ -1,8 +1,9 @@
-//! Access rules of an app besides its traffic settings: redirects to or from `www.`, sign-in for members, and a password.
+//! Access rules of an app besides its traffic settings: an allowlist, redirects to or from `www.`, sign-in for members, and a password.
 
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http::uri::PathAndQuery;
+use pontoon_model::AddressRange;
 use pontoon_model::Www;
 
 use crate::proxy::client::Client;
@@ -22,6 +23,9 @@ pub(crate) fn check(
 ) -> Result<(), Page> {
     let guard = route.app.guard();
     let Some(guard) = &*guard else { return Ok(()) };
+    if !AddressRange::admit(&guard.access.allow_from, client.address) {
+        return Err(Page::NotAllowed { address: client.address });
+    }
     let path = parts.uri.path();
     let is_own = |name: &str| worker.table.find(name, path).is_some_and(|other| other.app.name == route.app.name);
     let other = match guard.access.www {

@@ -62,6 +62,10 @@ pub(crate) enum Page {
         location: String,
         cookie: Option<String>,
     },
+    /// The client is not on the app's allowlist.
+    NotAllowed {
+        address: std::net::IpAddr,
+    },
     NotSignedIn,
     NoMember,
     BadTicket,
@@ -109,7 +113,7 @@ impl Page {
             Self::UseHttps { .. } | Self::Moved { .. } => StatusCode::PERMANENT_REDIRECT,
             Self::Login { .. } | Self::NotSignedIn => StatusCode::UNAUTHORIZED,
             Self::SignIn { .. } => StatusCode::SEE_OTHER,
-            Self::NoMember | Self::BadTicket => StatusCode::FORBIDDEN,
+            Self::NotAllowed { .. } | Self::NoMember | Self::BadTicket => StatusCode::FORBIDDEN,
             Self::ControllerGone => StatusCode::BAD_GATEWAY,
             Self::TooMany { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::HeadTooLarge { .. } => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
@@ -134,6 +138,7 @@ impl Page {
             Self::Moved { .. } => "moved",
             Self::Login { .. } => "login",
             Self::SignIn { .. } | Self::NotSignedIn | Self::BadTicket => "sign-in",
+            Self::NotAllowed { .. } => "not-allowed",
             Self::NoMember => "no-member",
             Self::NoController | Self::ControllerGone => "no-controller",
             Self::TooMany { .. } => "too-many-requests",
@@ -151,6 +156,7 @@ impl Page {
             Self::SignIn { .. } | Self::NotSignedIn => {
                 "This app is only for the members of its project. Open it in a browser to sign in.\n".into()
             }
+            Self::NotAllowed { address } => format!("This app does not admit visitors from {address}.\n"),
             Self::NoMember => {
                 "This app is only for the members of its project. Ask an admin of the project to add you.\n".into()
             }

@@ -32,6 +32,13 @@ pub enum Verb {
     },
     /// Protect the app with HTTP basic auth
     Password(PasswordArgs),
+    /// Admit only visitors from some addresses, also at TCP ports
+    Allowlist {
+        #[command(flatten)]
+        list: crate::args::Allowlist,
+        #[command(flatten)]
+        app: AppArg,
+    },
 }
 
 /// Arguments of `domain www`.
@@ -81,6 +88,11 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             };
             (app, ChangeAccess { members: Some(switch.into()), ..ChangeAccess::default() }, message)
         }
+        Verb::Allowlist { list, app } => {
+            let message =
+                if list.off { "the allowlist is off" } else { "only visitors from these addresses get in now" };
+            (app, ChangeAccess { allow_from: Some(list.addresses), ..ChangeAccess::default() }, message)
+        }
         Verb::Password(PasswordArgs { app, off: true, .. }) => {
             (app, ChangeAccess { login: Some(None), ..ChangeAccess::default() }, "basic auth is off")
         }
@@ -115,5 +127,9 @@ fn show(access: &Access) -> String {
         None => NONE,
     };
     let user = access.user.clone().unwrap_or_else(|| NONE.to_owned());
-    table(["REDIRECT", "USER", "MEMBERS"], [[www.to_owned(), user, if access.members { "on" } else { "off" }.into()]])
+    let members = if access.members { "on" } else { "off" }.into();
+    table(
+        ["REDIRECT", "USER", "MEMBERS", "ALLOWLIST"],
+        [[www.to_owned(), user, members, crate::args::Allowlist::text(&access.allow_from)]],
+    )
 }

@@ -223,6 +223,7 @@ impl BalancersService {
         // As for the routes, catch up first.
         let known = self.feed.at(index).await.edge().version();
         let readable = |table: Arc<EdgeTable>| {
+            let table = if level >= pontoon_core::level::WALLS { table } else { edge::without_allowlists(table) };
             if level >= pontoon_core::level::ACCOUNTS {
                 table
             } else {

@@ -23,14 +23,37 @@ pub(super) fn for_released(table: &EdgeTable, reads_access: bool) -> EdgeTable {
     entries.retain(|key, _| reads_access || !matches!(key, EdgeKey::Access(_)));
     if let Some(EdgeEntry::Dashboard(dashboard)) = entries.remove(&EdgeKey::Dashboard).as_deref() {
         for app in dashboard.apps.keys() {
-            let closed = EdgeEntry::App {
-                app: app.clone(),
-                traffic: pontoon_model::Traffic { maintenance: true, ..Default::default() },
-            };
+            let closed = closed(app);
             entries.insert(closed.key(), closed.into());
         }
     }
     EdgeTable { version: table.version, entries: entries.into_values().collect() }
+}
+
+/// The table for a balancer that knows no allowlists. Their apps show the maintenance page, and lose their TCP ports.
+pub(super) fn without_allowlists(table: Arc<EdgeTable>) -> Arc<EdgeTable> {
+    let listed = table.entries.iter().filter_map(|entry| match &**entry {
+        EdgeEntry::Access { app, access } if !access.allow_from.is_empty() => Some(app),
+        _ => None,
+    });
+    let listed = std::collections::BTreeSet::from_iter(listed);
+    if listed.is_empty() {
+        return table;
+    }
+    let is_kept = |entry: &&Arc<EdgeEntry>| match &***entry {
+        EdgeEntry::Access { app, .. } | EdgeEntry::App { app, .. } | EdgeEntry::Port { app, .. } => {
+            !listed.contains(app)
+        }
+        _ => true,
+    };
+    let mut entries = Vec::from_iter(table.entries.iter().filter(is_kept).cloned());
+    entries.extend(listed.iter().map(|app| closed(app).into()));
+    entries.sort_by_cached_key(|entry| entry.key());
+    Arc::new(EdgeTable { version: table.version, entries })
+}
+
+fn closed(app: &pontoon_model::AppName) -> EdgeEntry {
+    EdgeEntry::App { app: app.clone(), traffic: pontoon_model::Traffic { maintenance: true, ..Default::default() } }
 }
 
 /// The whole table: as much as fits into one message, then the rest as deltas.
@@ -141,6 +164,14 @@ mod tests {
         let is_closed =
             |entry: &Arc<EdgeEntry>| matches!(&**entry, EdgeEntry::App { traffic, .. } if traffic.maintenance);
         assert_eq!(Vec::from_iter(for_released(&table, true).entries.iter().map(is_closed)), [false, true]);
+    }
+
+    #[test]
+    fn a_released_balancer_closes_apps_that_have_an_allowlist() {
+        let (mut table, app) = (table(1, 2), AppName::new("app-0001").unwrap());
+        let access = pontoon_model::Access { allow_from: vec!["10.0.0.1".parse().unwrap()], ..Default::default() };
+        table.entries.push(EdgeEntry::Access { app: app.clone(), access }.into());
+        assert_eq!(without_allowlists(table.clone().into()).entries, [table.entries[0].clone(), closed(&app).into()]);
     }
 
     fn table(version: u64, apps: usize) -> EdgeTable {

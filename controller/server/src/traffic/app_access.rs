@@ -18,7 +18,8 @@ const MAX_LOGIN: usize = 256;
 pub(crate) async fn show(Path(app): Path<AppName>, Snapshot(state): Snapshot) -> ApiResult<Json<Access>> {
     find_app(&state, &app)?;
     let (access, version) = state.edge().access_of(&app);
-    Ok(Json(Access { version, www: access.www, members: access.members, user: access.login.map(|login| login.user) }))
+    let model::Access { www, members, login, allow_from, .. } = access;
+    Ok(Json(Access { version, www, members, user: login.map(|login| login.user), allow_from }))
 }
 
 pub(crate) async fn change(
@@ -27,9 +28,12 @@ pub(crate) async fn change(
     Path(app): Path<AppName>,
     Json(change): Json<ChangeAccess>,
 ) -> ApiResult<impl IntoResponse> {
-    let ChangeAccess { version, www, login, members } = change;
-    if www.is_none() && login.is_none() && members.is_none() {
-        return Err(ApiError::invalid("nothing to change: give www, login or members"));
+    let ChangeAccess { version, www, login, members, allow_from } = change;
+    if www.is_none() && login.is_none() && members.is_none() && allow_from.is_none() {
+        return Err(ApiError::invalid("nothing to change: give www, login, members or allow_from"));
+    }
+    if let Some(list) = &allow_from {
+        crate::rest::allowlist::check_new(&cluster, list).await?;
     }
     let login = match login {
         Some(Some(login)) => Some(Some(hashed(&login)?)),
@@ -41,6 +45,7 @@ pub(crate) async fn change(
     find_app(&state, &app)?;
     let (mut access, seen): (model::Access, u64) = state.edge().access_of(&app);
     access.members = members.unwrap_or(access.members);
+    access.allow_from = allow_from.unwrap_or(access.allow_from);
     access.www = www.unwrap_or(access.www);
     access.login = login.unwrap_or(access.login);
     cluster.change(key, SetAccess { app, access, after: Some(version.unwrap_or(seen)) }).await

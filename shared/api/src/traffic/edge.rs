@@ -104,6 +104,9 @@ pub struct Access {
     /// Only members of its project get in.
     #[serde(default)]
     pub members: bool,
+    /// Only clients at these addresses get in, also at TCP ports; empty: all do.
+    #[serde(default)]
+    pub allow_from: Vec<pontoon_model::AddressRange>,
 }
 
 /// Changes access settings. Absent fields stay as they are, null removes a setting.
@@ -122,6 +125,9 @@ pub struct ChangeAccess {
     /// Whether visitors must sign in, and be members of the app's project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub members: Option<bool>,
+    /// Replaces the allowlist.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allow_from: Option<Vec<pontoon_model::AddressRange>>,
 }
 
 impl std::fmt::Debug for ChangeAccess {

@@ -21,6 +21,9 @@ pub struct SignInSettings {
     pub require_totp: bool,
     /// People whose groups must not let them in again, with their ids at the provider.
     pub removed: BTreeMap<Email, Option<String>>,
+    /// If there are any, the dashboard and the API answer only clients at these addresses.
+    #[since(6)]
+    pub allow_from: Vec<crate::AddressRange>,
 }
 
 #[wire]

@@ -21,6 +21,9 @@ pub struct Access {
     /// Visitors must sign in, and be members of the app's project.
     #[since(5)]
     pub members: bool,
+    /// If there are any, only clients at these addresses get in, also at TCP ports.
+    #[since(6)]
+    pub allow_from: Vec<crate::AddressRange>,
 }
 
 /// Limits of all servos of an app together, without those that a deployment replaces.

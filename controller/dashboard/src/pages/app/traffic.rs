@@ -124,6 +124,9 @@ fn access_card(app: &AppName, access: &Access) -> Markup {
             } else {
                 ""
             }),
+            Field::text("allow_from", "Allowlist")
+                .value(joined(&access.allow_from))
+                .hint("Addresses and networks, as in 203.0.113.7, 10.0.0.0/8. Empty: every address."),
             Field::select("www", "Redirect", [("add", "To the name with www"), ("remove", "To the name without www")])
                 .or_none("None")
                 .maybe(access.www.map(text::word)),
@@ -132,6 +135,8 @@ fn access_card(app: &AppName, access: &Access) -> Markup {
         "members only"
     } else if access.user.is_some() {
         "with a password"
+    } else if !access.allow_from.is_empty() {
+        "some addresses"
     } else {
         "public"
     };
@@ -173,6 +178,7 @@ async fn set_access(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
         www: Some(form.choice("www")?),
         login,
         members: Some(form.is_on("members")),
+        allow_from: Some(form.words("allow_from")?),
     };
     form.send(call::change_access(&app, &change)).await?;
     done(Tab::Traffic.of(&app), "Saved the access")
