@@ -40,6 +40,8 @@ pub enum Verb {
         #[arg(long)]
         totp: Option<Switch>,
     },
+    /// Let the dashboard, the API and git answer only some addresses, and the controllers' own machines
+    Allowlist(crate::args::Allowlist),
 }
 
 #[derive(Debug, Args)]
@@ -92,6 +94,9 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             let change = ChangeSignIn { groups: [(name, Roles::from(roles))].into(), ..nothing };
             client.send(call::change_sign_in(&change)).await?.notes.iter().for_each(|note| output::note(note));
         }
+        Verb::Allowlist(list) => {
+            client.send(call::change_sign_in(&ChangeSignIn { allow_from: Some(list.addresses), ..nothing })).await?;
+        }
         Verb::Require { sso, totp } => {
             let (require_sso, require_totp) = (sso.map(bool::from), totp.map(bool::from));
             let required = [(require_sso, "single sign-on"), (require_totp, "a second factor")];
@@ -120,6 +125,7 @@ fn show(settings: &SignInSettings) -> String {
         ("redirect URL", settings.redirect_url.clone().unwrap_or("none before `pontoon dashboard on`".into())),
         ("single sign-on", required(settings.require_sso)),
         ("second factor", required(settings.require_totp)),
+        ("allowlist", crate::args::Allowlist::text(&settings.allow_from)),
     ];
     pairs(facts.into_iter().chain(settings.groups.iter().map(|(name, roles)| ("group", format!("{name}: {roles}")))))
 }

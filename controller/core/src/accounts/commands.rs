@@ -109,6 +109,7 @@ pub struct ChangeSignIn {
     pub change: SignInChange,
 }
 
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SignInChange {
     Address(Option<DashboardAddress>),
@@ -118,5 +119,7 @@ pub enum SignInChange {
         groups: BTreeMap<String, Roles>,
         require_sso: Option<bool>,
         require_totp: Option<bool>,
+        #[since(6)]
+        allow_from: Option<Vec<pontoon_model::AddressRange>>,
     },
 }

@@ -16,7 +16,7 @@ impl State {
         match change {
             SignInChange::Address(address) => self.set_dashboard(address.as_ref())?,
             SignInChange::Provider(provider) => self.set_provider(provider.as_ref())?,
-            SignInChange::Rules { groups, require_sso, require_totp } => {
+            SignInChange::Rules { groups, require_sso, require_totp, allow_from } => {
                 groups.iter().try_for_each(|(name, roles)| self.set_group(name, roles))?;
                 if *require_sso == Some(true) && !self.cluster_admins().any(|admin| admin.subject.is_some()) {
                     return Err(Rejected::conflict(
@@ -26,6 +26,9 @@ impl State {
                 let settings = self.sign_in_mut();
                 settings.require_sso = require_sso.unwrap_or(settings.require_sso);
                 settings.require_totp = require_totp.unwrap_or(settings.require_totp);
+                if let Some(list) = allow_from {
+                    settings.allow_from = list.clone();
+                }
             }
         }
         // Whoever has a token of the cluster keeps access.

@@ -10,6 +10,7 @@ use pontoon_model::SecretPlace;
 use pontoon_model::accounts::{DashboardAddress, IdentityProvider};
 
 use super::sso;
+use crate::rest::allowlist::OnThisMachine;
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
@@ -37,18 +38,29 @@ pub(crate) async fn show(Snapshot(state): Snapshot) -> Json<SignInSettings> {
         },
     );
     let (groups, require_sso, require_totp) = (settings.groups, settings.require_sso, settings.require_totp);
-    Json(SignInSettings { provider, redirect_url: sso::redirect_url(&state), groups, require_sso, require_totp })
+    let (redirect_url, allow_from) = (sso::redirect_url(&state), settings.allow_from);
+    Json(SignInSettings { provider, redirect_url, groups, require_sso, require_totp, allow_from })
 }
 
 pub(crate) async fn change(
     Context(cluster): Context<Cluster>,
     caller: Caller,
     key: Key,
+    on_machine: Option<axum::Extension<OnThisMachine>>,
     Json(body): Json<api::ChangeSignIn>,
 ) -> ApiResult<Applied<Changed>> {
-    let api::ChangeSignIn { groups, require_sso, require_totp } = body;
+    let api::ChangeSignIn { groups, require_sso, require_totp, allow_from } = body;
+    let allow_from =
+        allow_from.filter(|list| cluster.feed.look(|state| state.feature_level() >= level::WALLS) || !list.is_empty());
+    if let Some(list) = &allow_from {
+        crate::rest::allowlist::check_new(&cluster, list).await?;
+        if on_machine.is_none() && !pontoon_model::AddressRange::admit(list, caller.from()) {
+            let own = caller.from();
+            return Err(ApiError::conflict(format!("this allowlist would lock you out; add your address {own}")));
+        }
+    }
     cluster.require_level(level::ACCOUNTS, "signing in").await?;
-    let change = SignInChange::Rules { groups, require_sso, require_totp };
+    let change = SignInChange::Rules { groups, require_sso, require_totp, allow_from };
     super::departure::change_roles(&cluster, &caller, key, ChangeSignIn { change }).await
 }
 

@@ -21,10 +21,14 @@ pub(crate) fn is_of_git(path: &str) -> bool {
     path.starts_with("/git/")
 }
 
+pub(super) fn is_webhook(path: &str) -> bool {
+    is_of_git(path) && path.ends_with("/events")
+}
+
 /// Answers a request of git.
 pub(crate) async fn answer(rest: &Rest, mut request: Request, from: IpAddr) -> Response {
     // A forge signs its events instead. Every other handler refuses a request without a caller.
-    if request.uri().path().ends_with("/events") {
+    if is_webhook(request.uri().path()) {
         let Ok(answer) = rest.route(request).await;
         return in_plain_text(answer).await;
     }
@@ -51,7 +55,7 @@ fn as_bearer(given: &HeaderValue) -> Option<HeaderValue> {
     HeaderValue::from_str(&format!("Bearer {token}")).ok().filter(|_| !token.trim().is_empty())
 }
 
-async fn in_plain_text(response: Response) -> Response {
+pub(super) async fn in_plain_text(response: Response) -> Response {
     let is_error = response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
     if !is_error {
         return response;

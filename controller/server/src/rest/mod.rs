@@ -2,6 +2,7 @@
 //!
 //! It knows no feature. Handlers live in the folder of their feature, and [`crate::router`] maps endpoints to them.
 
+pub(crate) mod allowlist;
 pub(crate) mod auth;
 pub(crate) mod caller;
 pub(crate) mod change;

@@ -65,14 +65,16 @@ async fn serve_client(
 ) {
     // Responses are written as a whole, so Nagle's algorithm would only delay them.
     let _ = stream.set_nodelay(true);
-    let Some(acceptor) = acceptor else { return connection(stream, Sender::Client(from), rest, stop).await };
+    let is_local = from.is_loopback() || stream.local_addr().is_ok_and(|own| own.ip().to_canonical() == from);
+    let sender = if is_local { Sender::OnThisMachine(from) } else { Sender::Client(from) };
+    let Some(acceptor) = acceptor else { return connection(stream, sender, rest, stop).await };
     let handshake = tokio::select! {
         biased;
         () = stop.cancelled() => return,
         result = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)) => result,
     };
     match handshake {
-        Ok(Ok(stream)) => connection(stream, Sender::Client(from), rest, stop).await,
+        Ok(Ok(stream)) => connection(stream, sender, rest, stop).await,
         Ok(Err(error)) => tracing::debug!(%from, %error, "the TLS handshake with a client of the REST port failed"),
         Err(_) => tracing::debug!(%from, "a client of the REST port did not finish its TLS handshake"),
     }
@@ -109,20 +111,28 @@ pub fn divert_balancers(
 #[derive(Clone, Copy)]
 enum Sender {
     Client(IpAddr),
+    OnThisMachine(IpAddr),
     /// It has proved that with its certificate, so its word on the client's address counts.
     Balancer,
 }
 
 impl Sender {
     fn client_of(self, request: &mut Request) -> IpAddr {
-        let Self::Client(address) = self else {
-            request.extensions_mut().insert(pontoon_dashboard::AtOwnAddress);
-            // Such a client could not use the controllers' own addresses.
-            request.headers_mut().remove(pontoon_api::CONTROLLERS_HEADER);
-            let address = request.headers().get("x-forwarded-for").and_then(|text| text.to_str().ok()?.parse().ok());
-            return address.unwrap_or(IpAddr::from([0, 0, 0, 0]));
-        };
-        address
+        match self {
+            Self::Client(address) => address,
+            Self::OnThisMachine(address) => {
+                request.extensions_mut().insert(super::allowlist::OnThisMachine);
+                address
+            }
+            Self::Balancer => {
+                request.extensions_mut().insert(pontoon_dashboard::AtOwnAddress);
+                // Such a client could not use the controllers' own addresses.
+                request.headers_mut().remove(pontoon_api::CONTROLLERS_HEADER);
+                let address =
+                    request.headers().get("x-forwarded-for").and_then(|text| text.to_str().ok()?.parse().ok());
+                address.unwrap_or(IpAddr::from([0, 0, 0, 0]))
+            }
+        }
     }
 }
 

@@ -36,6 +36,14 @@ fn needs_no_token(path: &str) -> bool {
     path.strip_prefix(pontoon_api::Endpoint::SignIn.path()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
+/// As JSON for programs, and as text for git and browsers.
+async fn refuse(request: Request<Body>, refusal: super::error::ApiError) -> Response {
+    let (is_api, answer) =
+        (request.uri().path().starts_with("/v1/"), axum::response::IntoResponse::into_response(refusal));
+    discard_body(request.into_body()).await;
+    if is_api { answer } else { git_client::in_plain_text(answer).await }
+}
+
 impl Rest {
     /// Serves `routes` below `/v1` and `/git`, and the dashboard.
     pub fn new(api: Api, routes: Router) -> Self {
@@ -44,6 +52,9 @@ impl Rest {
 
     /// Answers a request of the client `from`.
     pub async fn answer(&self, request: Request<Body>, from: IpAddr) -> Response {
+        if let Err(refusal) = self.api.cluster.feed.look(|state| super::allowlist::check(state, &request, from)) {
+            return Box::pin(refuse(request, refusal)).await;
+        }
         if git_client::is_of_git(request.uri().path()) {
             // Boxed because it is rare, and would otherwise make the future of every request larger.
             return Box::pin(git_client::answer(self, request, from)).await;

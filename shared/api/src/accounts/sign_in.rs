@@ -98,6 +98,9 @@ pub struct SignInSettings {
     pub groups: BTreeMap<String, Roles>,
     pub require_sso: bool,
     pub require_totp: bool,
+    /// The dashboard and the API answer only these addresses; empty: all.
+    #[serde(default)]
+    pub allow_from: Vec<pontoon_model::AddressRange>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -132,6 +135,9 @@ pub struct ChangeSignIn {
     pub groups: BTreeMap<String, Roles>,
     pub require_sso: Option<bool>,
     pub require_totp: Option<bool>,
+    /// Replaces the allowlist. It must admit the sender of this request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub allow_from: Option<Vec<pontoon_model::AddressRange>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -16,12 +16,15 @@ pub(super) async fn draw(api: &Api) -> Answer<Markup> {
     });
     let totp = Field::switch("totp", "Require a second factor", settings.require_totp)
         .hint("Those without one must set it up before they can go on.");
+    let allowlist = Field::text("allow_from", "Allowlist")
+        .value(joined(&settings.allow_from))
+        .hint("The dashboard, the API and git answer only these addresses and networks. Empty: every address.");
     Ok(card("Signing in").show(html! {
         dl.facts {
             (fact("Identity provider", message(settings.provider.as_ref().map_or("None. `pontoon sign-in connect` adds one.", |provider| &provider.url))))
             @for (group, roles) in &settings.groups { (fact(&format!("Group {group}"), roles.to_string())) }
         }
-        (Form::new(Endpoint::ChangeSignIn, "/people/sign-in", "Save the rules").fields([totp]).fields(sso))
+        (Form::new(Endpoint::ChangeSignIn, "/people/sign-in", "Save the rules").fields([totp, allowlist]).fields(sso))
     }))
 }
 
@@ -29,6 +32,7 @@ async fn save(form: Submitted) -> Answer<Done> {
     let change = ChangeSignIn {
         require_sso: Some(form.is_on("sso")),
         require_totp: Some(form.is_on("totp")),
+        allow_from: Some(form.words("allow_from")?),
         ..Default::default()
     };
     form.send(call::change_sign_in(&change)).await?;

@@ -107,3 +107,17 @@ async fn a_viewer_does_not_see_the_commands_of_metrics() {
         assert_eq!(shown.to_string().contains("hunter2"), sees, "{shown}");
     }
 }
+
+#[tokio::test]
+async fn the_allowlist_binds_the_dashboard_the_api_and_git_and_locks_nobody_out() {
+    let (api, _) = agency().await;
+    let allow = |list: serde_json::Value| call::change_sign_in(&from_json(json!({"allow_from": list})));
+    api.refuses(TOKEN, allow(json!(["198.51.100.0/24"])), "would lock you out").await;
+    api.ok(TOKEN, allow(json!([HERE, "198.51.100.0/24"]))).await;
+    for path in ["/v1/apps", "/v1/sign-in", "/sign-in", "/git/site.git/info/refs?service=git-receive-pack"] {
+        for (from, is_admitted) in [("198.51.100.9", true), ("198.51.101.9", false)] {
+            let status = api.open("GET", path, Some(TOKEN), None, parsed(from)).await.status();
+            assert_eq!(status != 403, is_admitted, "{path} from {from}: {status}");
+        }
+    }
+}
