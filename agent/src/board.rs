@@ -17,6 +17,7 @@ pub(crate) struct Board {
     pub(crate) members: BTreeMap<ServoId, (AppName, MemberOrders)>,
     /// Every assigned build, with its outcome once it has ended.
     pub(crate) builds: BTreeMap<BuildId, Option<BuildOutcome>>,
+    pub(crate) openings: crate::runtime::Openings,
 }
 
 pub(crate) type BoardFeed = watch::Receiver<Arc<Board>>;

@@ -229,6 +229,12 @@ async fn run_on(
     let (sources, known_sources) = watch::channel(firewall.remembered());
     let (firewall_report, firewall_reports) = watch::channel(None);
     let firewall_flushed = firewall.flushed();
+    parts.spawn_boxed(crate::traffic::firewall::walls::keep(
+        Arc::clone(&runtime),
+        board_feed.clone(),
+        known_sources.clone(),
+        parts_end.clone(),
+    ));
     parts.spawn_boxed(firewall.maintain(known_sources, firewall_report, parts_end.clone()));
     let (runtimes, wanted_images) = watch::channel(Vec::new());
     if !config.images_on_demand {

@@ -108,7 +108,7 @@ class Pontoon(CommandLine):
 
     def down(self, project: Project, *options: str) -> None:
         def check_gone() -> None:
-            if left := labelled("container", f"pontoon.group={project.name}", "--all"):
+            if left := labelled("container", f"pontoon.group=group.{project.name}", "--all"):
                 raise Failure(f"{len(left)} are left")
 
         self.call(project, "project", "destroy", project.name, "--yes", *options, seconds=DOWN_SECONDS)

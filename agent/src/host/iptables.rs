@@ -4,6 +4,7 @@ use std::io;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
+use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 /// How long iptables waits for the lock that other programs may hold: seconds, for its option `--wait`.
@@ -16,6 +17,20 @@ pub(crate) async fn iptables(arguments: &str) -> Result<String, String> {
     let mut command = command("iptables");
     command.args(["--wait", LOCK_WAIT]).args(arguments.split(' ')).stdin(Stdio::null());
     check_output("iptables", with_timeout(command.output()).await)
+}
+
+/// Applies `rules` and leaves all others alone.
+pub(crate) async fn restore(program: &str, rules: &str) -> Result<(), String> {
+    let mut command = command(program);
+    command.args(["--noflush", "--wait", LOCK_WAIT]).stdin(Stdio::piped());
+    let output = with_timeout(async {
+        let mut child = command.spawn()?;
+        if let Some(mut stdin) = child.stdin.take() {
+            stdin.write_all(rules.as_bytes()).await?;
+        }
+        child.wait_with_output().await
+    });
+    check_output(program, output.await).map(drop)
 }
 
 pub(crate) fn command(program: &str) -> Command {

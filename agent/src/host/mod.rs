@@ -9,3 +9,4 @@ pub(crate) mod iptables;
 pub(crate) mod lines;
 pub(crate) mod mtu;
 pub(crate) mod new_folder;
+pub(crate) mod walls;

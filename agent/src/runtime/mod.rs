@@ -5,8 +5,11 @@ pub(crate) mod exec;
 pub mod fake;
 pub(crate) mod lease;
 pub mod origin;
+mod own_network;
 pub mod process;
 mod shell;
+
+pub use own_network::{Openings, OwnNetwork};
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -53,7 +56,7 @@ pub struct Endpoint {
     /// The internal names in its `/etc/hosts`, in the order of their addresses.
     pub names: Vec<String>,
     /// It is on the network of its group, not on the bridge.
-    pub is_in_group: bool,
+    pub has_own_network: bool,
 }
 
 /// The state of a found servo.
@@ -289,6 +292,15 @@ pub trait Runtime: Send + Sync + 'static {
     /// The pattern with which iptables matches the interfaces of all groups.
     fn group_bridges(&self) -> Option<String> {
         None
+    }
+
+    /// Writes the walls of projects anew. Networks that `openings` does not name keep theirs.
+    fn keep_walls(
+        &self,
+        _openings: Openings,
+        _cluster: pontoon_proto::BalancerSources,
+    ) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(std::future::ready(Ok(())))
     }
 
     /// What the image declares that was just built as this bundle.

@@ -131,6 +131,12 @@ pub enum AgentDirective {
 pub struct BalancerSources {
     /// The source addresses of all balancers.
     pub addresses: BTreeSet<IpAddr>,
+    /// The ports at which balancers take visitors, which may be the containers of projects.
+    #[since(6)]
+    pub ports: BTreeSet<u16>,
+    /// The addresses of all hosts. A project does not reach them, even if they are public.
+    #[since(6)]
+    pub hosts: BTreeSet<IpAddr>,
 }
 
 /// Asks which of these apps do not exist any more, and answers that.

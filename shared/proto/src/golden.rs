@@ -100,9 +100,11 @@ fn agents(text: &mut String) {
     message(text, "ScalingRequest", &ScalingRequest { from: ControllerId(1), app: name("shop") });
     message(text, "ScalingReply", &ScalingReply { json: "{}".into() });
     message(text, "UsageReply", &UsageReply { hosts: vec![reported] });
-    let sources = BalancerSources { addresses: ["10.0.0.1".parse().unwrap()].into() };
+    let sources = BalancerSources { addresses: ["10.0.0.1".parse().unwrap()].into(), ..Default::default() };
     message(text, "AgentDirective::Sources", &AgentDirective::Sources(sources.clone()));
     message(text, "BalancerSources", &sources);
+    let hosts = sources.addresses.clone();
+    message(text, "BalancerSources with ports", &BalancerSources { ports: [80].into(), hosts, ..sources.clone() });
     message(text, "AppList", &AppList { apps: [name("shop")].into() });
     let request = TerminalRequest {
         host: name("a"),
@@ -280,6 +282,10 @@ fn level_5(text: &mut String) {
         BuildSpec { runtime, dockerfile: Some("Dockerfile".into()), cache_id: Some(4), layered: true, ..build_spec() };
     message(text, "AgentDirective::Assignment", &AgentDirective::Assignment(assignment(servo, build, 5)));
     message(text, "AgentDirective::Runtimes", &AgentDirective::Runtimes(vec![Runtime::new("node-24", &[])]));
+    let wall = Some(pontoon_model::Wall { project: name("team"), allowed: ["host:80".parse().unwrap()].into() });
+    let build = BuildSpec { wall: wall.clone(), cache_owner: Some("team.1".into()), ..build_spec() };
+    let walled = assignment(ServoSpec { wall, ..self::servo() }, build, 6);
+    message(text, "AgentDirective::Assignment with walls", &AgentDirective::Assignment(walled));
     replicated_services(text);
 }
 

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use super::Reconciler;
 use crate::board::Board;
+use crate::runtime::OwnNetwork;
 
 impl Reconciler {
     pub(super) fn publish(&mut self) {
@@ -27,6 +28,11 @@ impl Reconciler {
                 .flat_map(|assignment| &assignment.servos)
                 .filter(|spec| spec.desired.is_run())
                 .filter_map(|spec| Some((spec.id, (spec.app.clone(), spec.member.clone()?))))
+                .collect(),
+            openings: assignment
+                .iter()
+                .flat_map(|assignment| &assignment.servos)
+                .filter_map(OwnNetwork::with_openings)
                 .collect(),
             builds: assignment
                 .iter()

@@ -58,6 +58,7 @@ impl DockerRuntime {
         if let Err(error) = self.remove_container(&name).await {
             tracing::warn!(container = name, error = describe(&error), "cannot remove a build container");
         }
+        self.end_build_wall().await;
         result
     }
 
@@ -75,7 +76,7 @@ impl DockerRuntime {
 
     async fn build_in(&self, name: &str, job: &BuildJob) -> Result<(), RuntimeError> {
         let engine_failed = |error: EngineError| failed(format!("cannot run the build: {}", describe(&error)));
-        self.renew_network().await?;
+        let network = self.build_network(&job.spec).await?;
         caches::note_use(&self.settings, &job.spec);
         // Left over if the agent was killed during this build.
         self.remove_container(name).await.map_err(engine_failed)?;
@@ -84,7 +85,8 @@ impl DockerRuntime {
         if Runtime::has_own_steps(&job.spec.env) && self.has_outdated_image(&job.spec).await {
             self.build_images(job, needed).await?;
         }
-        let create = || self.engine.create_container(Some(options.clone()), self.build_body(&job.spec, needed));
+        let create =
+            || self.engine.create_container(Some(options.clone()), self.build_body(&job.spec, needed, &network));
         match create().await {
             Err(error) if status(&error) == Some(404) => {
                 self.build_images(job, needed).await?;
@@ -119,7 +121,7 @@ impl DockerRuntime {
         self.image_builder.build(&runtime, needed, Some(&job.output)).await.map_err(missing)
     }
 
-    fn build_body(&self, spec: &BuildSpec, needed: Needed) -> ContainerCreateBody {
+    fn build_body(&self, spec: &BuildSpec, needed: Needed, network: &str) -> ContainerCreateBody {
         let mut env: BTreeMap<String, String> = spec.env.clone();
         env.extend(PROXY_VARIABLES.iter().filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?))));
         env.extend(spec.layered.then(|| ("PONTOON_LAYERS".to_owned(), "1".to_owned())));
@@ -141,7 +143,7 @@ impl DockerRuntime {
             labels: Some(build_labels),
             host_config: Some(HostConfig {
                 binds: Some(binds),
-                network_mode: Some(self.network()),
+                network_mode: Some(network.to_owned()),
                 log_config: Some(log_config(LOG_FILE)),
                 // Reaps processes that the build leaves behind.
                 init: Some(true),

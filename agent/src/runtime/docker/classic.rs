@@ -35,17 +35,18 @@ impl DockerRuntime {
         dockerfile: &Dockerfile,
         job: &BuildJob,
     ) -> Result<String, Failure> {
-        self.renew_network().await?;
+        let network = self.build_network(&job.spec).await?;
         let declared = dockerfile.arguments();
         for (name, value) in platform_arguments().filter(|(name, _)| declared.contains(name.as_str())) {
             recipe.arguments.entry(name).or_insert(value);
         }
         let context = ReaderStream::with_capacity(tokio::fs::File::from_std(recipe.context.reopen()?), 256 * 1024);
-        let request = Request::post(format!("/v{}/build?{}", self.api_version(), self.query(&recipe, &job.spec)))
-            .header("host", "docker")
-            .header("content-type", "application/x-tar")
-            .header("x-registry-config", BASE64URL.encode(&serde_json::to_vec(&recipe.logins)?))
-            .body(StreamBody::new(context.map_ok(Frame::data)))?;
+        let request =
+            Request::post(format!("/v{}/build?{}", self.api_version(), self.query(&recipe, &job.spec, network)))
+                .header("host", "docker")
+                .header("content-type", "application/x-tar")
+                .header("x-registry-config", BASE64URL.encode(&serde_json::to_vec(&recipe.logins)?))
+                .body(StreamBody::new(context.map_ok(Frame::data)))?;
         let (response, _connection) = socket::send(request).await?;
         let reader = StreamReader::new(response.into_body().map_err(io::Error::other).into_data_stream());
         let mut answers = FramedRead::new(reader, LinesCodec::new_with_max_length(MAX_MESSAGE));
@@ -72,12 +73,12 @@ impl DockerRuntime {
         Ok(image.ok_or("Docker did not report which image it has built")?)
     }
 
-    fn query(&self, recipe: &Recipe<'_>, spec: &BuildSpec) -> String {
+    fn query(&self, recipe: &Recipe<'_>, spec: &BuildSpec, network: String) -> String {
         let (MemoryBytes(memory), CpuMillis(cpu)) = (spec.size.memory, spec.size.cpu);
         let mut pairs = vec![
             ("dockerfile", recipe.path.to_owned()),
             ("buildargs", serde_json::json!(recipe.arguments).to_string()),
-            ("networkmode", self.network()),
+            ("networkmode", network),
             ("forcerm", true.to_string()),
             ("pull", spec.runtime().refresh().is_some().to_string()),
             ("memory", memory.to_string()),

@@ -12,6 +12,7 @@ pub(super) const HOST: &str = "pontoon.host";
 pub(super) const SERVO: &str = "pontoon.servo";
 pub(super) const BUILD: &str = "pontoon.build";
 pub(super) const BUNDLE: &str = "pontoon.bundle";
+/// The [`crate::runtime::OwnNetwork`] of a container, or that a network is.
 pub(super) const GROUP: &str = "pontoon.group";
 /// Only if that is not its app.
 const DATA_OWNER: &str = "pontoon.data-owner";
@@ -39,7 +40,7 @@ pub(super) fn of_servo(settings: &DockerSettings, spec: &ServoSpec) -> HashMap<S
         (BUNDLE.into(), spec.bundle.digest.to_string()),
     ]);
     labels.extend((!spec.names.is_empty()).then(|| (NAMES.into(), spec.names.join(","))));
-    labels.extend(spec.group.as_ref().map(|group| (GROUP.into(), group.name.to_string())));
+    labels.extend(crate::runtime::OwnNetwork::of(spec).map(|network| (GROUP.into(), network.to_string())));
     labels.extend((*spec.data_owner() != spec.app).then(|| (DATA_OWNER.into(), spec.data_owner().to_string())));
     labels.extend(spec.entrypoint.as_ref().map(|words| (ENTRYPOINT.into(), serde_json::json!(words).to_string())));
     labels

@@ -10,7 +10,6 @@ mod dockerfile;
 mod events;
 mod files;
 mod gate;
-mod group_networks;
 mod host_access;
 mod image;
 mod image_builder;
@@ -25,6 +24,7 @@ mod names;
 mod network;
 mod options;
 mod own_image;
+mod own_networks;
 mod pause;
 mod pulled;
 mod servo;
@@ -33,6 +33,7 @@ mod socket;
 mod unkept;
 mod usage;
 mod volumes;
+mod walls;
 
 use std::collections::HashMap;
 use std::io;
@@ -95,7 +96,7 @@ pub struct DockerSettings {
     pub ca_bundle: Option<PathBuf>,
     /// The `pontoon` program, which builds missing images.
     pub image_builder: Option<PathBuf>,
-    /// The range from which each group gets its network.
+    /// The range from which each group and project gets its network.
     pub group_networks: crate::config::Subnet,
     /// Whether builds must not reach the metadata service of the cloud.
     pub blocks_metadata: bool,
@@ -109,8 +110,9 @@ pub struct DockerRuntime {
     image_builder: image_builder::ImageBuilder,
     /// The id of the network, which changes if somebody removes it and it is created again.
     network: Mutex<String>,
-    /// Held from the search for a group's network to the creation of the container that uses it.
-    group_networks: tokio::sync::Mutex<()>,
+    /// Held from the search for such a network to the creation of the container that uses it.
+    own_networks: tokio::sync::Mutex<()>,
+    walls: walls::Known,
     just_ended: events::JustEnded,
     endpoints: watch::Sender<Arc<[Endpoint]>>,
     pauses: watch::Sender<pause::Pauses>,
@@ -155,7 +157,8 @@ impl DockerRuntime {
             images: image::Images::default(),
             image_builder,
             network: Mutex::new(network),
-            group_networks: tokio::sync::Mutex::default(),
+            own_networks: tokio::sync::Mutex::default(),
+            walls: walls::Known::default(),
             just_ended: events::JustEnded::default(),
             endpoints: watch::Sender::default(),
             pauses: watch::Sender::default(),
@@ -375,7 +378,15 @@ impl Runtime for DockerRuntime {
     }
 
     fn group_bridges(&self) -> Option<String> {
-        Some(group_networks::bridge_pattern(&self.settings))
+        Some(own_networks::bridge_pattern(&self.settings))
+    }
+
+    fn keep_walls(
+        &self,
+        openings: super::Openings,
+        cluster: pontoon_proto::BalancerSources,
+    ) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(self.renew_walls(openings, cluster))
     }
 
     fn image_facts(&self, bundle: Digest) -> BoxFuture<'_, Result<Option<ImageFacts>, RuntimeError>> {
@@ -418,7 +429,7 @@ impl Runtime for DockerRuntime {
         Box::pin(async move {
             image::collect_garbage(&self.engine, keep, is_low).await?;
             self.collect_mounts().await?;
-            self.remove_unused_group_networks().await?;
+            self.remove_unused_networks().await?;
             // Links need it, and `docker network prune` removes it while only groups run here.
             self.renew_network().await?;
             caches::collect_garbage(&self.engine, &self.settings, SystemTime::now(), is_low).await?;
@@ -428,7 +439,8 @@ impl Runtime for DockerRuntime {
 
     fn leave(&self, caches: bool) -> BoxFuture<'_, Result<(), RuntimeError>> {
         Box::pin(async move {
-            self.remove_unused_group_networks().await?;
+            self.remove_unused_networks().await?;
+            self.remove_walls().await;
             network::leave(&self.engine, &self.settings).await?;
             if caches { caches::remove_all(&self.engine, &self.settings).await } else { Ok(()) }
         })

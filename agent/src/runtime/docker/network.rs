@@ -11,6 +11,9 @@ use bollard::query_parameters::{ListNetworksOptionsBuilder, StartContainerOption
 use super::{DockerSettings, EngineError, RuntimeError, describe, labels, status, unreachable};
 use crate::host::mtu;
 
+pub(super) const BRIDGE_OPTION: &str = "com.docker.network.bridge.name";
+/// Whether the containers of a network reach each other.
+pub(super) const ICC_OPTION: &str = "com.docker.network.bridge.enable_icc";
 const MTU_OPTION: &str = "com.docker.network.driver.mtu";
 /// Before version 25, Docker lets two agents create networks with the same name at the same time, and then cannot start
 /// containers until only one of them is left.
@@ -51,7 +54,7 @@ async fn create(engine: &Docker, settings: &DockerSettings, name: &str) -> Resul
     let request = NetworkCreateRequest {
         name: name.to_owned(),
         driver: Some("bridge".into()),
-        options: Some(options(engine, ("com.docker.network.bridge.enable_icc", "false")).await),
+        options: Some(options(engine, (ICC_OPTION, "false")).await),
         labels: Some(HashMap::from([(labels::CLUSTER.into(), settings.cluster.clone())])),
         ..Default::default()
     };
@@ -82,7 +85,7 @@ impl DefaultBridge {
         let network = engine.inspect_network("bridge", None).await.ok();
         let mut options = network.and_then(|network| network.options).unwrap_or_default();
         Self {
-            interface: options.remove("com.docker.network.bridge.name").unwrap_or_else(|| "docker0".into()),
+            interface: options.remove(BRIDGE_OPTION).unwrap_or_else(|| "docker0".into()),
             mtu: options.get(MTU_OPTION).and_then(|mtu| mtu.parse().ok()).unwrap_or(mtu::DOCKERS),
         }
     }

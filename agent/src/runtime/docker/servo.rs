@@ -24,6 +24,7 @@ use super::options::{init_options, with_options};
 use super::volumes::lease_option;
 use super::{DockerRuntime, INSIDE_PORT, SupportedLimits, USER, describe, files, labels, network, status, unreachable};
 use crate::host::internal_addresses::AddressBlock;
+use crate::runtime::OwnNetwork;
 use crate::runtime::{Endpoint, Found, FoundState, Launch, RuntimeError, shell};
 
 /// The maximum number of processes and threads: enough for a web server, but stops fork bombs.
@@ -98,7 +99,7 @@ impl DockerRuntime {
                     app: origin.app.clone(),
                     ip: probe.ip(),
                     names: labels::names(&labels),
-                    is_in_group: labels.contains_key(labels::GROUP),
+                    has_own_network: labels.contains_key(labels::GROUP),
                 });
             }
             let published = port.and_then(|port| published(port, self.settings.listen_ip));
@@ -209,9 +210,9 @@ impl DockerRuntime {
         body.host_config.get_or_insert_default().mounts = Some(mounts);
         self.add_gate(spec.id, &mut body);
         let mut _network = None;
-        if let Some(group) = spec.group.as_ref().filter(|_| !spec.container.host.network) {
-            _network = Some(self.group_networks.lock().await);
-            join(&mut body, self.ensure_group_network(&group.name).await?, group);
+        if let Some(own) = OwnNetwork::of(spec) {
+            _network = Some(self.own_networks.lock().await);
+            join(&mut body, self.ensure_own_network(&own).await?, spec.group.as_ref());
         }
         host_access::add(&mut body, &spec.container.host).map_err(|why| RuntimeError::Start { servo: spec.id, why })?;
         Ok(self.engine.create_container(Some(options), body).await.map(|_| ()))
@@ -230,6 +231,7 @@ impl DockerRuntime {
         // After a restart of the machine they are gone.
         self.provide_files(&launch.spec)?;
         self.provide_lease(&launch.spec)?;
+        self.enclose_servo(&launch.spec).await?;
         let name = self.servo_name(servo);
         network::start(&self.engine, &self.settings, &name).await.map_err(|error| {
             let why = describe(&error);
@@ -353,8 +355,9 @@ impl DockerRuntime {
     }
 }
 
-fn join(body: &mut ContainerCreateBody, network: String, group: &GroupSpec) {
-    let endpoint = EndpointSettings { aliases: Some(group.aliases.iter().cloned().collect()), ..Default::default() };
+fn join(body: &mut ContainerCreateBody, network: String, group: Option<&GroupSpec>) {
+    let endpoint =
+        EndpointSettings { aliases: group.map(|group| group.aliases.iter().cloned().collect()), ..Default::default() };
     body.networking_config = Some(NetworkingConfig { endpoints_config: Some([(network.clone(), endpoint)].into()) });
     body.host_config.get_or_insert_default().network_mode = Some(network);
 }

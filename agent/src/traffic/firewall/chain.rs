@@ -8,9 +8,9 @@ use std::process::Stdio;
 
 use pontoon_kit::Network;
 use pontoon_model::Digest;
-use tokio::io::AsyncWriteExt;
 
 use crate::config::{Config, PortRange};
+use crate::host::iptables::restore;
 use crate::host::iptables::{LOCK_WAIT, check_output, command, with_timeout};
 
 /// Drops new connections to the servos of one agent, except from the admitted networks and from this machine.
@@ -94,18 +94,4 @@ impl Chain {
     async fn restore(&self, rules: &str) -> Result<(), String> {
         restore(&format!("{}-restore", self.program()), rules).await
     }
-}
-
-/// Applies `rules` and leaves all others alone.
-pub(super) async fn restore(program: &str, rules: &str) -> Result<(), String> {
-    let mut command = command(program);
-    command.args(["--noflush", "--wait", LOCK_WAIT]).stdin(Stdio::piped());
-    let output = with_timeout(async {
-        let mut child = command.spawn()?;
-        if let Some(mut stdin) = child.stdin.take() {
-            stdin.write_all(rules.as_bytes()).await?;
-        }
-        child.wait_with_output().await
-    });
-    check_output(program, output.await).map(drop)
 }

@@ -10,6 +10,7 @@ mod flushes;
 pub(crate) mod redirect;
 #[cfg(test)]
 mod tests;
+pub(crate) mod walls;
 
 use std::collections::BTreeSet;
 use std::io;

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use pontoon_model::Digest;
 
-use super::chain::restore;
+use crate::host::iptables::restore;
 use crate::host::iptables::iptables;
 
 /// Marks our rules in chains that are not ours. Released agents use it too, so each version removes the rules of the other.

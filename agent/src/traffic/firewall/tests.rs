@@ -23,7 +23,10 @@ fn config(folder: &std::path::Path, listen_ip: &str) -> Config {
 }
 
 fn sources(addresses: &[&str]) -> BalancerSources {
-    BalancerSources { addresses: addresses.iter().map(|address| address.parse().unwrap()).collect() }
+    BalancerSources {
+        addresses: addresses.iter().map(|address| address.parse().unwrap()).collect(),
+        ..Default::default()
+    }
 }
 
 #[test]

@@ -107,7 +107,7 @@ mod tests {
             app: "db".parse().unwrap(),
             ip: [127, 0, 0, 1].into(),
             names: vec![],
-            is_in_group: false,
+            has_own_network: false,
         };
         let table = |rank| {
             let target =

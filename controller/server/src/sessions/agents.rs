@@ -196,7 +196,7 @@ impl AgentsService {
         tokio::select! {
             ended = self.receive(&hello, &mut inbound, &reports, &open_ports, &members) => ended,
             () = peering::keep_recorded(&self.feed, &self.proposer, members_reported, |state, reports| members::update(state, &hello, reports)) => Ok(()),
-            ended = self.push_balancer_sources(index, outbox), if capabilities.sources => ended,
+            ended = self.push_balancer_sources(index, session::level_of(&headers), outbox), if capabilities.sources => ended,
             () = peering::keep_recorded(&self.feed, &self.proposer, reported, update) => Ok(()),
             ended = self.push_assignments(&hello, session::level_of(&headers), index, outbox) => ended,
             ended = push_trust(self.feed.trust(), trust_updates, outbox, AgentDirective::Trust), if capabilities.trust => ended,
@@ -302,14 +302,15 @@ impl AgentsService {
     }
 
     /// Sends the addresses that balancers connect from, once the list is complete, and at every change.
-    async fn push_balancer_sources(&self, index: u64, outbox: &Outbox) -> Result<(), Status> {
+    async fn push_balancer_sources(&self, index: u64, agent_level: u32, outbox: &Outbox) -> Result<(), Status> {
         // The agent may have a newer list from another controller.
         self.feed.at(index).await;
         let mut feed = self.balancer_sources.clone();
         loop {
             let newest = feed.borrow_and_update().clone();
             if let Some(sources) = newest {
-                let sources = AgentDirective::Sources(BalancerSources::clone(&sources));
+                let sources = wire::downgrade(BalancerSources::clone(&sources), agent_level).map_err(internal_error)?;
+                let sources = AgentDirective::Sources(sources);
                 let pushed = outbox.send_timeout(Ok(sources), SESSION_TIMEOUT).await;
                 pushed.map_err(|_| Status::deadline_exceeded("the agent does not read the balancers' addresses"))?;
             }

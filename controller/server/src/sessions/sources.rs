@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use pontoon_core::{Command, Firewall, State, command};
+use pontoon_core::{Command, State, command};
 use pontoon_kit::CancellationToken;
 use pontoon_model::{BalancerName, HostName, SourcesRow};
 use pontoon_proto::{BalancerSources, SourceReport};
@@ -14,8 +14,21 @@ use pontoon_consensus::StateFeed;
 /// Longest reason kept of an agent that cannot close its host's ports, in bytes.
 const MAX_WHY: usize = 500;
 
+/// Making the list reads every host, and the state may change thousands of times in a second.
+const LIST_AT_MOST_EVERY: std::time::Duration = std::time::Duration::from_millis(100);
+
 /// The newest list, made once for all sessions; `None` while the addresses of any balancer are unknown.
 pub type BalancerSourcesFeed = watch::Receiver<Option<Arc<BalancerSources>>>;
+
+fn list(state: &State) -> Option<BalancerSources> {
+    let mut ports = std::collections::BTreeSet::from_iter(state.balancers().map(|balancer| balancer.listen.port()));
+    // Balancers do not report their port for TLS.
+    let usual_tls = ports.contains(&80).then_some(443);
+    ports.extend(usual_tls.into_iter().chain(state.edge().dashboard().map(|address| address.port)));
+    ports.extend(state.edge().ports().map(|row| row.port));
+    let hosts = state.hosts().filter_map(|host| host.facts.servo_ip).collect();
+    Some(BalancerSources { addresses: state.balancer_sources()?, ports, hosts })
+}
 
 /// Returns the feed of the addresses and the task that updates it until `shutdown`.
 pub fn publish_balancer_sources(
@@ -25,20 +38,14 @@ pub fn publish_balancer_sources(
     let (sender, sources) = watch::channel(None);
     let work = async move {
         let mut state = feed.snapshot();
-        let mut listed: Option<(Arc<Firewall>, usize)> = None;
         loop {
-            // The list changes only if a row does, or if a balancer without a row comes or goes.
-            let now = (state.firewall().clone(), state.balancer_count());
-            if !listed.as_ref().is_some_and(|listed| Arc::ptr_eq(&listed.0, &now.0) && listed.1 == now.1) {
-                let addresses = state.balancer_sources();
-                let list = addresses.map(|addresses| Arc::new(BalancerSources { addresses }));
-                sender.send_if_modified(|before| {
-                    let changed = *before != list;
-                    *before = list;
-                    changed
-                });
-                listed = Some(now);
-            }
+            let list = list(&state).map(Arc::new);
+            sender.send_if_modified(|before| {
+                let changed = *before != list;
+                *before = list;
+                changed
+            });
+            tokio::time::sleep(LIST_AT_MOST_EVERY).await;
             state = feed.changed().await;
         }
     };

@@ -47,6 +47,7 @@ impl DockerRuntime {
             say(job, &format!("-----> This build has no limits of memory and CPU: {why}")).await;
         }
         let _rules = self.adapt_default_network(job).await;
+        self.enclose_buildkit(spec).await?;
         caches::note_buildkit(&self.settings);
         let request = SolveRequest {
             id: id.clone(),

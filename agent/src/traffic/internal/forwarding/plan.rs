@@ -80,7 +80,7 @@ impl<'a> Plan<'a> {
         };
         let servers: Vec<_> = self.local(names.get(name)?)?.into_iter().map(server).collect::<Option<_>>()?;
         // Docker keeps its networks apart.
-        servers.iter().chain([&client]).all(|endpoint| !endpoint.is_in_group).then_some(())?;
+        servers.iter().chain([&client]).all(|endpoint| !endpoint.has_own_network).then_some(())?;
         let except = names.keys().filter_map(|key| key.strip_prefix(name)?.strip_prefix(':')?.parse().ok()).collect();
         Some(Wanted { client, address, servers, except })
     }
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn the_kernel_forwards_only_if_all_servos_of_the_best_rank_are_plain_and_local() {
         let endpoint = |servo: u8, app: &str| Endpoint {
-            is_in_group: false,
+            has_own_network: false,
             servo: ServoId(servo.into()),
             app: app.parse().unwrap(),
             ip: [172, 19, 0, servo].into(),
