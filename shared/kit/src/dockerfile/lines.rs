@@ -71,7 +71,7 @@ pub(super) fn instructions(text: &str, escape: char) -> Vec<Instruction> {
     instructions
 }
 
-fn instruction(line: usize, text: &str) -> Instruction {
+pub(super) fn instruction(line: usize, text: &str) -> Instruction {
     let (name, mut rest) = split(text);
     let (name, mut flags) = (name.to_ascii_uppercase(), Vec::new());
     if matches!(&*name, "ADD" | "COPY" | "FROM" | "HEALTHCHECK" | "RUN") {

@@ -2,14 +2,17 @@
 
 mod lines;
 mod old_engine;
+mod sources;
 #[cfg(test)]
 mod tests;
+mod variables;
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use lines::{Heredoc, split, words};
 pub use old_engine::ForOldEngine;
+pub use sources::sources_of_trigger;
 
 const INSTRUCTIONS: &str = "ADD ARG CMD COPY ENTRYPOINT ENV EXPOSE FROM HEALTHCHECK LABEL MAINTAINER ONBUILD RUN SHELL STOPSIGNAL USER VOLUME WORKDIR";
 /// Any other frontend could leave the limits of a build, and read the caches of other apps.

@@ -114,3 +114,45 @@ fn an_old_engine_refuses_what_has_no_equivalent() {
         assert!(error.starts_with("line 2: ") && error.contains(part) && error.ends_with("23 or later"), "{error}");
     }
 }
+
+#[test]
+fn every_way_to_name_an_image_is_found() {
+    let images = |text: &str| {
+        let mut file = Dockerfile::parse(text).unwrap();
+        let found = file.pin_images(&[("GIVEN".to_owned(), "given".to_owned())].into())?;
+        assert!(file.instructions.iter().all(|one| one.name != "FROM" || !one.rest.contains('$')), "{file}");
+        Ok::<_, String>(Vec::from_iter(found).join(" "))
+    };
+    for (text, expected) in [
+        ("FROM a AS One\nFROM one\nCOPY --from=one . .\nCOPY --from=0 . .\nCOPY --from=7 . .", "7 a"),
+        ("ARG A=x\nARG GIVEN=no B=\"$A/y\"\nFROM ${B}:${C:-$GIVEN}${A:+-slim}", "x/y:given-slim"),
+        ("FROM later\nFROM b AS later\nARG A=c\nFROM ${A:-d}", "b d later"),
+        ("FROM a\nRUN --mount=type=bind,\"FROM=b\",target=/b true\nONBUILD COPY --fr\\om='c' . .", "a b c"),
+        ("FROM a\nCOPY --chown=1 \u{b}--from=b . .\nRUN echo from=c", "a b"),
+        ("FROM a\nRUN cat <<END\nFROM b\nCOPY --from=c . .\nEND", "a b c"),
+    ] {
+        assert_eq!(images(text).as_deref(), Ok(expected), "{text}");
+    }
+    for text in ["FROM ${A#x}", "ARG B=${A#x}\nFROM a$B", "FROM $NOTHING", "FROM a\nCOPY --from=$A . ."] {
+        assert!(images(text).unwrap_err().contains("names no image"), "{text}");
+    }
+}
+
+#[test]
+fn no_source_of_an_add_stays_a_url() {
+    let relayed = |lines: &str| {
+        let mut file = Dockerfile::parse(&format!("FROM a\n{lines}")).unwrap();
+        file.relay_downloads(&[].into(), "R").map(|_| file.to_string().lines().last().unwrap().to_owned())
+    };
+    for (lines, expected) in [
+        ("ADD --chown=1 https://x/$V.tar b /c/", "ADD --chown=1 R/https/x/$V.tar ./b /c/"),
+        ("ARG U=http://x/y\nADD $U \"http://x/z\" /", "ADD R/http/x/y R/http/\"x/z\" /"),
+        ("ADD $OF_THE_BASE /", "ADD ./$OF_THE_BASE /"),
+        (r#"ADD ["\u0068ttp://x/a b", "/"]"#, r#"ADD ["R/http/x/a b","/"]"#),
+    ] {
+        assert_eq!(relayed(lines).as_deref(), Ok(expected));
+    }
+    for lines in ["ADD https://x/y.git#main /", "ADD git@x:y /", "ONBUILD ADD http://x/y /"] {
+        assert!(relayed(lines).unwrap_err().starts_with("line 2: "), "{lines}");
+    }
+}
