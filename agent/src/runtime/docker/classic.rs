@@ -116,7 +116,7 @@ impl DockerRuntime {
 }
 
 /// Those that BuildKit defines.
-fn platform_arguments() -> impl Iterator<Item = (String, String)> {
+pub(super) fn platform_arguments() -> impl Iterator<Item = (String, String)> {
     let values = [("PLATFORM", format!("linux/{}", platform())), ("OS", "linux".into()), ("ARCH", platform().into())];
     values
         .into_iter()

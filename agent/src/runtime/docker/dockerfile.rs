@@ -1,4 +1,5 @@
-//! Builds images from Dockerfiles. Docker 23 and later get the file as it is, for [`buildkit`](super::buildkit). Older ones get an equivalent
+//! Builds images from Dockerfiles. Docker 23 and later get the file as the agent has understood it, for [`buildkit`](super::buildkit).
+//! Older ones get an equivalent
 //! in their syntax, if possible for the [`classic`](super::classic) builder, since their BuildKit has no limits.
 
 use std::collections::BTreeMap;
@@ -67,11 +68,14 @@ impl DockerRuntime {
         let (context, text) = pontoon_kit::spawn_blocking(move || context(&source, &folder, &name))
             .await?
             .map_err(|error| format!("cannot read the source: {}", with_causes(&*error)))?;
-        let parsed = Dockerfile::parse(&text).map_err(|why| format!("{path}, {why}"))?;
+        let mut parsed = Dockerfile::parse(&text).map_err(|why| format!("{path}, {why}"))?;
         let logins = Logins::parse(job.spec.env.get(BuildSpec::REGISTRY_LOGINS).map(String::as_str))?;
         let recipe = Recipe { path, context, arguments: arguments(&parsed, &job.spec), logins };
+        let in_file = |why| format!("{path}, {why}");
+        let known = BTreeMap::from_iter(super::classic::platform_arguments().chain(recipe.arguments.clone()));
+        self.check_images(parsed.pin_images(&known).map_err(in_file)?, &recipe.logins, job.spec.wall.is_none()).await?;
         if self.has_recent_buildkit() {
-            return self.build_with_buildkit(recipe.with_text(&text.replace("\r\n", "\n"))?, job).await;
+            return self.build_with_buildkit(recipe.with_text(&parsed.to_string())?, job).await;
         }
         let heredoc_image = format!("{REPOSITORY}:build-{}-{}-heredocs", self.settings.cluster, job.spec.id);
         let old = parsed

@@ -13,6 +13,7 @@ mod gate;
 mod host_access;
 mod image;
 mod image_builder;
+mod image_rights;
 mod labels;
 mod log_gaps;
 mod logins;
