@@ -26,6 +26,17 @@ pub(super) fn name_of(settings: &DockerSettings, spec: &BuildSpec) -> String {
     format!("{}{}{}", prefix(&settings.cluster), spec.app, spec.cache_id.map(|id| format!(".{id}")).unwrap_or_default())
 }
 
+/// What BuildKit puts before the ids of an app's cache mounts. An old frontend puts nothing there, so it must be hard to guess.
+pub(super) fn mount_namespace(settings: &DockerSettings, spec: &BuildSpec) -> io::Result<String> {
+    let path = settings.caches.join("salt");
+    if !path.exists() {
+        fs::create_dir_all(&settings.caches)?;
+        pontoon_kit::file::replace(&path, &rand::random::<[u8; 32]>(), 0o600)?;
+    }
+    let name = name_of(settings, spec);
+    Ok(format!("{name}.{}", pontoon_model::Digest::of(&[&fs::read(path)?, name.as_bytes()].concat())))
+}
+
 fn prefix(cluster: &str) -> String {
     format!("pontoon-{cluster}-cache-")
 }

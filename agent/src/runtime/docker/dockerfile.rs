@@ -78,9 +78,13 @@ impl DockerRuntime {
             return self.build_with_buildkit(recipe.with_text(&parsed.to_string())?, job).await;
         }
         let heredoc_image = format!("{REPOSITORY}:build-{}-{}-heredocs", self.settings.cluster, job.spec.id);
-        let old = parsed
-            .for_old_engine(&heredoc_image)
-            .map_err(|why| format!("{path}, {why}; upgrade Docker on {}, or change the line", self.settings.host))?;
+        let too_old = |why| format!("{path}, {why}; upgrade Docker on {}, or change the line", self.settings.host);
+        let mut old = parsed.for_old_engine(&heredoc_image).map_err(too_old)?;
+        if let Some(owner) = job.spec.cache_owner.as_ref().filter(|_| !old.needs_buildkit) {
+            let mut separate = Dockerfile::parse(&old.text).map_err(in_file)?;
+            separate.separate_cache(owner);
+            old.text = separate.to_string();
+        }
         if !old.heredocs.is_empty() {
             self.import_files(&heredoc_image, &old.heredocs).await?;
         }

@@ -271,6 +271,10 @@ fn build_spec<E>(
         cache_id: state.first_id_of(&build.app),
         layered: state.hosts_that_belong().all(|host| host.has_level_5()),
         wall: state.wall_of(&build.app),
+        cache_owner: state
+            .app(&build.app)
+            .and_then(|app| state.project(app.project.as_ref()?))
+            .map(|project| format!("{}.{}", project.name, project.created_at.0)),
     })
 }
 

@@ -224,6 +224,9 @@ pub struct BuildSpec {
     /// As in [`ServoSpec::wall`].
     #[since(6)]
     pub wall: Option<crate::Wall>,
+    /// Builds share cached steps only if they have the same. `None` for the project `default`.
+    #[since(6)]
+    pub cache_owner: Option<String>,
 }
 
 impl BuildSpec {
@@ -245,6 +248,7 @@ impl BuildSpec {
             dockerfile: None,
             cache_id: None,
             layered: false,
+            cache_owner: None,
             wall: None,
         }
     }

@@ -55,7 +55,7 @@ impl DockerRuntime {
             exporters: vec![Named { name: EXPORTER.into() }],
             session: id.clone(),
             frontend: "dockerfile.v0".into(),
-            options: self.options(&id, &recipe, spec, group.is_ok()),
+            options: self.options(&id, &recipe, spec, group.is_ok())?,
             cache: Some(()),
         };
         let Recipe { context, logins, .. } = recipe;
@@ -86,17 +86,26 @@ impl DockerRuntime {
             .map_err(|error| format!("the agent cannot create a control group, for which it needs root: {error}"))
     }
 
-    fn options(&self, id: &str, recipe: &Recipe<'_>, spec: &BuildSpec, is_limited: bool) -> BTreeMap<String, String> {
+    fn options(
+        &self,
+        id: &str,
+        recipe: &Recipe<'_>,
+        spec: &BuildSpec,
+        is_limited: bool,
+    ) -> std::io::Result<BTreeMap<String, String>> {
         let own = [
             ("context", session::context_url(id)),
             ("filename", recipe.path.to_owned()),
             ("image-resolve-mode", if spec.runtime().refresh().is_some() { "pull" } else { "default" }.to_owned()),
             // Otherwise all apps of this host would share the cache of a path.
-            ("build-arg:BUILDKIT_CACHE_MOUNT_NS", caches::name_of(&self.settings, spec)),
+            ("build-arg:BUILDKIT_CACHE_MOUNT_NS", caches::mount_namespace(&self.settings, spec)?),
         ];
-        let own = own.into_iter().chain(is_limited.then(|| ("cgroup-parent", self.cgroup_name())));
+        // The names of extra hosts are part of the key of each cached step, and a Dockerfile cannot set them.
+        let owner = spec.cache_owner.as_ref().map(|owner| ("add-hosts", format!("{owner}.pontoon.invalid=127.0.0.1")));
+        let own = own.into_iter().chain(owner);
+        let own = own.chain(is_limited.then(|| ("cgroup-parent", self.cgroup_name())));
         let arguments = recipe.arguments.iter().map(|(name, value)| (format!("build-arg:{name}"), value.clone()));
-        arguments.chain(own.map(|(name, value)| (name.to_owned(), value))).collect()
+        Ok(arguments.chain(own.map(|(name, value)| (name.to_owned(), value))).collect())
     }
 
     /// BuildKit cannot use the network of the cluster.
