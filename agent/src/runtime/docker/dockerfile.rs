@@ -19,6 +19,7 @@ use tar::{Archive, Builder, Header};
 use tempfile::NamedTempFile;
 
 use super::build::{PROXY_VARIABLES, failed, with_causes};
+use super::downloads::{Downloader, Relay};
 use super::image::REPOSITORY;
 use super::logins::Logins;
 use super::socket::Failure;
@@ -74,6 +75,13 @@ impl DockerRuntime {
         let in_file = |why| format!("{path}, {why}");
         let known = BTreeMap::from_iter(super::classic::platform_arguments().chain(recipe.arguments.clone()));
         self.check_images(parsed.pin_images(&known).map_err(in_file)?, &recipe.logins, job.spec.wall.is_none()).await?;
+        let mut _downloads = None;
+        if let Some(wall) = &job.spec.wall {
+            let relay = Relay::bind().await?;
+            let downloader = Downloader { wall: wall.clone(), cluster: self.walls.cluster(), log: job.output.clone() };
+            _downloads =
+                parsed.relay_downloads(&known, &relay.url()?).map_err(in_file)?.then(|| relay.serve(downloader));
+        }
         if self.has_recent_buildkit() {
             return self.build_with_buildkit(recipe.with_text(&parsed.to_string())?, job).await;
         }
@@ -165,6 +173,7 @@ pub(super) enum Cause {
 impl Cause {
     /// Adds to an error of Docker what to do.
     pub(super) fn explain(cause: Option<Self>, error: &str, memory: MemoryBytes) -> String {
+        let error = error.find(super::downloads::REFUSAL).map_or(error, |start| &error[start..]);
         // Docker quotes the command of a failed step. It may hold a secret, and viewers read the reason.
         let code = error.rsplit_once(" code: ").and_then(|(_, code)| code.trim().parse::<i32>().ok());
         let error = code.map_or_else(|| error.to_owned(), |code| format!("a RUN step ended with exit code: {code}"));
@@ -177,7 +186,9 @@ impl Cause {
                 format!("{error}. `pontoon deploy -v` lists the files that ignore rules leave out of the source")
             }
             Some(Self::Killed) => format!("{error}. It was probably killed because builds have {memory} of memory"),
-            None => error,
+            // That of an `ADD` may hold a token.
+            None => Vec::from_iter(error.split(' ').map(|word| if word.contains("://") { "its URL" } else { word }))
+                .join(" "),
         }
     }
 }

@@ -7,6 +7,7 @@ mod bundle;
 pub(crate) mod caches;
 mod classic;
 mod dockerfile;
+mod downloads;
 mod events;
 mod files;
 mod gate;
