@@ -10,8 +10,7 @@ use bollard::body_try_stream;
 use bollard::errors::Error as EngineError;
 use bollard::models::{ContainerCreateBody, HostConfig};
 use bollard::query_parameters::{
-    CreateContainerOptionsBuilder, InspectContainerOptions, KillContainerOptions, ListContainersOptionsBuilder,
-    UploadToContainerOptionsBuilder,
+    InspectContainerOptions, KillContainerOptions, ListContainersOptionsBuilder, UploadToContainerOptionsBuilder,
 };
 use flate2::read::GzDecoder;
 use futures_util::StreamExt;
@@ -21,6 +20,7 @@ use tar::{Builder, EntryType, Header};
 use tokio::sync::mpsc;
 use tokio_util::io::ReaderStream;
 
+use super::admission::{self, Allowance};
 use super::image_builder::Needed;
 use super::servo::{LOG_FILE, limits, log_config};
 use super::{DockerRuntime, USER, caches, describe, labels, logs, network, status, unreachable};
@@ -80,19 +80,18 @@ impl DockerRuntime {
         caches::note_use(&self.settings, &job.spec);
         // Left over if the agent was killed during this build.
         self.remove_container(name).await.map_err(engine_failed)?;
-        let options = CreateContainerOptionsBuilder::default().name(name).build();
+        let allowance = Allowance::of_build(&self.settings);
         let needed = images_needed(job).await;
         if Runtime::has_own_steps(&job.spec.env) && self.has_outdated_image(&job.spec).await {
             self.build_images(job, needed).await?;
         }
-        let create =
-            || self.engine.create_container(Some(options.clone()), self.build_body(&job.spec, needed, &network));
+        let create = || admission::create(&self.engine, name, self.build_body(&job.spec, needed, &network), &allowance);
         match create().await {
             Err(error) if status(&error) == Some(404) => {
                 self.build_images(job, needed).await?;
                 create().await.map_err(engine_failed)?;
             }
-            created => drop(created.map_err(engine_failed)?),
+            created => created.map_err(engine_failed)?,
         }
         self.put_source(name, &job.source).await?;
         network::start(&self.engine, &self.settings, name).await.map_err(engine_failed)?;

@@ -37,7 +37,7 @@ pub(super) fn mount_namespace(settings: &DockerSettings, spec: &BuildSpec) -> io
     Ok(format!("{name}.{}", pontoon_model::Digest::of(&[&fs::read(path)?, name.as_bytes()].concat())))
 }
 
-fn prefix(cluster: &str) -> String {
+pub(super) fn prefix(cluster: &str) -> String {
     format!("pontoon-{cluster}-cache-")
 }
 

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use bollard::models::{ContainerConfig, ContainerCreateBody, ImageInspect};
 use bollard::query_parameters::{
-    CommitContainerOptionsBuilder, CreateContainerOptionsBuilder, ImportImageOptions, ListImagesOptionsBuilder,
-    RemoveContainerOptionsBuilder, RemoveImageOptionsBuilder, UploadToContainerOptionsBuilder,
+    CommitContainerOptionsBuilder, ImportImageOptions, ListImagesOptionsBuilder, RemoveContainerOptionsBuilder,
+    RemoveImageOptionsBuilder, UploadToContainerOptionsBuilder,
 };
 use bollard::{Docker, body_try_stream};
 use bytes::Bytes;
@@ -25,6 +25,7 @@ use serde_json::json;
 use tar::{Builder, Header};
 use tokio_util::io::ReaderStream;
 
+use super::admission::{self, Allowance};
 use super::{DockerSettings, USER, describe, unreachable};
 use crate::bundles::archive;
 use crate::bundles::hashing::Hashing;
@@ -242,10 +243,9 @@ fn saved_image(diff_id: &str, size: u64, base: &ImageInspect, base_name: &str, i
 /// Creates the image by copying the files into a container and committing it: slower, but supported everywhere.
 async fn commit(engine: &Docker, mut layer: File, below: &ImageInspect, base: &str, image: &str) -> Result<(), String> {
     let name = format!("pontoon-prepare-{}-{:08x}", short_id(below), rand::random::<u32>());
-    let options = CreateContainerOptionsBuilder::default().name(&name).build();
     let body = ContainerCreateBody { image: below.id.clone(), ..Default::default() };
     let failed = |error: bollard::errors::Error| describe(&error);
-    engine.create_container(Some(options), body).await.map_err(failed)?;
+    admission::create(engine, &name, body, &Allowance::default()).await.map_err(failed)?;
     let committed = async {
         layer.rewind().map_err(|error| error.to_string())?;
         let stream = ReaderStream::with_capacity(tokio::fs::File::from_std(layer), 256 * 1024);

@@ -1,5 +1,6 @@
 //! The Docker runtime: servos run in containers. Only this module uses bollard.
 
+mod admission;
 mod base_image;
 mod build;
 mod buildkit;

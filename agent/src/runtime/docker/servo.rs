@@ -13,12 +13,12 @@ use bollard::models::{
     RestartPolicy, RestartPolicyNameEnum,
 };
 use bollard::query_parameters::{
-    CreateContainerOptionsBuilder, InspectContainerOptions, ListContainersOptionsBuilder,
-    RemoveContainerOptionsBuilder, StopContainerOptionsBuilder,
+    InspectContainerOptions, ListContainersOptionsBuilder, RemoveContainerOptionsBuilder, StopContainerOptionsBuilder,
 };
 use pontoon_model::{CpuMillis, GroupSpec, MemoryBytes, ServoId, ServoSpec, Size};
 use pontoon_terminal::{AWAIT, awaited_command};
 
+use super::admission::{self, Allowance};
 use super::host_access::{self, HOST_NETWORK};
 use super::options::{init_options, with_options};
 use super::volumes::lease_option;
@@ -202,7 +202,7 @@ impl DockerRuntime {
             }
             None => program,
         };
-        let options = CreateContainerOptionsBuilder::default().name(&self.names.choose(spec)).build();
+        let name = self.names.choose(spec);
         let volumes = self.provide_volumes(spec, &image, program.own_image).await?;
         let of_image = self.provide_mounts(spec, &image).await?;
         let mounts = [self.provide_files(spec)?, self.provide_lease(spec)?, volumes, of_image].concat();
@@ -215,7 +215,8 @@ impl DockerRuntime {
             join(&mut body, self.ensure_own_network(&own).await?, spec.group.as_ref());
         }
         host_access::add(&mut body, &spec.container.host).map_err(|why| RuntimeError::Start { servo: spec.id, why })?;
-        Ok(self.engine.create_container(Some(options), body).await.map(|_| ()))
+        Ok(admission::create(&self.engine, &name, body, &Allowance::of_servo(&self.settings, &spec.container.host))
+            .await)
     }
 
     fn provide_files(&self, spec: &ServoSpec) -> Result<Vec<Mount>, RuntimeError> {

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use bollard::models::{
     ContainerCreateBody, HostConfig, Mount, MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig,
 };
-use bollard::query_parameters::CreateContainerOptionsBuilder;
 use pontoon_model::{ServoSpec, VolumeMount};
 
+use super::admission::{self, Allowance};
 use super::{DockerRuntime, UID, describe, files, labels};
 use crate::host::new_folder::NewFolder;
 use crate::runtime::{RuntimeError, lease};
@@ -127,8 +127,7 @@ impl DockerRuntime {
         let name = format!("pontoon-{}-{}-new-volume", self.settings.cluster, self.settings.host);
         let copying = async {
             self.remove_container(&name).await?;
-            self.engine
-                .create_container(Some(CreateContainerOptionsBuilder::default().name(&name).build()), body)
+            admission::create(&self.engine, &name, body, &Allowance::of_servo(&self.settings, &Default::default()))
                 .await?;
             self.remove_container(&name).await
         };
