@@ -89,7 +89,15 @@ impl Volumes {
             }
             Transfer::Dump { servo, command } => self.dump(servo, &command, &mut out)?,
             Transfer::Read { folder } => {
-                io::copy(&mut File::open(self.path(&folder)?.join(Location::FILE))?, &mut out)?;
+                let (path, no_link) = (self.path(&folder)?.join(Location::FILE), rustix::fs::OFlags::NOFOLLOW);
+                io::copy(
+                    &mut File::from(rustix::fs::open(
+                        path,
+                        no_link | rustix::fs::OFlags::CLOEXEC,
+                        rustix::fs::Mode::empty(),
+                    )?),
+                    &mut out,
+                )?;
             }
             Transfer::Unpack { folders, .. } => {
                 folder::create_all(&self.paths(&folders)?, |new| archive::unpack(zstd::Decoder::new(pipe)?, new))?;

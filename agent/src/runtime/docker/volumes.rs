@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::fs::{self, Permissions};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
@@ -21,6 +22,14 @@ const LEASE_INSIDE: &str = "/.pontoon/lease";
 /// For `pontoon-init`.
 pub(super) fn lease_option(spec: &ServoSpec) -> Vec<String> {
     if spec.leased { vec!["--lease".into(), format!("{LEASE_INSIDE}/{}", lease::FILE)] } else { Vec::new() }
+}
+
+fn copy_owner_and_mode(from: &Path, to: &Path) -> io::Result<()> {
+    let (wanted, found) = (fs::metadata(from)?, fs::metadata(to)?);
+    if (wanted.uid(), wanted.gid()) != (found.uid(), found.gid()) {
+        chown(to, Some(wanted.uid()), Some(wanted.gid()))?;
+    }
+    fs::set_permissions(to, wanted.permissions())
 }
 
 impl DockerRuntime {
@@ -82,7 +91,21 @@ impl DockerRuntime {
 
     async fn populate_if_empty(&self, folder: &Path, image: &str, inside: &str) -> io::Result<()> {
         let _creating = self.images.creating.lock().await;
-        if fs::read_dir(folder)?.next().is_some() { Ok(()) } else { self.populate(folder, image, inside).await }
+        if fs::read_dir(folder)?.next().is_some() {
+            return Ok(());
+        }
+        if !nix::unistd::geteuid().is_root() {
+            // Only root can move what Docker has copied.
+            return self.populate(folder, image, inside).await;
+        }
+        // Not in place: Docker would follow a link that a running service puts there meanwhile.
+        let copy = NewFolder::create(&folder.with_added_extension("image"))?;
+        copy_owner_and_mode(folder, copy.path())?;
+        self.populate(copy.path(), image, inside).await?;
+        for entry in fs::read_dir(copy.path())?.collect::<io::Result<Vec<_>>>()? {
+            fs::rename(entry.path(), folder.join(entry.file_name()))?;
+        }
+        copy_owner_and_mode(copy.path(), folder)
     }
 
     /// Returns false if another servo has just made it.

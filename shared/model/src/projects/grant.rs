@@ -81,6 +81,16 @@ impl Confinement {
 }
 
 impl Privilege {
+    /// Whether it lets a service replace the folder of `other` by a link, in the moment between the agent's check and Docker's mount.
+    pub fn can_redirect(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Path { path, read_only: false }, Self::Path { path: inner, .. }) => {
+                inner != path && Path::new(inner).starts_with(path)
+            }
+            _ => false,
+        }
+    }
+
     /// Whether it amounts to root on the host. What is not known to be harmless does.
     pub fn is_root(&self) -> bool {
         match self {

@@ -104,7 +104,8 @@ impl Project {
 
     /// Whether a grant amounts to root on a host. Its other services can use that through their network and volumes.
     pub fn needs_admin(&self) -> bool {
-        self.grants.values().flat_map(|grant| &grant.privileges).any(crate::Privilege::is_root)
+        let all = || self.grants.values().flat_map(|grant| &grant.privileges);
+        all().any(|one| one.is_root() || all().any(|other| one.can_redirect(other)))
     }
 
     /// What it uses and may use, if that is too much.
