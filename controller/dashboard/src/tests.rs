@@ -9,7 +9,10 @@ const UNUSED: [(&[Endpoint], &str); 13] = [
     (&[ReportMetrics, ShowMetrics, LoadProgram], "apps, Prometheus and new machines call these"),
     (&[ChangeManyLabels, DownloadSource], "for scripts; a person changes one app, and uploads or names a repository"),
     (&[SetGitSource], "it configures `git push`, which is set up in a terminal"),
-    (&[ListRoutes, ListMachines], "pages have the same from the servos and the lists of each role"),
+    (
+        &[ListRoutes, ListMachines, ShowLabels],
+        "pages have the same from the apps, the servos and the lists of each role",
+    ),
     (&[ConnectToService], "a browser cannot open a local port for a database client"),
     (&[Backup], "it is unencrypted until the CLI encrypts it; scheduled backups have a page"),
     (&[ShowRepositories], "for running restic by hand; a page browses the same snapshots"),

@@ -40,6 +40,8 @@ pub(crate) struct Visit {
     /// What the form that has led here did.
     pub(crate) done: Option<String>,
     pub(crate) subject: Subject,
+    /// That of the app in the path, unless it is `default`.
+    pub(crate) project: Option<pontoon_model::ProjectName>,
     pub(crate) returned: Option<Arc<Returned>>,
 }
 
@@ -54,16 +56,12 @@ pub(crate) enum Subject {
 }
 
 impl Subject {
-    async fn of(api: &Api, name: Option<&AppName>) -> Answer<Self> {
-        let Some(name) = name else { return Ok(Self::App) };
-        // The cheapest read that says whether the app exists.
-        Ok(match api.send(call::show_labels(name)).await.if_allowed()? {
-            None => Self::Data,
-            Some(_) if api.send(call::list_services()).await?.iter().any(|service| service.name == *name) => {
-                Self::Database
-            }
-            Some(_) => Self::App,
-        })
+    /// With the project of an app.
+    async fn of(api: &Api, name: Option<&AppName>) -> Answer<(Self, Option<pontoon_model::ProjectName>)> {
+        let Some(name) = name else { return Ok((Self::App, None)) };
+        let Some(app) = api.send(call::show_app(name)).await.if_allowed()? else { return Ok((Self::Data, None)) };
+        let is_database = api.send(call::list_services()).await?.iter().any(|service| service.name == *name);
+        Ok((if is_database { Self::Database } else { Self::App }, app.project))
     }
 }
 
@@ -119,7 +117,7 @@ pub(crate) async fn begin(
         return Ok((Extension(Ended), target.redirect(account.pending)).into_response());
     }
     let named = OperationsQuery { app: parameter(&path, "app")?, project: parameter(&path, "project")? };
-    let (operations, subject) =
+    let (operations, (subject, project)) =
         tokio::try_join!(api.send(call::show_operations(&named)), Subject::of(&api, named.app.as_ref()))?;
     let returned = request.extensions().get::<Arc<Returned>>().cloned();
     let headers = request.headers();
@@ -130,7 +128,7 @@ pub(crate) async fn begin(
     let done = done.and_then(|text| Some(form_urlencoded::parse(text.as_bytes()).next()?.0.into_owned()));
     let forget = done.is_some().then(|| Cookie::Done.set(&origin, headers, ""));
     let (uri, query) = (request.uri().clone(), Typed::parse(request.uri().query().unwrap_or_default().as_bytes())?);
-    let visit = Visit { uri, query, account, operations, is_current, done, subject, returned };
+    let visit = Visit { uri, query, account, operations, is_current, done, subject, project, returned };
     Ok((forget, VISIT.scope(visit.into(), next.run(request)).await).into_response())
 }
 

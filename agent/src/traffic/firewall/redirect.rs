@@ -10,8 +10,8 @@ use std::path::Path;
 
 use pontoon_model::Digest;
 
-use crate::host::iptables::restore;
 use crate::host::iptables::iptables;
+use crate::host::iptables::restore;
 
 /// Marks our rules in chains that are not ours. Released agents use it too, so each version removes the rules of the other.
 const MARK: &str = "-m comment --comment pontoon-internal";

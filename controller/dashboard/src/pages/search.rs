@@ -42,10 +42,13 @@ async fn find(api: &Api, search: &str) -> Answer<Vec<Found>> {
     for place in Section::ALL.iter().map(|section| section.place()).filter(|place| place.is_open()) {
         offer(place.icon, place.name.into(), place.keywords, "Page", place.path.into());
     }
-    apps.iter().for_each(|app| match subject(&app.name) {
-        Subject::App => offer(Icon::App, app.name.to_string(), "", "App", Tab::Overview.of(&app.name)),
-        _ => offer(Icon::Database, app.name.to_string(), "", "Database", Tab::Data.of(&app.name)),
-    });
+    for app in &apps {
+        let project = app.project.as_ref().map_or("", |project| project.as_str());
+        match subject(&app.name) {
+            Subject::App => offer(Icon::App, app.name.to_string(), project, "App", Tab::Overview.of(&app.name)),
+            _ => offer(Icon::Database, app.name.to_string(), project, "Database", Tab::Data.of(&app.name)),
+        }
+    }
     projects
         .iter()
         .for_each(|one| offer(Icon::Folder, one.name.to_string(), "", "Project", format!("/projects/{}", one.name)));

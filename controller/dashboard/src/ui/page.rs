@@ -118,10 +118,20 @@ impl Page {
 
     fn heading(&self) -> Markup {
         let above = self.section.map(Section::place).filter(|place| place.name != self.title && place.is_open());
+        let project = visit::current().and_then(|visit| visit.project.clone());
+        // A token for one app cannot open it.
+        let has_project_page = visit::may(pontoon_api::Endpoint::ListData);
         html! {
             div.heading #heading {
                 div {
-                    div.trail { @if let Some(above) = above { a href=(above.path) { (above.name) } span aria-hidden="true" { "/" } } h1 { (self.title) } }
+                    div.trail {
+                        @if let Some(above) = above { a href=(above.path) { (above.name) } span aria-hidden="true" { "/" } }
+                        @if let Some(project) = project {
+                            @if has_project_page { a href={ "/projects/" (project) } { (project) } } @else { span { (project) } }
+                            span aria-hidden="true" { "/" }
+                        }
+                        h1 { (self.title) }
+                    }
                     @if !self.about.is_empty() { p.hint { (message(&self.about)) } }
                 }
                 div.actions { (self.actions) }

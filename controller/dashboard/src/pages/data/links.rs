@@ -44,7 +44,7 @@ pub(super) async fn draw(api: &Api, app: &AppName, services: &[Service]) -> Answ
     let attach = attach_form(
         app,
         "Attach a database",
-        Field::one_of("database", "Database", services.iter().map(|one| &one.name)),
+        super::Projects::of(api).await?.picker("database", "Database", app, services.iter().map(|one| &one.name)),
     );
     let other =
         action(Endpoint::ChangeLinks, app, "link", "Link an app").fields([Field::text("target", "App").required()]);
@@ -61,7 +61,7 @@ async fn of_service(api: &Api, service: &Service, all: &[Service]) -> Answer<Mar
     apps.retain(|app| {
         all.iter().all(|other| other.name != app.name) && service.attached.iter().all(|to| to.app != app.name)
     });
-    let field = Field::one_of("user", "App", apps.iter().map(|app| &app.name));
+    let field = super::Projects::of(api).await?.picker("user", "App", &service.name, apps.iter().map(|app| &app.name));
     let attach = html! { @if !apps.is_empty() && service.is_running() { (attach_form(&service.name, "Attach to an app", field).dialog(RESTARTS)) } };
     let advice =
         if service.is_running() { "No app uses it yet." } else { "Once it is ready, you can attach it to an app." };

@@ -35,22 +35,26 @@ pub(super) fn routes() -> Routes {
 async fn list(api: Api) -> Answer<Markup> {
     let services = api.send(call::list_services()).await?;
     let all = api.send(call::list_data()).await.if_allowed()?.unwrap_or_default();
-    let databases = List::new("databases", &services, |one| format!("{} {}", one.name, one.kind))
+    let projects = Projects::of(&api).await?;
+    let databases = List::new("databases", &services, |one| format!("{} {}", projects.label(&one.name), one.kind))
         .or(Icon::Database, "There are no databases yet.");
-    let databases = databases.table(&["Database", "Kind", "State", "Copies", "Last backup", "Attached to"], |one| {
-        html! {
-            th scope="row" { (link(&one.name)) }
-            td { (service::kind_name(&one.kind)) }
-            td { (one.state.badge()) }
-            td { (service::copies(one, all.iter().find(|data| data.app == one.name))) }
-            td { (time_or(one.last_backup.map(|at| at.0), "never")) }
-            td.prose { (joined(one.attached.iter().map(|to| &to.app))) }
-        }
-    });
+    let databases =
+        databases.table(&["Database", "Project", "Kind", "State", "Copies", "Last backup", "Attached to"], |one| {
+            html! {
+                th scope="row" { (link(&one.name)) }
+                td { (or_dash(projects.0.get(&one.name))) }
+                td { (service::kind_name(&one.kind)) }
+                td { (one.state.badge()) }
+                td { (service::copies(one, all.iter().find(|data| data.app == one.name))) }
+                td { (time_or(one.last_backup.map(|at| at.0), "never")) }
+                td.prose { (joined(one.attached.iter().map(|to| &to.app))) }
+            }
+        });
     let others = all.iter().filter(|data| services.iter().all(|one| one.name != data.app));
-    let volumes = List::new("volumes", others, |data| data.app.to_string()).table(&["App", "Volumes", "Host", "Last snapshot"], |data| {
+    let volumes = List::new("volumes", others, |data| projects.label(&data.app)).table(&["App", "Project", "Volumes", "Host", "Last snapshot"], |data| {
         html! {
             th scope="row" { (link(&data.app)) }
+            td { (or_dash(projects.0.get(&data.app))) }
             td.prose { (joined(data.volumes.iter().map(|one| format!("{} ({})", one.name, one.usage())))) @if data.volumes.is_empty() { "only copies of earlier ones" } }
             td { (or_dash(data.volumes.first().map(|one| &one.host))) }
             td { (time_or(data.snapshots.last().map(|one| one.at.0), "never")) }
@@ -58,6 +62,28 @@ async fn list(api: Api) -> Answer<Markup> {
     });
     let page = Page::of(Section::Data).action(ui::offer(Endpoint::CreateService, "/new/database", "New database"));
     Ok(page.show(html! { div.card { (databases) } (card("Volumes of apps").show(volumes)) }))
+}
+
+/// The project of each app, and of the volumes of each compose file.
+struct Projects(std::collections::BTreeMap<AppName, pontoon_model::ProjectName>);
+
+impl Projects {
+    async fn of(api: &Api) -> Answer<Self> {
+        let (apps, projects) = try_join!(api.send(call::list_apps()), api.send(call::list_projects()))?;
+        let groups = projects.into_iter().filter_map(|project| Some((project.data_owner?, project.name)));
+        Ok(Self(apps.iter().map(|app| (app.name.clone(), super::app::project_of(app))).chain(groups).collect()))
+    }
+
+    fn label(&self, app: &AppName) -> String {
+        self.0.get(app).map_or_else(|| app.to_string(), |project| format!("{app} ({project})"))
+    }
+
+    /// Those in the project of `here` come first. If there is none, nothing is chosen in advance.
+    fn picker<'a>(&self, name: &str, label: &str, here: &AppName, apps: impl Iterator<Item = &'a AppName>) -> Field {
+        let (own, others): (Vec<_>, Vec<_>) = apps.partition(|app| self.0.get(*app) == self.0.get(here));
+        let field = Field::select(name, label, own.iter().chain(&others).map(|app| (app, self.label(app))));
+        if own.is_empty() { field.or_none("Choose one").required() } else { field }
+    }
 }
 
 fn link(app: &AppName) -> Markup {

@@ -35,9 +35,15 @@ async fn choose() -> Answer<Markup> {
         ("/new/folder", Icon::Folder, "Folder or archive", "Source from your computer. Its language is detected."),
         ("/new/database", Icon::Database, "Database", "PostgreSQL, MariaDB, Valkey or MongoDB."),
     ];
+    let project = visit::query().optional::<ProjectName>("project")?;
+    // A template is a project of its own.
+    let link = |path: &str| match project.as_ref().filter(|_| path.starts_with("/new/")) {
+        Some(project) => format!("{path}?project={project}"),
+        None => path.to_owned(),
+    };
     Ok(Page::new(Section::Apps, "New app").about("What would you like to run?").without_updates().show(html! {
-        ul.gallery { @for (path, icon, name, about) in ways { (ui::tile(path, icon, name, about)) } }
-        p.hint { "Or " a href="/new/empty" { "create an empty app" } ", and deploy to it later." }
+        ul.gallery { @for (path, icon, name, about) in ways { (ui::tile(&link(path), icon, name, about)) } }
+        p.hint { "Or " a href=(link("/new/empty")) { "create an empty app" } ", and deploy to it later." }
     }))
 }
 

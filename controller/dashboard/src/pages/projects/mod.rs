@@ -65,7 +65,14 @@ async fn show(api: Api, Path(name): Path<ProjectName>) -> Answer<Markup> {
         None if name == ProjectName::of_other_apps() => html! {},
         None => ui::offer(Endpoint::DeployProject, format!("/new/compose?project={name}"), "Deploy a compose file"),
     };
-    Ok(Page::new(Section::Projects, &name).action(deploy).busy(is_running).show(html! {
+    // Offered to the admins of this project, not of another.
+    let new = html! {
+        @if may(Endpoint::SetMember) {
+            (ui::offer(Endpoint::CreateApp, format!("/new?project={name}"), "New app"))
+            (ui::offer(Endpoint::CreateService, format!("/new/database?project={name}"), "New database"))
+        }
+    };
+    Ok(Page::new(Section::Projects, &name).action(new).action(deploy).busy(is_running).show(html! {
         @if let Some(deploy) = &project.deploy { (steps(&name, deploy)) }
         (apps(&project)) (members) (settings)
     }))
