@@ -156,6 +156,10 @@ builds_dockerfiles() {
     on env TMPDIR=/var/tmp PONTOON_REQUIRE_DOCKER=1 timeout $image_seconds agent-tests --test-threads 2 docker_image:: >"$work/last.log" 2>&1 ||
         fail "Dockerfiles are not built as they should be"
     say "Dockerfiles: $(grep 'test result: ok. [1-9]' "$work/last.log")"
+    # One at a time, as their builds share Docker's own bridge.
+    on env TMPDIR=/var/tmp PONTOON_REQUIRE_DOCKER=1 timeout $image_seconds agent-tests --test-threads 1 docker_walls:: >"$work/last.log" 2>&1 ||
+        fail "the walls of projects do not hold"
+    say "walls: $(grep 'test result: ok. [1-9]' "$work/last.log")"
 }
 
 main() {

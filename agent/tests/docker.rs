@@ -47,7 +47,9 @@ impl Drop for Scene {
         for id in docker(&["ps", "-aq", "--filter", &label]).lines() {
             docker(&["rm", "-f", id]);
         }
-        docker(&["network", "rm", &cluster]);
+        for id in docker(&["network", "ls", "-q", "--filter", &label]).lines() {
+            docker(&["network", "rm", id]);
+        }
         docker(&["volume", "rm", &format!("{cluster}-cache-guestbook")]);
     }
 }

@@ -41,7 +41,7 @@ ENTRYPOINT ["perl"]
 CMD ["server.pl"]
 "#;
 
-fn image_build(id: u64, source: BlobRef, runtime: &str) -> BuildSpec {
+pub fn image_build(id: u64, source: BlobRef, runtime: &str) -> BuildSpec {
     let mut spec = build(id, source, Language::Procfile, Duration::from_secs(300));
     spec.runtime = Some(Runtime::new(runtime, &[]));
     if runtime == "dockerfile" {
@@ -55,11 +55,11 @@ fn image_servo(id: u64, bundle: BlobRef, command: &str) -> ServoSpec {
     ServoSpec { language: Language::Procfile, env, runtime, ..servo(id, bundle, command) }
 }
 
-fn one_off(id: u64, bundle: BlobRef, command: &str) -> ServoSpec {
+pub fn one_off(id: u64, bundle: BlobRef, command: &str) -> ServoSpec {
     ServoSpec { one_off: true, listens: false, ..image_servo(id, bundle, command) }
 }
 
-async fn built(scene: &Scene, spec: BuildSpec) -> BlobRef {
+pub async fn built(scene: &Scene, spec: BuildSpec) -> BlobRef {
     let id = spec.id.0;
     scene.controller.assign(vec![], vec![spec]);
     match scene.controller.until_build(id).await {
@@ -68,7 +68,7 @@ async fn built(scene: &Scene, spec: BuildSpec) -> BlobRef {
     }
 }
 
-async fn exited(scene: &Scene, id: u64) -> Exit {
+pub async fn exited(scene: &Scene, id: u64) -> Exit {
     match scene.controller.until_servo(id, "exited").await.status {
         ServoStatus::Exited(exit) => Exit::clone(&exit),
         other => panic!("{other:?}"),
@@ -300,7 +300,7 @@ async fn an_image_needs_no_shell() {
 }
 
 /// A registry without any image, which says so only to the user `me` with the password `secret`. Counts the requests of that user.
-fn empty_registry() -> (u16, Arc<AtomicU32>) {
+pub fn empty_registry() -> (u16, Arc<AtomicU32>) {
     let (listener, logins) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::<AtomicU32>::default());
     let found = (listener.local_addr().unwrap().port(), Arc::clone(&logins));
     std::thread::spawn(move || {
