@@ -1,5 +1,6 @@
 //! Checks the allowed dependencies between our crates (ARCHITECTURE.md) against `cargo metadata`.
 
+mod claims;
 mod handlers;
 mod modules;
 mod paths;

@@ -1,0 +1,26 @@
+//! Each claim of docs/security.md names its test.
+
+use std::path::Path;
+use std::process::Command;
+
+#[test]
+fn the_tests_that_the_security_model_names_exist() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let text = std::fs::read_to_string(root.join("docs/security.md")).unwrap();
+    let names = Vec::from_iter(text.split('`').skip(1).step_by(2).filter(|code| code.matches('_').count() > 3));
+    assert!(names.len() > 20, "{names:?}");
+    let mut grep = Command::new("grep");
+    grep.current_dir(root).args([
+        "-rhoE",
+        "--include=*.rs",
+        r"fn \w+\(\)",
+        "agent",
+        "balancer",
+        "controller",
+        "shared",
+        "testbed",
+    ]);
+    let functions = String::from_utf8(grep.output().unwrap().stdout).unwrap();
+    let missing = Vec::from_iter(names.into_iter().filter(|name| !functions.contains(&format!("fn {name}()"))));
+    assert!(missing.is_empty(), "{missing:?}");
+}
