@@ -12,13 +12,15 @@ use pontoon_proto::BalancerSources;
 use super::internal_addresses::AddressBlock;
 use super::iptables::{iptables, restore};
 
+/// It serves the configuration of a machine, at a public address.
+const AZURE_AGENT: &str = "168.63.129.16";
 /// What [`is_public`] refuses, and the agent of Azure's hosts.
 const PRIVATE: [&str; 10] = [
     "0.0.0.0/8",
     "10.0.0.0/8",
     "100.64.0.0/10",
     "127.0.0.0/8",
-    "168.63.129.16",
+    AZURE_AGENT,
     "169.254.0.0/16",
     "172.16.0.0/12",
     "192.168.0.0/16",
@@ -139,7 +141,10 @@ pub(crate) fn admits(allowed: &BTreeSet<Destination>, cluster: &BalancerSources,
     let is_balancer = |at: &IpAddr| *at == address || (is_local(*at) && is_local(address));
     let is_open = is_granted
         || (cluster.ports.contains(&port) && cluster.addresses.iter().any(is_balancer))
-        || (is_public(address) && !is_local(address) && !cluster.hosts.contains(&address));
+        || (is_public(address)
+            && !is_local(address)
+            && !cluster.hosts.contains(&address)
+            && AZURE_AGENT.parse() != Ok(address));
     is_open && !address.is_loopback() && !address.is_unspecified()
 }
 
@@ -167,6 +172,7 @@ mod tests {
             "127.0.0.1:80",
             "[::ffff:127.0.0.1]:80",
             "0.0.0.0:80",
+            "168.63.129.16:80",
         ] {
             assert!(!is_admitted(to), "{to}");
         }
