@@ -6,11 +6,12 @@ set -euo pipefail
 
 usage() {
     cat <<'USAGE'
-usage: build.sh [--runtime NAME]... [--force] [--run-only]
+usage: build.sh [--runtime NAME]... [--force | --renew] [--run-only]
 
   --runtime NAME   only the images of this runtime, as in the file runtimes; NAME,PACKAGE,... adds Debian packages, and a last
                    ,@LABEL installs them anew for each label
-  --force          make them again even if their recipe has not changed (takes in Debian's security updates)
+  --force          make them again even if their recipe has not changed, with the newest packages
+  --renew          the same, but only those that are more than a day old, so that several calls share what is below their images
   --run-only       only the images that servos run in
 
 Environment:
@@ -44,6 +45,8 @@ readonly official_pull_seconds=900
 readonly -a usual_runtimes=(procfile python-3.13 node-24 static)
 
 force=false
+# With --force, images that are younger stay.
+fresh_seconds=0
 kinds=(run build)
 # Everything temporary; the debootstrap tree in it belongs to root. Not in /tmp, which since Debian 13 is memory, and takes no devices.
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/pontoon-images.XXXXXX")
@@ -157,8 +160,10 @@ recipe_of() { # run|build RUNTIME
 }
 
 is_current() { # IMAGE RECIPE
-    ! $force &&
-        [ "$("$docker" image inspect --format "{{index .Config.Labels \"$label\"}}" "$1" 2>/dev/null)" = "$2" ]
+    local found
+    found=$("$docker" image inspect --format "{{index .Config.Labels \"$label\"}} {{.Created}}" "$1" 2>/dev/null) || return
+    [ "${found% *}" = "$2" ] || return
+    ! $force || ((fresh_seconds > 0 && $(date +%s) - $(date -d "${found#* }" +%s) < fresh_seconds))
 }
 
 # ---- the Debian below everything -----------------------------------------------------------------
@@ -416,6 +421,7 @@ main() {
             --runtime) [ $# -ge 2 ] || die "--runtime needs the name of a runtime"; runtimes+=("$2"); shift ;;
             --runtime=*) runtimes+=("${1#*=}") ;;
             --force) force=true ;;
+            --renew) force=true fresh_seconds=86400 ;;
             --run-only) kinds=(run) ;;
             -h | --help) usage; exit 0 ;;
             *) usage >&2; die "unknown argument: $1" ;;

@@ -16,6 +16,8 @@ CFG
 
 export DEBIAN_FRONTEND=noninteractive
 apt-get update
+# The official images are up to a month behind Debian's security updates.
+apt-get upgrade --yes
 apt-get install --yes --no-install-recommends "$@"
 apt-get clean
 rm -rf /var/lib/apt/lists/* /var/log/*.log /var/log/apt/* /var/cache/debconf/*-old

@@ -29,6 +29,9 @@ pub struct BuildArgs {
     /// Rebuild images even if their recipe has not changed
     #[arg(long)]
     pub force: bool,
+    /// Rebuild images that are more than a day old, with the newest packages, as hosts do every week
+    #[arg(long, conflicts_with = "force")]
+    pub renew: bool,
     /// Build only the images that servos run in, not those for builds
     #[arg(long)]
     pub run_only: bool,
@@ -62,6 +65,9 @@ pub fn run(verb: &Verb) -> anyhow::Result<()> {
     }
     if args.force {
         script.arg("--force");
+    }
+    if args.renew {
+        script.arg("--renew");
     }
     if args.run_only {
         script.arg("--run-only");
