@@ -124,3 +124,6 @@ pub const RESCUE: u32 = 6;
 
 /// From this level on, what is deleted stays in the trash for 48 hours, and a release command has a restore point (decision 0054).
 pub const TRASH: u32 = 6;
+
+/// From this level on apps move to renewed base images, and there is a maintenance window (decision 0055).
+pub const MAINTENANCE: u32 = 6;

@@ -480,6 +480,9 @@ fn commands() -> Vec<Command> {
             reason: PurgeReason::SecondFactor { admin: user().email, code: Code::Step(7) },
         }
         .into(),
+        RenewBaseImage { app: name("shop") }.into(),
+        SetMaintenance { maintenance: Maintenance { timezone: Some("Europe/Berlin".into()), ..Maintenance::default() } }
+            .into(),
     ]
 }
 
@@ -1298,8 +1301,11 @@ fn golden_bytes_of_every_row() {
         phase,
         user: None,
         restore_point: None,
+        base_images: BaseImages::Current,
     };
     row(&mut text, "Deployment", &deployment);
+    let base_images = BaseImages::Renewed { instead_of: Timestamp(5) };
+    row(&mut text, "Deployment.base_images", &Deployment { base_images, ..deployment.clone() });
     row(&mut text, "Deployment.restore_point", &Deployment { restore_point: Some(Timestamp(5)), ..deployment.clone() });
     let phase = Phase::Releasing { servo: Some(ServoId(3)) };
     row(&mut text, "Deployment", &Deployment { phase, ..deployment.clone() });

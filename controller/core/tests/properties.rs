@@ -410,6 +410,7 @@ fn take(world: &mut World, step: &Step) {
             let servo = world.state.servos_of(&app(a)).next().map_or(ServoId(1), |servo| servo.id);
             drop(world.apply(RestartServo { app: app(a), servo }));
         }
+        Step::Restart(a) if world.state.index().is_multiple_of(2) => drop(world.apply(RenewBaseImage { app: app(a) })),
         Step::Restart(a) => drop(world.apply(Restart { app: app(a) })),
         Step::Run(a) if world.state.index().is_multiple_of(3) => {
             drop(world.apply(set_job(a, "tidy", world.state.index().is_multiple_of(2))))

@@ -289,7 +289,8 @@ fn level_5(text: &mut String) {
         is_offline: true,
     });
     let build = BuildSpec { wall: wall.clone(), cache_owner: Some("team.1".into()), ..build_spec() };
-    let walled = assignment(ServoSpec { wall, ..self::servo() }, build, 6);
+    let walled =
+        assignment(ServoSpec { wall, base_image_of: Some(pontoon_model::Timestamp(5)), ..self::servo() }, build, 6);
     message(text, "AgentDirective::Assignment with walls", &AgentDirective::Assignment(walled));
     replicated_services(text);
 }
@@ -562,7 +563,11 @@ fn copies_of_volumes(text: &mut String) {
         Transfer::Seal { folders: folders(), number: Some(4) },
     ]);
     let leases = [Purpose::GrantLeases { app: app() }, Purpose::AskLease { from: name("b"), folders: folders() }];
-    for purpose in transfers.map(Purpose::Transfer).chain(leases) {
+    let dump =
+        DumpOrder { app: app(), servo: ServoId(3), database: pontoon_model::Database::Postgres, folder: folder() };
+    let of_level_6 =
+        [Purpose::Upgrade(pontoon_model::UpgradeStep::Try { previous: true, seconds: 9 }), Purpose::Dump(dump)];
+    for purpose in transfers.map(Purpose::Transfer).chain(leases).chain(of_level_6) {
         message(text, "TunnelPart::Request", &TunnelPart::Request(TunnelRequest { host: name("a"), purpose }));
     }
 

@@ -111,6 +111,8 @@ impl State {
             Command::Undelete(command) => self.as_a_whole(|state| state.undelete(command.deletion).map(drop)),
             Command::Purge(command) => self.as_a_whole(|state| state.purge(command)),
             Command::ProtectApp(command) => self.protect_app(command),
+            Command::RenewBaseImage(command) => self.renew_base_image(command),
+            Command::SetMaintenance(command) => self.set_maintenance(command),
             Command::SetScale(command) => self.set_scale(command),
             Command::ChangeEnv(command) => self.change_env(command),
             Command::PutWebhook(command) => self.put_webhook(command),

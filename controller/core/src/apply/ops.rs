@@ -1,9 +1,9 @@
 //! Applies the planner's ops. Each is checked again, because the state may have changed since it was planned.
 
 use pontoon_model::{
-    App, AppName, Architecture, Build, BuildId, BuildOutcome, BuildState, Deployment, DeploymentId, Desired, Exit,
-    Host, HostName, Live, OtherArchitecture, Phase, ProcessName, ReleaseNumber, ReleaseReason, ReleaseSettings,
-    ServoId, ServoReport, ServoStatus, SideRelease,
+    App, AppName, Architecture, BaseImages, Build, BuildId, BuildOutcome, BuildState, Deployment, DeploymentId,
+    Desired, Exit, Host, HostName, Live, OtherArchitecture, Phase, ProcessName, ReleaseNumber, ReleaseReason,
+    ReleaseSettings, ServoId, ServoReport, ServoStatus, SideRelease,
 };
 
 use crate::apps::plan::rollout;
@@ -96,13 +96,21 @@ impl State {
             }
             Op::BringBack { deployment, version, reason, last_lines } => {
                 let Some((row, before)) = self.watched(*deployment, *version) else { return false };
-                self.tell_of_deployment(&row, Some(&format!("{reason}; {before} is live again")));
+                let outcome =
+                    if row.is_for_base_images() { String::new() } else { format!("; {before} is live again") };
+                self.tell_of_deployment(&row, Some(&format!("{reason}{outcome}")));
                 let has_undo = self.header.feature_level >= UNDO;
                 let reason = if has_undo { self.undo_settings(&row, reason) } else { reason.clone() };
                 let (name, at) = (row.app.clone(), self.header.time);
                 let phase = Phase::Failed { at, reason, last_lines: last_lines.clone() };
+                let base_images = row.base_images;
                 self.end_deployment(row, phase);
-                self.bring_back(&name, before);
+                match base_images {
+                    BaseImages::Renewed { instead_of } => {
+                        self.restart_on(&name, before, BaseImages::Previous { of: instead_of });
+                    }
+                    BaseImages::Current | BaseImages::Previous { .. } => self.bring_back(&name, before),
+                }
                 true
             }
             Op::FailDeployment { deployment, version, reason, last_lines } => {
@@ -260,7 +268,7 @@ impl State {
         let mut phase = Phase::Switched { at_version, at };
         if app.deployment == Some(row.id) {
             let other = app.live.is_none_or(|live| live.release != row.release);
-            if let Some(before) = app.live.map(|live| live.release).filter(|_| other && self.is_watched(&row)) {
+            if let Some(before) = app.live.map(|live| live.release).filter(|_| self.is_watched(&row, other)) {
                 phase = Phase::Watched { at_version, at, before, acknowledged: false };
             }
             if let Some(replaced) = app.live.replace(Live { release: row.release, deployment: row.id }) {
@@ -284,11 +292,11 @@ impl State {
 
     /// Whether the previous release goes live again if the servos of this deployment end soon. Not after a rollback: the user
     /// left the previous release on purpose.
-    fn is_watched(&self, row: &Deployment) -> bool {
-        let release = self.release(&row.app, row.release);
+    fn is_watched(&self, row: &Deployment, is_other_release: bool) -> bool {
+        let Some(release) = self.release(&row.app, row.release) else { return false };
+        let is_new = is_other_release && !matches!(release.reason, ReleaseReason::Rollback { .. });
         self.header.feature_level >= CAREFUL_DEPLOYS
-            && release.is_some_and(|release| {
-                !matches!(release.reason, ReleaseReason::Rollback { .. }) && !release.settings.watch().is_zero()
-            })
+            && (is_new || matches!(row.base_images, BaseImages::Renewed { .. }))
+            && !release.settings.watch().is_zero()
     }
 }

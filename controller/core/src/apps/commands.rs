@@ -202,3 +202,16 @@ pub struct ProtectApp {
     pub app: AppName,
     pub is_protected: bool,
 }
+
+/// Restarts an app on the base images that its hosts have renewed. It goes back to the previous ones if its new servos fail.
+#[wire(kind = 286, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RenewBaseImage {
+    pub app: AppName,
+}
+
+#[wire(kind = 287, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetMaintenance {
+    pub maintenance: pontoon_model::Maintenance,
+}

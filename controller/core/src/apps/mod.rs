@@ -1,5 +1,6 @@
 //! Apps: their settings, releases and servos.
 
+mod base_images;
 pub(crate) mod commands;
 pub mod data_folders;
 mod hooks;

@@ -346,6 +346,7 @@ impl State {
             phase,
             user: self.actor.clone(),
             restore_point: None,
+            base_images: pontoon_model::BaseImages::Current,
         });
         if let Some(app) = self.apps.get(name).cloned() {
             self.put_app(App { deployment: Some(id), ..App::clone(&app) });

@@ -214,6 +214,8 @@ commands! {
     ProtectApp,
     Undelete,
     Purge,
+    RenewBaseImage,
+    SetMaintenance,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

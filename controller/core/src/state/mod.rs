@@ -39,9 +39,9 @@ use pontoon_model::operations::rescue::Rescue;
 use pontoon_model::{
     ApiToken, App, AppName, AutoscaleRow, BackupWriter, BackupsRow, Balancer, BalancerName, Build, BuildId,
     ChosenTiming, Controller, ControllerId, CopiesRow, Deployment, DeploymentId, Digest, DnsFailoverRow, Host,
-    HostName, JobsRow, LinksRow, LogDrainsRow, OperationId, PoolRow, Project, ProjectName, Release, ReleaseNumber,
-    ReplicationRow, RouteVersion, Servo, ServoId, TemplateSources, Timestamp, TokenId, UndoRow, VolumesRow,
-    WebhooksRow, wire,
+    HostName, JobsRow, LinksRow, LogDrainsRow, Maintenance, OperationId, PoolRow, Project, ProjectName, Release,
+    ReleaseNumber, ReplicationRow, RouteVersion, Servo, ServoId, TemplateSources, Timestamp, TokenId, UndoRow,
+    VolumesRow, WebhooksRow, wire,
 };
 use serde::{Deserialize, Serialize};
 
@@ -135,6 +135,8 @@ pub(crate) struct Header {
     pub rescue: Option<Rescue>,
     #[since(6)]
     pub deletions_made: u64,
+    #[since(6)]
+    pub maintenance: Maintenance,
 }
 
 impl Default for Header {
@@ -150,6 +152,7 @@ impl Default for Header {
             backup_writer: BackupWriter::default(),
             rescue: None,
             deletions_made: 0,
+            maintenance: Maintenance::default(),
         }
     }
 }

@@ -180,6 +180,9 @@ fn servo_spec<E>(
         entrypoint: overrides.entrypoint,
         arguments: overrides.command,
         wall: state.wall_of(&servo.app),
+        base_image_of: (state.deployment(servo.deployment))
+            .filter(|_| state.feature_level() >= level::MAINTENANCE)
+            .map(|row| row.base_image_of()),
     };
     if let Some(orders) = spec.member.as_ref().filter(|orders| !orders.standalone) {
         spec.env.insert(ReplicationRow::MEMBER_VARIABLE.to_owned(), orders.member.to_string());

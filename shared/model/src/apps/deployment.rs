@@ -24,6 +24,38 @@ pub struct Deployment {
     /// When its release command was started. Until then the app's database was as the release before had it.
     #[since(6)]
     pub restore_point: Option<Timestamp>,
+    #[since(6)]
+    pub base_images: BaseImages,
+}
+
+impl Deployment {
+    /// See [`crate::ServoSpec::base_image_of`].
+    pub fn base_image_of(&self) -> Timestamp {
+        match self.base_images {
+            BaseImages::Current | BaseImages::Renewed { .. } => self.started_at,
+            BaseImages::Previous { of } => of,
+        }
+    }
+
+    pub fn is_for_base_images(&self) -> bool {
+        self.base_images != BaseImages::Current
+    }
+}
+
+/// Which base images the servos of a deployment run on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BaseImages {
+    /// Those that hosts had when it started.
+    #[default]
+    Current,
+    /// The same, and they are its only purpose.
+    Renewed {
+        /// [`Deployment::base_image_of`] of the deployment that it replaces.
+        instead_of: Timestamp,
+    },
+    /// Those of an earlier time, after the renewed ones have failed.
+    Previous { of: Timestamp },
 }
 
 /// The state of a deployment.

@@ -4,6 +4,7 @@ pub mod app;
 pub mod container;
 pub mod deployment;
 pub mod job;
+pub mod maintenance;
 pub mod release;
 pub mod servo;
 pub mod settings;

@@ -130,6 +130,9 @@ pub struct ServoSpec {
     /// `None`: it reaches all that its host does.
     #[since(6)]
     pub wall: Option<crate::Wall>,
+    /// If its host has renewed the base image since this time, and still has the bundle on an earlier one, it runs on that.
+    #[since(6)]
+    pub base_image_of: Option<crate::Timestamp>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -180,6 +183,7 @@ impl ServoSpec {
             group: None,
             entrypoint: None,
             arguments: None,
+            base_image_of: None,
             wall: None,
         }
     }

@@ -23,10 +23,11 @@ pub(crate) fn step(draft: &mut Draft<'_>, app: &App) {
         && let Some(servo) = end_of_all(draft, app, row.id)
         && let ServoStatus::Exited(exit) = &servo.status
     {
-        let reason = format!(
-            "servo {} ({}) on {} {exit}, soon after {} went live; {before} goes live again",
-            servo.id, servo.process, servo.host, row.release
-        );
+        let change = match row.is_for_base_images() {
+            true => "it got a renewed base image; it goes back to the previous one".to_owned(),
+            false => format!("{} went live; {before} goes live again", row.release),
+        };
+        let reason = format!("servo {} ({}) on {} {exit}, soon after {change}", servo.id, servo.process, servo.host);
         let last_lines = exit.last_lines.clone();
         draft.decide(Op::BringBack { deployment: row.id, version: row.version, reason, last_lines });
     } else if draft.input.now < until {
