@@ -56,6 +56,10 @@ impl Meter {
                     .filter(|used| !used.unkept.is_empty())
                     .map(|used| (used.servo, used.unkept.clone()))
                     .collect(),
+                old_base_images: (now.servos.values())
+                    .filter_map(|used| Some((used.servo, used.base_image?)))
+                    .filter(|(_, age)| age.is_replaced || age.is_stale())
+                    .collect(),
             });
             before = now;
         }
@@ -156,6 +160,7 @@ mod tests {
             received: Some(received),
             sent: None,
             unkept: Vec::new(),
+            base_image: None,
         };
         let counters = |at, servos: &[Used]| Counters {
             at,

@@ -24,7 +24,7 @@ use origin::Origin;
 use pontoon_model::{
     AppName, BlobRef, BuildSpec, Digest, ImageFacts, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp,
 };
-use pontoon_proto::{ClientTerminal, LogLine};
+use pontoon_proto::{BaseImageAge, ClientTerminal, LogLine};
 use tokio::io::AsyncWrite;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -154,6 +154,8 @@ pub struct Used {
     pub sent: Option<u64>,
     /// Database files that it has written outside its volumes.
     pub unkept: Vec<String>,
+    /// `None` if it has none of Pontoon's.
+    pub base_image: Option<BaseImageAge>,
 }
 
 /// A change in the runtime, sent so that the agent does not have to poll.
@@ -232,6 +234,16 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// Builds the image that apps of this runtime run in, unless it exists. That takes minutes.
     fn provide_base_image(&self, _of: pontoon_model::Runtime) -> BoxFuture<'_, Result<(), RuntimeError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// Renews the base images that are a week old, and removes those that nothing has used for long. The runtimes `in_use` count as
+    /// used now. If the disk is nearly full (`is_low`), it renews nothing and removes more.
+    fn maintain_base_images(
+        &self,
+        _in_use: Vec<pontoon_model::Runtime>,
+        _is_low: bool,
+    ) -> BoxFuture<'_, Result<(), RuntimeError>> {
         Box::pin(std::future::ready(Ok(())))
     }
 

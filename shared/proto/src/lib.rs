@@ -60,7 +60,7 @@ pub use requests::{
 pub use terminals::{ClientTerminal, TerminalPart, TerminalRequest};
 pub use tunnels::{Purpose, Transfer, Tunnel, TunnelAnswer, TunnelPart, TunnelRequest};
 pub use usage::{
-    HistoryReply, HistoryRequest, HostUsage, ReportedUsage, ScalingReply, ScalingRequest, ServoUsage, USAGE_EVERY,
+    BaseImageAge, HistoryReply, HistoryRequest, HostUsage, ReportedUsage, ScalingReply, ScalingRequest, ServoUsage, USAGE_EVERY,
     UsageReply, UsageRequest,
 };
 

@@ -34,6 +34,24 @@ pub struct HostUsage {
     /// The paths of database files that servos have written outside their volumes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub unkept: BTreeMap<ServoId, Vec<String>>,
+    /// The servos whose base image was replaced or is stale.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub old_base_images: BTreeMap<ServoId, BaseImageAge>,
+}
+
+/// How current the base image is that a servo runs on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BaseImageAge {
+    pub days: u64,
+    /// Its host has a newer one.
+    pub is_replaced: bool,
+}
+
+impl BaseImageAge {
+    /// A host renews an image after a week, and an app may then wait a week for its window.
+    pub fn is_stale(self) -> bool {
+        self.days >= 21
+    }
 }
 
 /// What a servo uses.

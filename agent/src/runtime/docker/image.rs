@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Seek};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bollard::models::{ContainerConfig, ContainerCreateBody, ImageInspect};
 use bollard::query_parameters::{
@@ -34,6 +34,8 @@ use crate::runtime::{Launch, RuntimeError};
 pub(super) const REPOSITORY: &str = "pontoon/bundle";
 /// Names the image that the image of a bundle was made from.
 pub(super) const RUN_IMAGE_LABEL: &str = "pontoon.run-image";
+/// When that image was built, in Unix seconds. Earlier versions did not set it.
+pub(super) const RUN_IMAGE_BUILT_LABEL: &str = "pontoon.run-image-built";
 /// How long unused images are kept, so that rollbacks start quickly.
 const KEPT_FOR: Duration = Duration::from_secs(6 * 3600);
 /// How many unused images are kept regardless of their age.
@@ -50,6 +52,8 @@ pub(super) struct Images {
     pub(super) building_base: tokio::sync::Mutex<()>,
     /// Bundles and tags of images that are known to exist.
     known: Mutex<HashSet<(Digest, String)>>,
+    /// The images on a replaced run image that no container uses, by id, and since when.
+    pub(super) idle_since: Mutex<HashMap<String, Instant>>,
 }
 
 impl Images {
@@ -124,9 +128,23 @@ pub(super) async fn collect_garbage(engine: &Docker, keep: Vec<Digest>, is_low: 
     Ok(())
 }
 
-fn short_id(image: &ImageInspect) -> String {
+pub(super) fn short_id(image: &ImageInspect) -> String {
     let id = image.id.as_deref().unwrap_or_default();
     id.trim_start_matches("sha256:").chars().take(12).collect()
+}
+
+/// In Unix seconds.
+pub(super) fn built_at(image: &ImageInspect) -> u64 {
+    image.created.as_deref().and_then(clock::parse_rfc3339).unwrap_or_default() / 1000
+}
+
+/// The labels of an image with one more layer than `below`, which is the run image or has its labels.
+fn labels_above(below: &ImageInspect, run_image: &str) -> HashMap<String, String> {
+    let mut labels = below.config.as_ref().and_then(|config| config.labels.clone()).unwrap_or_default();
+    if labels.insert(RUN_IMAGE_LABEL.into(), run_image.into()).is_none() {
+        labels.insert(RUN_IMAGE_BUILT_LABEL.into(), built_at(below).to_string());
+    }
+    labels
 }
 
 /// Makes an image for each layer on top of that of the one before, unless an earlier release has left it.
@@ -202,8 +220,7 @@ async fn load(engine: &Docker, head: Vec<u8>, layer: File, size: u64, image: &st
 /// tar header of the new layer. The bytes of that layer must follow.
 fn saved_image(diff_id: &str, size: u64, base: &ImageInspect, base_name: &str, image: &str) -> io::Result<Vec<u8>> {
     let config = base.config.clone().unwrap_or_default();
-    let mut labels = config.labels.unwrap_or_default();
-    labels.insert(RUN_IMAGE_LABEL.into(), base_name.into());
+    let labels = labels_above(base, base_name);
     let below = base.root_fs.as_ref().and_then(|layers| layers.layers.clone()).unwrap_or_default();
     let mut layers = below.clone();
     layers.push(diff_id.to_owned());
@@ -254,7 +271,7 @@ async fn commit(engine: &Docker, mut layer: File, below: &ImageInspect, base: &s
         let (repo, tag) = image.split_once(':').unwrap_or((image, "latest"));
         let options =
             CommitContainerOptionsBuilder::default().container(&name).repo(repo).tag(tag).pause(false).build();
-        let labels = Some([(RUN_IMAGE_LABEL.into(), base.into())].into());
+        let labels = Some(labels_above(below, base));
         engine
             .commit_container(options, ContainerConfig { labels, ..Default::default() })
             .await

@@ -436,6 +436,7 @@ impl Runtime for DockerRuntime {
     fn collect_garbage(&self, keep: Vec<Digest>, is_low: bool) -> BoxFuture<'_, Result<(), RuntimeError>> {
         Box::pin(async move {
             image::collect_garbage(&self.engine, keep, is_low).await?;
+            self.remove_outdated_bundle_images().await?;
             self.collect_mounts().await?;
             self.remove_unused_networks().await?;
             // Links need it, and `docker network prune` removes it while only groups run here.

@@ -7,6 +7,7 @@ use bollard::query_parameters::{ListContainersOptionsBuilder, StatsOptionsBuilde
 use futures_util::StreamExt;
 use pontoon_model::{MemoryBytes, ServoId};
 
+use super::base_image::RunImages;
 use super::{DockerRuntime, RuntimeError, labels, unreachable};
 use crate::runtime::Used;
 
@@ -47,12 +48,14 @@ impl DockerRuntime {
     pub(super) async fn used_by_servos(&self) -> Vec<Used> {
         let containers = self.running_servos(false).await;
         let mut found = Vec::with_capacity(containers.len());
+        let mut run_images = RunImages::new(&self.engine);
         for container in containers {
-            let (Some(id), Some(servo)) = (container.id, container.labels.as_ref().and_then(labels::servo)) else {
+            let (Some(id), Some(servo)) = (&container.id, container.labels.as_ref().and_then(labels::servo)) else {
                 continue;
             };
-            if let Some(stats) = self.stats(&id).await {
-                found.push(Used { unkept: self.unkept_databases(servo).await, ..of_servo(servo, &stats) });
+            if let Some(stats) = self.stats(id).await {
+                let (unkept, base_image) = (self.unkept_databases(servo).await, run_images.age_in(&container).await);
+                found.push(Used { unkept, base_image, ..of_servo(servo, &stats) });
             }
         }
         found
@@ -69,6 +72,7 @@ fn of_servo(servo: ServoId, stats: &ContainerStatsResponse) -> Used {
         received: networks.clone().map(|all| all.filter_map(|network| network.rx_bytes).sum()),
         sent: networks.map(|all| all.filter_map(|network| network.tx_bytes).sum()),
         unkept: Vec::new(),
+        base_image: None,
     }
 }
 
