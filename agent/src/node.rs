@@ -267,6 +267,9 @@ async fn run_on(
     ));
     parts.spawn_boxed(firewall.maintain(known_sources, firewall_report, parts_end.clone()));
     let (runtimes, wanted_images) = watch::channel(Vec::new());
+    let (assigned_runtimes, assigned) = watch::channel(None);
+    let (wanted, end) = (wanted_images.clone(), parts_end.clone());
+    parts.spawn_boxed(base_images::keep_current(Arc::clone(&runtime), wanted, assigned, disk_feed.clone(), end));
     if !config.images_on_demand {
         parts.spawn_boxed(base_images::keep_ready(
             Arc::clone(&runtime),
@@ -290,6 +293,7 @@ async fn run_on(
         controllers: Arc::clone(&controllers),
         board: board_feed.clone(),
         assignments: assignment_sender,
+        assigned_runtimes,
         introduce: introduce(&config, incarnation, Arc::clone(&runtime), [disk_feed.clone(), silence.clone()]),
         low_disk: disk_feed.clone(),
         silent: silence,

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use pontoon_enrol::{RenewalRequests, apply_trust};
 use pontoon_kit::{Backoff, Credentials};
 use pontoon_model::epoch::{epoch_of, is_former};
-use pontoon_model::{Architecture, Assignment, BuildId, HostClone, HostFacts, HostName, ServoId, ServoReport};
+use pontoon_model::{Architecture, Assignment, BuildId, HostClone, HostFacts, HostName, ServoId, ServoReport, ServoSpec};
 use pontoon_proto::{
     AgentDirective, AgentHello, AgentMessage, BuildReport, Heartbeat, HostUsage, KnownControllers, legacy, session,
 };
@@ -84,6 +84,7 @@ pub(crate) struct Session {
     /// Whether Docker's rules are gone, which is part of the hello.
     pub(crate) firewall_flushed: watch::Receiver<bool>,
     pub(crate) runtimes: watch::Sender<base_images::Wanted>,
+    pub(crate) assigned_runtimes: watch::Sender<Option<base_images::Assigned>>,
     pub(crate) usage: watch::Receiver<HostUsage>,
     pub(crate) members: watch::Receiver<Reports>,
     pub(crate) credentials: Credentials,
@@ -339,6 +340,8 @@ impl Open<'_> {
                     Ok(assignment) => assignment,
                     Err(error) => return Some(format!("{error}; the previous assignment stays in effect")),
                 };
+                let runtimes = assignment.servos.iter().map(ServoSpec::runtime).filter(|runtime| !runtime.is_image());
+                self.session.assigned_runtimes.send_replace(Some(runtimes.collect()));
                 if self.session.assignments.send(assignment).await.is_err() {
                     return Some("the agent is stopping".into());
                 }

@@ -1,5 +1,7 @@
-//! Builds the base images of the cluster's apps in the background, so that a servo that comes to this host starts in seconds.
+//! Builds the base images of the cluster's apps in the background, so that a servo that comes to this host starts in seconds, and keeps
+//! them current.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +18,43 @@ const RETRY_MOST: Duration = Duration::from_secs(12 * 3600);
 
 /// The runtimes that the controllers have named, the most used first.
 pub(crate) type Wanted = Vec<pontoon_model::Runtime>;
+
+/// The runtimes of the servos that this host should run.
+pub(crate) type Assigned = BTreeSet<pontoon_model::Runtime>;
+
+/// The first look is a while after the start, when the host knows its servos and has started them.
+pub(crate) async fn keep_current(
+    runtime: Arc<dyn Runtime>,
+    wanted: watch::Receiver<Wanted>,
+    assigned: watch::Receiver<Option<Assigned>>,
+    mut low_disk: watch::Receiver<bool>,
+    end: CancellationToken,
+) {
+    let (mut backoff, mut pause) = (Backoff::new(CHECK_EVERY, RETRY_MOST), CHECK_EVERY);
+    let working = async {
+        loop {
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                Ok(()) = low_disk.changed() => {}
+            }
+            // Without a controller, images that are in use would look unused.
+            let Some(mut in_use) = assigned.borrow().clone() else { continue };
+            in_use.extend(wanted.borrow().iter().cloned());
+            let is_low = *low_disk.borrow();
+            pause = match runtime.maintain_base_images(in_use.into_iter().collect(), is_low).await {
+                Ok(()) => {
+                    backoff.reset();
+                    CHECK_EVERY
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot keep the base images current; trying again later");
+                    backoff.wait()
+                }
+            };
+        }
+    };
+    end.run_until_cancelled(working).await;
+}
 
 pub(crate) async fn keep_ready(
     runtime: Arc<dyn Runtime>,

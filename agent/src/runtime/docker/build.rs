@@ -78,6 +78,7 @@ impl DockerRuntime {
         let engine_failed = |error: EngineError| failed(format!("cannot run the build: {}", describe(&error)));
         let network = self.build_network(&job.spec).await?;
         caches::note_use(&self.settings, &job.spec);
+        super::renewal::note_use(&self.settings, &job.spec.runtime());
         // Left over if the agent was killed during this build.
         self.remove_container(name).await.map_err(engine_failed)?;
         let allowance = Allowance::of_build(&self.settings);

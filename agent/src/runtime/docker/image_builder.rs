@@ -1,4 +1,4 @@
-//! Builds the images of a runtime when the first app needs them on this host.
+//! Builds the images of a runtime: when the first app needs them on this host, and to renew them.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -41,14 +41,29 @@ impl ImageBuilder {
         needed: Needed,
         progress: Option<&mpsc::Sender<LogLine>>,
     ) -> Result<(), String> {
+        self.run(runtime, needed, None, progress).await
+    }
+
+    /// Builds them again, with the newest packages. The old ones stay in use until then.
+    pub(super) async fn renew(&self, runtime: &Runtime, needed: Needed) -> Result<(), String> {
+        self.run(runtime, needed, Some("--renew"), None).await
+    }
+
+    async fn run(
+        &self,
+        runtime: &Runtime,
+        needed: Needed,
+        option: Option<&str>,
+        progress: Option<&mpsc::Sender<LogLine>>,
+    ) -> Result<(), String> {
         let path = self.program.as_ref().ok_or("run `pontoon image build` on that host")?;
         let _building = self.building.lock().await;
-        tracing::info!(%runtime, "building the images of this runtime; this takes some minutes, but only once");
+        tracing::info!(%runtime, option, "building the images of this runtime; this takes some minutes");
         let (writer, reader) = pipe::pipe().map_err(|error| format!("cannot create a pipe: {error}"))?;
         let writer = writer.into_blocking_fd().map_err(|error| format!("cannot create a pipe: {error}"))?;
         let mut command = Command::new(path);
         command.args(["images", "build", "--runtime", &runtime.to_string()]);
-        command.args((needed == Needed::RunImage).then_some("--run-only"));
+        command.args((needed == Needed::RunImage).then_some("--run-only")).args(option);
         // The command has a copy of the pipe's end, so it must be dropped before the reader sees the end.
         let running = async move { program::run_with_output(&mut command, writer.into(), BUILD_TIMEOUT).await };
         let (result, _) = tokio::join!(running, timeout(BUILD_TIMEOUT, relay(reader, progress)));

@@ -30,6 +30,7 @@ mod own_image;
 mod own_networks;
 mod pause;
 mod pulled;
+mod renewal;
 mod servo;
 mod session;
 mod socket;
@@ -316,6 +317,14 @@ impl Runtime for DockerRuntime {
 
     fn provide_base_image(&self, of: pontoon_model::Runtime) -> BoxFuture<'_, Result<(), RuntimeError>> {
         Box::pin(async move { self.ensure_run_image(&of).await.map(drop) })
+    }
+
+    fn maintain_base_images(
+        &self,
+        in_use: Vec<pontoon_model::Runtime>,
+        is_low: bool,
+    ) -> BoxFuture<'_, Result<(), RuntimeError>> {
+        Box::pin(self.renew_and_remove_images(in_use, is_low))
     }
 
     fn prepare(&self, launch: Launch) -> BoxFuture<'_, Result<(), RuntimeError>> {
