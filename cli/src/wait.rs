@@ -280,6 +280,7 @@ mod tests {
             started_at: 0,
             ended_at: None,
             superseded: false,
+            for_base_image: false,
             user: None,
         };
         assert_eq!(step(&deployment), "placing and starting 2 servos");

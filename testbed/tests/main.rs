@@ -6,6 +6,7 @@ mod autoscale;
 mod backups;
 mod bad_input;
 mod balancer_reload;
+mod base_images;
 mod canary;
 mod clones;
 mod compose;

@@ -71,6 +71,7 @@ pub enum ProblemKind {
     AppServerErrors,
     AppSlow,
     AppWaiting,
+    BaseImageStale,
     /// The subject is `APP/PROCESS`.
     ProcessOutOfMemory,
     /// The subject is `APP/JOB`.

@@ -18,22 +18,27 @@ pub struct Schedule {
 impl Schedule {
     /// The error is the end of a sentence.
     pub fn of(job: &Job) -> Result<Self, String> {
-        let name = job.timezone.as_deref().unwrap_or("UTC");
+        Self::parse(&job.schedule, job.timezone.as_deref())
+    }
+
+    /// As [`Self::of`].
+    pub fn parse(text: &str, timezone: Option<&str>) -> Result<Self, String> {
+        let name = timezone.unwrap_or("UTC");
         let zone = TimeZone::get(name).map_err(|_| {
             format!("has the timezone {name:?}, which is not known; write one like \"Europe/Berlin\" or \"America/New_York\"")
         })?;
         let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build();
-        let cron = parser.parse(&job.schedule).map_err(|error| {
+        let cron = parser.parse(text).map_err(|error| {
             let why = match error {
                 CronError::InvalidPattern(why) | CronError::IllegalCharacters(why) | CronError::ComponentError(why) => why,
                 other => other.to_string(),
             };
-            format!("has the schedule {:?}, which is not valid: {why} Write minute, hour, day, month and weekday, as in \"0 3 * * *\"", job.schedule)
+            format!("has the schedule {text:?}, which is not valid: {why} Write minute, hour, day, month and weekday, as in \"0 3 * * *\"")
         })?;
         let schedule = Self { cron, zone };
         match schedule.next(Timestamp(0)) {
             Some(_) => Ok(schedule),
-            None => Err(format!("has the schedule {:?}, which never matches a date", job.schedule)),
+            None => Err(format!("has the schedule {text:?}, which never matches a date")),
         }
     }
 

@@ -55,13 +55,15 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 fn list(deployments: &[Deployment]) -> String {
     let row = |row: &Deployment| {
         let took = row.ended_at.map(|end| format!("{} s", end.saturating_sub(row.started_at) / 1000));
+        let user = row.user.as_ref().map(|user| format!("by {user}"));
+        let purpose = row.for_base_image.then(|| "for its base image".to_owned());
         [
             row.id.to_string(),
             row.release.to_string(),
             row.state.to_string(),
             age(row.started_at),
             took.unwrap_or_default(),
-            Vec::from_iter(row.user.iter().map(|user| format!("by {user}")).chain(row.reason.clone())).join("; "),
+            Vec::from_iter([user, purpose, row.reason.clone()].into_iter().flatten()).join("; "),
         ]
     };
     table(["DEPLOYMENT", "RELEASE", "STATE", "AGE", "TOOK", "REASON"], deployments.iter().map(row))
@@ -93,6 +95,7 @@ mod tests {
             started_at,
             ended_at: Some(started_at + 12_345),
             superseded: false,
+            for_base_image: false,
             user: None,
         };
         let runs = Deployment {

@@ -15,6 +15,7 @@ mod install;
 #[cfg(feature = "server")]
 pub(crate) mod join;
 mod machine;
+mod maintenance;
 mod network;
 mod reboot;
 #[cfg(feature = "server")]
@@ -58,7 +59,9 @@ pub enum Command {
     Ca(ca::Verb),
     /// Upgrade Pontoon on all machines, or check whether the cluster can be upgraded
     Upgrade(upgrade::UpgradeArgs),
-
+    /// Show or set when apps are restarted for renewed base images
+    #[command(subcommand)]
+    MaintenanceWindow(maintenance::Verb),
     /// Rebuild a lost cluster on empty machines, from its backup target
     Rescue(Box<install::rescue::RescueArgs>),
     // Released spellings.
@@ -94,6 +97,7 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
         Command::Machines => Session::run(global, async |session| machine::list(session).await),
         Command::Revoke(args) => Session::run(global, async |session| machine::revoke(session, &args).await),
         Command::Ca(verb) => Session::run(global, async |session| ca::run(session, verb).await),
+        Command::MaintenanceWindow(verb) => Session::run(global, async |session| maintenance::run(session, verb).await),
         Command::Rescue(args) => install::rescue::run(&args, global),
         Command::Upgrade(args) => return Session::run(global, async |session| upgrade::run(session, args).await),
     }

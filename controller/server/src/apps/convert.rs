@@ -78,6 +78,7 @@ pub(crate) fn deployment(state: &State, app: &App, row: &Deployment, waiting: &W
         format!("servo {} exited with code 0; it is restarted with a backoff of up to a minute", servo.id)
     });
     api::Deployment {
+        for_base_image: row.is_for_base_images(),
         user: row.user.clone(),
         id: row.id,
         app: row.app.clone(),

@@ -9,6 +9,7 @@ pub(crate) mod job_problems;
 mod job_starter;
 pub(crate) mod jobs;
 pub(crate) mod labels;
+pub(crate) mod maintenance;
 pub(crate) mod membership;
 pub(crate) mod problems;
 mod release_changes;
@@ -37,6 +38,7 @@ pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api) {
         proposer: api.cluster.proposer.clone(),
         moved: Default::default(),
     });
+    runner.add(maintenance::BaseImageMover(api.clone()));
     runner.add(CanaryJudge {
         own: api.consensus.id(),
         peers: api.consensus.peers(),

@@ -30,6 +30,7 @@ pub(crate) struct MachineReports {
     /// The apps' responses of the last five minutes.
     pub(crate) responses: BTreeMap<AppName, RequestCounts>,
     pub(crate) volumes: Vec<Volume>,
+    pub(crate) old_base_images: apps::maintenance::OldBaseImages,
     pub(crate) network: Graph,
 }
 
@@ -75,6 +76,7 @@ pub(crate) fn of_apps(state: &State, reports: &MachineReports, facts: &AppFacts,
         let (responses, waiting) = (reports.responses.get(&app.name), facts.waiting.get(&app.name));
         problems.extend(apps::problems::all(state, app, serving, responses, waiting.map(Vec::as_slice)));
         problems.extend(apps::job_problems::all(state, app, now));
+        problems.extend(apps::maintenance::problem(state, app, &reports.old_base_images));
         problems.extend(volumes::problems::all(state, app, &reports.volumes, now));
         problems.extend(crate::accounts::departure::problem(state, app));
         problems.extend(git_sync::problems::all(state, &app.name));

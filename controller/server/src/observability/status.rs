@@ -63,16 +63,17 @@ pub(super) async fn gather_machines(api: &Api, state: &State) -> MachineReports 
 /// Asks all controllers, which takes a second if one does not answer.
 async fn gather(api: &Api, state: &State) -> MachineReports {
     let others = api.members.peers.others();
-    let (machines, requests, volumes) = tokio::join!(
+    let (machines, requests, volumes, old_base_images) = tokio::join!(
         gather_machines(api, state),
         requests_all(api.consensus.id(), &others, None),
-        volumes::describe::all(api, state)
+        volumes::describe::all(api, state),
+        crate::apps::maintenance::old_base_images(api)
     );
     let mut responses: BTreeMap<AppName, RequestCounts> = BTreeMap::new();
     for row in merge(requests.into_iter().chain([api.requests.answer(None)])) {
         responses.entry(row.app).or_default().add(&row.windows[2]);
     }
-    MachineReports { responses, volumes, ..machines }
+    MachineReports { responses, volumes, old_base_images, ..machines }
 }
 
 fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, reports: &MachineReports) -> Status {

@@ -222,6 +222,8 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::DrainHost => route(endpoint, machines::hosts::drain),
         Endpoint::LabelHost => route(endpoint, machines::hosts::label),
         Endpoint::UndrainHost => route(endpoint, machines::hosts::undrain),
+        Endpoint::ShowMaintenance => route(endpoint, apps::maintenance::show),
+        Endpoint::SetMaintenance => route(endpoint, apps::maintenance::set),
         Endpoint::ListControllers => route(endpoint, machines::controllers::list),
         Endpoint::RemoveController => route(endpoint, machines::controllers::remove),
         Endpoint::PromoteController => route(endpoint, machines::controllers::promote),

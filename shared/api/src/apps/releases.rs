@@ -44,6 +44,9 @@ pub struct Deployment {
     /// Whether it is `failed` only because a newer deployment took its place.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub superseded: bool,
+    /// Whether the cluster has started it, to move the app to a renewed base image or back.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub for_base_image: bool,
     /// In milliseconds since 1970; 0 if the controller does not say.
     #[serde(default)]
     pub started_at: u64,

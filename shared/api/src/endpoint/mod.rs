@@ -33,7 +33,7 @@ use crate::changed::{Changed, ItemChanged};
 use crate::data::{backups, replication, services, trash, volumes};
 use crate::machines::balancers::{Balancer, Route};
 use crate::machines::controllers::{Controller, MembershipChanged, TransferLeader, Upgrade};
-use crate::machines::hosts::{Host, NextToBalance};
+use crate::machines::hosts::{Host, MaintenanceWindow, NextToBalance};
 use crate::machines::{network, trust};
 use crate::media::{Archive, Binary, Events, Git, Lines, List, Log, Progress, PushEvent, Tar, Text, WebSocket};
 use crate::observability::status::Status;
@@ -550,6 +550,12 @@ generate::endpoints! {
         /// Sets and removes labels of a host.
         LabelHost: PATCH "/v1/hosts/{host}/labels", Admin,
             label_host(host: &HostName), body ChangeLabels => Changed;
+        /// When apps that cannot restart unnoticed move to renewed base images.
+        ShowMaintenance: GET "/v1/maintenance", Read,
+            show_maintenance() => MaintenanceWindow;
+        /// Changes the maintenance window, which is open for two hours.
+        SetMaintenance: PUT "/v1/maintenance", Admin,
+            set_maintenance(), body pontoon_model::Maintenance => Changed;
         /// The controllers, with their role, lag, clock, disk and version.
         ListControllers: GET "/v1/controllers", Read,
             list_controllers() => Vec<Controller>;

@@ -45,6 +45,16 @@ pub struct NextToBalance {
     pub app: Option<AppName>,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MaintenanceWindow {
+    /// When it begins, as in crontab(5); null if it is off.
+    pub schedule: Option<String>,
+    pub timezone: Option<String>,
+    pub is_open: bool,
+    /// When it begins next, in milliseconds since 1970.
+    pub next: Option<u64>,
+}
+
 /// Default for responses of older controllers.
 fn yes() -> bool {
     true

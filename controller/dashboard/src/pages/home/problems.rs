@@ -46,7 +46,7 @@ fn remedy(problem: &Problem) -> Markup {
         BalancerDisconnected | DnsFailoverFailing => {
             ui::offer(Endpoint::ListBalancers, "/hosts#balancers", "Open the balancers")
         }
-        AppServosMissing | ProcessServosMissing | AppServerErrors => of_app(Tab::Logs, "Read the logs"),
+        AppServosMissing | ProcessServosMissing | AppServerErrors | BaseImageStale => of_app(Tab::Logs, "Read the logs"),
         AppSlow | AppWaiting | ProcessOutOfMemory | MemberOutOfMemory => of_app(Tab::Scaling, "Check the scale"),
         JobFailed | JobMissed => of_app(Tab::Jobs, "Open the jobs"),
         GitSyncFailing | GitDeployFailed => of_app(Tab::Deploy, "Check the repository"),

@@ -1,0 +1,143 @@
+//! The maintenance window, and the moves of apps to renewed base images (docs/decisions/0055).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::extract::State as Context;
+use pontoon_api::Changed;
+use pontoon_api::machines::hosts::MaintenanceWindow;
+use pontoon_api::problems::Severity::Warning;
+use pontoon_api::problems::{Problem, ProblemKind as Kind};
+use pontoon_core::State;
+use pontoon_core::command::{RenewBaseImage, SetMaintenance};
+use pontoon_kit::next_tick;
+use pontoon_model::{App, Maintenance, Phase, ServoId, Timestamp};
+use pontoon_proto::BaseImageAge;
+use pontoon_source::Schedule;
+
+use crate::leader::{LeaderTask, Term};
+use crate::rest::change::Applied;
+use crate::rest::error::{ApiError, ApiResult};
+use crate::rest::extract::{Json, Key, Snapshot};
+use crate::rest::{Api, Cluster};
+
+const CHECK_EVERY: Duration = Duration::from_secs(30);
+/// In bytes. It is part of every snapshot of the state.
+const MAX_SCHEDULE: usize = 200;
+
+/// The servos whose base image was replaced or is stale.
+pub(crate) type OldBaseImages = BTreeMap<ServoId, BaseImageAge>;
+
+pub(crate) async fn old_base_images(api: &Api) -> OldBaseImages {
+    let reports = api.usage.of_all(api.consensus.id(), &api.members.peers).await;
+    reports.into_iter().flat_map(|report| report.usage.old_base_images).collect()
+}
+
+fn window(Maintenance { schedule, timezone }: &Maintenance, now: Timestamp) -> MaintenanceWindow {
+    // Checked when it was set.
+    let times = schedule.as_ref().and_then(|text| Schedule::parse(text, timezone.as_deref()).ok());
+    let (last, next) = times.map_or((None, None), |times| (times.last(now), times.next(now)));
+    MaintenanceWindow {
+        schedule: schedule.clone(),
+        timezone: timezone.clone(),
+        is_open: last.is_some_and(|last| now.since(last) < Maintenance::LENGTH),
+        next: next.map(|time| time.0),
+    }
+}
+
+pub(crate) async fn show(Context(cluster): Context<Cluster>, Snapshot(state): Snapshot) -> Json<MaintenanceWindow> {
+    Json(window(state.maintenance(), cluster.feed.now()))
+}
+
+pub(crate) async fn set(
+    Context(cluster): Context<Cluster>,
+    key: Key,
+    Json(mut maintenance): Json<Maintenance>,
+) -> ApiResult<Applied<Changed>> {
+    match &maintenance.schedule {
+        Some(text) if text.len() > MAX_SCHEDULE => {
+            return Err(ApiError::invalid(format!("the schedule can have {MAX_SCHEDULE} bytes at most")));
+        }
+        Some(text) => {
+            let parsed = Schedule::parse(text, maintenance.timezone.as_deref());
+            parsed.map_err(|why| ApiError::invalid(format!("the maintenance window {why}")))?;
+        }
+        None => maintenance.timezone = None,
+    }
+    cluster.change(key, SetMaintenance { maintenance }).await
+}
+
+pub(crate) struct BaseImageMover(pub(crate) Api);
+
+impl LeaderTask for BaseImageMover {
+    const NAME: &'static str = "moving apps to renewed base images";
+
+    async fn lead(&mut self, _: &Term) {
+        let cluster = &self.0.cluster;
+        loop {
+            next_tick(CHECK_EVERY).await;
+            let old = old_base_images(&self.0).await;
+            let replaced = old.iter().filter(|(_, age)| age.is_replaced).map(|(servo, _)| *servo).collect();
+            let (state, now) = (cluster.feed.snapshot(), cluster.feed.now());
+            let is_open = window(state.maintenance(), now).is_open;
+            let Some(app) = state.next_base_image_move(&replaced, is_open, now) else { continue };
+            match cluster.proposer.propose(RenewBaseImage { app: app.clone() }.into()).await {
+                Ok(_) => tracing::info!(%app, "moving an app to a renewed base image"),
+                Err(error) => tracing::debug!(%error, %app, "could not move an app to a renewed base image"),
+            }
+        }
+    }
+}
+
+pub(crate) fn problem(state: &State, App { name: app, .. }: &App, old: &OldBaseImages) -> Option<Problem> {
+    let servos = state.servos_of(app).filter(|servo| servo.one_off.is_none() && state.is_live(servo));
+    let aged = servos.filter_map(|servo| Some((&servo.host, *old.get(&servo.id)?)));
+    let (host, age) = aged.max_by_key(|(_, age)| (age.is_replaced, age.days))?;
+    let failure = state.last_base_image_move(app).and_then(|row| match &row.phase {
+        Phase::Failed { reason, .. } if age.is_replaced && !row.phase.is_superseded() => Some(reason),
+        _ => None,
+    });
+    let stale = format!("its base image on {host} is {} days old, and lacks later security updates", age.days);
+    let (message, step) = match failure {
+        Some(reason) => (
+            format!("it has failed on a renewed base image, and stays on the previous one: {reason}"),
+            format!("its next deploy gets the renewed one; `pontoon restart --app {app}` tries that now"),
+        ),
+        None if !age.is_stale() => return None,
+        None if age.is_replaced => (
+            stale,
+            format!("`pontoon restart --app {app}` moves it to the renewed one; see `pontoon maintenance-window show`"),
+        ),
+        None => (stale, format!("{host} has not renewed it; `sudo journalctl -u pontoon-agent` there says why")),
+    };
+    Some(Problem::of_app(Warning, Kind::BaseImageStale, app, message).next_step(step))
+}
+
+#[cfg(test)]
+mod tests {
+    use pontoon_kit::clock;
+
+    use super::super::testing;
+    use super::*;
+
+    #[test]
+    fn the_window_is_open_for_two_hours_in_its_time_zone() {
+        let berlin = Maintenance { timezone: Some("Europe/Berlin".into()), ..Maintenance::default() };
+        let is_open = |time| window(&berlin, Timestamp(clock::parse_rfc3339(time).unwrap())).is_open;
+        let sunday = ["2027-01-03T02:59:00Z", "2027-01-03T03:00:00Z", "2027-01-03T04:59:00Z", "2027-01-03T05:00:00Z"];
+        assert_eq!(sunday.map(is_open), [false, true, true, false]);
+        assert!(!is_open("2027-01-04T03:30:00Z"));
+    }
+
+    #[test]
+    fn a_stale_base_image_is_a_problem_that_says_who_is_behind() {
+        let (state, _) = testing::cluster("@daily");
+        let (app, servo) = (state.apps().next().unwrap(), state.servos().next().unwrap().id);
+        let step = |days, is_replaced| {
+            problem(&state, app, &[(servo, BaseImageAge { days, is_replaced })].into()).and_then(|one| one.next_step)
+        };
+        assert_eq!(step(13, true), None);
+        assert!(step(21, true).unwrap().starts_with("`pontoon restart --app shop`"));
+        assert!(step(21, false).unwrap().starts_with("a has not renewed it"));
+    }
+}
