@@ -560,6 +560,7 @@ impl Parts {
     ) -> Router<Guarded> {
         let (feed, leadership) = (self.consensus.feed(), self.consensus.leadership());
         let agents = AgentsService {
+            health: self.consensus.health(),
             feed: feed.clone(),
             reads: self.consensus.reads(),
             controllers: controllers.clone(),

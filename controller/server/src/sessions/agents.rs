@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::Stream;
-use pontoon_consensus::{Leadership, Proposer, Reads, StateFeed};
+use pontoon_consensus::{Health, Leadership, Proposer, Reads, StateFeed};
 use pontoon_core::view::{self, internal_names};
 use pontoon_core::{KeyedCommand, State, command, level};
-use pontoon_kit::{CancellationToken, Peer, Role, rpc};
+use pontoon_kit::{CancellationToken, Peer, Role, next_tick, rpc};
 use pontoon_model::{BuildFacts, HostName, MachineRole, RuntimeKind, wire};
 use pontoon_proto::services::Agents;
 use pontoon_proto::{
@@ -37,6 +37,9 @@ use crate::blobs::{BlobStore, Fetcher, Replicator};
 use crate::sealing::SealingKeys;
 use crate::trust::TrustUpdates;
 
+const REPLACED: &str = "a newer session of this host replaces this one";
+const ROOM_POLL: Duration = Duration::from_secs(1);
+
 /// The gRPC service for agents.
 #[derive(Clone)]
 pub struct AgentsService {
@@ -51,6 +54,7 @@ pub struct AgentsService {
     pub runtimes: RuntimesFeed,
     pub proposer: Proposer,
     pub leadership: watch::Receiver<Leadership>,
+    pub health: Health,
     pub directory: AgentDirectory,
     pub connected: ConnectedMachines,
     pub heartbeats: Heartbeats,
@@ -185,16 +189,25 @@ impl AgentsService {
         let _connected =
             self.connected.register(MachineRole::Agent, &peer.id, hello.version.clone(), session::level_of(&headers));
         let guard = self.directory.register(hello.host.clone(), outbox.clone(), capabilities);
+        let reports = Arc::new(PendingReports::default());
+        let (open_ports, reported) = watch::channel(None);
+        let (members, members_reported) = watch::channel(None);
+        let mut receiving = std::pin::pin!(self.receive(&hello, &mut inbound, &reports, &open_ports, &members));
+        if self.leads_with_full_disk() {
+            // The host cannot be registered. But its logs may say what has filled the disk, and its heartbeats that it is up.
+            tokio::select! {
+                ended = &mut receiving => return ended,
+                () = guard.replaced.cancelled() => return Err(Status::aborted(REPLACED)),
+                () = async { while self.leads_with_full_disk() { next_tick(ROOM_POLL).await } } => {}
+            }
+        }
         // Read once: the feature level can rise while the registration is being committed.
         let cluster_level = self.feed.look(State::feature_level);
         let index = self.register(&hello, cluster_level).await?;
         tracing::info!(host = %hello.host, site = %hello.site, incarnation = %hello.incarnation, "an agent is connected");
-        let reports = Arc::new(PendingReports::default());
-        let (open_ports, reported) = watch::channel(None);
-        let (members, members_reported) = watch::channel(None);
         let update = |state: &State, why: &Option<String>| sources::open_ports_update(state, &hello.host, why);
         tokio::select! {
-            ended = self.receive(&hello, &mut inbound, &reports, &open_ports, &members) => ended,
+            ended = receiving => ended,
             () = peering::keep_recorded(&self.feed, &self.proposer, members_reported, |state, reports| members::update(state, &hello, reports)) => Ok(()),
             ended = self.push_balancer_sources(index, session::level_of(&headers), outbox), if capabilities.sources => ended,
             () = peering::keep_recorded(&self.feed, &self.proposer, reported, update) => Ok(()),
@@ -205,7 +218,7 @@ impl AgentsService {
             ended = runtimes::push(self.runtimes.clone(), outbox), if session::level_of(&headers) >= runtimes::LEVEL => ended,
             ended = self.register_after_upgrades(&hello, cluster_level) => ended,
             ended = reports.commit_all(&hello, index, &self.proposer, &self.feed) => Err(ended),
-            () = guard.replaced.cancelled() => Err(Status::aborted("a newer session of this host replaces this one")),
+            () = guard.replaced.cancelled() => Err(Status::aborted(REPLACED)),
             () = wait_until_leaderless(self.leadership.clone()) => {
                 // The session ends whether the agent reads this or not.
                 let _ = outbox.try_send(Ok(AgentDirective::Reconnect));
@@ -213,6 +226,11 @@ impl AgentsService {
                 Err(Status::unavailable("this controller has no leader"))
             }
         }
+    }
+
+    /// That lasts only if no other controller can lead, as on a single server.
+    fn leads_with_full_disk(&self) -> bool {
+        self.leadership.borrow().leading && self.health.disk_full().is_some()
     }
 
     /// Registers the host with the facts that the cluster's level has; returns the log index at which the state has this start of the
