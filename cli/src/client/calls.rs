@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
@@ -25,6 +26,12 @@ impl Client {
     pub async fn send<T: DeserializeOwned>(&self, call: Call<T>) -> Result<T, ClientError> {
         let outgoing = Outgoing::new(call.into_request());
         self.fetch(&outgoing).await?.parse(&outgoing)
+    }
+
+    /// Like [`Self::send`], but asks each controller only once.
+    pub async fn send_once<T: DeserializeOwned>(&self, call: Call<T>) -> Result<T, ClientError> {
+        let outgoing = Outgoing::new(call.into_request());
+        self.fetch_within(Duration::ZERO, &outgoing).await?.parse(&outgoing)
     }
 
     /// The names of the controllers that answer this client.
@@ -74,7 +81,15 @@ impl Client {
     ///
     /// In a box, so that the retries and reqwest's types are no part of the future of every command.
     fn fetch<'a>(&'a self, outgoing: &'a Outgoing) -> LocalBoxFuture<'a, Result<Received, ClientError>> {
-        Box::pin(self.until_answered(async |url| {
+        self.fetch_within(self.retry_window, outgoing)
+    }
+
+    fn fetch_within<'a>(
+        &'a self,
+        retry_window: Duration,
+        outgoing: &'a Outgoing,
+    ) -> LocalBoxFuture<'a, Result<Received, ClientError>> {
+        Box::pin(self.answered_within(retry_window, async |url| {
             let response = self.send_to(url, outgoing, true).await?;
             let status = response.status().as_u16();
             let index = response.headers().get(INDEX_HEADER).and_then(|index| index.to_str().ok()?.parse().ok());

@@ -215,6 +215,10 @@ impl Client {
         self.known_urls.get()
     }
 
+    pub(crate) fn token(&self) -> &str {
+        &self.token
+    }
+
     /// Tries each controller only once per call, for callers that poll anyway.
     pub fn without_retries(mut self) -> Self {
         self.retry_window = Duration::ZERO;

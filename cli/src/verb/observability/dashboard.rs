@@ -9,10 +9,11 @@ use clap::Args;
 use futures_util::StreamExt;
 use futures_util::stream::unfold;
 use pontoon_api::accounts::sign_in::SetDashboard;
-use pontoon_api::{CreateToken, call};
+use pontoon_api::{CreateToken, ErrorCode, Token, call};
 use serde_json::json;
-use tokio::io::copy_bidirectional;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
 
 use crate::client::{Client, ClientError};
 use crate::output;
@@ -24,6 +25,10 @@ const CERTIFICATE_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Connections at a time. A browser opens six.
 const MOST: usize = 100;
+/// Of a browser's request, in bytes.
+const MAX_HEAD: usize = 64 * 1024;
+/// Browsers open connections in advance, and may never use them.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -104,20 +109,33 @@ pub async fn run(session: &Session, args: DashboardArgs) -> anyhow::Result<()> {
     }
     // Released controllers have no such endpoint.
     let address = client.send(call::show_dashboard()).await.ok().flatten().map(|dashboard| dashboard.url);
-    if let Some(url) = address.filter(|url| !args.direct || url == client.current_url()) {
-        return match client.send(call::show_own_token()).await?.user {
-            Some(_) => Ok(output::print(session.format, &json!({ "url": url }), |_| url.clone())?),
-            None => show(session, &url, &link_token(client).await?),
-        };
+    let is_at_address = address.as_deref() == Some(client.current_url());
+    let address = address.filter(|_| !args.direct || is_at_address);
+    let own = client.send(call::show_own_token()).await?;
+    if let Some(url) = address.as_ref().filter(|_| own.user.is_some()) {
+        return Ok(output::print(session.format, &json!({ "url": url }), |_| url.clone())?);
     }
-    let token = link_token(client).await?;
-    let url = client.current_url();
-    if url.starts_with("http://") {
-        return show(session, url, &token);
+    let create = link_token_like(own);
+    let token = match client.send_once(call::create_token(&create)).await {
+        Err(error) if error.code() == Some(ErrorCode::DiskFull) && !is_at_address => {
+            output::note(&format!("warning: {error}"));
+            None
+        }
+        Err(error) if error.is_temporary() => Some(client.send(call::create_token(&create)).await?.token),
+        created => Some(created?.token),
+    };
+    let url = address.as_deref().or(Some(client.current_url()).filter(|url| url.starts_with("http://")));
+    if let Some((url, token)) = url.zip(token.as_ref()) {
+        return show(session, &link(url, token));
     }
     let listener = TcpListener::bind(("127.0.0.1", args.port)).await;
     let listener = listener.with_context(|| format!("cannot use port {}; choose another with --port", args.port))?;
-    show(session, &format!("http://127.0.0.1:{}", listener.local_addr()?.port()), &token)?;
+    let local = format!("http://127.0.0.1:{}", listener.local_addr()?.port());
+    let shown = match token {
+        Some(token) => link(&local, &token),
+        None => lend_token(client.token(), &local).await?,
+    };
+    show(session, &shown)?;
     output::note("forwarding to the dashboard; press Ctrl-C to stop");
     let browsers = unfold(&listener, async |listener| Some((listener.accept().await, listener)));
     let carrying = browsers.for_each_concurrent(MOST, async |browser| {
@@ -133,17 +151,44 @@ pub async fn run(session: &Session, args: DashboardArgs) -> anyhow::Result<()> {
 
 /// A token that only makes the token of one session, with the same scopes as the caller's.
 pub async fn link_token(client: &Client) -> Result<String, ClientError> {
-    let scopes = client.send(call::show_own_token()).await?.scopes;
-    let token = CreateToken { name: Some("link to the dashboard".into()), scopes, ttl_seconds: Some(LINK_LIFE) };
-    Ok(client.send(call::create_token(&token)).await?.token)
+    let own = client.send(call::show_own_token()).await?;
+    Ok(client.send(call::create_token(&link_token_like(own))).await?.token)
+}
+
+fn link_token_like(own: Token) -> CreateToken {
+    CreateToken { name: Some("link to the dashboard".into()), scopes: own.scopes, ttl_seconds: Some(LINK_LIFE) }
+}
+
+/// A link for when the cluster cannot store a new token. Once, it gives a browser this client's own token, as the sign-in form would, and leads to
+/// `dashboard`. Cookies are not bound to a port.
+async fn lend_token(token: &str, dashboard: &str) -> anyhow::Result<String> {
+    let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
+    let path = format!("/{:032x}", rand::random::<u128>());
+    let link = format!("http://{}{path}", listener.local_addr()?);
+    let answer = format!(
+        "HTTP/1.1 303 See Other\r\nLocation: {dashboard}/\r\nSet-Cookie: pontoon_session={token}; Path=/; HttpOnly; SameSite=Strict\r\n\
+         Cache-Control: no-store\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+    );
+    let answering = async move {
+        while let Ok((mut browser, _)) = listener.accept().await {
+            let mut head = vec![0; MAX_HEAD];
+            let read = timeout(HEAD_TIMEOUT, browser.read(&mut head)).await;
+            if matches!(read, Ok(Ok(_))) && head.starts_with(format!("GET {path} ").as_bytes()) {
+                // A browser that has gone needs another link.
+                let _ = browser.write_all(answer.as_bytes()).await;
+                return;
+            }
+        }
+    };
+    pontoon_kit::spawn(timeout(Duration::from_secs(LINK_LIFE), answering));
+    Ok(link)
 }
 
 pub fn link(url: &str, token: &str) -> String {
     format!("{url}/sign-in?token={token}")
 }
 
-fn show(session: &Session, url: &str, token: &str) -> anyhow::Result<()> {
-    let link = link(url, token);
+fn show(session: &Session, link: &str) -> anyhow::Result<()> {
     Ok(output::print(session.format, &json!({ "url": link }), |_| {
         format!("{link}\n\nThe sign-in link works once, and expires in {} minutes.", LINK_LIFE / 60)
     })?)
@@ -154,4 +199,23 @@ async fn carry(client: &Client, browser: io::Result<(TcpStream, std::net::Socket
     let mut controller = client.tunnel().await?;
     copy_bidirectional(&mut browser, &mut controller).await?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_token_is_lent_once_and_only_at_its_link() {
+        let link = lend_token("secret", "http://127.0.0.1:7780").await.unwrap();
+        let (address, path) = link.strip_prefix("http://").unwrap().split_once('/').unwrap();
+        let get = async |path: &str| {
+            let (mut connection, mut answer) = (TcpStream::connect(address).await?, String::new());
+            connection.write_all(format!("GET /{path} HTTP/1.1\r\n\r\n").as_bytes()).await?;
+            connection.read_to_string(&mut answer).await.map(|_| answer)
+        };
+        assert_eq!(get(&path[1..]).await.unwrap(), "");
+        assert!(get(path).await.unwrap().contains("pontoon_session=secret;"));
+        assert_eq!(get(path).await.unwrap_or_default(), "");
+    }
 }
