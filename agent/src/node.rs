@@ -35,6 +35,7 @@ use crate::host::capacity;
 use crate::host::disk::Disks;
 use crate::machines::garbage::Garbage;
 use crate::machines::instance::Instance;
+use crate::machines::upgrade::Upgrader;
 use crate::neighbours;
 use crate::observability::kept_logs::KeptLogs;
 use crate::observability::logs::LogReader;
@@ -230,7 +231,7 @@ async fn run_on(
         parts.spawn_boxed(host.run(board_feed.clone(), parts_end.clone()));
         let volumes = Volumes::new(config.name.clone(), folders.volumes(), Arc::clone(&runtime), parts_end.clone());
         parts.spawn_boxed(volumes.clone().renew_with_replicas(Arc::clone(&internal)));
-        Tunnels { internal, volumes }
+        Tunnels { internal, volumes, upgrader: Upgrader { folder: folders.data.join("upgrade") } }
     });
     if tunnels.is_some()
         && let Err(why) = isolation::end().await

@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use pontoon_enrol::{RenewalRequests, apply_trust};
 use pontoon_kit::{Backoff, Credentials};
 use pontoon_model::epoch::{epoch_of, is_former};
-use pontoon_model::{Architecture, Assignment, BuildId, HostClone, HostFacts, HostName, ServoId, ServoReport, ServoSpec};
+use pontoon_model::{
+    Architecture, Assignment, BuildId, HostClone, HostFacts, HostName, ServoId, ServoReport, ServoSpec,
+};
 use pontoon_proto::{
     AgentDirective, AgentHello, AgentMessage, BuildReport, Heartbeat, HostUsage, KnownControllers, legacy, session,
 };
@@ -160,6 +162,7 @@ impl Session {
             privileged: self.tunnels.is_some(),
             instance: self.instance.id,
             servo_ip: Some(self.servo_ip),
+            level: pontoon_model::NEWEST_LEVEL,
             ..HostFacts::default()
         };
         let (mut request, opening) = session::request(receiver);

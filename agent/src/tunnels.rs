@@ -6,12 +6,14 @@ use pontoon_proto::{Purpose, Tunnel, TunnelPart};
 
 use crate::controllers::Client;
 use crate::data::volumes::Volumes;
+use crate::machines::upgrade::Upgrader;
 use crate::traffic::internal::Internal;
 
 #[derive(Clone)]
 pub(crate) struct Tunnels {
     pub(crate) internal: Arc<Internal>,
     pub(crate) volumes: Volumes,
+    pub(crate) upgrader: Upgrader,
 }
 
 impl Tunnels {
@@ -32,6 +34,7 @@ impl Tunnels {
                 tunnel.close(Err(std::io::Error::other("the agent has stopped"))).await;
             }
             Purpose::Transfer(transfer) => self.volumes.serve(transfer, tunnel).await,
+            Purpose::Upgrade(step) => self.upgrader.serve(step, tunnel).await,
             Purpose::GrantLeases { app } => self.volumes.renew_with_leader(&app, tunnel).await,
             Purpose::AskLease { from, folders } => self.volumes.grant_lease(from, folders, tunnel).await,
         }

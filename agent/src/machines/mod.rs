@@ -2,3 +2,4 @@
 
 pub(crate) mod garbage;
 pub(crate) mod instance;
+pub(crate) mod upgrade;

@@ -74,6 +74,7 @@ pub use machines::controller::Controller;
 pub use machines::host::{Capacity, Host, HostClone, HostFacts, HostState, MEMORY_CGROUP_OFF, Pressure, RuntimeKind};
 pub use machines::sources::{OpenPortsRow, SourcesRow};
 pub use machines::timing::ChosenTiming;
+pub use machines::upgrade::{InstallKind, Installation, UpgradeState, UpgradeStep};
 pub use observability::log_drain::{LogDrain, LogDrainsRow};
 pub use observability::webhook::{Notice, Webhook, WebhooksRow};
 pub use pontoon_macros::wire;

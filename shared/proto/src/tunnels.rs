@@ -83,6 +83,8 @@ pub enum Purpose {
         from: HostName,
         folders: Folders,
     },
+    /// The caller sends a file or nothing, and the agent answers with JSON. Needs an agent of feature level 6.
+    Upgrade(pontoon_model::UpgradeStep),
 }
 
 /// Folders are relative to the agent's `volumes/`, and maps have the folder for each volume. Streams are compressed with zstd. The agent

@@ -137,7 +137,9 @@ impl Scene {
             InternalTarget { servo: SERVO, host: host.clone(), agent: Some(agent_at), rank: Some(0), port, member };
         let volumes = Volumes::new(host, folder.path().into(), runtime, CancellationToken::new());
         let (agent, controller) = (Some(agent), Some(controller));
-        let scene = Self { a, b: Tunnels { internal: b, volumes }, target, authority, agent, controller, folder };
+        let upgrader = crate::machines::upgrade::Upgrader { folder: folder.path().join("upgrade") };
+        let scene =
+            Self { a, b: Tunnels { internal: b, volumes, upgrader }, target, authority, agent, controller, folder };
         scene.set_member(member);
         scene.b.internal.gates.set(SERVO, OPEN);
         scene

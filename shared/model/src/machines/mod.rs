@@ -7,3 +7,4 @@ pub mod epoch;
 pub mod host;
 pub mod sources;
 pub mod timing;
+pub mod upgrade;

@@ -1,9 +1,13 @@
-# Run by `pontoon upgrade` on each machine, as root.
+# shellcheck shell=sh
+# Run by `pontoon upgrade` on each machine, as root: over SSH, or by its agent.
 #
 # about ROLE                      prints the architecture, who installed the program, its path, and a name for the machine
 # install program|package PATH    replaces the program with that from stdin; the former stays beside it
 # swap PATH                       exchanges the program and the former one
 # restart PATH                    restarts the roles that run another program
+# try program|package|previous PATH FOLDER SECONDS
+#                                 installs FOLDER/file or swaps, and restarts. Goes back unless FOLDER/keep appears within SECONDS.
+#                                 FOLDER/state says how far it is, and FOLDER/errors what has failed
 set -eu
 
 restart_roles() { # PATH
@@ -18,6 +22,28 @@ restart_roles() { # PATH
     done
 }
 
+state() { echo "$1" >state.new && mv state.new state; }
+
+try() { # KIND PATH SECONDS
+    # For the agent's answer to arrive.
+    sleep 2
+    status=0
+    if [ "$1" = previous ]; then sh "$0" swap "$2"; else sh "$0" install "$1" "$2" <file; fi || status=$?
+    rm file
+    [ $status = 0 ] || { state failed && return; }
+    : >errors
+    if sh "$0" restart "$2"; then
+        state waiting
+        for _ in $(seq "$3"); do
+            [ ! -e keep ] || { state kept && return; }
+            sleep 1
+        done
+    fi
+    sh "$0" swap "$2"
+    state undone
+    sh "$0" restart "$2"
+}
+
 case $1 in
 about)
     path=$(systemctl show --property ExecStart --value "pontoon-$2" | sed -n "s/^{ path=\([^ ;]*\).*/\1/p")
@@ -28,7 +54,8 @@ about)
     ;;
 install)
     folder=$(mktemp -d /var/tmp/pontoon.XXXXXX)
-    trap "rm -rf $folder $3.new $3.former" EXIT
+    program=$3
+    trap 'rm -rf "$folder" "$program.new" "$program.former"' EXIT
     cp -p "$3" "$3.former"
     if [ "$2" = package ]; then
         chmod 755 "$folder"
@@ -53,4 +80,8 @@ swap)
     mv "$2.new" "$2.previous"
     ;;
 restart) restart_roles "$2" ;;
+try)
+    cd "$4"
+    try "$2" "$3" "$5" 2>>errors
+    ;;
 esac
