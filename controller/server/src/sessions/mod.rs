@@ -42,6 +42,7 @@ pub use tables::{TableFeed, publish_tables};
 pub use tails::Tails;
 pub use terminals::{TerminalError, TerminalStream, Terminals};
 pub use tunnels::Tunnels;
+pub(crate) use tunnels::send_to_host;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,12 +2,15 @@
 
 use std::io;
 
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use bytes::Bytes;
+use futures_util::stream::{BoxStream, FuturesUnordered, StreamExt, TryStreamExt};
 use pontoon_consensus::StateFeed;
 use pontoon_kit::{CancellationToken, Credentials, Peer, Role, rpc};
 use pontoon_model::HostName;
 use pontoon_proto::services::PeersClient;
+use pontoon_proto::tunnels::STALL_TIMEOUT;
 use pontoon_proto::{AgentDirective, Purpose, Transfer, Tunnel, TunnelAnswer, TunnelPart, TunnelRequest};
+use tokio::time::{sleep, timeout};
 use tonic::{Response, Status, Streaming};
 
 use super::AgentDirectory;
@@ -83,5 +86,27 @@ impl Tunnels {
             _ => return Err(Status::invalid_argument("a tunnel begins with a request or a callback")),
         }
         Ok(answer)
+    }
+}
+
+/// Sends `data` to a host, and returns the answer that it gives once it has that on its disk. After an error in `data`, the host keeps nothing.
+pub(crate) async fn send_to_host(
+    mut data: BoxStream<'static, io::Result<Bytes>>,
+    Tunnel { sender, mut receiver }: Tunnel,
+) -> io::Result<Option<Bytes>> {
+    let sending = async {
+        loop {
+            let part = data.try_next().await?.map_or(TunnelPart::End, TunnelPart::Data);
+            let is_last = part == TunnelPart::End;
+            // If the host has gone, its answer says why.
+            if timeout(STALL_TIMEOUT, sender.send(part)).await?.is_err() || is_last {
+                sleep(STALL_TIMEOUT).await;
+                return Err(io::Error::other("the host did not confirm the copy in time"));
+            }
+        }
+    };
+    tokio::select! {
+        failed = sending => failed,
+        answer = receiver.data() => answer,
     }
 }

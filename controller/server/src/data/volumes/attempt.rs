@@ -16,7 +16,8 @@ use pontoon_proto::Transfer;
 use pontoon_proto::volumes::RepositoryJob;
 use tokio::time::timeout;
 
-use super::streams::{Data, drain, send, storage_folder};
+use crate::sessions::send_to_host;
+use super::streams::{Data, drain, storage_folder};
 use super::update::Copy;
 use super::{Copier, shortened};
 
@@ -151,7 +152,7 @@ impl Attempt<'_> {
         let source = tunnels
             .open(&row.host, Transfer::Pack { app: self.app.clone(), folders: row.folders(), stopped: true })
             .await?;
-        send(source.into_bytes(), sink).await?;
+        send_to_host(source.into_bytes(), sink).await?;
         Ok(TaskStep::Copied(names))
     }
 
@@ -178,7 +179,7 @@ impl Attempt<'_> {
             snapshot.volumes.clone()
         } else {
             let unpack = Transfer::Unpack { folders: self.reserve(to, &snapshot.volumes).await?, bytes: snapshot.size };
-            send(self.copier.read(snapshot).await?, self.copier.tunnels.open(to, unpack).await?).await?;
+            send_to_host(self.copier.read(snapshot).await?, self.copier.tunnels.open(to, unpack).await?).await?;
             snapshot.volumes.clone()
         };
         // So that another restore can undo this one.
@@ -194,7 +195,7 @@ impl Attempt<'_> {
             release.iter().flat_map(|release| release.settings.volumes.keys().cloned()).collect();
         self.reserve(host, &(&names | &[Location::DUMP.to_owned()].into())).await?;
         let store = Transfer::Store { folder: self.folder(Location::DUMP), decompress: true };
-        send(dump, self.copier.tunnels.open(host, store).await?).await?;
+        send_to_host(dump, self.copier.tunnels.open(host, store).await?).await?;
         self.step(TaskStep::Load(host.clone())).await?;
         let ended = |state: &State| {
             let loader =

@@ -25,7 +25,7 @@ use tokio_util::io::{ReaderStream, StreamReader};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::owner::Owner;
-use super::streams::{Data, send};
+use super::streams::Data;
 use super::{Copier, task};
 use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
@@ -33,6 +33,7 @@ use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Query, Snapshot, state_at};
 use crate::rest::{Api, Cluster};
 use crate::sessions::Tunnels;
+use crate::sessions::send_to_host;
 
 /// How long a client may send nothing.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -92,7 +93,7 @@ async fn receive(
     let runtime = state.releases_with_volumes(app).find_map(|release| release.settings.runtime.as_ref());
     let to_servo_user = !runtime.is_some_and(|runtime| runtime.is_image());
     let import = Transfer::Import { folder: folder.clone(), to_servo_user, outside_links };
-    if let Err(error) = async { send(data, tunnels.open(&row.host, import).await?).await }.await {
+    if let Err(error) = async { send_to_host(data, tunnels.open(&row.host, import).await?).await }.await {
         // The host keeps nothing of an archive that it refuses. Otherwise it is not known how far it has come.
         if error.kind() == io::ErrorKind::Other {
             let location = Location::on(&row.host, folder);

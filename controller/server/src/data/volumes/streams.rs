@@ -8,13 +8,12 @@ use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use pontoon_backup::seal::SecretString;
 use pontoon_core::State;
 use pontoon_model::{AppName, Digest, Location, Place, VolumeSnapshot};
-use pontoon_proto::tunnels::STALL_TIMEOUT;
-use pontoon_proto::{Transfer, Tunnel, TunnelPart};
+use pontoon_proto::Transfer;
 use sha2::{Digest as _, Sha256};
-use tokio::time::{sleep, timeout};
 
 use super::Copier;
 use crate::data::backup::Target;
+use crate::sessions::send_to_host;
 
 pub(super) type Data = BoxStream<'static, io::Result<Bytes>>;
 
@@ -29,8 +28,11 @@ impl Copier {
         let (data, sum) = summed(data);
         match place {
             Place::Host(host) => {
-                send(data, self.tunnels.open(host, Transfer::Store { folder: path.clone(), decompress: false }).await?)
-                    .await?;
+                send_to_host(
+                    data,
+                    self.tunnels.open(host, Transfer::Store { folder: path.clone(), decompress: false }).await?,
+                )
+                .await?;
             }
             Place::Storage(url) => {
                 let (target, passphrase) = self.target(url)?;
@@ -97,25 +99,6 @@ pub(super) fn storage_folder_of(state: &State, writer: &str, app: &AppName) -> S
     let cluster = state.trust().founding().map(|founding| founding.cluster.as_str()).unwrap_or_default();
     let separator = if writer.is_empty() { "" } else { "/" };
     format!("{writer}{separator}{cluster}-volumes/{app}")
-}
-
-/// Sends `data` to a host, and waits until the host has it on its disk. After an error in `data`, the host keeps nothing.
-pub(super) async fn send(mut data: Data, Tunnel { sender, mut receiver }: Tunnel) -> io::Result<()> {
-    let sending = async {
-        loop {
-            let part = data.try_next().await?.map_or(TunnelPart::End, TunnelPart::Data);
-            let is_last = part == TunnelPart::End;
-            // If the host has gone, its answer says why.
-            if timeout(STALL_TIMEOUT, sender.send(part)).await?.is_err() || is_last {
-                sleep(STALL_TIMEOUT).await;
-                return Err(io::Error::other("the host did not confirm the copy in time"));
-            }
-        }
-    };
-    tokio::select! {
-        failed = sending => failed,
-        answer = receiver.data() => answer.map(drop),
-    }
 }
 
 pub(super) async fn drain(mut data: Data) -> io::Result<()> {

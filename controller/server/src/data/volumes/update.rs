@@ -13,9 +13,9 @@ use pontoon_proto::{Transfer, Tunnel};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::attempt::Attempt;
-use super::streams::send;
 use super::task::POLL;
 use super::{ATTEMPTS, Copier, RETRY};
+use crate::sessions::send_to_host;
 
 /// A move stops its app once a pass has been this quick, or after this many.
 const QUICK_PASS: Duration = Duration::from_secs(5);
@@ -73,7 +73,7 @@ impl Copier {
         let (app, folders, generation) = (row.app.clone(), row.folders(), copy.generation);
         let update = Update { app, folders, generation, base, id, reading, grantor };
         let source = self.tunnels.open(&row.host, Transfer::SendUpdate(Box::new(update))).await?;
-        send(source.into_bytes(), sink).await.map(Ok)
+        send_to_host(source.into_bytes(), sink).await.map(|_| Ok(()))
     }
 
     /// Returns once the copy grants no more leases. The tunnel ends when the copy can be used.
