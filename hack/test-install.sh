@@ -210,6 +210,25 @@ stored_addresses() {
     say "upgrade uses the addresses of machine add"
 }
 
+upgrade_without_ssh() {
+    must on c systemctl stop ssh
+    local before
+    before=$(on c systemctl show --property MainPID --value pontoon-agent)
+    must on laptop sh -c 'timeout 400 pontoon upgrade /srv/release/*.deb'
+    said "c is upgraded through its agent"
+    said "upgraded 3 machines"
+    [ "$before" != "$(on c systemctl show --property MainPID --value pontoon-agent)" ] || fail "the agent of c was not restarted"
+
+    # The previous version of c cannot start, while that of the others is as good as their current one.
+    must on c sh -c 'printf "#!/bin/sh\nexit 1\n" >/usr/bin/pontoon.previous && chmod +x /usr/bin/pontoon.previous'
+    must on a cp /usr/bin/pontoon /usr/bin/pontoon.previous
+    must on b cp /usr/bin/pontoon /usr/bin/pontoon.previous
+    refused "It was rolled back to its previous version" pontoon upgrade --back --timeout 40s
+    must on c pontoon --version
+    must on c systemctl start ssh
+    say "upgrade reaches c through the cluster, and c goes back by itself"
+}
+
 on_the_machine() {
     local -a install=(into d sh -s -- "$release")
     refused "could be changed in transit" "${install[@]}" <packaging/install.sh
@@ -327,6 +346,7 @@ main() {
     served_app
     if [ $# -gt 0 ]; then
         stored_addresses
+        upgrade_without_ssh
         on_the_machine
         remove_and_add_again
     fi

@@ -119,7 +119,11 @@ impl Outgoing {
             Duration::from_secs(self.upload.as_ref().map_or(0, |upload| upload.size / UPLOAD_BYTES_PER_SECOND));
         let waits_for_host = matches!(
             self.request.endpoint(),
-            Endpoint::CloneProject | Endpoint::ImportVolume | Endpoint::ListSnapshotFiles | Endpoint::ExportSnapshot
+            Endpoint::CloneProject
+                | Endpoint::ImportVolume
+                | Endpoint::ListSnapshotFiles
+                | Endpoint::ExportSnapshot
+                | Endpoint::UpgradeHost
         );
         let downloads = matches!(
             self.request.endpoint(),
@@ -213,10 +217,6 @@ impl Client {
     /// The controllers' current URLs, beginning with the one that answered; empty if none has reported them.
     pub fn known_urls(&self) -> Vec<String> {
         self.known_urls.get()
-    }
-
-    pub(crate) fn token(&self) -> &str {
-        &self.token
     }
 
     /// Tries each controller only once per call, for callers that poll anyway.

@@ -18,7 +18,7 @@ macro_rules! parameters {
 }
 
 parameters! {
-    DeployProjectQuery DestroyProjectQuery ImportQuery OperationsQuery RemoveUserQuery SnapshotQuery TemplateQuery
+    DeployProjectQuery DestroyProjectQuery ImportQuery OperationsQuery RemoveUserQuery SnapshotQuery TemplateQuery UpgradeQuery
     AppQuery AuditQuery BackupQuery BalanceQuery ConsistencyQuery DomainQuery EventQuery GitServiceQuery HistoryQuery ListQuery
     LogFilter LogQuery OutputQuery ProgramQuery PullQuery RemoveControllerQuery RoutesQuery TailQuery UploadQuery
 }
@@ -128,6 +128,16 @@ pub struct RemoveControllerQuery {
 pub struct UploadQuery {
     /// Only inspect the source: the app need not exist, and nothing is stored.
     pub dry_run: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UpgradeQuery {
+    /// Install the machine's previous version instead of the body.
+    #[serde(default)]
+    pub previous: bool,
+    /// How many seconds the machine waits for the new version to be kept: 1 to 86,400.
+    pub seconds: u32,
 }
 
 /// Which audit records to send.

@@ -8,6 +8,7 @@ mod convert;
 pub(crate) mod enrolment;
 mod founding;
 pub(crate) mod hosts;
+pub(crate) mod installation;
 pub(crate) mod network;
 pub(crate) mod problems;
 pub(crate) mod trust;

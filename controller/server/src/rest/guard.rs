@@ -73,6 +73,7 @@ where
         Endpoint::InspectSource,
         Endpoint::DeployProject,
         Endpoint::ImportVolume,
+        Endpoint::UpgradeHost,
         Endpoint::Push,
         Endpoint::Pull,
     ]

@@ -580,6 +580,16 @@ generate::endpoints! {
         /// The versions of all machines, and what blocks an upgrade of Pontoon.
         CheckUpgrade: GET "/v1/upgrade", Read,
             check_upgrade() => Upgrade;
+        /// How Pontoon is installed on a host's machine, and how its last upgrade through the cluster went.
+        ShowInstallation: GET "/v1/hosts/{host}/upgrade", Admin,
+            show_installation(host: &HostName) => pontoon_model::Installation;
+        /// Has a host's agent install the Debian package or the program in the body, and restart the machine's roles. The machine goes
+        /// back to the version before unless the new one is kept in time.
+        UpgradeHost: POST "/v1/hosts/{host}/upgrade", Admin,
+            upgrade_host(host: &HostName), query UpgradeQuery, upload Archive => pontoon_model::Installation;
+        /// Keeps the new version, once the state of the upgrade is `waiting`.
+        KeepUpgrade: POST "/v1/hosts/{host}/upgrade/keep", Admin,
+            keep_upgrade(host: &HostName) => pontoon_model::Installation;
     }
 
     /// Status, logs, metrics, events, log drains and webhooks.
@@ -818,6 +828,8 @@ impl Endpoint {
                 | Self::ApproveDevice
                 | Self::DeployProject
                 | Self::DeployTemplate
+                | Self::UpgradeHost
+                | Self::KeepUpgrade
                 | ImportVolume
                 | DownloadSource
                 | Push

@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use pontoon_model::Digest;
+use pontoon_model::InstallKind;
 
 use super::preflight::{Facts, Flag};
 use crate::client::tls::parse_fingerprint;
 use crate::error::Usage;
-use crate::verb::machines::upgrade::files::{self, Kind};
+use crate::verb::machines::upgrade::files;
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct PackageArgs {
@@ -88,7 +89,7 @@ fn find(path: &Path, architecture: &str) -> anyhow::Result<PathBuf> {
         }
         _ => bail!("{path} has several packages for {architecture}: give one of them to --package"),
     };
-    ensure!(file.kind == Kind::Package, "{} is not a Debian package", file.path.display());
+    ensure!(file.kind == InstallKind::Package, "{} is not a Debian package", file.path.display());
     Ok(file.path)
 }
 

@@ -5,27 +5,12 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
-
-/// How a machine got its program, and so how it gets the next.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
-    Program,
-    Package,
-}
-
-impl Kind {
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Program => "program",
-            Self::Package => "package",
-        }
-    }
-}
+use pontoon_model::InstallKind;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Release {
     pub path: PathBuf,
-    pub kind: Kind,
+    pub kind: InstallKind,
     /// As `uname -m` says it.
     pub architecture: &'static str,
 }
@@ -40,16 +25,16 @@ pub fn open(path: &Path) -> anyhow::Result<Release> {
     Ok(Release { path: path.to_owned(), kind, architecture })
 }
 
-fn recognize(head: &[u8], name: &str) -> anyhow::Result<(Kind, &'static str)> {
+fn recognize(head: &[u8], name: &str) -> anyhow::Result<(InstallKind, &'static str)> {
     match head {
         [0x7f, b'E', b'L', b'F', .., low, high] if head.len() == 20 => match u16::from_le_bytes([*low, *high]) {
-            62 => Ok((Kind::Program, "x86_64")),
-            183 => Ok((Kind::Program, "aarch64")),
+            62 => Ok((InstallKind::Program, "x86_64")),
+            183 => Ok((InstallKind::Program, "aarch64")),
             _ => bail!("it is a binary for another architecture; only amd64 and arm64 are supported"),
         },
         [b'!', b'<', b'a', b'r', b'c', b'h', b'>', ..] => match name.trim_end_matches(".deb").rsplit_once('_') {
-            Some((_, "amd64")) => Ok((Kind::Package, "x86_64")),
-            Some((_, "arm64")) => Ok((Kind::Package, "aarch64")),
+            Some((_, "amd64")) => Ok((InstallKind::Package, "x86_64")),
+            Some((_, "arm64")) => Ok((InstallKind::Package, "aarch64")),
             _ => bail!("the name of a package must end with _amd64.deb or _arm64.deb"),
         },
         [0x1f, 0x8b, ..] => bail!("it is an archive: unpack it, and pass its bin/pontoon"),
@@ -71,9 +56,9 @@ mod tests {
         };
         let package = b"!<arch>\ndebian-binary".as_slice();
         let recognized = |head: &[u8], name: &str| recognize(head, name).map_err(|error| error.to_string());
-        assert_eq!(recognized(&program(62), "pontoon"), Ok((Kind::Program, "x86_64")));
-        assert_eq!(recognized(&program(183), "pontoon"), Ok((Kind::Program, "aarch64")));
-        assert_eq!(recognized(package, "pontoon_0.2.0-1_arm64.deb"), Ok((Kind::Package, "aarch64")));
+        assert_eq!(recognized(&program(62), "pontoon"), Ok((InstallKind::Program, "x86_64")));
+        assert_eq!(recognized(&program(183), "pontoon"), Ok((InstallKind::Program, "aarch64")));
+        assert_eq!(recognized(package, "pontoon_0.2.0-1_arm64.deb"), Ok((InstallKind::Package, "aarch64")));
         for (head, name, why) in [
             (&program(40)[..], "pontoon", "another architecture"),
             (&program(62)[..12], "pontoon", "neither"),

@@ -6,10 +6,11 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use pontoon_api::states::{ControllerRole, Role};
 use pontoon_api::{Host, RunningVersion, Upgrade, call};
+use pontoon_model::{HostName, InstallKind, Installation};
 use tokio::time::{Instant, sleep};
 
-use super::UpgradeArgs;
-use super::files::{self, Kind, Release};
+use super::files::{self, Release};
+use super::{UpgradeArgs, through_agent};
 use crate::client::Client;
 use crate::output::{self, counted};
 use crate::progress::Progress;
@@ -17,24 +18,28 @@ use crate::session::Session;
 use crate::verb::machines::ssh::{self, Destination, Input, Ssh};
 use crate::wait::unless_interrupted;
 
-const SCRIPT: &str = include_str!("machine.sh");
+const SCRIPT: &str = Installation::SCRIPT;
 /// Interval between two questions whether a machine is back.
-const POLL: Duration = Duration::from_secs(1);
+pub(super) const POLL: Duration = Duration::from_secs(1);
 
 /// A role and its name, for example a controller `north`.
 type NamedRole = (Role, String);
 
 struct Machine<'a> {
-    /// Tells machines apart that have several roles with different names.
-    id: String,
     /// The name of its first role.
     name: String,
-    address: Destination,
+    way: Way,
     roles: Vec<NamedRole>,
-    /// Where its program is.
-    program: String,
+    installed: Installation,
     /// What it gets; `None` for its previous version.
     release: Option<&'a Release>,
+}
+
+/// How a machine is reached.
+#[derive(Clone)]
+enum Way {
+    Ssh(Destination),
+    Agent(HostName),
 }
 
 pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
@@ -46,7 +51,7 @@ pub async fn run(session: &Session, args: &UpgradeArgs) -> anyhow::Result<()> {
         bail!("nothing was changed.\nblocker: {found}\nadd --force to upgrade anyway");
     }
     let hosts = client.send(call::list_hosts()).await?;
-    let machines = survey(&args.ssh, &hosts, in_order(client, &before).await?, &releases).await?;
+    let machines = survey(client, &args.ssh, &hosts, in_order(client, &before).await?, &releases).await?;
     for warning in &before.warnings {
         output::note(&format!("warning: {warning}"));
     }
@@ -82,6 +87,7 @@ async fn in_order(client: &Client, now: &Upgrade) -> anyhow::Result<Vec<NamedRol
 
 /// Looks at every machine before anything is changed.
 async fn survey<'a>(
+    client: &Client,
     ssh: &Ssh,
     hosts: &[Host],
     roles: Vec<NamedRole>,
@@ -89,29 +95,62 @@ async fn survey<'a>(
 ) -> anyhow::Result<Vec<Machine<'a>>> {
     let mut machines: Vec<Machine<'_>> = Vec::new();
     for role in roles {
-        let name = &role.1;
-        let address = Destination::of(name, hosts)?;
-        let said = ssh.run(&address, &ssh::as_root(SCRIPT, &["about", role.0.as_str()])).await?;
-        let [architecture, kind, program, id] = said.split_whitespace().collect::<Vec<_>>()[..] else {
-            bail!("{name} sent an unexpected description of itself: {said}");
+        let name = role.1.clone();
+        // SSH may take long to fail again.
+        let without_ssh = machines.iter().find(|known| known.name == name && matches!(known.way, Way::Agent(_)));
+        let (way, installed) = match without_ssh {
+            Some(known) => (known.way.clone(), known.installed.clone()),
+            None => reach(client, ssh, hosts, &role).await?,
         };
-        if let Some(known) = machines.iter_mut().find(|machine| machine.id == id) {
+        if let Some(known) = machines.iter_mut().find(|known| known.installed.machine == installed.machine) {
             known.roles.push(role);
             continue;
         }
-        let release = if releases.is_empty() { None } else { Some(choose(releases, name, architecture, kind)?) };
-        let (id, name, program) = (id.to_owned(), name.clone(), program.to_owned());
-        machines.push(Machine { id, name, address, roles: vec![role], program, release });
+        let chosen = || choose(releases, &name, &installed.architecture, installed.kind);
+        let release = if releases.is_empty() { None } else { Some(chosen()?) };
+        machines.push(Machine { name, way, roles: vec![role], installed, release });
     }
     Ok(machines)
 }
 
-fn choose<'a>(releases: &'a [Release], name: &str, architecture: &str, kind: &str) -> anyhow::Result<&'a Release> {
-    let (wanted, what) = match kind {
-        "package" => (Kind::Package, "was installed from the Debian package, and needs a package"),
-        _ => (Kind::Program, "was installed from the archive, and needs its bin/pontoon"),
+/// Over SSH if that works, which can also repair a machine whose agent does not come back.
+async fn reach(
+    client: &Client,
+    ssh: &Ssh,
+    hosts: &[Host],
+    (role, name): &NamedRole,
+) -> anyhow::Result<(Way, Installation)> {
+    let address = Destination::of(name, hosts)?;
+    let no_ssh = match ssh.run(&address, &ssh::as_root(SCRIPT, &["about", role.as_str()])).await {
+        Ok(said) => {
+            let unexpected = || format!("{name} sent an unexpected description of itself: {said}");
+            return Ok((Way::Ssh(address), Installation::parse(&said).with_context(unexpected)?));
+        }
+        Err(error) => error,
     };
-    let fits = |release: &&Release| release.kind == wanted && release.architecture == architecture;
+    let Some(Host { name: host, .. }) = hosts.iter().find(|host| host.name.as_str() == name) else {
+        return Err(no_ssh);
+    };
+    match client.send(call::show_installation(host)).await {
+        Ok(installed) => {
+            output::note(&format!("{name} is upgraded through its agent, since SSH does not work: {no_ssh:#}"));
+            Ok((Way::Agent(host.clone()), installed))
+        }
+        Err(error) => bail!("{no_ssh:#}\nIts agent cannot upgrade it either ({error}), so nothing was changed"),
+    }
+}
+
+fn choose<'a>(
+    releases: &'a [Release],
+    name: &str,
+    architecture: &str,
+    kind: InstallKind,
+) -> anyhow::Result<&'a Release> {
+    let what = match kind {
+        InstallKind::Package => "was installed from the Debian package, and needs a package",
+        InstallKind::Program => "was installed from the archive, and needs its bin/pontoon",
+    };
+    let fits = |release: &&Release| release.kind == kind && release.architecture == architecture;
     releases.iter().find(fits).with_context(|| format!("{name} {what} for {architecture}; nothing was changed"))
 }
 
@@ -122,7 +161,22 @@ async fn upgrade(
     before: &Upgrade,
     machine: &Machine<'_>,
 ) -> anyhow::Result<String> {
-    let Machine { name, address, program, release, .. } = machine;
+    let host = match &machine.way {
+        Way::Ssh(address) => return over_ssh(client, args, before, machine, address).await,
+        Way::Agent(host) => host,
+    };
+    through_agent::upgrade(client, host, machine.release, args.timeout, &|now| missing(before, now, &machine.roles))
+        .await
+}
+
+async fn over_ssh(
+    client: &Client,
+    args: &UpgradeArgs,
+    before: &Upgrade,
+    machine: &Machine<'_>,
+    address: &Destination,
+) -> anyhow::Result<String> {
+    let Machine { name, installed: Installation { program, .. }, release, .. } = machine;
     let swap = ssh::as_root(SCRIPT, &["swap", program]);
     // What fails here leaves the program as it is.
     match release {
@@ -132,12 +186,12 @@ async fn upgrade(
         }
         None => drop(args.ssh.run(address, &swap).await?),
     }
-    let Err(why) = restart(client, args, before, machine).await else {
+    let Err(why) = restart(client, args, before, machine, address).await else {
         return args.ssh.run(address, &format!("{program} --version")).await;
     };
     let again = async {
         args.ssh.run(address, &swap).await?;
-        restart(client, args, before, machine).await
+        restart(client, args, before, machine, address).await
     };
     match again.await {
         Ok(()) => bail!(
@@ -150,10 +204,16 @@ async fn upgrade(
 }
 
 /// Restarts the machine's roles, and waits until the cluster has them again.
-async fn restart(client: &Client, args: &UpgradeArgs, before: &Upgrade, machine: &Machine<'_>) -> anyhow::Result<()> {
+async fn restart(
+    client: &Client,
+    args: &UpgradeArgs,
+    before: &Upgrade,
+    machine: &Machine<'_>,
+    address: &Destination,
+) -> anyhow::Result<()> {
     let (name, until) = (&machine.name, Instant::now() + args.timeout);
     args.ssh
-        .feed(&machine.address, &ssh::as_root(SCRIPT, &["restart", &machine.program]), Input::None, args.timeout)
+        .feed(address, &ssh::as_root(SCRIPT, &["restart", &machine.installed.program]), Input::None, args.timeout)
         .await?;
     loop {
         let missing = match client.send(call::check_upgrade()).await {
@@ -208,11 +268,12 @@ mod tests {
     #[test]
     fn a_machine_gets_what_it_was_installed_from_and_can_run() {
         let release = |path: &str, kind, architecture| Release { path: path.into(), kind, architecture };
-        let releases = [release("amd64.deb", Kind::Package, "x86_64"), release("pontoon", Kind::Program, "aarch64")];
+        let releases =
+            [release("amd64.deb", InstallKind::Package, "x86_64"), release("pontoon", InstallKind::Program, "aarch64")];
         let chosen = |architecture, kind| choose(&releases, "attic", architecture, kind).map(|one| one.path.clone());
-        assert_eq!(chosen("x86_64", "package").unwrap(), std::path::Path::new("amd64.deb"));
-        assert_eq!(chosen("aarch64", "program").unwrap(), std::path::Path::new("pontoon"));
-        let refused = chosen("x86_64", "program").unwrap_err().to_string();
+        assert_eq!(chosen("x86_64", InstallKind::Package).unwrap(), std::path::Path::new("amd64.deb"));
+        assert_eq!(chosen("aarch64", InstallKind::Program).unwrap(), std::path::Path::new("pontoon"));
+        let refused = chosen("x86_64", InstallKind::Program).unwrap_err().to_string();
         assert_eq!(
             refused,
             "attic was installed from the archive, and needs its bin/pontoon for x86_64; nothing was changed"

@@ -1,9 +1,10 @@
-//! `pontoon upgrade`: installs another version of Pontoon on all machines over SSH, one after the other, or only checks
+//! `pontoon upgrade`: installs another version of Pontoon on all machines, one after the other, or only checks
 //! whether that could be done.
 
 mod check;
 pub(super) mod files;
 mod machines;
+mod through_agent;
 
 use std::path::PathBuf;
 use std::time::Duration;
