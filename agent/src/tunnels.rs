@@ -35,6 +35,7 @@ impl Tunnels {
             }
             Purpose::Transfer(transfer) => self.volumes.serve(transfer, tunnel).await,
             Purpose::Upgrade(step) => self.upgrader.serve(step, tunnel).await,
+            Purpose::Dump(order) => self.volumes.serve_dump(order, tunnel).await,
             Purpose::GrantLeases { app } => self.volumes.renew_with_leader(&app, tunnel).await,
             Purpose::AskLease { from, folders } => self.volumes.grant_lease(from, folders, tunnel).await,
         }

@@ -134,6 +134,18 @@ pub struct Entry {
     pub ends_servo: bool,
 }
 
+/// A script to run in a temporary container from the image of a servo, without its network, volumes and variables.
+#[derive(Debug)]
+pub struct Trial {
+    pub servo: ServoId,
+    pub user: &'static str,
+    pub script: &'static str,
+    pub argument: &'static str,
+    /// Mounted read-only at `/trial`.
+    pub file: PathBuf,
+    pub cancel: CancellationToken,
+}
+
 /// The streams of `pontoon-init --session`, which runs the command: frames of `pontoon_terminal`.
 pub struct Entered {
     /// When it is closed, the command and all that it has started are ended.
@@ -289,6 +301,11 @@ pub trait Runtime: Send + Sync + 'static {
     fn enter(&self, entry: Entry) -> BoxFuture<'_, Result<Entered, RuntimeError>> {
         let why = "its host runs servos as plain processes, without terminals; use a host with Docker".to_owned();
         Box::pin(std::future::ready(Err(RuntimeError::Enter { servo: entry.servo, why })))
+    }
+
+    /// Fails with the end of the script's output unless that succeeds.
+    fn run_trial(&self, _trial: Trial) -> BoxFuture<'_, Result<(), RuntimeError>> {
+        Box::pin(std::future::ready(Err(RuntimeError::Unusable("it needs Docker".to_owned()))))
     }
 
     /// How much each running servo has written into its own files on the runtime's disk.

@@ -102,6 +102,7 @@ fn finish_base(world: &mut World) {
         base: Some(base),
         loss: None,
         architecture: None,
+        dumps: Vec::new(),
         added: None,
     };
     step(world, TaskStep::Stored(snapshot.into()));

@@ -73,6 +73,7 @@ fn snapshot(world: &mut World, unverified: Option<&str>) -> Outcome {
                 added: None,
                 loss: None,
                 architecture: None,
+                dumps: Vec::new(),
             }
             .into(),
         ),

@@ -830,6 +830,7 @@ fn snapshot() -> VolumeSnapshot {
         added: None,
         loss: None,
         architecture: None,
+        dumps: Vec::new(),
     }
 }
 

@@ -215,6 +215,7 @@ fn finish_task(world: &mut World, app: &AppName, task: &VolumeTask) {
             added: None,
             loss: None,
             architecture: None,
+            dumps: Vec::new(),
         };
         [TaskStep::Reserve(vec![location]), TaskStep::Stored(snapshot.into())]
     } else {

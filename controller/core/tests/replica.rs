@@ -280,6 +280,7 @@ fn snapshot(world: &mut World) -> Location {
         added,
         loss: None,
         architecture: None,
+        dumps: Vec::new(),
     };
     step(world, TaskStep::Stored(made.into())).map(|_| location).unwrap()
 }

@@ -47,6 +47,7 @@ pub fn snapshot(world: &mut World, app: &str) {
         added: None,
         loss: None,
         architecture: None,
+        dumps: Vec::new(),
     };
     step(world, app, TaskStep::Stored(snapshot.into()));
 }

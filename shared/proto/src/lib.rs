@@ -58,10 +58,10 @@ pub use requests::{
     RequestStatsRequest, RequestsRow, ServoLoad, TailChunk, TailRequest,
 };
 pub use terminals::{ClientTerminal, TerminalPart, TerminalRequest};
-pub use tunnels::{Purpose, Transfer, Tunnel, TunnelAnswer, TunnelPart, TunnelRequest};
+pub use tunnels::{DumpOrder, Purpose, Transfer, Tunnel, TunnelAnswer, TunnelPart, TunnelRequest};
 pub use usage::{
-    BaseImageAge, HistoryReply, HistoryRequest, HostUsage, ReportedUsage, ScalingReply, ScalingRequest, ServoUsage, USAGE_EVERY,
-    UsageReply, UsageRequest,
+    BaseImageAge, HistoryReply, HistoryRequest, HostUsage, ReportedUsage, ScalingReply, ScalingRequest, ServoUsage,
+    USAGE_EVERY, UsageReply, UsageRequest,
 };
 
 pontoon_model::kinds!(Proto);

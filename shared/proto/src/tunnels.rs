@@ -85,6 +85,17 @@ pub enum Purpose {
     },
     /// The caller sends a file or nothing, and the agent answers with JSON. Needs an agent of feature level 6.
     Upgrade(pontoon_model::UpgradeStep),
+    /// Dumps a servo's database into a folder, tests that, and answers with a [`pontoon_model::Dump`] as JSON. Needs feature level 6.
+    Dump(DumpOrder),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DumpOrder {
+    pub app: AppName,
+    pub servo: ServoId,
+    pub database: pontoon_model::Database,
+    /// As in [`Transfer`].
+    pub folder: String,
 }
 
 /// Folders are relative to the agent's `volumes/`, and maps have the folder for each volume. Streams are compressed with zstd. The agent

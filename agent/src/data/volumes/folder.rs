@@ -30,7 +30,8 @@ const LOCK_RETRY: Duration = Duration::from_millis(100);
 
 /// That folder for these volumes. It is beside the first one, and is deleted with it.
 pub(super) fn state_of(roots: &Roots) -> io::Result<PathBuf> {
-    let first = roots.values().next().ok_or_else(|| io::Error::other("there are no volumes"))?;
+    let first = roots.iter().find(|(name, _)| *name != pontoon_model::Dump::FOLDER).map(|(_, folder)| folder);
+    let first = first.ok_or_else(|| io::Error::other("there are no volumes"))?;
     Ok(first.with_added_extension(STATE))
 }
 

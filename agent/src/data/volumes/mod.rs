@@ -5,6 +5,7 @@
 
 mod archive;
 mod capture;
+mod dump;
 mod folder;
 mod lease;
 mod pause;

@@ -123,7 +123,7 @@ impl Volumes {
         out.flush()
     }
 
-    fn path(&self, folder: &str) -> io::Result<PathBuf> {
+    pub(super) fn path(&self, folder: &str) -> io::Result<PathBuf> {
         match Path::new(folder).components().collect::<Vec<_>>()[..] {
             [Component::Normal(_), Component::Normal(_)] => Ok(self.root.join(folder)),
             _ => Err(io::Error::other(format!("{folder:?} is not the folder of a volume"))),

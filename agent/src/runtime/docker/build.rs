@@ -38,7 +38,7 @@ pub(super) const PROXY_VARIABLES: [&str; 6] =
 /// How long to wait for the exit code of a build after its output has ended.
 const OUTPUT_MARGIN: Duration = Duration::from_secs(5);
 /// Makes the kernel end a build before anything else when the machine runs out of memory: it may use more than it reserves.
-const OOM_SCORE: i64 = 1000;
+pub(super) const OOM_SCORE: i64 = 1000;
 /// On build images whose script runs `[build] command` and the hooks.
 const STEPS_LABEL: &str = "pontoon.steps";
 
@@ -200,7 +200,7 @@ impl DockerRuntime {
     }
 
     /// Waits until the build has exited. Returns its exit code and whether it ran out of memory.
-    async fn wait_for_exit(&self, name: &str) -> Result<(i64, bool), RuntimeError> {
+    pub(super) async fn wait_for_exit(&self, name: &str) -> Result<(i64, bool), RuntimeError> {
         loop {
             let container = self
                 .engine

@@ -34,6 +34,7 @@ mod renewal;
 mod servo;
 mod session;
 mod socket;
+mod trial;
 mod unkept;
 mod usage;
 mod volumes;
@@ -383,6 +384,10 @@ impl Runtime for DockerRuntime {
 
     fn enter(&self, entry: Entry) -> BoxFuture<'_, Result<Entered, RuntimeError>> {
         Box::pin(self.enter_servo(entry))
+    }
+
+    fn run_trial(&self, trial: super::Trial) -> BoxFuture<'_, Result<(), RuntimeError>> {
+        Box::pin(self.try_in_container(trial))
     }
 
     fn written(&self) -> BoxFuture<'_, Vec<(ServoId, MemoryBytes)>> {

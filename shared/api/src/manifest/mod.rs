@@ -215,6 +215,7 @@ pub struct SnapshotsSection {
     pub every: Option<Duration>,
     pub keep: Option<u32>,
     pub keep_days: Option<u32>,
+    pub dumps: Option<bool>,
 }
 
 /// `[cron.NAME]`
@@ -276,6 +277,7 @@ impl Manifest {
             every_secs: self.snapshots.every.map_or(usual.every_secs, seconds),
             keep: self.snapshots.keep.unwrap_or(usual.keep),
             keep_days: self.snapshots.keep_days,
+            without_dumps: self.snapshots.dumps == Some(false),
         };
         ReleaseSettings {
             tcp_check: self.health.kind == CheckKind::Tcp,

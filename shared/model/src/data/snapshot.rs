@@ -21,6 +21,9 @@ pub struct SnapshotSchedule {
     pub keep: u32,
     #[since(5)]
     pub keep_days: Option<u32>,
+    /// `dumps = false`
+    #[since(6)]
+    pub without_dumps: bool,
 }
 
 impl SnapshotSchedule {
@@ -32,7 +35,7 @@ impl SnapshotSchedule {
 
 impl Default for SnapshotSchedule {
     fn default() -> Self {
-        Self { every_secs: 24 * 3600, keep: 7, keep_days: None }
+        Self { every_secs: 24 * 3600, keep: 7, keep_days: None, without_dumps: false }
     }
 }
 
@@ -112,6 +115,9 @@ pub struct VolumeSnapshot {
     /// Set if it has PostgreSQL's files, some of whose indexes only work on the architecture that wrote them.
     #[since(6)]
     pub architecture: Option<Architecture>,
+    /// Of databases that run from an image, if it has the files.
+    #[since(6)]
+    pub dumps: Vec<crate::Dump>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -176,7 +182,7 @@ impl VolumeSnapshot {
         }
         let format = if self.base.is_some() { "base backup" } else { "dump" };
         match (&self.dump_of, &self.unverified) {
-            (None, None) => "files".to_owned(),
+            (None, None) => self.dumps.iter().fold("files".to_owned(), |text, dump| format!("{text}; {dump}")),
             (None, Some(why)) => format!("files, may be damaged: {why}"),
             (Some(kind), None) => format!("{kind} {format}, test restore passed"),
             (Some(kind), Some(why)) => format!("{kind} {format}, test restore failed: {why}"),

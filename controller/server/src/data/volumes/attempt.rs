@@ -100,6 +100,7 @@ impl Attempt<'_> {
             added: None,
             loss: None,
             architecture: None,
+            dumps: Vec::new(),
         };
         if let Some((server, start)) = base {
             snapshot.base = Some(self.copier.finish_base(server, start).await?);

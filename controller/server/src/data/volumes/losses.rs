@@ -163,6 +163,7 @@ mod tests {
             added: None,
             loss: None,
             architecture: None,
+            dumps: Vec::new(),
         }
     }
 

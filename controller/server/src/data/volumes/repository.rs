@@ -185,6 +185,7 @@ impl Attempt<'_> {
                 added: Some(added),
                 loss: None,
                 architecture: None,
+                dumps: Vec::new(),
             })))),
             Some(RepositoryMessage::Damaged { why }) => Ok(Err(why)),
             _ => Err(io::Error::other(format!("{} has not said what it has stored", row.host))),
