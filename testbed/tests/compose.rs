@@ -1,5 +1,6 @@
 //! A compose file in real containers.
 
+mod dumps;
 mod group;
 
 use std::fs;

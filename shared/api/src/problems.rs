@@ -94,6 +94,7 @@ pub enum ProblemKind {
     ReplicaUnusable,
     WritesLost,
     TestRestoreFailed,
+    DumpFailed,
     WalArchiveFailing,
     WalArchiveGap,
     ServiceNotReady,

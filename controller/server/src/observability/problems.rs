@@ -78,6 +78,7 @@ pub(crate) fn of_apps(state: &State, reports: &MachineReports, facts: &AppFacts,
         problems.extend(apps::job_problems::all(state, app, now));
         problems.extend(apps::maintenance::problem(state, app, &reports.old_base_images));
         problems.extend(volumes::problems::all(state, app, &reports.volumes, now));
+        problems.extend(volumes::problems::dump_failed(state, &app.name));
         problems.extend(crate::accounts::departure::problem(state, app));
         problems.extend(git_sync::problems::all(state, &app.name));
         problems.extend(replication::problems::all(state, &app.name));

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pontoon_model::Retention;
-use pontoon_model::{AppName, BaseReason, Copies, Repository, Timestamp, VolumeAction, VolumeSnapshot, VolumeTask};
+use pontoon_model::{DumpState, Retention, AppName, BaseReason, Copies, Repository, Timestamp, VolumeAction, VolumeSnapshot, VolumeTask};
 
 use crate::data::commands::NoteDamaged;
 use crate::data::volumes;
@@ -12,7 +11,7 @@ use crate::outcome::{Outcome, Rejected, Reply};
 use crate::state::State;
 
 const HOUR: u64 = 3600 * 1000;
-const DAY: u64 = 24 * HOUR;
+pub(super) const DAY: u64 = 24 * HOUR;
 /// Up to each age, the first snapshot of every period of this length is kept. Each period is a multiple of the one before.
 const PERIODS: [(u64, u64); 4] = [(DAY, HOUR), (7 * DAY, DAY), (91 * DAY, 7 * DAY), (u64::MAX, 28 * DAY)];
 
@@ -111,7 +110,8 @@ fn retained(snapshots: &[VolumeSnapshot], keep: usize) -> BTreeSet<u32> {
     let first_bases = newest.clone().filter(|snapshot| !is_regular(snapshot) && snapshot.number > oldest);
     // Dumps that could not be restored never push out the last good one.
     let is_verified = |snapshot: &&VolumeSnapshot| snapshot.is_intact();
-    let verified = [newest.clone().find(is_verified), regular.clone().find(is_verified)];
+    let has_dumps = |snapshot: &&VolumeSnapshot| snapshot.dumps.iter().any(|dump| dump.state == DumpState::Verified);
+    let verified = [newest.clone().find(is_verified), regular.clone().find(is_verified), newest.clone().find(has_dumps)];
     let kept = regular.take(keep).chain(first_bases.take(keep)).chain(verified.into_iter().flatten());
     kept.map(|snapshot| snapshot.number).collect()
 }

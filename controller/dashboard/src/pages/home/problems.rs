@@ -46,7 +46,9 @@ fn remedy(problem: &Problem) -> Markup {
         BalancerDisconnected | DnsFailoverFailing => {
             ui::offer(Endpoint::ListBalancers, "/hosts#balancers", "Open the balancers")
         }
-        AppServosMissing | ProcessServosMissing | AppServerErrors | BaseImageStale => of_app(Tab::Logs, "Read the logs"),
+        AppServosMissing | ProcessServosMissing | AppServerErrors | BaseImageStale => {
+            of_app(Tab::Logs, "Read the logs")
+        }
         AppSlow | AppWaiting | ProcessOutOfMemory | MemberOutOfMemory => of_app(Tab::Scaling, "Check the scale"),
         JobFailed | JobMissed => of_app(Tab::Jobs, "Open the jobs"),
         GitSyncFailing | GitDeployFailed => of_app(Tab::Deploy, "Check the repository"),
@@ -54,9 +56,8 @@ fn remedy(problem: &Problem) -> Markup {
         VolumeFull | VolumeBlocksDrain | ReplicaBehind | ReplicaUnusable | WritesLost => {
             of_app(Tab::Data, "Open the volumes")
         }
-        SnapshotFailed | SnapshotDamaged | SnapshotMissing | TestRestoreFailed | WalArchiveFailing | WalArchiveGap => {
-            of_app(Tab::Data, "Open the snapshots")
-        }
+        SnapshotFailed | SnapshotDamaged | SnapshotMissing | TestRestoreFailed | DumpFailed | WalArchiveFailing
+        | WalArchiveGap => of_app(Tab::Data, "Open the snapshots"),
         ServiceNotReady | FailoverImpossible | StandbyBehind | MembersUnreachable | SettingIgnored => {
             of_app(Tab::Data, "Open the database")
         }

@@ -201,6 +201,23 @@ fn test_restore_failed(state: &State, app: &AppName) -> Option<Problem> {
     Some(problem.next_step(format!("`pontoon db backup {app}` makes a new dump")))
 }
 
+/// Of a database that runs from an image.
+pub(crate) fn dump_failed(state: &State, app: &AppName) -> Option<Problem> {
+    let owner = state.data_owner(app);
+    let (snapshot, dump) = volumes::dumps::last(state, owner, app)?;
+    (dump.error.is_some() && !volumes::schedule(state, owner).without_dumps).then(|| {
+        Problem::of_app(
+            Warning,
+            Kind::DumpFailed,
+            app,
+            format!("snapshot {} has its files, but {dump}", snapshot.number),
+        )
+        .next_step(format!(
+            "`pontoon volume snapshot --app {app}` retries now; `dumps = false` under snapshots turns dumps off"
+        ))
+    })
+}
+
 fn archive_failing(state: &State, app: &AppName) -> Option<Problem> {
     let message = format!("its WAL cannot be archived: {}", state.copies_of(app)?.archive.error.as_ref()?);
     let problem = Problem::of_app(Warning, Kind::WalArchiveFailing, app, message);

@@ -8,10 +8,10 @@ use futures_util::stream::{self, StreamExt};
 use pontoon_core::State;
 use pontoon_core::command::{NoteDamaged, TaskStep};
 use pontoon_core::data::volumes;
-use pontoon_model::{AppName, HostName, Location, Place, Repository, SecretPlace, VolumeSnapshot, VolumesRow};
+use pontoon_model::{AppName, Dump, DumpState, HostName, Location, Place, Repository, SecretPlace, VolumeSnapshot, VolumesRow};
 use pontoon_proto::tunnels::STALL_TIMEOUT;
 use pontoon_proto::volumes::{Backup, RepositoryJob, RepositoryMessage, StoreRequest};
-use pontoon_proto::{Transfer, Tunnel};
+use pontoon_proto::{DumpOrder, Purpose, Transfer, Tunnel};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
@@ -22,6 +22,8 @@ use crate::data::backup::Target;
 
 /// An agent sends nothing while it reads large files of which the repository has every chunk. A dead one is found by keep-alive pings.
 const SILENCE: Duration = Duration::from_secs(12 * 3600);
+/// For one database. Other snapshots wait meanwhile.
+const DUMP_TIMEOUT: Duration = Duration::from_hours(3);
 /// Has the repository's password, encrypted with the passphrase of the backup target.
 const PASSWORD_FILE: &str = "password.age";
 
@@ -130,8 +132,9 @@ impl Attempt<'_> {
         row: &VolumesRow,
         place: Place,
     ) -> io::Result<TaskStep> {
+        let dumps = self.dump_databases(state, row).await?;
         if let Some(known) = volumes::open_repository(state, self.app, &place) {
-            match self.back_up(row, known).await? {
+            match self.back_up(row, known, &dumps).await? {
                 Ok(stored) => return Ok(stored),
                 Err(why) => self.copier.note_damaged(self.app, &known.location, why).await?,
             }
@@ -151,11 +154,31 @@ impl Attempt<'_> {
             .map_err(io::Error::other)?;
         let new = Repository { location: Location { place, path }, password, epoch: state.epoch(), damaged: false };
         self.step(TaskStep::Create(Box::new(new.clone()))).await?;
-        self.back_up(row, &new).await?.map_err(|why| io::Error::other(format!("cannot create a repository: {why}")))
+        self.back_up(row, &new, &dumps).await?.map_err(|why| io::Error::other(format!("cannot create a repository: {why}")))
+    }
+
+    /// Has the host put them into a folder that is deleted after this attempt. The files are worth a snapshot also if that fails.
+    async fn dump_databases(&self, state: &State, row: &VolumesRow) -> io::Result<Vec<Dump>> {
+        let (due, folder) = (volumes::dumps::due(state, row, self.copier.feed.now()), self.folder(Dump::FOLDER));
+        if !due.is_empty() {
+            self.step(TaskStep::Reserve(vec![Location::on(&row.host, folder.clone())])).await?;
+        }
+        let mut dumps = Vec::new();
+        for (servo, database) in due {
+            let order = DumpOrder { app: servo.app.clone(), servo: servo.id, database, folder: folder.clone() };
+            let mut tunnel = self.copier.tunnels.open_for(&row.host, Purpose::Dump(order)).await?;
+            let (state, error) = match timeout(DUMP_TIMEOUT, tunnel.receiver.data()).await {
+                Ok(answer) => serde_json::from_slice(&answer?.unwrap_or_default()).map(|dump: Dump| (dump.state, dump.error))?,
+                Err(_) => (DumpState::Failed, Some("it took more than 3 hours with its test restore".to_owned())),
+            };
+            let error = error.map(|why| super::shortened(&io::Error::other(why)));
+            dumps.push(Dump { app: servo.app.clone(), state, error });
+        }
+        Ok(dumps)
     }
 
     /// The inner error says how the repository is damaged.
-    async fn back_up(&self, row: &VolumesRow, repository: &Repository) -> io::Result<Result<TaskStep, String>> {
+    async fn back_up(&self, row: &VolumesRow, repository: &Repository, dumps: &[Dump]) -> io::Result<Result<TaskStep, String>> {
         let (state, location, at) = (self.copier.feed.snapshot(), &repository.location, self.copier.feed.now());
         let all = state.copies_of(self.app).into_iter().flat_map(|copies| &copies.snapshots);
         let known: Vec<_> = all.filter(|snapshot| snapshot.location == *location).collect();
@@ -164,9 +187,13 @@ impl Attempt<'_> {
             let file = Location { path: format!("{}/{PASSWORD_FILE}", location.path), ..location.clone() };
             self.copier.store(&file, stream::iter([Ok(password)]).boxed(), 0).await?;
         }
+        let mut folders = row.folders();
+        if dumps.iter().any(|dump| matches!(dump.state, DumpState::Verified | DumpState::Unverified)) {
+            folders.insert(Dump::FOLDER.to_owned(), self.folder(Dump::FOLDER));
+        }
         let job = Backup {
             app: self.app.clone(),
-            folders: row.folders(),
+            folders,
             parent: known.last().map(|snapshot| (snapshot.digest, snapshot.at)),
             keep: known.iter().map(|snapshot| snapshot.digest).collect(),
             at,
@@ -185,7 +212,7 @@ impl Attempt<'_> {
                 added: Some(added),
                 loss: None,
                 architecture: None,
-                dumps: Vec::new(),
+                dumps: dumps.to_vec(),
             })))),
             Some(RepositoryMessage::Damaged { why }) => Ok(Err(why)),
             _ => Err(io::Error::other(format!("{} has not said what it has stored", row.host))),
