@@ -87,8 +87,10 @@ pub fn servers_of<'a>(state: &'a State, service: &'a AppName) -> Vec<&'a AppName
 }
 
 pub fn import(state: &State, service: &AppName, source: ImportSource, replace: bool, author: Author) -> Plan {
-    let step = Step::Import { service: service.clone(), source, replace };
-    of_app(state, Kind::ImportService, service, vec![step], author)
+    // What it replaces must stay recoverable.
+    let backup = replace.then(|| Step::BackUp { service: service.clone() });
+    let import = Step::Import { service: service.clone(), source, replace };
+    of_app(state, Kind::ImportService, service, backup.into_iter().chain([import]).collect(), author)
 }
 
 pub fn volume_task(state: &State, app: &AppName, action: VolumeAction, author: Author) -> Plan {
