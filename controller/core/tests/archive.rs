@@ -103,6 +103,7 @@ fn finish_base(world: &mut World) {
         loss: None,
         architecture: None,
         dumps: Vec::new(),
+        is_requested: false,
         added: None,
     };
     step(world, TaskStep::Stored(snapshot.into()));
@@ -265,7 +266,10 @@ fn first_base_backups_push_out_no_regular_one() {
     assert_eq!(kept(&world), [(1, Regular), (2, Regular), (5, NewHistory), (6, NewHistory)]);
     base(&mut world);
     base(&mut world);
-    assert_eq!(kept(&world), [(7, Regular), (8, Regular)]);
+    // Those on request count only then.
+    world.tick(Deletion::KEPT);
+    base(&mut world);
+    assert_eq!(kept(&world), [(7, Regular), (8, Regular), (9, Regular)]);
 }
 
 #[test]

@@ -53,31 +53,34 @@ fn copied() -> TaskStep {
 
 fn snapshot(world: &mut World, unverified: Option<&str>) -> Outcome {
     start(world, VolumeAction::Snapshot)?;
+    store_snapshot(world, unverified)
+}
+
+fn store_snapshot(world: &mut World, unverified: Option<&str>) -> Outcome {
     let location = Location::on(&name("c"), format!("db/_snapshot.{}", attempt(world)));
     step(world, TaskStep::Reserve(vec![location.clone()]))?;
-    let (at, digest, volumes) = (world.input().now, Digest::of(b""), ["data".into()].into());
-    let (dump_of, unverified) = (Some("postgres".into()), unverified.map(Into::into));
-    step(
-        world,
-        TaskStep::Stored(
-            VolumeSnapshot {
-                number: 0,
-                at,
-                location,
-                size: 1,
-                digest,
-                volumes,
-                dump_of,
-                unverified,
-                base: None,
-                added: None,
-                loss: None,
-                architecture: None,
-                dumps: Vec::new(),
-            }
-            .into(),
-        ),
-    )
+    let taken =
+        VolumeSnapshot { at: world.input().now, location, unverified: unverified.map(Into::into), ..any_snapshot() };
+    step(world, TaskStep::Stored(taken.into()))
+}
+
+fn any_snapshot() -> VolumeSnapshot {
+    VolumeSnapshot {
+        number: 0,
+        at: Timestamp(0),
+        location: Location::on(&name("c"), String::new()),
+        size: 1,
+        digest: Digest::of(b""),
+        volumes: ["data".into()].into(),
+        dump_of: Some("postgres".into()),
+        unverified: None,
+        base: None,
+        added: None,
+        loss: None,
+        architecture: None,
+        dumps: Vec::new(),
+        is_requested: false,
+    }
 }
 
 fn copies(world: &World) -> Copies {
@@ -190,6 +193,56 @@ fn a_former_leader_cannot_finish_a_task() {
         world.apply(AdvanceVolumeTask { app: name("db"), attempt: former, step: copied() }),
         RejectedKind::Conflict,
         "was restarted",
+    );
+}
+
+#[test]
+fn snapshots_on_request_push_out_no_scheduled_one_for_48_hours() {
+    let mut world = world();
+    world.apply(StartVolumeTask { app: name("db"), action: VolumeAction::Snapshot, scheduled: true }).unwrap();
+    step(&mut world, TaskStep::Begin).unwrap();
+    store_snapshot(&mut world, None).unwrap();
+    let numbers = |world: &World| Vec::from_iter(copies(world).snapshots.iter().map(|snapshot| snapshot.number));
+    for _ in 0..5 {
+        snapshot(&mut world, None).unwrap();
+    }
+    assert_eq!(numbers(&world), [1, 5, 6]);
+    world.tick(Deletion::KEPT);
+    snapshot(&mut world, None).unwrap();
+    assert_eq!(numbers(&world), [5, 6, 7]);
+}
+
+#[test]
+fn the_database_of_an_image_is_dumped_once_a_day_and_on_request() {
+    let (mut world, app, host): (_, AppName, HostName) = (world(), name("wiki"), name("b"));
+    let (incarnation, facts) = world.state.host(&host).map(|row| (row.incarnation, row.facts.clone())).unwrap();
+    world.apply(DescribeHost { host: host.clone(), incarnation, facts: HostFacts { level: 6, ..facts } }).unwrap();
+    world.apply(CreateApp { name: app.clone() }).unwrap();
+    world.apply(PlaceVolumes { app: app.clone(), host: host.clone() }).unwrap();
+    let data = VolumeSettings { path: "/var/lib/postgresql/data".into(), ..Default::default() };
+    let (volumes, runtime) = ([("data".into(), data)].into(), Some(Runtime::new("dockerfile", &[])));
+    world.build_with(&app, HealthCheck::default(), ReleaseSettings { volumes, runtime, ..Default::default() }).unwrap();
+    world.converge();
+    let mut is_dumped = |hours_later, scheduled| {
+        world.tick(Duration::from_hours(hours_later));
+        world.apply(StartVolumeTask { app: app.clone(), action: VolumeAction::Snapshot, scheduled }).unwrap();
+        let due = volumes::dumps::due(&world.state, world.state.volumes_of(&app).unwrap(), world.now);
+        let dumps =
+            Vec::from_iter(due.iter().map(|_| Dump { app: app.clone(), state: DumpState::Verified, error: None }));
+        let (location, is_dumped) =
+            (Location::on(&host, format!("wiki/_snapshot.{}", world.state.index())), !dumps.is_empty());
+        let taken =
+            VolumeSnapshot { at: world.now, location: location.clone(), dump_of: None, dumps, ..any_snapshot() };
+        for step in [TaskStep::Begin, TaskStep::Reserve(vec![location]), TaskStep::Stored(taken.into())] {
+            let attempt = world.state.volume_task(&app).unwrap().attempt;
+            world.apply(AdvanceVolumeTask { app: app.clone(), attempt, step }).unwrap();
+        }
+        is_dumped
+    };
+    let snapshots = [(0, true), (1, true), (0, false), (24, true), (1, true)];
+    assert_eq!(
+        snapshots.map(|(hours_later, scheduled)| is_dumped(hours_later, scheduled)),
+        [true, false, true, true, false]
     );
 }
 

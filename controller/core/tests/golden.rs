@@ -481,8 +481,10 @@ fn commands() -> Vec<Command> {
         }
         .into(),
         RenewBaseImage { app: name("shop") }.into(),
-        SetMaintenance { maintenance: Maintenance { timezone: Some("Europe/Berlin".into()), ..Maintenance::default() } }
-            .into(),
+        SetMaintenance {
+            maintenance: Maintenance { timezone: Some("Europe/Berlin".into()), ..Maintenance::default() },
+        }
+        .into(),
     ]
 }
 
@@ -831,6 +833,7 @@ fn snapshot() -> VolumeSnapshot {
         loss: None,
         architecture: None,
         dumps: Vec::new(),
+        is_requested: false,
     }
 }
 
@@ -1218,6 +1221,7 @@ fn golden_bytes_of_every_row() {
     row_at(&mut text, "Host", &host, 1);
     row(&mut text, "Host", &Host { facts: facts(), ..host.clone() });
     let labels = [("disk".into(), "ssd".into())].into_iter().collect();
+    row(&mut text, "Host.level", &Host { facts: HostFacts { level: 6, ..facts() }, ..host.clone() });
     row(&mut text, "Host.labels", &Host { facts: HostFacts { labels, ..facts() }, ..host });
     let balancer = Balancer {
         name: name("lb"),
@@ -1378,6 +1382,13 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "CopiesRow", &CopiesRow { app: name("web"), copies: copies(at) });
     row(&mut text, "CopiesRow", &CopiesRow { app: name("db"), copies: archived_copies(at) });
     row(&mut text, "CopiesRow", &CopiesRow { app: name("notes"), copies: replicated_copies(at) });
+    let dumps = vec![Dump { app: name("db"), state: DumpState::Unverified, error: Some("why".into()) }];
+    let snapshots = vec![VolumeSnapshot { dumps, is_requested: true, ..snapshot() }];
+    row(
+        &mut text,
+        "CopiesRow with dumps",
+        &CopiesRow { app: name("db"), copies: Copies { snapshots, ..Copies::default() } },
+    );
     row(&mut text, "ChunkHeader", &chunk());
     row(&mut text, "LinksRow", &LinksRow { app: name("web"), links: [("db".into(), link())].into() });
     let undo = Undo {

@@ -216,6 +216,7 @@ fn finish_task(world: &mut World, app: &AppName, task: &VolumeTask) {
             loss: None,
             architecture: None,
             dumps: Vec::new(),
+            is_requested: false,
         };
         [TaskStep::Reserve(vec![location]), TaskStep::Stored(snapshot.into())]
     } else {

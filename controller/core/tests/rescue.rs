@@ -48,6 +48,7 @@ pub fn snapshot(world: &mut World, app: &str) {
         loss: None,
         architecture: None,
         dumps: Vec::new(),
+        is_requested: false,
     };
     step(world, app, TaskStep::Stored(snapshot.into()));
 }

@@ -187,7 +187,8 @@ fn a_deploy_that_keeps_fewer_snapshots_deletes_none_for_48_hours() {
     settings.snapshots = Some(SnapshotSchedule { keep: 1, ..SnapshotSchedule::default() });
     world.build_with(&name("blog"), HealthCheck::default(), settings).unwrap();
     world.converge();
-    for (waited, kept) in [(Duration::ZERO, 3), (Deletion::KEPT, 1)] {
+    // The new one is on request, so it does not count yet.
+    for (waited, kept) in [(Duration::ZERO, 3), (Deletion::KEPT, 2)] {
         world.tick(waited);
         snapshot(&mut world, "blog");
         assert_eq!(world.state.copies_of(&name("blog")).unwrap().snapshots.len(), kept);

@@ -118,6 +118,9 @@ pub struct VolumeSnapshot {
     /// Of databases that run from an image, if it has the files.
     #[since(6)]
     pub dumps: Vec<crate::Dump>,
+    /// Whether somebody has asked for it.
+    #[since(6)]
+    pub is_requested: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use pontoon_model::{DumpState, Retention, AppName, BaseReason, Copies, Repository, Timestamp, VolumeAction, VolumeSnapshot, VolumeTask};
+use pontoon_model::{
+    AppName, BaseReason, Copies, Deletion, DumpState, Repository, Retention, Timestamp, VolumeAction, VolumeSnapshot,
+    VolumeTask,
+};
 
 use crate::data::commands::NoteDamaged;
 use crate::data::volumes;
@@ -36,9 +39,16 @@ impl State {
                 number: copies.snapshots_made,
                 base,
                 architecture,
+                is_requested: is_recorded && !task.scheduled,
                 ..snapshot.clone()
             });
             kept = retained(&copies.snapshots, retention.keep as usize);
+            // Otherwise a few calls would delete all that is worth restoring.
+            let counts = |one: &&VolumeSnapshot| !one.is_requested || snapshot.at.since(one.at) >= Deletion::KEPT;
+            kept.extend(retained(
+                &Vec::from_iter(copies.snapshots.iter().filter(counts).cloned()),
+                retention.keep as usize,
+            ));
             kept.extend(thinned(&copies.snapshots, retention.days, snapshot.at));
         });
         self.delete_snapshots(app, |number| !kept.contains(&number));
@@ -111,7 +121,8 @@ fn retained(snapshots: &[VolumeSnapshot], keep: usize) -> BTreeSet<u32> {
     // Dumps that could not be restored never push out the last good one.
     let is_verified = |snapshot: &&VolumeSnapshot| snapshot.is_intact();
     let has_dumps = |snapshot: &&VolumeSnapshot| snapshot.dumps.iter().any(|dump| dump.state == DumpState::Verified);
-    let verified = [newest.clone().find(is_verified), regular.clone().find(is_verified), newest.clone().find(has_dumps)];
+    let verified =
+        [newest.clone().find(is_verified), regular.clone().find(is_verified), newest.clone().find(has_dumps)];
     let kept = regular.take(keep).chain(first_bases.take(keep)).chain(verified.into_iter().flatten());
     kept.map(|snapshot| snapshot.number).collect()
 }

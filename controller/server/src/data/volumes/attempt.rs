@@ -16,10 +16,10 @@ use pontoon_proto::Transfer;
 use pontoon_proto::volumes::RepositoryJob;
 use tokio::time::timeout;
 
-use crate::sessions::send_to_host;
 use super::streams::{Data, drain, storage_folder};
 use super::update::Copy;
 use super::{Copier, shortened};
+use crate::sessions::send_to_host;
 
 /// Balancers may delay a stop by a minute, and the servo by another 30 s.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3 * 60);
@@ -101,6 +101,7 @@ impl Attempt<'_> {
             loss: None,
             architecture: None,
             dumps: Vec::new(),
+            is_requested: false,
         };
         if let Some((server, start)) = base {
             snapshot.base = Some(self.copier.finish_base(server, start).await?);

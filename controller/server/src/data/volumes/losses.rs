@@ -164,6 +164,7 @@ mod tests {
             loss: None,
             architecture: None,
             dumps: Vec::new(),
+            is_requested: false,
         }
     }
 

@@ -8,7 +8,9 @@ use futures_util::stream::{self, StreamExt};
 use pontoon_core::State;
 use pontoon_core::command::{NoteDamaged, TaskStep};
 use pontoon_core::data::volumes;
-use pontoon_model::{AppName, Dump, DumpState, HostName, Location, Place, Repository, SecretPlace, VolumeSnapshot, VolumesRow};
+use pontoon_model::{
+    AppName, Dump, DumpState, HostName, Location, Place, Repository, SecretPlace, VolumeSnapshot, VolumesRow,
+};
 use pontoon_proto::tunnels::STALL_TIMEOUT;
 use pontoon_proto::volumes::{Backup, RepositoryJob, RepositoryMessage, StoreRequest};
 use pontoon_proto::{DumpOrder, Purpose, Transfer, Tunnel};
@@ -154,7 +156,9 @@ impl Attempt<'_> {
             .map_err(io::Error::other)?;
         let new = Repository { location: Location { place, path }, password, epoch: state.epoch(), damaged: false };
         self.step(TaskStep::Create(Box::new(new.clone()))).await?;
-        self.back_up(row, &new, &dumps).await?.map_err(|why| io::Error::other(format!("cannot create a repository: {why}")))
+        self.back_up(row, &new, &dumps)
+            .await?
+            .map_err(|why| io::Error::other(format!("cannot create a repository: {why}")))
     }
 
     /// Has the host put them into a folder that is deleted after this attempt. The files are worth a snapshot also if that fails.
@@ -168,7 +172,9 @@ impl Attempt<'_> {
             let order = DumpOrder { app: servo.app.clone(), servo: servo.id, database, folder: folder.clone() };
             let mut tunnel = self.copier.tunnels.open_for(&row.host, Purpose::Dump(order)).await?;
             let (state, error) = match timeout(DUMP_TIMEOUT, tunnel.receiver.data()).await {
-                Ok(answer) => serde_json::from_slice(&answer?.unwrap_or_default()).map(|dump: Dump| (dump.state, dump.error))?,
+                Ok(answer) => {
+                    serde_json::from_slice(&answer?.unwrap_or_default()).map(|dump: Dump| (dump.state, dump.error))?
+                }
                 Err(_) => (DumpState::Failed, Some("it took more than 3 hours with its test restore".to_owned())),
             };
             let error = error.map(|why| super::shortened(&io::Error::other(why)));
@@ -178,7 +184,12 @@ impl Attempt<'_> {
     }
 
     /// The inner error says how the repository is damaged.
-    async fn back_up(&self, row: &VolumesRow, repository: &Repository, dumps: &[Dump]) -> io::Result<Result<TaskStep, String>> {
+    async fn back_up(
+        &self,
+        row: &VolumesRow,
+        repository: &Repository,
+        dumps: &[Dump],
+    ) -> io::Result<Result<TaskStep, String>> {
         let (state, location, at) = (self.copier.feed.snapshot(), &repository.location, self.copier.feed.now());
         let all = state.copies_of(self.app).into_iter().flat_map(|copies| &copies.snapshots);
         let known: Vec<_> = all.filter(|snapshot| snapshot.location == *location).collect();
@@ -213,6 +224,7 @@ impl Attempt<'_> {
                 loss: None,
                 architecture: None,
                 dumps: dumps.to_vec(),
+                is_requested: false,
             })))),
             Some(RepositoryMessage::Damaged { why }) => Ok(Err(why)),
             _ => Err(io::Error::other(format!("{} has not said what it has stored", row.host))),
