@@ -145,6 +145,12 @@ impl State {
         }
         self.remove_tokens_where(|token| token.owner.as_ref() == Some(&email));
         self.users.remove(&email);
+        // A project from the trash must not give a later account of this address the old roles.
+        for id in Vec::from_iter(self.trash().filter(|one| one.members.contains_key(&email)).map(|one| one.id)) {
+            if let Some(trashed) = self.trash.get_mut(&id) {
+                std::sync::Arc::make_mut(trashed).deletion.members.remove(&email);
+            }
+        }
         self.sign_in_mut().removed.insert(email, subject);
         Ok(())
     }

@@ -43,3 +43,17 @@ async fn a_project_comes_back_with_its_members() {
     api.ok(TOKEN, call::undelete(id)).await;
     api.ok(&ours, create()).await;
 }
+
+#[tokio::test]
+async fn a_project_gives_no_role_to_a_later_account_of_a_member_who_was_removed() {
+    let api = super::cluster().await;
+    let ours = project_with_admin(&api, "ours").await;
+    let email = api.ok(&ours, call::show_own_token()).await.user.unwrap();
+    api.ok(TOKEN, call::destroy_project(&parsed("ours"), &from_json(json!({})))).await;
+    api.ok(TOKEN, call::remove_user(&email, &Default::default())).await;
+    let later = api.person("ours", json!({})).await;
+    let id = api.ok(TOKEN, call::list_trash()).await[0].id;
+    api.ok(TOKEN, call::undelete(id)).await;
+    let create = call::create_app(&from_json(json!({"name": "site", "project": "ours"})));
+    assert_eq!(api.call_as(&later, create).await.status, 403);
+}
