@@ -266,7 +266,7 @@ impl PeersRpc for PeersService {
 
     async fn purge(&self, request: Request<PurgeRequest>) -> RpcResult<Purged> {
         self.check_sender(&request, self.consensus.id())?;
-        crate::data::trash::purge_now(&self.consensus, request.get_ref().deletion)
+        crate::data::trash::purge_now(&self.consensus, &self.audit, request.get_ref().deletion)
             .await
             .map(|()| Response::new(Purged {}))
     }

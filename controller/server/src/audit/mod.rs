@@ -118,6 +118,8 @@ enum Event {
     TerminalUse(TerminalUse),
     SignIn(SignInAttempt),
     AdminToken(Option<(Arc<ApiToken>, u64)>),
+    /// With its Raft index.
+    Purge(pontoon_model::DeletionId, u64),
 }
 
 #[derive(Debug)]
@@ -176,6 +178,11 @@ impl AuditLog {
     /// Records a use of `pontoon controller admin-token`: the new token and its Raft index, or `None` if it failed.
     pub fn record_admin_token(&self, created: Option<(Arc<ApiToken>, u64)>) {
         self.put(Event::AdminToken(created));
+    }
+
+    /// Records that root on this controller has deleted something from the trash for good.
+    pub fn record_purge(&self, deletion: pontoon_model::DeletionId, index: u64) {
+        self.put(Event::Purge(deletion, index));
     }
 
     fn put(&self, event: Event) {

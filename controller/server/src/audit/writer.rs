@@ -146,6 +146,13 @@ impl Writer {
                     ..empty
                 }
             }
+            Event::Purge(deletion, index) => AuditRecord {
+                action: "PurgeOnController".to_owned(),
+                path: Some(format!("/v1/trash/{deletion}/purge")),
+                status: 200,
+                index: Some(index),
+                ..empty
+            },
             Event::TerminalUse(terminal) => {
                 let (path, app) = path_and_app(&terminal.uri);
                 AuditRecord {

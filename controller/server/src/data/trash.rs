@@ -100,10 +100,14 @@ pub async fn purge_on_controller(config: &Config, deletion: DeletionId) -> Resul
 }
 
 /// Answers [`purge_on_controller`].
-pub(crate) async fn purge_now(consensus: &Consensus, deletion: DeletionId) -> Result<(), Status> {
+pub(crate) async fn purge_now(
+    consensus: &Consensus,
+    audit: &crate::audit::AuditLog,
+    deletion: DeletionId,
+) -> Result<(), Status> {
     match consensus.proposer().propose(Purge { deletion, reason: PurgeReason::OnController }.into()).await {
-        Ok(_) => {
-            tracing::warn!(%deletion, "deleted from the trash for good, as asked for on this machine");
+        Ok((_, index)) => {
+            audit.record_purge(deletion, index);
             Ok(())
         }
         Err(ProposeError::Rejected(refusal)) => Err(Status::not_found(refusal.message)),
