@@ -63,10 +63,14 @@ pub(super) fn run(args: &SetupArgs, facts: &Facts, progress: Progress, format: F
         about_base_domain(&base_domain, http)
     );
     if format != Format::Json {
-        let client = Client::new(&here)?;
-        let (layout, dashboard) =
-            block_on(async { Ok((Layout::fetch(&client).await?, about_dashboard(&client, url).await?)) })?;
-        text.push_str(&format!("\n{}\n\n{dashboard}", layout.summary()));
+        let about = block_on(async {
+            let client = Client::new(&here)?;
+            Ok(format!("\n{}\n\n{}", Layout::fetch(&client).await?.summary(), about_dashboard(&client, url).await?))
+        });
+        // The token must be printed in any case.
+        text.push_str(&about.unwrap_or_else(|error| {
+            format!("\n\nThere is no link to the dashboard ({error:#}); run `pontoon dashboard`.")
+        }));
     }
     if options.advertise.is_none() && !is_public(own_address()) {
         output::note(&format!(
