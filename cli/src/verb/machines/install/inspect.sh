@@ -25,6 +25,13 @@ case $(timeout 10 docker info --format '{{.DockerRootDir}} {{.SecurityOptions}}'
     /var/snap/*) echo "has snap-docker" ;;
     *name=selinux*) [ "$(cat /sys/fs/selinux/enforce)" != 1 ] || echo "has selinux-docker" ;;
 esac
+# What the agent accepts in iptables' own table, any other table can still drop.
+nft list ruleset 2>/dev/null | awk '
+    $1 == "table" { table = $2 " " $3 }
+    $1 == "chain" { chain = $2; drops = accepts = 0 }
+    /hook input .*policy drop/ && (table " " chain) !~ /^ip6? filter INPUT$/ { drops = 1 }
+    /ct status dnat.* accept/ { accepts = 1 }
+    /^\t}/ { if (drops && !accepts) print "drops-input", table, chain; drops = 0 }'
 ! { pontoon setup --help && systemctl cat pontoon-controller; } >/dev/null 2>&1 || echo "has pontoon"
 [ ! -e /var/lib/pontoon/awaits-login ] || echo "has awaits-login"
 [ ! -e /var/lib/pontoon/controller/rescue.json ] || echo "has rescue"

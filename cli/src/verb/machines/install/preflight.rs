@@ -223,6 +223,7 @@ impl Facts {
         );
         if roles.contains(&MachineRole::Agent) && !configured.contains(&MachineRole::Agent) {
             self.check_docker()?;
+            self.firewall_warning().iter().for_each(|warning| output::note(warning));
         }
         let free = self.one("free-kib").parse().unwrap_or(u64::MAX) / 1024;
         ensure!(
@@ -245,6 +246,14 @@ impl Facts {
              or install the packages of docker.com"
         );
         Ok(())
+    }
+
+    fn firewall_warning(&self) -> Option<String> {
+        let (label, chain) = (&self.label, self.all("drops-input").next()?);
+        Some(format!(
+            "warning: the nftables firewall of {label} would drop the connections of apps to databases on other hosts. Run `nft insert rule \
+             {chain} ct status dnat accept` there, and add that rule to /etc/nftables.conf"
+        ))
     }
 
     /// What it would offer as a host.
