@@ -33,7 +33,10 @@ fn contents(state: &State) -> Vec<String> {
         let domains = Vec::from_iter(state.edge().domains_of(name).map(|row| &row.domain));
         let edge = (domains, state.edge().access_of(name).0, Vec::from_iter(state.links_of(name)));
         let data = (state.volumes_of(name), copies.snapshots, copies.leftovers);
-        format!("{:?}", (name, &app.project, &app.env, &app.scale, app.live, releases, edge, data))
+        format!(
+            "{:?}",
+            (name, &app.project, &app.env, &app.scale, app.live.map(|live| live.release), releases, edge, data)
+        )
     };
     state.apps().map(of_app).collect()
 }
@@ -83,6 +86,17 @@ fn apps_and_databases_come_back_whole_in_any_order_after_all_their_data_was_prun
         assert_eq!(contents(&world.state), expected);
         assert_eq!((running(&world), world.state.trash().count()), (vec!["blog", "db", "shop"], 0));
     }
+}
+
+#[test]
+fn an_app_that_came_back_before_its_database_is_restarted_to_reach_it() {
+    let mut world = world();
+    let [app, database] = ["shop", "db"].map(|app| destroy(&mut world, app));
+    undelete(&mut world, app);
+    let servos = |world: &World| Vec::from_iter(world.state.servos_of(&name("shop")).map(|servo| servo.id));
+    let without_link = servos(&world);
+    undelete(&mut world, database);
+    assert!(!servos(&world).is_empty() && servos(&world).iter().all(|id| !without_link.contains(id)));
 }
 
 #[test]

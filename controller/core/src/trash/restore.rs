@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use pontoon_model::git::GitRow;
 use pontoon_model::{
-    App, AppName, Build, Copies, Deleted, DeletedVolume, Deletion, DeletionId, Deployment, Link, Location, Project,
-    ProjectName, Release, VolumesRow,
+    App, AppName, Build, Copies, Deleted, DeletedVolume, Deletion, DeletionId, Deployment, Link, Location, Phase,
+    Project, ProjectName, Release, VolumesRow,
 };
 
 use crate::data::commands::SetReplicated;
@@ -49,7 +49,11 @@ impl State {
         let before = deletion.project.as_ref().map(|project| (project, self.usage_of(project)));
         rows.apps().try_for_each(|app| self.restore_app(app, rows, &mut notes))?;
         for row in rows.links.values() {
+            let before = self.links_of(&row.app).count();
             row.links.iter().for_each(|(label, link)| self.restore_link(deletion, (&row.app, label, link), &mut notes));
+            if self.links_of(&row.app).count() > before && rows.app(&row.app).is_none() {
+                self.restart_for_links(&row.app, &mut notes);
+            }
         }
         self.restore_receivers(rows, &mut notes);
         if let Some((project, before)) = before {
@@ -189,7 +193,9 @@ impl State {
         let (name, project) = (&app.name, app.project_name());
         let is_foreign_group = self.group_named(name).is_some_and(|row| row.name != project);
         if self.app(name).is_some() || is_foreign_group {
-            return Err(Rejected::conflict(format!("the name {name} is in use again; remove what has it first")));
+            return Err(Rejected::conflict(format!(
+                "the name {name} is in use again; remove the app or project that has it now, then repeat this"
+            )));
         }
         self.add_app(&project, name)?;
         let service = rows.project(&project).and_then(|row| row.service_of(name));
@@ -261,6 +267,19 @@ impl State {
             None => format!("{other} is gone, or in another project; link or attach it again"),
         };
         notes.push(format!("{from} does not reach {}: {next_step}", link.app));
+    }
+
+    /// A servo knows only the internal names that it was created with.
+    fn restart_for_links(&mut self, name: &AppName, notes: &mut Notes) {
+        match self.app(name).and_then(|app| Some((app.live?.release, app.deployment))) {
+            Some((release, None)) => {
+                self.begin_deployment(name, release, Phase::Starting);
+            }
+            Some(_) => {
+                notes.push(format!("{name} is being deployed; restart it after that, so that it gets its links"))
+            }
+            None => {}
+        }
     }
 
     /// Webhooks and log drains.
