@@ -118,7 +118,9 @@ pub async fn run(session: &Session, args: DashboardArgs) -> anyhow::Result<()> {
     let create = link_token_like(own);
     let token = match client.send_once(call::create_token(&create)).await {
         Err(error) if error.code() == Some(ErrorCode::DiskFull) && !is_at_address => {
-            output::note(&format!("warning: {error}"));
+            output::note(
+                "warning: a controller's disk is full, so the link lends the browser your own token; see `pontoon status`",
+            );
             None
         }
         Err(error) if error.is_temporary() => Some(client.send(call::create_token(&create)).await?.token),

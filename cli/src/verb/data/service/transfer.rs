@@ -156,7 +156,9 @@ pub(super) async fn import(session: &Session, args: ImportArgs) -> anyhow::Resul
         true => send_and_follow(client, &name, id, input).await?,
         false => operation::until_done(client, id).await?,
     };
-    Ok(output::print(session.format, &service, |_| format!("imported the data into {name}"))?)
+    let undo = format!("; `pontoon db show {name}` lists the backups or times that have the replaced data");
+    let done = format!("imported the data into {name}{}", if replace { &undo } else { "" });
+    Ok(output::print(session.format, &service, |_| done)?)
 }
 
 /// The import needs this process only until it has all its input.
