@@ -15,6 +15,7 @@ restart_roles() { # PATH
         unit=pontoon-$role
         case $(systemctl is-active $unit || true) in inactive | unknown) continue ;; esac
         # The package has restarted them already.
+        # shellcheck disable=SC3013 # dash and BusyBox have it
         [ "/proc/$(systemctl show --property MainPID --value $unit)/exe" -ef "$1" ] && continue
         # A balancer hands its sockets to the next process.
         if [ $role = balancer ]; then how=reload-or-restart; else how=restart; fi
@@ -27,7 +28,7 @@ state() { echo "$1" >state.new && mv state.new state; }
 try() { # KIND PATH SECONDS
     # For the agent's answer to arrive.
     sleep 2
-    status=0
+    status=0 before=$(cksum <"$2")
     if [ "$1" = previous ]; then sh "$0" swap "$2"; else sh "$0" install "$1" "$2" <file; fi || status=$?
     rm file
     [ $status = 0 ] || { state failed && return; }
@@ -39,7 +40,8 @@ try() { # KIND PATH SECONDS
             sleep 1
         done
     fi
-    sh "$0" swap "$2"
+    # After an upgrade that is repeated, the previous version is not the one that ran.
+    [ "$(cksum <"$2")" = "$before" ] || sh "$0" swap "$2"
     state undone
     sh "$0" restart "$2"
 }
