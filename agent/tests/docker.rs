@@ -19,11 +19,7 @@ pub struct Scene {
 
 impl Scene {
     pub async fn new(ports: &str) -> Option<Self> {
-        if let Err(why) = usable() {
-            assert!(std::env::var("PONTOON_REQUIRE_DOCKER").as_deref() != Ok("1"), "Docker is required: {why}");
-            println!("SKIPPED: {why}");
-            return None;
-        }
+        docker_or_skip()?;
         let authority = Authority::create().unwrap();
         let controller = Controller::start(&authority).await;
         let mut host = Host::new(&authority, &[controller.address], RuntimeChoice::Docker, ports);
@@ -57,6 +53,13 @@ impl Drop for Scene {
 pub fn docker(args: &[&str]) -> String {
     let output = Command::new("docker").args(args).output().expect("docker is on the PATH");
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
+}
+
+pub fn docker_or_skip() -> Option<()> {
+    let Err(why) = usable() else { return Some(()) };
+    assert!(std::env::var("PONTOON_REQUIRE_DOCKER").as_deref() != Ok("1"), "Docker is required: {why}");
+    println!("SKIPPED: {why}");
+    None
 }
 
 fn usable() -> Result<(), String> {
