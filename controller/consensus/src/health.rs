@@ -20,12 +20,9 @@ pub struct Health {
 impl Health {
     /// Follows the state of the disk of the controller called `name`, until the log is closed.
     pub(super) async fn follow(self, name: ControllerName, mut disk: watch::Receiver<DiskHealth>) {
-        let mut before = DiskHealth::Fine;
         loop {
             let now = *disk.borrow_and_update();
-            // The log reports after every write, which would undo what a test has set.
-            if now != std::mem::replace(&mut before, now) {
-                self.set_disk_full(match now {
+            self.set_disk_full(match now {
                 DiskHealth::Fine => None,
                 DiskHealth::Full { free, needed } => Some(format!(
                     "the disk of controller {name} is full: {} MiB are free and {} MiB are needed; nothing is lost, \
@@ -34,7 +31,6 @@ impl Health {
                     needed.div_ceil(MIB)
                 )),
             });
-            }
             if runtime::changed(&mut disk).await.is_err() {
                 return;
             }

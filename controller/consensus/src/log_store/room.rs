@@ -83,7 +83,9 @@ impl Room {
     }
 
     fn publish(&self, now: DiskHealth) {
-        let was = self.health.send_replace(now);
+        let was = *self.health.borrow();
+        // This runs after every write, and each change wakes a task.
+        self.health.send_if_modified(|health| std::mem::replace(health, now) != now);
         match (was, now) {
             (DiskHealth::Fine, DiskHealth::Full { free, needed }) => {
                 tracing::error!(
