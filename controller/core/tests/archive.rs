@@ -90,22 +90,8 @@ fn finish_base(world: &mut World) {
     };
     let location = Location::on(&name("c"), format!("db/_snapshot.{}", world.state.index()));
     let (digest, volumes, dump_of) = (Digest::of(b""), ["data".into()].into(), Some("postgres".into()));
-    let snapshot = VolumeSnapshot {
-        number: 0,
-        at,
-        location,
-        size: 1,
-        digest,
-        volumes,
-        dump_of,
-        unverified: None,
-        base: Some(base),
-        loss: None,
-        architecture: None,
-        dumps: Vec::new(),
-        is_requested: false,
-        added: None,
-    };
+    let snapshot =
+        VolumeSnapshot { dump_of, base: Some(base), ..VolumeSnapshot::new(at, location, 1, digest, volumes) };
     step(world, TaskStep::Stored(snapshot.into()));
 }
 

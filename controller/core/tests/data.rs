@@ -65,22 +65,9 @@ fn store_snapshot(world: &mut World, unverified: Option<&str>) -> Outcome {
 }
 
 fn any_snapshot() -> VolumeSnapshot {
-    VolumeSnapshot {
-        number: 0,
-        at: Timestamp(0),
-        location: Location::on(&name("c"), String::new()),
-        size: 1,
-        digest: Digest::of(b""),
-        volumes: ["data".into()].into(),
-        dump_of: Some("postgres".into()),
-        unverified: None,
-        base: None,
-        added: None,
-        loss: None,
-        architecture: None,
-        dumps: Vec::new(),
-        is_requested: false,
-    }
+    let location = Location::on(&name("c"), String::new());
+    let of_files = VolumeSnapshot::new(Timestamp(0), location, 1, Digest::of(b""), ["data".into()].into());
+    VolumeSnapshot { dump_of: Some("postgres".into()), ..of_files }
 }
 
 fn copies(world: &World) -> Copies {

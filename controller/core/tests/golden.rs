@@ -819,21 +819,12 @@ fn link() -> Link {
 }
 
 fn snapshot() -> VolumeSnapshot {
+    let location = Location { place: Place::Storage("s3://b".into()), path: "p".into() };
     VolumeSnapshot {
         number: 2,
-        at: Timestamp(5),
-        location: Location { place: Place::Storage("s3://b".into()), path: "p".into() },
-        size: 9,
-        digest: Digest::of(b"d"),
-        volumes: ["data".into()].into(),
         dump_of: Some("postgres".into()),
         unverified: Some("why".into()),
-        base: None,
-        added: None,
-        loss: None,
-        architecture: None,
-        dumps: Vec::new(),
-        is_requested: false,
+        ..VolumeSnapshot::new(Timestamp(5), location, 9, Digest::of(b"d"), ["data".into()].into())
     }
 }
 

@@ -202,22 +202,7 @@ fn finish_task(world: &mut World, app: &AppName, task: &VolumeTask) {
     let volumes = BTreeSet::from(["data".to_owned()]);
     let steps = if task.action == VolumeAction::Snapshot {
         let location = Location::on(&name("b"), format!("{app}/_snapshot.{}", task.attempt));
-        let snapshot = VolumeSnapshot {
-            number: 0,
-            at: world.now,
-            location: location.clone(),
-            size: 1,
-            digest: Digest::of(b""),
-            volumes,
-            dump_of: None,
-            unverified: None,
-            base: None,
-            added: None,
-            loss: None,
-            architecture: None,
-            dumps: Vec::new(),
-            is_requested: false,
-        };
+        let snapshot = VolumeSnapshot::new(world.now, location.clone(), 1, Digest::of(b""), volumes);
         [TaskStep::Reserve(vec![location]), TaskStep::Stored(snapshot.into())]
     } else {
         [TaskStep::Halt, TaskStep::Copied(volumes)]

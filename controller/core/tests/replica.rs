@@ -266,23 +266,7 @@ fn snapshot(world: &mut World) -> Location {
         step(world, TaskStep::Create(new.into())).map(|_| location).unwrap()
     });
     let (at, digest, volumes) = (world.input().now, Digest::of(b""), ["data".into()].into());
-    let (dump_of, unverified, base, added) = (None, None, None, Some(1));
-    let made = VolumeSnapshot {
-        number: 0,
-        at,
-        location: location.clone(),
-        size: 1,
-        digest,
-        volumes,
-        dump_of,
-        unverified,
-        base,
-        added,
-        loss: None,
-        architecture: None,
-        dumps: Vec::new(),
-        is_requested: false,
-    };
+    let made = VolumeSnapshot { added: Some(1), ..VolumeSnapshot::new(at, location.clone(), 1, digest, volumes) };
     step(world, TaskStep::Stored(made.into())).map(|_| location).unwrap()
 }
 

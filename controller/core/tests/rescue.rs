@@ -34,22 +34,8 @@ fn step(world: &mut World, app: &str, step: TaskStep) {
 pub fn snapshot(world: &mut World, app: &str) {
     world.tick(Duration::from_secs(1));
     world.apply(StartVolumeTask::new(name(app), VolumeAction::Snapshot)).unwrap();
-    let snapshot = VolumeSnapshot {
-        number: 0,
-        at: world.now,
-        location: Location { place: Place::Storage(URL.into()), path: format!("{app}/{}", world.now.0) },
-        size: 1,
-        digest: Digest::of(b""),
-        volumes: ["data".into()].into(),
-        dump_of: None,
-        unverified: None,
-        base: None,
-        added: None,
-        loss: None,
-        architecture: None,
-        dumps: Vec::new(),
-        is_requested: false,
-    };
+    let location = Location { place: Place::Storage(URL.into()), path: format!("{app}/{}", world.now.0) };
+    let snapshot = VolumeSnapshot::new(world.now, location, 1, Digest::of(b""), ["data".into()].into());
     step(world, app, TaskStep::Stored(snapshot.into()));
 }
 

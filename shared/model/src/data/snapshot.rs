@@ -161,6 +161,26 @@ pub enum FileType {
 }
 
 impl VolumeSnapshot {
+    /// Of files, and without a number yet.
+    pub fn new(at: Timestamp, location: Location, size: u64, digest: Digest, volumes: BTreeSet<String>) -> Self {
+        Self {
+            number: 0,
+            at,
+            location,
+            size,
+            digest,
+            volumes,
+            dump_of: None,
+            unverified: None,
+            base: None,
+            added: None,
+            loss: None,
+            architecture: None,
+            dumps: Vec::new(),
+            is_requested: false,
+        }
+    }
+
     pub fn wal(&self) -> Option<WalStart> {
         self.base?.wal
     }

@@ -87,22 +87,7 @@ impl Attempt<'_> {
         let data = self.copier.tunnels.open(&row.host, transfer).await?.into_bytes();
         let (digest, size) = self.copier.store(&location, data, expected).await?;
         let volumes = row.volumes.keys().cloned().collect();
-        let mut snapshot = VolumeSnapshot {
-            number: 0,
-            at,
-            location,
-            size,
-            digest,
-            volumes,
-            dump_of,
-            unverified: None,
-            base: None,
-            added: None,
-            loss: None,
-            architecture: None,
-            dumps: Vec::new(),
-            is_requested: false,
-        };
+        let mut snapshot = VolumeSnapshot { dump_of, ..VolumeSnapshot::new(at, location, size, digest, volumes) };
         if let Some((server, start)) = base {
             snapshot.base = Some(self.copier.finish_base(server, start).await?);
         }

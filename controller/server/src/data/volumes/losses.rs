@@ -152,19 +152,7 @@ mod tests {
     fn snapshot(path: &str) -> VolumeSnapshot {
         VolumeSnapshot {
             number: 1,
-            at: Timestamp(1),
-            location: stored(path),
-            size: 1,
-            digest: Digest::of(b"snapshot"),
-            volumes: BTreeSet::new(),
-            dump_of: None,
-            unverified: None,
-            base: None,
-            added: None,
-            loss: None,
-            architecture: None,
-            dumps: Vec::new(),
-            is_requested: false,
+            ..VolumeSnapshot::new(Timestamp(1), stored(path), 1, Digest::of(b"snapshot"), BTreeSet::new())
         }
     }
 

@@ -211,20 +211,9 @@ impl Attempt<'_> {
         };
         match self.copier.use_repository(self.app, location, &row.host, RepositoryJob::Backup(job), None).await? {
             Some(RepositoryMessage::Stored { id, size, added }) => Ok(Ok(TaskStep::Stored(Box::new(VolumeSnapshot {
-                number: 0,
-                at,
-                location: location.clone(),
-                size,
-                digest: id,
-                volumes: row.volumes.keys().cloned().collect(),
-                dump_of: None,
-                unverified: None,
-                base: None,
                 added: Some(added),
-                loss: None,
-                architecture: None,
                 dumps: dumps.to_vec(),
-                is_requested: false,
+                ..VolumeSnapshot::new(at, location.clone(), size, id, row.volumes.keys().cloned().collect())
             })))),
             Some(RepositoryMessage::Damaged { why }) => Ok(Err(why)),
             _ => Err(io::Error::other(format!("{} has not said what it has stored", row.host))),
