@@ -360,3 +360,14 @@ fn the_files_of_postgresql_keep_to_their_architecture_unless_a_host_is_named() {
     assert!(matches!(&restore, VolumeAction::Restore { to: Some(host), .. } if *host != name("a")), "{restore:?}");
     assert!(checked(&world, VolumeAction::restore(1, Some(name("a")))).is_ok());
 }
+
+#[test]
+fn the_wal_after_a_base_backup_counts_towards_its_size() {
+    let mut world = world();
+    begin_series(&mut world, "b");
+    append(&mut world, 2);
+    first_base(&mut world);
+    append(&mut world, 3);
+    let copies = copies(&world);
+    assert_eq!(copies.wal_bytes_after(&copies.snapshots[0]), 3);
+}

@@ -1374,7 +1374,7 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "CopiesRow", &CopiesRow { app: name("db"), copies: archived_copies(at) });
     row(&mut text, "CopiesRow", &CopiesRow { app: name("notes"), copies: replicated_copies(at) });
     let dumps = vec![Dump { app: name("db"), state: DumpState::Unverified, error: Some("why".into()) }];
-    let snapshots = vec![VolumeSnapshot { dumps, is_requested: true, ..snapshot() }];
+    let snapshots = vec![VolumeSnapshot { dumps, is_requested: true, archived_lsn: Some(7), ..snapshot() }];
     row(
         &mut text,
         "CopiesRow with dumps",

@@ -148,6 +148,12 @@ impl Copies {
         starts.filter(|start| start.history == history).map(|start| start.chunk).min()
     }
 
+    /// How many bytes of WAL a restore replays after a base backup; 0 for one of an earlier version.
+    pub fn wal_bytes_after(&self, base: &VolumeSnapshot) -> u64 {
+        let history = base.wal().and_then(|start| self.archive.history(start.history));
+        history.zip(base.archived_lsn).map_or(0, |(history, lsn)| history.end.lsn.saturating_sub(lsn))
+    }
+
     /// The open history, if it cannot be restored yet.
     pub fn history_without_base(&self) -> Option<&WalHistory> {
         self.archive.open().filter(|history| self.first_needed_chunk(history.id).is_none())

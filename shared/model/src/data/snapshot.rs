@@ -121,6 +121,9 @@ pub struct VolumeSnapshot {
     /// Whether somebody has asked for it.
     #[since(6)]
     pub is_requested: bool,
+    /// Where the archived WAL ended when a base backup was complete.
+    #[since(6)]
+    pub archived_lsn: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -178,6 +181,7 @@ impl VolumeSnapshot {
             architecture: None,
             dumps: Vec::new(),
             is_requested: false,
+            archived_lsn: None,
         }
     }
 

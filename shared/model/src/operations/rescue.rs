@@ -42,7 +42,7 @@ pub struct Part {
     pub kind: String,
     /// The time up to which its data has every write; `None` if it has no data, or that has no copy.
     pub data_at: Option<Timestamp>,
-    /// Of its bundles and the copy of its data, which may be compressed.
+    /// Of its bundles, the copy of its data, which may be compressed, and the WAL after that.
     pub disk: MemoryBytes,
     /// Of all its servos.
     pub memory: MemoryBytes,

@@ -35,10 +35,13 @@ impl State {
         self.change_copies(app, |copies| {
             copies.retention = is_recorded.then_some(retention);
             copies.snapshots_made += 1;
+            let history = base.and_then(|base| copies.archive.history(base.wal?.history));
+            let archived_lsn = history.filter(|_| is_recorded).map(|history| history.end.lsn);
             copies.snapshots.push(VolumeSnapshot {
                 number: copies.snapshots_made,
                 base,
                 architecture,
+                archived_lsn,
                 is_requested: is_recorded && !task.scheduled,
                 ..snapshot.clone()
             });

@@ -50,6 +50,8 @@ fn part(state: &State, owner: &AppName) -> Part {
     let sizes = apps.iter().filter_map(|app| state.app(app)).flat_map(|app| app.scale.values());
     let largest = sizes.filter(|scale| scale.count.total() > 0).map(|scale| scale.size.memory).max();
     let written_on = copy.as_ref().and_then(|copy| written_on(state, owner, copy.snapshot));
+    let data = copy.as_ref().zip(state.copies_of(owner));
+    let data = data.map(|(copy, copies)| MemoryBytes(copy.snapshot.size + copies.wal_bytes_after(copy.snapshot)));
     let limits = releases().filter_map(|release| architectures(release)).chain(written_on.map(|one| [one].into()));
     Part {
         name: owner.clone(),
@@ -59,7 +61,7 @@ fn part(state: &State, owner: &AppName) -> Part {
             None => "app".to_owned(),
         },
         data_at: copy.as_ref().map(|copy| copy.at),
-        disk: bundles.chain(copy.map(|copy| MemoryBytes(copy.snapshot.size))).sum(),
+        disk: bundles.chain(data).sum(),
         memory,
         memory_on_one_host: if state.volumes_of(owner).is_some() { memory } else { largest.unwrap_or_default() },
         architectures: limits.reduce(|one, other| &one & &other),
