@@ -276,11 +276,12 @@ fn apps_take_turns_with_their_snapshots() {
     let mut world = world();
     service(&mut world, "other", "b");
     snapshot(&mut world, None).unwrap();
-    let later = world.input().now.plus(Duration::from_secs(48 * 3600));
-    let next = volumes::next_task(&world.state, later).unwrap();
+    world.tick(Duration::from_secs(48 * 3600));
+    let next = volumes::next_task(&world.state, world.now).unwrap();
     assert_eq!(next.app.as_str(), "other");
     world.apply(next).unwrap();
-    assert_eq!(volumes::next_task(&world.state, later), None);
+    assert_eq!(due(&world, 9), None);
+    assert_eq!(due(&world, 11), Some(VolumeAction::Snapshot), "a slow one keeps no other waiting");
 }
 
 #[test]

@@ -25,6 +25,8 @@ use crate::state::progress::has_started;
 
 /// The first snapshot comes early, so that new data is not without a copy for a whole day.
 const FIRST_SNAPSHOT: Duration = Duration::from_secs(5 * 60);
+/// The dump of a large database and its test take hours, for which the hourly snapshots of other apps cannot wait.
+const SNAPSHOT_HOLDS_UP_OTHERS: Duration = Duration::from_secs(10 * 60);
 /// After an automatic failover has failed.
 const FAILOVER_RETRY: Duration = Duration::from_secs(30);
 /// The planner places the servos of an app within this time after a move.
@@ -50,8 +52,10 @@ pub fn next_task(state: &State, now: Timestamp) -> Option<StartVolumeTask> {
     if let Some(row) = state.volumes().find(|row| fails_over(state, row, now)) {
         return Some(StartVolumeTask::new(row.app.clone(), AUTOMATIC));
     }
-    let running: Vec<_> =
-        state.copies().filter_map(|row| Some(discriminant(&row.copies.task.as_ref()?.action))).collect();
+    let running = state.copies().filter_map(|row| row.copies.task.as_ref()).filter(|task| {
+        task.action != VolumeAction::Snapshot || now.since(task.started_at) < SNAPSHOT_HOLDS_UP_OTHERS
+    });
+    let running = Vec::from_iter(running.map(|task| discriminant(&task.action)));
     let all = state.volumes().filter_map(|row| {
         let action = due(state, row, now)?;
         let scheduled = action == VolumeAction::Snapshot && state.feature_level() >= level::SCHEDULED_SNAPSHOTS;
