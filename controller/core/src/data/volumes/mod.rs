@@ -52,9 +52,10 @@ pub fn next_task(state: &State, now: Timestamp) -> Option<StartVolumeTask> {
     if let Some(row) = state.volumes().find(|row| fails_over(state, row, now)) {
         return Some(StartVolumeTask::new(row.app.clone(), AUTOMATIC));
     }
-    let running = state.copies().filter_map(|row| row.copies.task.as_ref()).filter(|task| {
-        task.action != VolumeAction::Snapshot || now.since(task.started_at) < SNAPSHOT_HOLDS_UP_OTHERS
-    });
+    let running = state
+        .copies()
+        .filter_map(|row| row.copies.task.as_ref())
+        .filter(|task| task.action != VolumeAction::Snapshot || now.since(task.started_at) < SNAPSHOT_HOLDS_UP_OTHERS);
     let running = Vec::from_iter(running.map(|task| discriminant(&task.action)));
     let all = state.volumes().filter_map(|row| {
         let action = due(state, row, now)?;

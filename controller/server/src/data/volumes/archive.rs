@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ const INTERVAL: Duration = Duration::from_secs(20);
 const RETRY: Duration = Duration::from_secs(5);
 /// Failures are reported when they have lasted this long. Shorter ones are restarts and failovers.
 const REPORT_AFTER: Duration = Duration::from_secs(30);
+/// A round that takes longer has broken the promise of a minute.
+const LATE_AFTER: Duration = Duration::from_secs(40);
 /// How often the state learns that an idle server is still completely archived.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10 * 60);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -111,7 +114,7 @@ impl Copier {
             }
             let started = Instant::now();
             let round = match wal_archive::is_wanted(&state, &app) {
-                true => self.archive(server, if is_awaited { Duration::ZERO } else { IDLE_INTERVAL }).await,
+                true => self.archive_in_time(server, if is_awaited { Duration::ZERO } else { IDLE_INTERVAL }).await,
                 false => self.stop_archiving(&state, server).await,
             };
             let Err(error) = round else {
@@ -126,6 +129,21 @@ impl Copier {
                 let _ = self.advance(&app, ArchiveStep::Fail(shortened(&error))).await;
             }
         }
+    }
+
+    /// Like [`Self::archive`], but reports a round that takes too long. Its chunk clears the report.
+    async fn archive_in_time(&self, server: &Servo, max_lag: Duration) -> io::Result<()> {
+        let mut round = pin!(self.archive(server, max_lag));
+        if let Ok(result) = timeout(LATE_AFTER, &mut round).await {
+            return result;
+        }
+        let why =
+            "copying it is slower than the server writes it, so the commits of more than a minute are in no backup yet";
+        if self.feed.look(|state| state.copies_of(&server.app).is_some_and(|copies| copies.archive.error.is_none())) {
+            // The round matters more than the report.
+            let _ = self.advance(&server.app, ArchiveStep::Fail(why.to_owned())).await;
+        }
+        round.await
     }
 
     async fn stop_archiving(&self, state: &State, server: &Servo) -> io::Result<()> {
