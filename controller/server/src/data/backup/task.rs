@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pontoon_backup::seal::SecretString;
-use pontoon_consensus::{Proposer, StateFeed};
+use pontoon_consensus::{ProposeError, Proposer, StateFeed};
 use pontoon_core::command::NoteBackup;
 use pontoon_kit::{CancellationToken, next_tick};
 use pontoon_model::{BackupsRow, StoredBackup, Timestamp, Trouble};
@@ -38,15 +38,16 @@ impl LeaderTask for BackupMaker {
             });
             if let Some(row) = due {
                 // Otherwise a backup could stay in the target without having been verified.
-                term.uninterrupted(self.make_and_record(&row)).await;
+                let noted = term.uninterrupted(self.make_and_describe(&row)).await;
+                self.record(noted).await;
             }
         }
     }
 }
 
 impl BackupMaker {
-    async fn make_and_record(&self, row: &BackupsRow) {
-        let noted = match self.make(row).await {
+    async fn make_and_describe(&self, row: &BackupsRow) -> NoteBackup {
+        match self.make(row).await {
             Ok(stored) => {
                 tracing::info!(name = stored.name, size = stored.size, "stored a backup of the cluster");
                 NoteBackup { stored: Some(stored), trouble: None }
@@ -59,11 +60,18 @@ impl BackupMaker {
                     trouble: Some(Trouble { failures, error: error.to_string(), at: self.feed.now() }),
                 }
             }
-        };
-        match self.proposer.propose(noted.into()).await {
-            // Waits until this controller has applied it, so that it does not make another one.
-            Ok((_, index)) => drop(tokio::time::timeout(CHECK_EVERY, self.feed.at(index)).await),
-            Err(error) => tracing::debug!(%error, "could not record a backup"),
+        }
+    }
+
+    /// Waits out a full disk. Another backup would be due meanwhile, of a state that cannot change.
+    async fn record(&self, noted: NoteBackup) {
+        loop {
+            match self.proposer.propose(noted.clone().into()).await {
+                // Waits until this controller has applied it, so that it does not make another one.
+                Ok((_, index)) => return drop(tokio::time::timeout(CHECK_EVERY, self.feed.at(index)).await),
+                Err(ProposeError::DiskFull { .. }) => next_tick(CHECK_EVERY).await,
+                Err(error) => return tracing::debug!(%error, "could not record a backup"),
+            }
         }
     }
 
