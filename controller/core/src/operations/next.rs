@@ -274,7 +274,7 @@ fn follow_task(state: &State, app: &AppName, begun: &Begun) -> Option<Next> {
         return Some(wait(if task.halted {
             format!("{}; {app} is stopped", task.action)
         } else {
-            task.action.to_string()
+            task.progress()
         }));
     }
     let ended = copies.ended.iter().find(|task| task.id == begun.index)?;

@@ -328,6 +328,18 @@ pub struct VolumeTask {
     pub scheduled: bool,
 }
 
+impl VolumeTask {
+    /// What it is at, for people.
+    pub fn progress(&self) -> String {
+        let action = &self.action;
+        match (action, self.loader) {
+            (VolumeAction::Restore { .. }, Some(_)) => format!("{action}: downloaded, and now loading it"),
+            (_, Some(_)) => format!("{action}: stored, and now restoring it as a test"),
+            (_, None) => action.to_string(),
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EndedTask {
     pub id: u64,

@@ -13,8 +13,8 @@ use crate::state::State;
 
 pub(in crate::operations) fn of_data(state: &State, since: u64) -> Next {
     let outstanding = rescue::outstanding(state);
-    if let Some(app) = rescue::current(state) {
-        Next::Wait(format!("restoring {app}; {} to go", outstanding.len()))
+    if let Some((app, task)) = rescue::current(state).and_then(|app| Some((app, state.volume_task(app)?))) {
+        Next::Wait(format!("{app}: {} ({} to go)", task.progress(), outstanding.len()))
     } else if rescue::awaits_check(state) {
         Next::Wait("checking the files in the backup target".into())
     } else if outstanding.iter().any(|row| rescue::attempt(state, row, since).is_ok()) {
