@@ -3,6 +3,7 @@
 use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::{State, level};
+use pontoon_model::operations::Kind as OperationKind;
 use pontoon_model::{BackupsRow, Timestamp};
 
 use super::writers::name_of_writer;
@@ -22,6 +23,14 @@ pub(crate) fn all(state: &State, now: Timestamp) -> Vec<Problem> {
     let mut problems = of_check(state, row);
     problems.extend(overdue.into_iter().chain(not_taken_over(state, row)).chain(kit_not_saved(state, row)));
     problems
+}
+
+/// Replaces the advice for apps while a rescue brings them back.
+pub(crate) fn explain_rescue(state: &State, problems: &mut [Problem]) {
+    let Some(rescue) = state.running_operations().find(|one| one.plan.kind == OperationKind::Rescue) else { return };
+    for problem in problems.iter_mut().filter(|problem| problem.severity == Critical) {
+        problem.next_step = Some(format!("wait for the rescue; `pontoon operation watch {}` follows it", rescue.id));
+    }
 }
 
 /// What the last check of the target has found.
