@@ -12,7 +12,7 @@ use pontoon_core::State;
 use pontoon_core::command::{RenewBaseImage, SetMaintenance};
 use pontoon_kit::next_tick;
 use pontoon_model::{App, Maintenance, Phase, ServoId, Timestamp};
-use pontoon_proto::BaseImageAge;
+use pontoon_proto::{BaseImageAge, ReportedUsage};
 use pontoon_source::Schedule;
 
 use crate::leader::{LeaderTask, Term};
@@ -28,9 +28,8 @@ const MAX_SCHEDULE: usize = 200;
 /// The servos whose base image was replaced or is stale.
 pub(crate) type OldBaseImages = BTreeMap<ServoId, BaseImageAge>;
 
-pub(crate) async fn old_base_images(api: &Api) -> OldBaseImages {
-    let reports = api.usage.of_all(api.consensus.id(), &api.members.peers).await;
-    reports.into_iter().flat_map(|report| report.usage.old_base_images).collect()
+pub(crate) fn old_base_images(usage: Vec<ReportedUsage>) -> OldBaseImages {
+    usage.into_iter().flat_map(|report| report.usage.old_base_images).collect()
 }
 
 fn window(Maintenance { schedule, timezone }: &Maintenance, now: Timestamp) -> MaintenanceWindow {
@@ -73,10 +72,10 @@ impl LeaderTask for BaseImageMover {
     const NAME: &'static str = "moving apps to renewed base images";
 
     async fn lead(&mut self, _: &Term) {
-        let cluster = &self.0.cluster;
+        let (api, cluster) = (&self.0, &self.0.cluster);
         loop {
             next_tick(CHECK_EVERY).await;
-            let old = old_base_images(&self.0).await;
+            let old = old_base_images(api.usage.of_all(api.consensus.id(), &api.members.peers).await);
             let replaced = old.iter().filter(|(_, age)| age.is_replaced).map(|(servo, _)| *servo).collect();
             let (state, now) = (cluster.feed.snapshot(), cluster.feed.now());
             let is_open = window(state.maintenance(), now).is_open;

@@ -63,12 +63,13 @@ pub(super) async fn gather_machines(api: &Api, state: &State) -> MachineReports 
 /// Asks all controllers, which takes a second if one does not answer.
 async fn gather(api: &Api, state: &State) -> MachineReports {
     let others = api.members.peers.others();
-    let (machines, requests, volumes, old_base_images) = tokio::join!(
+    let (machines, requests, usage) = tokio::join!(
         gather_machines(api, state),
         requests_all(api.consensus.id(), &others, None),
-        volumes::describe::all(api, state),
-        crate::apps::maintenance::old_base_images(api)
+        api.usage.of_all(api.consensus.id(), &api.members.peers)
     );
+    let volumes = state.volumes().flat_map(|row| volumes::describe::volumes(state, row, &usage)).collect();
+    let old_base_images = crate::apps::maintenance::old_base_images(usage);
     let mut responses: BTreeMap<AppName, RequestCounts> = BTreeMap::new();
     for row in merge(requests.into_iter().chain([api.requests.answer(None)])) {
         responses.entry(row.app).or_default().add(&row.windows[2]);
