@@ -236,7 +236,9 @@ fn explain(machine: &Destination, ssh: &str, code: Option<i32>, said: &str) -> O
             "{machine} accepts none of your SSH keys, and a password cannot be used: check the user name, load your key with \
              `ssh-add`, or install it with `ssh-copy-id`"
         )),
-        _ => None,
+        SSH_FAILED => None,
+        // A refusal of `pontoon` on the machine needs no word about SSH.
+        _ => format!("\n{said}").split_once("\nerror: ").map(|(_, why)| format!("on {host}: {}", why.trim())),
     }
 }
 
@@ -251,6 +253,13 @@ pub fn as_root(script: &str, arguments: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refusal_on_the_machine_is_shown_without_its_progress() {
+        let explained = |said| explain(&"root@new".parse().unwrap(), "ssh root@new", Some(1), said);
+        assert_eq!(explained("reading\nerror: it still runs\n").unwrap(), "on new: it still runs");
+        assert_eq!(explained("sh: 1: syntax error: unexpected end\n"), None);
+    }
 
     #[test]
     fn an_address_becomes_the_arguments_of_ssh() {
