@@ -19,7 +19,7 @@ pub(crate) fn since(now: u64, at: u64) -> String {
         0..5 => return if at > now { "now" } else { "just now" }.to_owned(),
         5..60 => (seconds, "second"),
         60..3_600 => (seconds / 60, "minute"),
-        3_600..86_400 => (seconds / 3_600, "hour"),
+        3_600..172_800 => (seconds / 3_600, "hour"),
         _ => (seconds / 86_400, "day"),
     };
     let span = format!("{count} {unit}{}", if count == 1 { "" } else { "s" });

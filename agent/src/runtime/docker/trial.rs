@@ -60,7 +60,7 @@ impl DockerRuntime {
         match self.wait_for_exit(name).await? {
             (0, _) => Ok(()),
             (_, true) => Err(RuntimeError::Unusable(format!(
-                "it has run out of memory, of which it gets {} at most",
+                "it needs more than the {} of memory that a test gets",
                 SIZE.memory
             ))),
             (code, _) => Err(RuntimeError::Unusable(format!("{} (exit code {code})", Vec::from(last).join(" ")))),

@@ -119,7 +119,7 @@ pub async fn run(session: &Session, args: DashboardArgs) -> anyhow::Result<()> {
     let token = match client.send_once(call::create_token(&create)).await {
         Err(error) if error.code() == Some(ErrorCode::DiskFull) && !is_at_address => {
             output::note(
-                "warning: a controller's disk is full, so the link lends the browser your own token; see `pontoon status`",
+                "warning: a controller's disk is full, so no token can be created, and the browser gets your own; see `pontoon status`",
             );
             None
         }

@@ -271,11 +271,7 @@ fn follow_deployments(state: &State, begun: &Begun, follow: fn(&Deployment) -> N
 fn follow_task(state: &State, app: &AppName, begun: &Begun) -> Option<Next> {
     let copies = state.copies_of(app)?;
     if let Some(task) = copies.task.as_ref().filter(|task| task.id == begun.index) {
-        return Some(wait(if task.halted {
-            format!("{}; {app} is stopped", task.action)
-        } else {
-            task.progress()
-        }));
+        return Some(wait(if task.halted { format!("{}; {app} is stopped", task.action) } else { task.progress() }));
     }
     let ended = copies.ended.iter().find(|task| task.id == begun.index)?;
     Some(match ended.error.as_deref() {

@@ -18,7 +18,9 @@ pub(crate) fn utc_start(time: Timestamp) -> String {
 /// Joins the ranges that overlap.
 fn merged(ranges: &[RestorableRange]) -> Vec<RestorableRange> {
     let mut merged: Vec<RestorableRange> = Vec::new();
-    for range in ranges {
+    let mut ranges = ranges.to_vec();
+    ranges.sort_by_key(|range| range.from);
+    for range in &ranges {
         match merged.last_mut() {
             Some(last) if range.from <= last.until || last.is_open => {
                 (last.until, last.is_open) = (last.until.max(range.until), range.is_open);
@@ -37,10 +39,11 @@ pub(super) fn show(data: &AppData) -> Option<String> {
             (true, None) => "yes, and later writes follow",
             _ => "yes",
         };
-        rows.push([utc_start(range.from), utc(range.until).max(utc_start(range.from)), state.to_owned()]);
+        let until = utc(range.until).max(utc_start(range.from));
+        rows.push([utc_start(range.from), until.clone(), state.to_owned()]);
         let next = ranges.get(index + 1).map(|next| utc_start(next.from));
         let gap_end = next.or_else(|| (!range.is_open).then(|| "now".to_owned()));
-        rows.extend(gap_end.map(|end| [utc(range.until), end, "no: a gap".to_owned()]));
+        rows.extend(gap_end.map(|end| [until, end, "no: a gap".to_owned()]));
     }
     let table = (!rows.is_empty()).then(|| table(["FROM", "UNTIL", "RESTORABLE"], rows));
     let error = data.archive_error.as_ref().map(|why| format!("the WAL cannot be archived: {why}"));

@@ -20,7 +20,7 @@ async fn show(api: Api) -> Answer<Markup> {
             th scope="row" { (one.what) }
             td { (or_dash(one.project.as_ref())) }
             td { (time(one.deleted_at)) }
-            td { (or_dash(one.user.as_ref())) }
+            td { @if let Some(user) = &one.user { (user) } @else { "a token" } }
             td { (time(one.kept_until)) }
             td { div.actions {
                 (form(Endpoint::Undelete, "/trash/restore", "Restore"))

@@ -210,7 +210,7 @@ pub(crate) fn dump_failed(state: &State, app: &AppName) -> Option<Problem> {
             Warning,
             Kind::DumpFailed,
             app,
-            format!("snapshot {} has its files, but {dump}", snapshot.number),
+            format!("snapshot {} has no verified dump, only the database's files ({dump})", snapshot.number),
         )
         .next_step(format!(
             "`pontoon volume snapshot --app {app}` retries now; `dumps = false` under snapshots turns dumps off"

@@ -21,8 +21,8 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_MESSAGE: u64 = 8 * 1024;
 /// The server's name in our own file of known hosts.
 const ALIAS: &str = "target";
-const UNREADABLE_KEY: &str =
-    "the private key cannot be read; give the file without .pub, of a key without a passphrase";
+const NO_PRIVATE_KEY: &str = "the private key cannot be read; give the file without .pub";
+const UNREADABLE_KEY: &str = "the private key cannot be read: it has a passphrase, or was not copied completely";
 
 const OPTIONS: [&str; 9] = [
     "BatchMode=yes",
@@ -62,7 +62,7 @@ impl Connection {
     pub(super) async fn open(server: &Server) -> Result<Self> {
         // `ssh` would offer a public key, and blame the server.
         if !server.key.contains("PRIVATE KEY") {
-            return Err(refused(UNREADABLE_KEY));
+            return Err(refused(NO_PRIVATE_KEY));
         }
         let key = private_file(&server.key)?;
         let known = private_file(&server.host_key.as_ref().map(|key| format!("{ALIAS} {key}\n")).unwrap_or_default())?;
