@@ -180,7 +180,7 @@ impl fmt::Display for Step {
             Self::Create { service, .. } => write!(f, "building and starting {service}"),
             Self::Update { service, .. } => write!(f, "building and restarting {service}"),
             Self::Replicate { service } => write!(f, "adding the replicas of {service}"),
-            Self::BackUp { service } => write!(f, "backing up {service}"),
+            Self::BackUp { service } => write!(f, "making sure that {service} is backed up"),
             Self::Restore { service, from, .. } => write!(f, "copying the data of {from} into {service}"),
             Self::Start { service } => write!(f, "starting {service}"),
             Self::Link { app, links, .. } => {

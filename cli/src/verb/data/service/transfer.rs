@@ -11,6 +11,7 @@ use clap::{Args, ValueEnum};
 use pontoon_api::call;
 use pontoon_api::data::services::{ImportService, Service};
 use pontoon_api::operations::{Operation, OperationInput};
+use pontoon_kit::clock;
 use pontoon_model::operations::ImportSource;
 use pontoon_model::{self as model, AppName, Link, OperationId, ServiceSettings, TransferCommand};
 use tokio::time::timeout;
@@ -152,11 +153,19 @@ pub(super) async fn import(session: &Session, args: ImportArgs) -> anyhow::Resul
     let takes_input = !matches!(source, ImportSource::Service(_));
     let answer = client.send(call::import_service(&name, &ImportService { source, replace })).await;
     let id = operation::started(operation::accepted(client, answer).await?.operation)?;
-    match takes_input {
+    let Operation { started_at, .. } = match takes_input {
         true => send_and_follow(client, &name, id, input).await?,
         false => operation::until_done(client, id).await?,
     };
-    let undo = format!("; `pontoon db show {name}` lists the backups or times that have the replaced data");
+    let undo = match client.send(call::show_data(&name)).await {
+        Ok(data) if data.restorable.iter().any(|range| range.from.0 <= started_at && range.is_open) => {
+            format!(
+                "; `pontoon db restore {name} --at {}` brings back the replaced data",
+                clock::rfc3339(started_at / 1000)
+            )
+        }
+        _ => format!("; `pontoon db show {name}` lists the backup that has the replaced data"),
+    };
     let done = format!("imported the data into {name}{}", if replace { &undo } else { "" });
     Ok(output::print(session.format, &service, |_| done)?)
 }
