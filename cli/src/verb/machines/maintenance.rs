@@ -17,7 +17,7 @@ pub enum Verb {
     Set {
         /// As in crontab, e.g. "0 4 * * sun"
         schedule: String,
-        /// Time zone of the schedule, e.g. Europe/Berlin [default: UTC]
+        /// Time zone of the schedule, e.g. Europe/Berlin [default: as before, at first UTC]
         #[arg(long, value_name = "ZONE")]
         timezone: Option<String>,
     },
@@ -28,7 +28,10 @@ pub enum Verb {
 pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     let wanted = match verb {
         Verb::Show => None,
-        Verb::Set { schedule, timezone } => Some(Maintenance { schedule: Some(schedule), timezone }),
+        Verb::Set { schedule, timezone } => {
+            let before = session.client.send(call::show_maintenance()).await?.timezone;
+            Some(Maintenance { schedule: Some(schedule), timezone: timezone.or(before) })
+        }
         Verb::Off => Some(Maintenance { schedule: None, timezone: None }),
     };
     if let Some(wanted) = wanted {
@@ -39,7 +42,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
 
 fn show(MaintenanceWindow { schedule, timezone, is_open, next }: &MaintenanceWindow) -> String {
     let Some(schedule) = schedule else {
-        return "the maintenance window is off: apps get a renewed base image only with their next deploy or restart"
+        return "the maintenance window is off: apps get a renewed base image only with their next deploy or restart; `pontoon maintenance-window set` turns it on"
             .to_owned();
     };
     let when = match next.filter(|_| !is_open) {
