@@ -59,7 +59,8 @@ pub use data::backups::{
 pub use data::dump::{Database, Dump, DumpState};
 pub use data::replica::{Failover, Replica, Takeover};
 pub use data::replication::{
-    Member, MemberNotes, MemberOrders, MemberReport, MemberState, ReplicationRow, Stage, Standing, Term, WalPosition,
+    Layout, Member, MemberNotes, MemberOrders, MemberReport, MemberState, Protection, ReplicationRow, Stage, Standing,
+    Term, WalPosition,
 };
 pub use data::service::{Capability, ServiceSettings};
 pub use data::snapshot::{

@@ -297,9 +297,18 @@ fn level_5(text: &mut String) {
 
 fn replicated_services(text: &mut String) {
     let (member, primary, position) = (MemberId(2), MemberId(1), WalPosition { timeline: 2, lsn: 9 });
-    let term = Term { epoch: 7, stage: Stage::Protected, primary, timeline: 3, fork: Some(position), revision: 4 };
+    let term = Term {
+        epoch: 7,
+        stage: Stage::Protected,
+        primary,
+        timeline: 3,
+        fork: Some(position),
+        revision: 4,
+        ..Term::default()
+    };
     let (standbys, password) = ([member].into(), "secret".into());
-    let orders = MemberOrders { member, term, votes: true, standalone: true, standbys, password };
+    let orders =
+        MemberOrders { member, term, votes: true, standalone: true, standbys, password, may_commit_alone: false };
     let group = Some(pontoon_model::GroupSpec {
         name: name("shop"),
         aliases: ["a".into()].into(),

@@ -22,9 +22,24 @@ pub struct ReplicationRow {
     /// Empty until the service runs as a single server, which becomes the first member.
     pub members: BTreeMap<MemberId, Member>,
     pub last_member: MemberId,
+    #[since(6)]
+    pub layout: Layout,
+}
+
+/// How many members a service has, and what it does without a standby.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Layout {
+    #[default]
+    Three,
+    /// The primary commits alone.
+    Two,
+    /// Commits wait for the standby.
+    StrictTwo,
 }
 
 /// What all members must agree on.
+#[wire]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Term {
     /// The Raft index at which it began. It has at most one primary.
@@ -38,6 +53,22 @@ pub struct Term {
     pub fork: Option<WalPosition>,
     /// Counts the changes of members and their standing.
     pub revision: u32,
+    #[since(6)]
+    pub protection: Protection,
+}
+
+/// Whether the standbys count: for commits, and in elections. `since` is the Raft index at which they stopped counting.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Protection {
+    #[default]
+    Full,
+    /// The primary commits alone, so no other member may be elected.
+    Suspended { since: u64 },
+    /// It is told to wait for a standby again, but may still have commits that none has.
+    Resuming { since: u64 },
+    /// This state is from a backup, after which any member may have committed alone. An election needs them all.
+    Unknown,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,6 +125,7 @@ pub enum Standing {
 }
 
 /// What the agent of a member is to do.
+#[wire]
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberOrders {
     pub member: MemberId,
@@ -105,6 +137,9 @@ pub struct MemberOrders {
     pub standbys: BTreeSet<MemberId>,
     /// Of [`ServiceSettings::REPLICATION_ROLE`](crate::ServiceSettings::REPLICATION_ROLE).
     pub password: String,
+    /// Whether [`Protection::Suspended`] may be ordered.
+    #[since(6)]
+    pub may_commit_alone: bool,
 }
 
 #[wire]
@@ -164,8 +199,6 @@ pub enum MemberState {
 }
 
 impl ReplicationRow {
-    /// How many members a replicated service has.
-    pub const REPLICAS: usize = 3;
     /// PostgreSQL's, and that of the URL.
     pub const PORT: u16 = 5432;
     /// That of the read URL.
@@ -184,6 +217,15 @@ impl ReplicationRow {
         url.replace(&format!("{}:{}", Link::SUFFIX, Self::PORT), &format!("{}:{}", Link::SUFFIX, Self::READ_PORT))
     }
 
+    /// Whether it takes writes without a standby, now or when the controllers have noticed.
+    pub fn may_commit_alone(&self) -> bool {
+        match self.term.protection {
+            Protection::Suspended { .. } => true,
+            Protection::Unknown => false,
+            Protection::Full | Protection::Resuming { .. } => self.layout == Layout::Two,
+        }
+    }
+
     /// `None` during an election.
     pub fn primary(&self) -> Option<&Member> {
         self.members.get(&self.term.primary).filter(|_| self.term.stage != Stage::Electing)
@@ -196,6 +238,26 @@ impl ReplicationRow {
     /// What a member has reported in this epoch.
     pub fn state_of<'a>(&self, member: &'a Member) -> Option<&'a MemberState> {
         member.report.as_ref().filter(|report| report.epoch == self.term.epoch).map(|report| &report.state)
+    }
+}
+
+impl Layout {
+    pub fn members(self) -> usize {
+        match self {
+            Self::Three => 3,
+            Self::Two | Self::StrictTwo => 2,
+        }
+    }
+
+    pub fn standbys(self) -> usize {
+        self.members() - 1
+    }
+}
+
+impl Protection {
+    /// Whether the primary may have acknowledged commits that no standby has.
+    pub fn has_single_copy(self) -> bool {
+        matches!(self, Self::Suspended { .. } | Self::Resuming { .. })
     }
 }
 
