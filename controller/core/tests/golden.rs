@@ -374,7 +374,7 @@ fn commands() -> Vec<Command> {
             stage: true,
         }
         .into(),
-        SetReplicated { app: name("db"), replicated: true }.into(),
+        SetReplicated::new(name("db"), Some(Layout::Three)).into(),
         ForcePrimary { app: name("db"), member: MemberId(2) }.into(),
         AdvanceReplica { app: name("web"), step: ReplicaStep::Synced { generation: 4, at: Timestamp(5) } }.into(),
         BeginImport { app: name("web"), volume: "data".into() }.into(),
@@ -786,11 +786,12 @@ fn replication(at: Timestamp) -> ReplicationRow {
     ReplicationRow {
         app: name("db"),
         version: 8,
-        term: Term { epoch: 7, stage: Stage::HandingOver, primary, timeline: 3, fork, revision: 4 },
+        term: Term { epoch: 7, stage: Stage::HandingOver, primary, timeline: 3, fork, revision: 4, ..Term::default() },
         since: at,
         why: Some("why".into()),
         members: (1..).map(MemberId).zip(standings.map(member)).collect(),
         last_member: MemberId(3),
+        layout: Layout::Three,
     }
 }
 
@@ -1380,6 +1381,8 @@ fn golden_bytes_of_every_row() {
         "CopiesRow with dumps",
         &CopiesRow { app: name("db"), copies: Copies { snapshots, ..Copies::default() } },
     );
+    let term = Term { protection: Protection::Suspended { since: 5 }, ..Term::default() };
+    row(&mut text, "ReplicationRow of two", &ReplicationRow { term, layout: Layout::Two, ..replication(at) });
     row(&mut text, "ChunkHeader", &chunk());
     row(&mut text, "LinksRow", &LinksRow { app: name("web"), links: [("db".into(), link())].into() });
     let undo = Undo {

@@ -143,8 +143,7 @@ impl State {
         if self.feature_level() >= WALLS {
             self.add_what_may_come(&mut app);
         }
-        let copies =
-            if self.replication_of(&app.name).is_some() { pontoon_model::ReplicationRow::REPLICAS as u32 } else { 1 };
+        let copies = self.replication_of(&app.name).map_or(1, |row| row.layout.members() as u32);
         let scaled = app.scale.values().map(|scale| Usage::of(scale.count.total().saturating_mul(copies), scale));
         Usage { apps: 1, ..scaled.chain([self.extra_servos(&app)]).sum() }
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_model::{
-    AppName, ArchivePosition, BackupTarget, ChunkHeader, HostName, Incarnation, Link, Location, Loss, MemberId,
+    AppName, ArchivePosition, BackupTarget, ChunkHeader, HostName, Incarnation, Layout, Link, Location, Loss, MemberId,
     MemberReport, Place, Repository, Secret, ServoId, StoredBackup, TargetFindings, Timestamp, Trouble, VolumeAction,
     VolumeSnapshot, wire,
 };
@@ -205,12 +205,21 @@ pub struct ChangeLinks {
     pub stage: bool,
 }
 
-/// Gives a PostgreSQL service three members, or makes it a single server again.
+/// Gives a PostgreSQL service its members, or makes it a single server again.
 #[wire(kind = 231, level = 5)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetReplicated {
     pub app: AppName,
     pub replicated: bool,
+    #[since(6)]
+    pub layout: Layout,
+}
+
+impl SetReplicated {
+    /// `None` makes it a single server.
+    pub fn new(app: AppName, layout: Option<Layout>) -> Self {
+        Self { app, replicated: layout.is_some(), layout: layout.unwrap_or_default() }
+    }
 }
 
 /// Gives up the members that cannot be reached, and goes on with the data of `member`. Commits may be lost.

@@ -299,7 +299,7 @@ fn follow_replicas(state: &State, service: &AppName, waited: Duration) -> Next {
         }
         let working =
             members.all().filter(|(_, member)| members.is_present(member) && !members.is_broken(member)).count();
-        if working >= pontoon_model::ReplicationRow::REPLICAS {
+        if working >= row.layout.members() {
             return wait("its members are copying the data");
         }
         format!("only {working} of its members run; see `pontoon db show {service}`")

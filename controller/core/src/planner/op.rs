@@ -138,4 +138,8 @@ pub enum ReplicationChange {
         fork: WalPosition,
         timeline: u32,
     },
+    /// Lets the primary commit alone. Only from level 6 on, as are services with two members.
+    Suspend,
+    /// Has it wait for a standby again.
+    Resume,
 }

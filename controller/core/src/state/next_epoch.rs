@@ -73,6 +73,7 @@ impl State {
             }
         });
         self.abandon_operations();
+        self.doubt_standbys();
         self.header.rescue = None;
         self.become_new_writer(now);
         self.rebuild_indexes();

@@ -234,8 +234,8 @@ impl State {
             };
             note(format!("port {}", row.port), self.add_port(&port));
         }
-        if rows.replication_of(name).is_some() {
-            note("its replicas".into(), self.set_replicated(&SetReplicated { app: name.clone(), replicated: true }));
+        if let Some(row) = rows.replication_of(name) {
+            note("its replicas".into(), self.set_replicated(&SetReplicated::new(name.clone(), Some(row.layout))));
         }
         Ok(())
     }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pontoon_model::{
-    App, AppName, Failover, HostName, HostState, Member, MemoryBytes, ProcessName, Servo, Stage, Takeover, Timestamp,
-    VolumesRow,
+    App, AppName, Failover, HostName, HostState, Member, MemoryBytes, ProcessName, Protection, Servo, Stage, Takeover,
+    Timestamp, VolumesRow,
 };
 
 use crate::data::postgres_replication::Members;
@@ -37,6 +37,8 @@ pub enum Effect {
     LosesVolumes { copy: Option<DataCopy>, why: Option<String> },
     /// A standby of a replicated service takes over, with every commit.
     ElectsPrimary,
+    /// The primary of two members goes on without its standby.
+    CommitsAlone,
     /// A replicated service takes no writes until members return.
     LosesMembers { left: usize },
 }
@@ -84,11 +86,15 @@ fn of_members(members: Members<'_>, outage: &Outage) -> Option<Effect> {
     let is_hit = |member: &Member| outage.hosts.contains(&member.host);
     members.voters().find(|(_, member)| is_hit(member))?;
     let left = members.voters().filter(|(_, member)| !is_hit(member) && members.is_well(member)).count();
+    let (term, goes_on_alone) = (members.row.term, outage.has_quorum && members.row.may_commit_alone());
+    let is_alone = term.stage == Stage::Single || matches!(term.protection, Protection::Suspended { .. });
+    let can_elect = outage.has_quorum && members.can_fail_over() && left >= members.quorum();
     match members.row.primary().is_none_or(is_hit) {
         // A commit needs one standby.
-        false => (left < 2 && members.row.term.stage != Stage::Single).then_some(Effect::LosesMembers { left }),
-        true if outage.has_quorum && members.can_fail_over() && left >= members.quorum() => Some(Effect::ElectsPrimary),
-        true => Some(Effect::LosesMembers { left }),
+        false if left >= 2 || is_alone => None,
+        false if goes_on_alone => Some(Effect::CommitsAlone),
+        true if can_elect && (left >= 2 || goes_on_alone) => Some(Effect::ElectsPrimary),
+        _ => Some(Effect::LosesMembers { left }),
     }
 }
 

@@ -23,6 +23,8 @@ pub enum Sabotage {
     WrongStandby,
     /// Standbys report their position, and go on replicating.
     NoFence,
+    /// A primary obeys an outdated order to commit alone.
+    ForgetsResuming,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +40,8 @@ struct Disk {
     epoch: u64,
     /// The last epoch in which it has served as the primary.
     served: Option<u64>,
+    /// The last suspension that it has ended.
+    resumed: u64,
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -71,6 +75,8 @@ struct Running {
     /// Whom its server replicates from, and whether as a voter.
     upstream: Option<(MemberId, bool)>,
     report: Option<MemberReport>,
+    /// The last orders that let it commit alone.
+    suspended: Option<Term>,
 }
 
 pub struct Cluster {
@@ -91,9 +97,13 @@ pub struct Cluster {
 impl Cluster {
     /// The service `db` on the first host, which is about to get its members. Each host is `NAME/SITE`.
     pub fn new(hosts: &[&str]) -> Self {
+        Self::with_layout(hosts, Layout::Three)
+    }
+
+    pub fn with_layout(hosts: &[&str], layout: Layout) -> Self {
         let mut world = Self::single(hosts);
-        world.apply(SetReplicated { app: name("db"), replicated: true }).unwrap();
-        let first = Disk { wal: vec![Record { timeline: 1, number: 0 }], epoch: 0, served: None };
+        world.apply(SetReplicated::new(name("db"), Some(layout))).unwrap();
+        let first = Disk { wal: vec![Record { timeline: 1, number: 0 }], ..Disk::default() };
         Self {
             hosts: world.state.hosts().map(|host| host.name.clone()).collect(),
             world,
@@ -170,8 +180,22 @@ impl Cluster {
             }
             let Some(orders) = spec.member.filter(|_| spec.desired.is_run()) else { continue };
             let (host, servo, role) = (host.clone(), spec.id, Role::Unknown);
-            let new = Running { host, servo, orders: orders.clone(), role, upstream: None, report: None };
-            self.running.entry(orders.member).or_insert(new).orders.clone_from(&orders);
+            let new =
+                Running { host, servo, orders: orders.clone(), role, upstream: None, report: None, suspended: None };
+            let running = self.running.entry(orders.member).or_insert(new);
+            running.orders.clone_from(&orders);
+            if matches!(orders.term.protection, Protection::Suspended { .. }) {
+                running.suspended = Some(orders.term);
+            }
+        }
+    }
+
+    /// The agent gets the order to commit alone again, from a controller that is behind.
+    pub fn repeat_suspension(&mut self, host: &HostName) {
+        for running in self.running.values_mut().filter(|running| running.host == *host) {
+            if let Some(old) = running.suspended.filter(|old| old.epoch == running.orders.term.epoch) {
+                running.orders.term.protection = old.protection;
+            }
         }
     }
 
@@ -264,7 +288,7 @@ impl Cluster {
             (Role::Leading(_), _) if deployment.is_some() && deployment == self.bad_deployment => {
                 (Role::Stopped, MemberState::Down { why })
             }
-            (Role::Leading(leading), _) => self.lead(leading, &orders, wal.len()),
+            (Role::Leading(leading), _) => self.lead(leading, &orders, &wal),
             (Role::Detached, _) if leads && has_primary => {
                 self.append(id, term.timeline);
                 (
@@ -298,10 +322,20 @@ impl Cluster {
         Some(state)
     }
 
-    fn lead(&self, mut leading: Leading, orders: &MemberOrders, length: usize) -> (Role, MemberState) {
-        let revision = orders.term.revision;
+    fn lead(&mut self, mut leading: Leading, orders: &MemberOrders, wal: &[Record]) -> (Role, MemberState) {
+        let (revision, length) = (orders.term.revision, wal.len());
+        let resumed = &mut self.disks.get_mut(&orders.member).unwrap().resumed;
+        if let Protection::Resuming { since } = orders.term.protection
+            && self.sabotage != Some(Sabotage::ForgetsResuming)
+        {
+            *resumed = since;
+        }
         if orders.term.stage == Stage::Single {
             leading.is_open = true;
+        } else if matches!(orders.term.protection, Protection::Suspended { since } if since > *resumed) {
+            leading = Leading { timeline: leading.timeline, is_open: true, ..Leading::default() };
+            // Those that were waiting.
+            self.acknowledged.extend(wal.iter().map(|record| record.number));
         } else if !leading.is_synchronous {
             leading.is_synchronous = true;
         } else if leading.slots == orders.standbys && leading.awaited.is_none_or(|(awaited, _)| awaited != revision) {
@@ -418,6 +452,6 @@ pub fn add_host(world: &mut World, host_and_site: &str) {
     let (host, site) = host_and_site.split_once('/').unwrap();
     world.host(host, site, MemoryBytes::mib(2048));
     let (architecture, instance) = (Some(name("amd64")), Some(Digest::of(host.as_bytes())));
-    let facts = HostFacts { architecture, privileged: true, instance, ..HostFacts::default() };
+    let facts = HostFacts { architecture, privileged: true, instance, level: level::NEWEST, ..HostFacts::default() };
     world.apply(DescribeHost { host: name(host), incarnation: Incarnation(1), facts }).unwrap();
 }

@@ -2,6 +2,7 @@
 
 mod machines;
 mod simulation;
+mod two_members;
 
 use std::time::Duration;
 
@@ -84,7 +85,7 @@ fn an_outage_of_one_member_is_survived_and_one_of_two_is_not() {
 fn too_few_hosts_are_refused() {
     let mut world = Cluster::single(&["a/east", "b/west"]);
     refused(
-        world.apply(SetReplicated { app: name("db"), replicated: true }),
+        world.apply(SetReplicated::new(name("db"), Some(Layout::Three))),
         RejectedKind::Conflict,
         "only 2 can run db",
     );
@@ -127,11 +128,7 @@ fn the_last_member_waits_until_it_is_forced() {
     cluster.world.tick(Duration::from_secs(3600));
     cluster.run(20);
     assert!(!cluster.members().is_serving() && cluster.members().row.members.len() == 3);
-    refused(
-        cluster.world.apply(SetReplicated { app: name("db"), replicated: false }),
-        RejectedKind::Conflict,
-        "not serving",
-    );
+    refused(cluster.world.apply(SetReplicated::new(name("db"), None)), RejectedKind::Conflict, "not serving");
 
     cluster.world.apply(force).unwrap();
     cluster.world.converge();

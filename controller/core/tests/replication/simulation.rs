@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use pontoon_core::command::{DrainHost, Restart};
+use pontoon_core::command::{DrainHost, Restart, SetReplicated};
 use pontoon_core::planner::op::ReplicationChange;
+use pontoon_model::Layout;
 use proptest::prelude::Rng;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 
@@ -19,10 +20,11 @@ fn seeds() -> std::ops::Range<u64> {
 }
 
 /// Returns the cluster after the faults, or the commits that were lost.
-fn simulate(seed: u64, sabotage: Option<Sabotage>) -> Result<Cluster, Vec<u64>> {
+fn simulate(seed: u64, layout: Layout, sabotage: Option<Sabotage>) -> Result<Cluster, Vec<u64>> {
     let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &[seed.to_le_bytes(); 4].concat());
     let mut below = |limit: usize| random.next_u32() as usize % limit;
-    let mut cluster = Cluster::new(&["a/east", "b/west", "c/north", "d/east", "e/west"][..3 + seed as usize % 3]);
+    let hosts = &["a/east", "b/west", "c/north", "d/east", "e/west"][..layout.members() + seed as usize % 3];
+    let (mut cluster, has_two) = (Cluster::with_layout(hosts, layout), layout != Layout::Three);
     cluster.sabotage = sabotage;
     cluster.run(below(2) as u32 * 10);
     for _ in 0..STEPS {
@@ -33,12 +35,18 @@ fn simulate(seed: u64, sabotage: Option<Sabotage>) -> Result<Cluster, Vec<u64>> 
             3..5 => cluster.world.silent.push(host),
             5 => drop(cluster.cut_off.insert(host)),
             6..9 => cluster.mend(),
+            9 if has_two => wipe_by_itself(&mut cluster, &host),
             9 if cluster.members().is_settled() && cluster.is_identical() => cluster.wipe(&host),
             10 => drop(cluster.world.apply_unchecked(DrainHost { host, drain: below(2) == 0 })),
             11 => drop(cluster.world.apply_unchecked(Restart { app: name("db") })),
             12 => cluster.world.tick(Duration::from_secs(31 * 60)),
             13..15 => cluster.run(2),
             360..370 => cluster.resume(&host),
+            370..378 if has_two => cluster.repeat_suspension(&host),
+            378 if has_two => {
+                let layout = [Layout::Two, Layout::Two, Layout::StrictTwo, Layout::Three][below(4)];
+                drop(cluster.world.apply_unchecked(SetReplicated::new(name("db"), Some(layout))));
+            }
             15..35 => cluster.world.tick(Duration::from_millis(below(4000) as u64)),
             35..80 => cluster.plan(),
             80..140 => cluster.assign(&host),
@@ -57,27 +65,56 @@ fn simulate(seed: u64, sabotage: Option<Sabotage>) -> Result<Cluster, Vec<u64>> 
     check(&cluster).map(|()| cluster)
 }
 
+/// Two members survive the loss of one's data only if the other does not fail at the same time.
+fn wipe_by_itself(cluster: &mut Cluster, host: &pontoon_model::HostName) {
+    cluster.mend();
+    cluster.run(5);
+    if cluster.members().is_settled() {
+        cluster.wipe(host);
+        cluster.run(5);
+    }
+}
+
 fn check(cluster: &Cluster) -> Result<(), Vec<u64>> {
     Some(cluster.lost()).filter(|lost| !lost.is_empty()).map_or(Ok(()), Err)
 }
 
-#[test]
-fn no_acknowledged_commit_is_lost_and_the_service_recovers() {
-    let (mut elections, mut removals) = (0, 0);
-    for seed in seeds() {
-        let cluster = simulate(seed, None).unwrap_or_else(|lost| panic!("seed {seed} loses the commits {lost:?}"));
+/// Returns the planner's changes of all seeds.
+fn survive_all_seeds(layout: Layout) -> Vec<ReplicationChange> {
+    let survive = |seed| {
+        let cluster =
+            simulate(seed, layout, None).unwrap_or_else(|lost| panic!("seed {seed} loses the commits {lost:?}"));
         let members = cluster.members();
         assert!(members.is_settled() && cluster.is_identical(), "seed {seed} does not recover: {:?}", members.row);
-        elections += cluster.changes.iter().filter(|change| matches!(change, ReplicationChange::Elect { .. })).count();
-        removals += cluster.changes.iter().filter(|change| matches!(change, ReplicationChange::Retire { .. })).count();
-    }
+        cluster.changes
+    };
+    seeds().flat_map(survive).collect()
+}
+
+#[test]
+fn two_members_lose_no_commit_either_also_while_their_number_changes() {
+    let changes = survive_all_seeds(Layout::Two);
+    let elections = changes.iter().filter(|change| matches!(change, ReplicationChange::Elect { .. })).count();
+    let suspensions = changes.iter().filter(|change| **change == ReplicationChange::Suspend).count();
+    println!("{elections} elections, {suspensions} times a primary alone");
+    assert!(seeds().count() == 1 || elections.min(suspensions) > 2 * seeds().count(), "the faults are too mild");
+}
+
+#[test]
+fn no_acknowledged_commit_is_lost_and_the_service_recovers() {
+    let changes = survive_all_seeds(Layout::Three);
+    let elections = changes.iter().filter(|change| matches!(change, ReplicationChange::Elect { .. })).count();
+    let removals = changes.iter().filter(|change| matches!(change, ReplicationChange::Retire { .. })).count();
     println!("{elections} elections, {removals} voters replaced");
     assert!(seeds().count() == 1 || (elections > 2 * seeds().count() && removals > 0), "the faults are too mild");
 }
 
 #[test]
 fn the_simulation_notices_each_broken_rule() {
-    for sabotage in [Sabotage::Asynchronous, Sabotage::WrongStandby, Sabotage::NoFence] {
-        assert!((0..200).any(|seed| simulate(seed, Some(sabotage)).is_err()), "{sabotage:?} loses nothing");
+    let of_three = [Sabotage::Asynchronous, Sabotage::WrongStandby, Sabotage::NoFence].map(|one| (Layout::Three, one));
+    let of_two = [Sabotage::WrongStandby, Sabotage::ForgetsResuming].map(|one| (Layout::Two, one));
+    for (layout, sabotage) in of_three.into_iter().chain(of_two) {
+        let is_noticed = (0..200).any(|seed| simulate(seed, layout, Some(sabotage)).is_err());
+        assert!(is_noticed, "{sabotage:?} loses nothing with {layout:?}");
     }
 }

@@ -1,10 +1,11 @@
 //! Replicated services: commands of people, reports of agents, and the planner's changes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_model::{
-    AppName, DeploymentId, Desired, HostName, HostState, Location, Member, MemberId, ReplicationRow, ServiceSettings,
-    Servo, ServoId, Stage, Standing, Term, Timestamp, VolumeAction, VolumesRow,
+    AppName, DeploymentId, Desired, HostName, HostState, Layout, Location, Member, MemberId, Protection,
+    ReplicationRow, ServiceSettings, Servo, ServoId, Stage, Standing, Term, Timestamp, VolumeAction, VolumesRow,
 };
 
 use super::Members;
@@ -20,11 +21,11 @@ use crate::state::State;
 const KEPT_AFTER_REMOVAL: Duration = Duration::from_secs(24 * 3600);
 
 impl State {
-    pub(crate) fn set_replicated(&mut self, SetReplicated { app, replicated }: &SetReplicated) -> Outcome {
+    pub(crate) fn set_replicated(&mut self, SetReplicated { app, replicated, layout }: &SetReplicated) -> Outcome {
         self.app_or_reject(app)?;
         match (self.replication_of(app).cloned(), replicated) {
             (None, true) => {
-                self.check_replicable(app)?;
+                self.check_replicable(app, *layout)?;
                 self.put_replication(ReplicationRow {
                     app: app.clone(),
                     version: 0,
@@ -33,7 +34,16 @@ impl State {
                     why: None,
                     members: Default::default(),
                     last_member: MemberId(0),
+                    layout: *layout,
                 });
+            }
+            (Some(row), true) if row.layout != *layout => {
+                if let Some(data) = self.volumes_of(app) {
+                    let memory = volumes::loader_size(self, app).memory;
+                    postgres_replication::check_room(self, app, &data.host, memory, *layout)?;
+                }
+                row.members.values().for_each(|member| self.touch_assignment(&member.host));
+                self.put_replication(ReplicationRow { layout: *layout, ..ReplicationRow::clone(&row) });
             }
             (Some(row), false) => {
                 let is_single = row.term.stage == Stage::Single;
@@ -51,7 +61,7 @@ impl State {
     }
 
     /// A service that is being created has no release yet.
-    fn check_replicable(&self, app: &AppName) -> Result<(), Rejected> {
+    fn check_replicable(&self, app: &AppName, layout: Layout) -> Result<(), Rejected> {
         if let Some(other) = self.standby_of(app).or(self.primary_of(app)) {
             return Err(Rejected::conflict(format!(
                 "{app} replicates asynchronously with {other}; promote or destroy the standby first"
@@ -66,7 +76,7 @@ impl State {
         if self.running_server_of(app).is_none() {
             return Err(Rejected::conflict(format!("{app} is not running; see `pontoon db show {app}`")));
         }
-        postgres_replication::check_room(self, app, &data.host, volumes::loader_size(self, app).memory)
+        postgres_replication::check_room(self, app, &data.host, volumes::loader_size(self, app).memory, layout)
     }
 
     pub(crate) fn force_primary(&mut self, ForcePrimary { app, member }: &ForcePrimary) -> Outcome {
@@ -102,7 +112,8 @@ impl State {
             }
             self.touch_assignment(&member.host);
         }
-        let (term, since, why) = (Term { stage: Stage::Single, ..row.term }, self.header.time, Some(why.to_owned()));
+        let term = Term { stage: Stage::Single, protection: Protection::Full, ..row.term };
+        let (since, why) = (self.header.time, Some(why.to_owned()));
         self.put_replication(ReplicationRow {
             term,
             since,
@@ -184,7 +195,16 @@ impl State {
             }
             Change::NoteAway { member, away } => row.members.get_mut(member)?.away_since = away.then_some(now),
             Change::Secure => row.term.stage = Stage::Securing,
-            Change::Protect => row.term.stage = Stage::Protected,
+            Change::Protect => (row.term.stage, row.term.protection) = (Stage::Protected, Protection::Full),
+            Change::Suspend => {
+                (row.term.stage, row.term.protection) = (Stage::Protected, Protection::Suspended { since: index });
+                row.term.revision += 1;
+            }
+            Change::Resume => {
+                let Protection::Suspended { since } = row.term.protection else { return None };
+                row.term.protection = Protection::Resuming { since };
+                row.term.revision += 1;
+            }
             Change::HandOver { why } => (row.term.stage, row.why) = (Stage::HandingOver, Some(why.clone())),
             Change::Depose { why } => {
                 (row.term.stage, row.term.epoch, row.why) = (Stage::Electing, index, Some(why.clone()))
@@ -208,6 +228,17 @@ impl State {
         row.members.values().for_each(|member| self.touch_assignment(&member.host));
         self.put_replication(row);
         Some(())
+    }
+
+    /// For a state from a backup: whether the standbys were up to date then says nothing about now.
+    pub(crate) fn doubt_standbys(&mut self) {
+        let could_be_alone = |row: &&Arc<ReplicationRow>| {
+            row.term.stage != Stage::Single && (row.layout != Layout::Three || row.term.protection != Protection::Full)
+        };
+        for row in Vec::from_iter(self.replications().filter(could_be_alone).cloned()) {
+            let term = Term { protection: Protection::Unknown, revision: row.term.revision + 1, ..row.term };
+            self.put_replication(ReplicationRow { term, ..ReplicationRow::clone(&row) });
+        }
     }
 
     fn begin_replication(&self, row: &mut ReplicationRow) -> Option<()> {

@@ -9,8 +9,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pontoon_model::{
-    AppName, Host, HostName, HostState, Member, MemberId, MemberNotes, MemberOrders, MemberState, MemoryBytes,
-    ReplicationRow, Secret, SecretPlace, ServiceSettings, Servo, ServoStatus, SiteName, Stage, Standing, WalPosition,
+    AppName, Host, HostName, HostState, Layout, Member, MemberId, MemberNotes, MemberOrders, MemberState, MemoryBytes,
+    Protection, ReplicationRow, Secret, SecretPlace, ServiceSettings, Servo, ServoStatus, SiteName, Stage, Standing,
+    WalPosition,
 };
 
 use super::{recovery, volumes};
@@ -48,10 +49,27 @@ impl<'a> Members<'a> {
         self.voters().filter(move |(id, _)| *id != self.row.term.primary)
     }
 
+    /// The voters that count in an election, and can win it.
+    pub fn electors(self) -> impl Iterator<Item = (MemberId, &'a Member)> + Clone {
+        let term = self.row.term;
+        self.voters().filter(move |(id, _)| *id == term.primary || !term.protection.has_single_copy())
+    }
+
     /// The reports that an election needs. A commit is in two voters, so all but one have every commit between them, and the one that
     /// is left cannot acknowledge another.
     pub fn quorum(self) -> usize {
-        self.voters().count().saturating_sub(1).max(1)
+        let missing = usize::from(self.row.term.protection != Protection::Unknown);
+        self.electors().count().saturating_sub(missing).max(1)
+    }
+
+    /// How many standbys must run for the primary to be replaced.
+    pub fn successors(self) -> usize {
+        self.quorum().max(self.row.layout.standbys())
+    }
+
+    /// Whether every acknowledged commit is in two voters, and no switchover or election is under way.
+    pub fn is_protected(self) -> bool {
+        (self.row.term.stage, self.row.term.protection) == (Stage::Protected, Protection::Full)
     }
 
     pub fn host(self, member: &Member) -> Option<&'a Arc<Host>> {
@@ -125,21 +143,21 @@ impl<'a> Members<'a> {
         self.row.primary().is_some_and(|primary| matches!(self.state_of(primary), Some(MemberState::Serving { .. })))
     }
 
-    /// Whether the standbys could elect a primary among them, and commit.
+    /// Whether the standbys could elect a primary among them.
     pub fn can_fail_over(self) -> bool {
         let replicating =
             self.standbys().filter(|(_, member)| self.state_of(member).is_some_and(MemberState::is_replicating));
-        self.row.term.stage == Stage::Protected && self.is_serving() && replicating.count() >= self.quorum().max(2)
+        self.is_protected() && self.is_serving() && replicating.count() >= self.successors()
     }
 
     /// Whether it has exactly its members, all well, and none is about to be replaced.
     pub fn is_settled(self) -> bool {
         let is_final = |(_, member): (_, &'a Member)| self.is_well(member) && !member.standalone;
-        self.can_fail_over() && self.row.members.len() == ReplicationRow::REPLICAS && self.all().all(is_final)
+        self.can_fail_over() && self.row.members.len() == self.row.layout.members() && self.all().all(is_final)
     }
 
     pub fn survives(self) -> Survives {
-        match self.can_fail_over() {
+        match self.can_fail_over() && self.row.layout != Layout::StrictTwo {
             false => Survives::Nothing,
             true if self.sites(self.voters()).len() == self.voters().count() => Survives::Site,
             true => Survives::Host,
@@ -159,7 +177,8 @@ impl<'a> Members<'a> {
             )));
         }
         let left = self.voters().filter(|(_, member)| self.can_report(member));
-        if left.clone().count() >= self.quorum().max(2)
+        if self.electors().filter(|(_, member)| self.can_report(member)).count() >= self.quorum()
+            && (left.clone().count() >= 2 || self.row.may_commit_alone())
             && !matches!(self.row.term.stage, Stage::Single | Stage::Securing)
         {
             return Err(Rejected::conflict(format!(
@@ -184,7 +203,8 @@ impl<'a> Members<'a> {
         let app = &self.row.app;
         let first = self.row.members.get(&self.row.term.primary).and_then(|primary| self.host(primary));
         let is_taken = |host: &Host| self.all().any(|(id, member)| member.host == host.name && !given_up.contains(&id));
-        let mut hosts = fitting(self.state, app, volumes::loader_size(self.state, app).memory, first)?;
+        let memory = volumes::loader_size(self.state, app).memory;
+        let mut hosts = fitting(self.state, app, memory, first, self.row.layout)?;
         hosts.retain(|host| !is_taken(host));
         let best = hosts.into_iter().min_by_key(|host| kept.contains(&host.site));
         best.ok_or_else(|| format!("no host without a member has room for {app}"))
@@ -198,35 +218,49 @@ fn fitting<'a>(
     app: &AppName,
     memory: MemoryBytes,
     first: Option<&Arc<Host>>,
+    layout: Layout,
 ) -> Result<Vec<&'a Arc<Host>>, String> {
     let mut hosts = volumes::hosts_for(state, app, memory, None, first.map(|host| &host.name))
         .map_err(|rejected| rejected.message)?;
-    // Only agents that know members report their instance.
     hosts.retain(|host| {
-        host.has_level_5() && first.is_none_or(|first| first.facts.architecture == host.facts.architecture)
+        knows(host, layout) && first.is_none_or(|first| first.facts.architecture == host.facts.architecture)
     });
     hosts.sort_by_key(|host| Reverse(placement::free(state, host)));
     Ok(hosts)
 }
 
+/// Whether its agent can run a member.
+fn knows(host: &Host, layout: Layout) -> bool {
+    if layout == Layout::Three { host.has_level_5() } else { host.has_level_6() }
+}
+
 /// Refuses unless a service on `first` could get all its members now.
-pub fn check_room(state: &State, app: &AppName, first: &HostName, memory: MemoryBytes) -> Result<(), Rejected> {
-    let host = state.host(first);
-    if host.is_some_and(|host| !host.has_level_5()) {
-        return Err(Rejected::conflict(format!(
-            "the agent of {first} is too old to run a member of {app}; upgrade it"
-        )));
+pub fn check_room(
+    state: &State,
+    app: &AppName,
+    first: &HostName,
+    memory: MemoryBytes,
+    layout: Layout,
+) -> Result<(), Rejected> {
+    let members = state.replication_of(app).into_iter().flat_map(|row| row.members.values());
+    let mut hosts = BTreeSet::from_iter(members.map(|member| &member.host).chain([first]));
+    if let Some(old) = hosts.iter().find(|name| state.host(name).is_some_and(|host| !knows(host, layout))) {
+        return Err(Rejected::conflict(format!("the agent of {old} is too old to run a member of {app}; upgrade it")));
     }
-    let (found, why) = match fitting(state, app, memory, host) {
-        Ok(hosts) => (hosts.len() + 1, String::new()),
-        Err(why) => (1, format!(" ({why})")),
+    let why = match fitting(state, app, memory, state.host(first), layout) {
+        Ok(others) => {
+            hosts.extend(others.into_iter().map(|host| &host.name));
+            String::new()
+        }
+        Err(why) => format!(" ({why})"),
     };
-    match found >= ReplicationRow::REPLICAS {
+    let (found, wanted) = (hosts.len(), layout.members());
+    let fewer = if found == 2 { "ask for 2 replicas, " } else { "" };
+    match found >= wanted {
         true => Ok(()),
         false => Err(Rejected::conflict(format!(
-            "{} replicas need as many hosts, but only {found} can run {app}{why}. Each needs {memory} of free memory, the \
-             architecture of {first} and an up-to-date agent; add a host, or see `pontoon host list`",
-            ReplicationRow::REPLICAS
+            "{wanted} replicas need as many hosts, but only {found} can run {app}{why}. Each needs {memory} of free memory, the \
+             architecture of {first} and an up-to-date agent; {fewer}add a host, or see `pontoon host list`"
         ))),
     }
 }
@@ -254,5 +288,6 @@ pub(crate) fn orders<E>(
         standalone: member.standalone,
         standbys: row.members.iter().filter(stays).map(|(id, _)| *id).collect(),
         password: password.transpose()?.unwrap_or_default(),
+        may_commit_alone: row.layout == Layout::Two || row.may_commit_alone(),
     }))
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pontoon_model::{HostState, Member, MemberId, MemberState, Stage, Standing};
 
-use super::{Draft, ReplicationChange as Change, has_passed, servos};
+use super::{Draft, ReplicationChange as Change, has_passed, protection, servos};
 use crate::data::postgres_replication::Members;
 
 /// How long an election waits for standbys beyond its quorum. Their reports make up for a member whose disk was put back to an
@@ -23,12 +23,18 @@ pub(super) fn next(draft: &mut Draft<'_>, members: Members<'_>) -> Option<Change
             Some(Change::Depose { why: "the cluster was restored from a backup".into() })
         }
         Stage::Single => {
-            (members.standbys().filter(|(_, member)| members.is_well(member)).count() >= 2).then_some(Change::Secure)
+            let well = members.standbys().filter(|(_, member)| members.is_well(member));
+            (well.count() >= members.row.layout.standbys()).then_some(Change::Secure)
         }
-        Stage::Securing => (members.confirmed() == Some(term.revision)).then_some(Change::Protect),
-        Stage::Protected | Stage::HandingOver => why_depose(draft, members).map(|why| Change::Depose { why }),
+        Stage::Securing => protection::next(draft, members),
+        Stage::Protected => depose(draft, members).or_else(|| protection::next(draft, members)),
+        Stage::HandingOver => depose(draft, members),
         Stage::Electing => elect(draft, members),
     }
+}
+
+fn depose(draft: &mut Draft<'_>, members: Members<'_>) -> Option<Change> {
+    why_depose(draft, members).map(|why| Change::Depose { why })
 }
 
 fn why_depose(draft: &mut Draft<'_>, members: Members<'_>) -> Option<String> {
@@ -43,7 +49,7 @@ fn why_depose(draft: &mut Draft<'_>, members: Members<'_>) -> Option<String> {
         return Some(row.why.clone().filter(|_| row.term.stage == Stage::HandingOver).unwrap_or_else(failed));
     }
     // It may be serving, out of our sight. Only an election that can end is worth stopping that.
-    let able = members.standbys().filter(|(_, member)| members.can_report(member));
+    let able = members.electors().filter(|(id, member)| *id != row.term.primary && members.can_report(member));
     if able.clone().count() < members.quorum() {
         return None;
     }
@@ -58,12 +64,14 @@ fn why_depose(draft: &mut Draft<'_>, members: Members<'_>) -> Option<String> {
 }
 
 fn elect(draft: &mut Draft<'_>, members: Members<'_>) -> Option<Change> {
-    let reported = members.voters().filter_map(|(id, member)| Some((id, member, members.position(member)?)));
+    let reported = members.electors().filter_map(|(id, member)| Some((id, member, members.position(member)?)));
     if reported.clone().count() < members.quorum() {
         return None;
     }
-    let is_awaited = |(_, member): (_, _)| members.can_report(member) && members.position(member).is_none();
-    if members.standbys().any(is_awaited) && !has_passed(draft, members.row.since, STRAGGLERS) {
+    let is_awaited = |(id, member): (_, _)| {
+        id != members.row.term.primary && members.can_report(member) && members.position(member).is_none()
+    };
+    if members.electors().any(is_awaited) && !has_passed(draft, members.row.since, STRAGGLERS) {
         return None;
     }
     // The former primary may have WAL that was never acknowledged. That must not undo a switchover.

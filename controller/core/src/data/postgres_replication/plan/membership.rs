@@ -1,4 +1,4 @@
-//! Keeps three members, in as many sites as possible.
+//! Keeps all members, in as many sites as possible.
 //!
 //! Adding a voter is always safe, because the quorum grows with it. Removing one is safe once the primary has shut it out, and another
 //! voter has caught up since.
@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use pontoon_model::{HostState, Member, MemberId, MemberState, ReplicationRow, Stage, Standing};
+use pontoon_model::{HostState, Member, MemberId, MemberState, Protection, Stage, Standing};
 
 use super::{Draft, ReplicationChange as Change, has_passed, servos};
 use crate::data::postgres_replication::Members;
@@ -45,7 +45,9 @@ fn is_away(members: Members<'_>, member: &Member) -> bool {
 fn advance(members: Members<'_>, given_up: &BTreeSet<MemberId>) -> Option<Change> {
     let stays = |(id, member): &(MemberId, &Member)| !given_up.contains(id) && !members.is_drained(member);
     let staying = members.voters().filter(stays);
-    let is_complete = staying.clone().count() >= ReplicationRow::REPLICAS;
+    let (wanted, term) = (members.row.layout.members(), members.row.term);
+    let commits_alone = term.stage == Stage::Single || matches!(term.protection, Protection::Suspended { .. });
+    let is_complete = staying.clone().count() >= wanted;
     for (id, member) in members.all().filter(|(id, _)| *id != members.row.term.primary) {
         let change = match member.standing {
             Standing::Joining if !stays(&(id, member)) => Change::Remove { member: id },
@@ -55,9 +57,7 @@ fn advance(members: Members<'_>, given_up: &BTreeSet<MemberId>) -> Option<Change
             Standing::Voter if members.is_broken(member) || (is_complete && !stays(&(id, member))) => {
                 Change::Retire { member: id }
             }
-            Standing::Leaving { revision }
-                if members.row.term.stage == Stage::Single || members.confirmed() >= Some(revision) =>
-            {
+            Standing::Leaving { revision } if commits_alone || members.confirmed() >= Some(revision) => {
                 Change::Remove { member: id }
             }
             _ => continue,
@@ -65,23 +65,22 @@ fn advance(members: Members<'_>, given_up: &BTreeSet<MemberId>) -> Option<Change
         return Some(change);
     }
     // A member came back after its successor was added, or a better site was found.
-    (staying.clone().count() > ReplicationRow::REPLICAS).then_some(())?;
+    (staying.clone().count() > wanted).then_some(())?;
     let sites_without = |gone: MemberId| members.sites(staying.clone().filter(|(id, _)| *id != gone)).len();
     let surplus =
         members.standbys().filter(stays).max_by_key(|(id, member)| (!members.is_well(member), sites_without(*id), *id));
     surplus.map(|(member, _)| Change::Retire { member })
 }
 
-/// Adds a member if one is missing. For a drain, or as a fourth one, only if the service then has no fewer sites, or more.
+/// Adds a member if one is missing. For a drain, or as one too many, only if the service then has no fewer sites, or more.
 fn add(draft: &mut Draft<'_>, members: Members<'_>, given_up: &BTreeSet<MemberId>) -> Option<Change> {
     let kept = members.all().filter(|(id, _)| !given_up.contains(id));
     let staying = kept.clone().filter(|(_, member)| !members.is_drained(member));
-    let (count, sites) = (staying.clone().count(), members.sites(staying));
-    if count > ReplicationRow::REPLICAS || sites.len() >= ReplicationRow::REPLICAS || !servos::can_run_members(members)
-    {
+    let (count, wanted, sites) = (staying.clone().count(), members.row.layout.members(), members.sites(staying));
+    if count > wanted || sites.len() >= wanted || !servos::can_run_members(members) {
         return None;
     }
-    let is_missing = kept.clone().count() < ReplicationRow::REPLICAS;
+    let is_missing = kept.clone().count() < wanted;
     let host = match members.host_for_another(&sites, given_up) {
         Ok(host) => host,
         Err(why) => {
@@ -92,7 +91,7 @@ fn add(draft: &mut Draft<'_>, members: Members<'_>, given_up: &BTreeSet<MemberId
         }
     };
     let sites_then = sites.len() + usize::from(!sites.contains(&host.site));
-    let is_worthwhile = match count < ReplicationRow::REPLICAS {
+    let is_worthwhile = match count < wanted {
         true => is_missing || sites_then >= members.sites(kept).len(),
         false => sites_then > sites.len() && members.all().all(|(_, member)| members.is_well(member)),
     };

@@ -5,6 +5,7 @@
 
 mod election;
 mod membership;
+mod protection;
 mod servos;
 
 use std::time::Duration;

@@ -81,7 +81,7 @@ fn is_resting(members: Members<'_>, (id, member): (MemberId, &Member)) -> bool {
     let is_spare = members.row.term.stage == Stage::Protected && id != members.row.term.primary;
     is_spare
         && members.is_drained(member)
-        && others.clone().count() >= 2
+        && others.clone().count() >= if members.row.may_commit_alone() { 1 } else { 2 }
         && others.all(|(_, other)| members.is_well(other))
 }
 
@@ -115,8 +115,7 @@ fn stop_one(draft: &mut Draft<'_>, members: Members<'_>) -> bool {
             // Without standbys there is nobody to switch over to.
             return is_outdated && (row.members.len() == 1 || (is_down && row.term.stage == Stage::Single));
         }
-        let is_spare =
-            others().all(|(_, other)| members.is_well(other)) && others().count() >= 2 && members.is_well(member);
+        let is_spare = members.all().all(|(_, any)| members.is_well(any)) && others().count() >= row.layout.standbys();
         let is_replaceable = is_spare || is_down || member.standing == Standing::Joining;
         member.standalone
             || members.is_broken(member)
@@ -132,7 +131,7 @@ fn why_hand_over(draft: &mut Draft<'_>, members: Members<'_>) -> Option<String> 
     let primary =
         members.row.primary().filter(|_| members.row.term.stage == Stage::Protected && members.is_serving())?;
     let well = members.standbys().filter(|(_, member)| members.is_well(member));
-    let has_successors = well.clone().count() >= members.quorum().max(2);
+    let has_successors = members.is_protected() && well.clone().count() >= members.successors();
     let host = &primary.host;
     if must_hand_over(members, primary) {
         if has_successors && well.clone().any(|(_, member)| !must_hand_over(members, member)) {
@@ -141,7 +140,7 @@ fn why_hand_over(draft: &mut Draft<'_>, members: Members<'_>) -> Option<String> 
         }
         draft.explain_wait(
             &members.row.app,
-            format!("the primary leaves {host} once both standbys are streaming and one can take over"),
+            format!("the primary leaves {host} once all standbys are streaming and one can take over"),
         );
         return None;
     }
