@@ -35,6 +35,11 @@ store() { # FILE EPOCH
 
 store_epoch() { store /data/epoch "$1"; }
 
+# The last suspension after which it has waited for a standby again. An order to commit alone must be of a later one.
+resumed() { cat /data/resumed 2>/dev/null || echo 0; }
+
+note_resumed() { store /data/resumed "$1"; }
+
 # Without this note, the member only waits for an election after a crash.
 note_served() { store /data/served "$1" 2>/dev/null || true; }
 
@@ -113,7 +118,7 @@ limits() { # OPTION...
 }
 
 # Prints the settings that it starts without, as `unusable_settings` does. They stay in their file, since that is the primary's.
-start() { # SYNCHRONOUS_STANDBY_NAMES standby|primary
+start() { # standby|primary [OPTION]
     local file level reserved slots unusable name options
     # The newest timeline must not be one that reserve_timeline has skipped.
     for file in $(find $PGDATA/pg_wal -maxdepth 1 -name '*.history' | sort -r); do
@@ -121,11 +126,11 @@ start() { # SYNCHRONOUS_STANDBY_NAMES standby|primary
         rm "$file"
     done
     [ "$(without_ours <$auto)" = "$(<$auto)" ] || replace_settings <$auto
-    [ "$2" = primary ] || { touch $PGDATA/standby.signal && sync $PGDATA; }
+    [ "$1" = primary ] || { touch $PGDATA/standby.signal && sync $PGDATA; }
     rm -f $PGDATA/postmaster.pid /{tmp,data}/.s.PGSQL.* /tmp/member.pid
     level=$(postgres -C wal_level) reserved=$(postgres -C reserved_connections) slots=$(postgres -C max_replication_slots)
     # Options win over ALTER SYSTEM. After a crash, commits that no standby has would be visible, so the agent restarts it.
-    options=("--synchronous_standby_names=$1" --synchronous_commit=on --fsync=on --full_page_writes=on
+    options=("${@:2}" --synchronous_commit=on --fsync=on --full_page_writes=on
         "--wal_level=${level/minimal/replica}" --hot_standby=on --restart_after_crash=off --port=5432 '--listen_addresses=*'
         '--unix_socket_directories=/tmp, /data' "--max_replication_slots=$((slots > 10 ? slots : 10))"
         "--reserved_connections=$((reserved > reserved_connections ? reserved : reserved_connections))"

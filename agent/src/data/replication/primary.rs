@@ -1,10 +1,11 @@
-//! The steps of a primary. It takes clients only once a voter has all of its WAL, and only as long as a voter is connected.
+//! The steps of a primary. It takes clients only once a voter has all of its WAL, and only as long as a voter is connected,
+//! unless it is ordered to commit alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
-use pontoon_model::{MemberId, MemberState, ServiceSettings, Stage};
+use pontoon_model::{MemberId, MemberState, Protection, ServiceSettings, Stage};
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
@@ -24,6 +25,7 @@ const ACCOUNTS_RETRY: Duration = Duration::from_secs(10);
 const EAGER: Duration = Duration::from_secs(5);
 
 const STATUS: &str = r"SELECT pg_is_in_recovery() AS in_recovery, current_setting('synchronous_standby_names') AS synchronous,
+    (SELECT source = 'command line' FROM pg_settings WHERE name = 'synchronous_standby_names') AS is_pinned,
     CASE WHEN pg_is_in_recovery() THEN 0 ELSE pg_current_wal_flush_lsn() - '0/0' END AS flushed,
     CASE WHEN pg_is_in_recovery() THEN 0 ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int END AS timeline,
     md5(pg_read_binary_file('postgresql.auto.conf')) AS settings,
@@ -43,6 +45,8 @@ const STORE_SETTINGS: &str = r"CREATE TABLE IF NOT EXISTS public.pontoon_setting
 struct Primary {
     in_recovery: bool,
     synchronous: String,
+    /// Whether it was started so that `synchronous` cannot change.
+    is_pinned: bool,
     flushed: u64,
     timeline: u32,
     /// A hash of what was set with ALTER SYSTEM.
@@ -125,6 +129,7 @@ impl Step<'_> {
                 Ok((Role::Unknown, 10 * QUICK))
             }
             Status::Stopped if self.may_start_again().await? => {
+                self.server.configure(&[]).await?;
                 self.start(StartAs::Primary).await?;
                 Ok((Role::Unknown, 10 * QUICK))
             }
@@ -152,14 +157,28 @@ impl Step<'_> {
         self.keep_password(&mut leading).await?;
         let has_slots = self.keep_slots(&status).await?;
         let is_synchronous = status.synchronous == SYNCHRONOUS;
+        let suspension = self.suspension_not_ended().await?;
         if term.stage == Stage::Single {
             leading.is_open = true;
-        } else if !is_synchronous {
-            if leading.confirmed.take().is_some() {
+        } else if suspension.is_some() && matches!(term.protection, Protection::Suspended { .. }) {
+            if status.is_pinned {
+                return Ok(down("it restarts, so that it can commit without a standby"));
+            }
+            if !status.synchronous.is_empty() {
+                self.wait_for("").await?;
+            }
+            (leading.confirmed, leading.awaited, leading.is_open) = (None, None, true);
+        } else if !is_synchronous || suspension.is_some() {
+            if leading.confirmed.take().is_some() && suspension.is_none() {
                 self.outputs.close();
                 leading.is_open = false;
             }
-            self.make_synchronous().await?;
+            self.wait_for(SYNCHRONOUS).await?;
+            // Commits wait once the checkpointer has read the setting, which it does before a checkpoint.
+            self.server.checkpoint().await?;
+            if let Some(since) = suspension {
+                self.server.note_resumed(since).await?;
+            }
             (leading.awaited, leading.since) = (None, Instant::now());
         } else {
             leading.note(&status, has_slots.then_some(term.revision));
@@ -205,21 +224,28 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// The single server was started without this option.
-    async fn make_synchronous(&mut self) -> io::Result<()> {
+    /// The `since` in its orders, unless it has resumed from that suspension. A controller that is behind may still order it.
+    async fn suspension_not_ended(&mut self) -> io::Result<Option<u64>> {
+        let (Protection::Suspended { since } | Protection::Resuming { since }) = self.orders.term.protection else {
+            return Ok(None);
+        };
+        Ok((since > self.server.resumed().await?).then_some(since))
+    }
+
+    /// Sets `synchronous_standby_names`, which also releases the commits that wait if it is empty.
+    async fn wait_for(&mut self, standbys: &str) -> io::Result<()> {
         self.server
             .execute("ALTER SYSTEM RESET synchronous_standby_names; ALTER SYSTEM RESET synchronous_commit")
             .await?;
-        self.server.configure(&[("synchronous_standby_names", SYNCHRONOUS)]).await?;
-        // Commits wait once the checkpointer has read the setting, which it does before a checkpoint.
+        self.server.configure(&[("synchronous_standby_names", standbys)]).await?;
         let began = Instant::now();
-        while self.server.execute("SHOW synchronous_standby_names").await? != SYNCHRONOUS {
+        while self.server.execute("SHOW synchronous_standby_names").await? != standbys {
             if began.elapsed() > EAGER {
                 return Err(io::Error::other("PostgreSQL does not read its configuration; its log says why"));
             }
             sleep(QUICK).await;
         }
-        self.server.checkpoint().await
+        Ok(())
     }
 
     async fn keep_password(&mut self, leading: &mut Leading) -> io::Result<()> {
@@ -304,6 +330,7 @@ mod tests {
         Primary {
             in_recovery: false,
             synchronous,
+            is_pinned: true,
             flushed,
             timeline: 2,
             settings: String::new(),

@@ -188,6 +188,17 @@ impl Server {
         Ok(self.call(&["has_served", &epoch.to_string()]).await? == "t")
     }
 
+    /// The `since` of the last suspension that it has ended, or 0.
+    pub(super) async fn resumed(&mut self) -> io::Result<u64> {
+        let stored = self.call(&["resumed"]).await?;
+        // A crash may have left the file empty.
+        if stored.is_empty() { Ok(0) } else { number(&stored) }
+    }
+
+    pub(super) async fn note_resumed(&mut self, since: u64) -> io::Result<()> {
+        self.call(&["note_resumed", &since.to_string()]).await.map(drop)
+    }
+
     pub(super) async fn set_password(&mut self, password: &str) -> io::Result<()> {
         if self.password.as_deref() != Some(password) {
             self.call(&["set_password", &password.replace('\\', r"\\").replace(':', r"\:")]).await?;
@@ -216,13 +227,19 @@ impl Server {
     }
 
     /// Starts it with the settings that were last given to [`Server::configure`]. Returns those of ALTER SYSTEM that it
-    /// has to do without, each with the reason.
-    pub(super) async fn start(&mut self, role: StartAs) -> io::Result<BTreeMap<String, String>> {
+    /// has to do without, each with the reason. Unless it `may_commit_alone`, nothing but a restart stops it from waiting for a standby.
+    pub(super) async fn start(
+        &mut self,
+        role: StartAs,
+        may_commit_alone: bool,
+    ) -> io::Result<BTreeMap<String, String>> {
         let role = match role {
             StartAs::Standby => "standby",
             StartAs::Primary => "primary",
         };
-        let printed = self.call_within(&["start", SYNCHRONOUS, role], START_TIMEOUT).await?;
+        let pinned = format!("--synchronous_standby_names={SYNCHRONOUS}");
+        let words = Vec::from_iter(["start", role].into_iter().chain((!may_commit_alone).then_some(pinned.as_str())));
+        let printed = self.call_within(&words, START_TIMEOUT).await?;
         let ignored = printed.lines().map(|line| line.split_once(' ').unwrap_or((line, "")));
         Ok(ignored.map(|(name, why)| (name.to_owned(), why.to_owned())).collect())
     }
@@ -236,9 +253,10 @@ impl Server {
         self.call(&["stop", signal]).await.map(drop)
     }
 
-    /// Replaces the settings that change with its role.
+    /// Replaces the settings that change with its role. Commits wait for a standby unless these say otherwise.
     pub(super) async fn configure(&mut self, settings: &[(&str, &str)]) -> io::Result<()> {
-        let lines: String = settings.iter().map(|(name, value)| format!("{name} = '{value}'\n")).collect();
+        let all = [("synchronous_standby_names", SYNCHRONOUS)].iter().chain(settings);
+        let lines: String = all.map(|(name, value)| format!("{name} = '{value}'\n")).collect();
         self.call(&["configure", &lines]).await.map(drop)
     }
 

@@ -97,7 +97,7 @@ impl Step<'_> {
     }
 
     pub(super) async fn start(&mut self, role: StartAs) -> io::Result<()> {
-        let ignored = self.server.start(role).await?;
+        let ignored = self.server.start(role, self.orders.may_commit_alone).await?;
         self.outputs.note(|notes| notes.ignored_settings = ignored);
         Ok(())
     }
