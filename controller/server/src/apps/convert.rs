@@ -44,7 +44,7 @@ pub(crate) fn app(state: &State, app: &App, waiting: &WaitReasons) -> api::App {
         ready: u32::try_from(ready).unwrap_or(u32::MAX),
         waiting: waiting.get(&app.name).cloned().unwrap_or_default(),
         domains: vec![host],
-        members: state.replication_of(&app.name).map(|_| pontoon_model::ReplicationRow::REPLICAS as u32),
+        members: state.replication_of(&app.name).map(|row| row.layout.members() as u32),
     }
 }
 

@@ -1,4 +1,4 @@
-//! PostgreSQL services with three members.
+//! PostgreSQL services with two or three members.
 
 use pontoon_model::{BuildId, HostName, MemberId, ServoId, SiteName, Timestamp};
 use schemars::JsonSchema;
@@ -11,6 +11,12 @@ use crate::states::{MemberRole, MemberState, Survives};
 pub struct Replication {
     /// How many members it should have.
     pub replicas: u32,
+    /// As in `SetReplicas`.
+    #[serde(default)]
+    pub strict: bool,
+    /// Whether the primary may have commits that no standby has.
+    #[serde(default)]
+    pub single_copy: bool,
     /// Grows with every failover and switchover.
     pub epoch: u64,
     /// Why the epoch began, unless it is the first.
@@ -49,9 +55,12 @@ pub struct Member {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetReplicas {
-    /// 3 for PostgreSQL, 2 for other kinds, or 1 for a single server.
+    /// 2 or 3 for PostgreSQL, 2 for other kinds, or 1 for a single server.
     pub replicas: u32,
-    /// With 2 replicas; `manual` by default.
+    /// For PostgreSQL with 2 replicas: commits wait while the standby is away.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub strict: bool,
+    /// For other kinds with 2 replicas; `manual` by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover: Option<pontoon_model::Failover>,
 }

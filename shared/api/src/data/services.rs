@@ -94,6 +94,8 @@ pub struct CreateService {
     pub replicas: Option<u32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover: Option<pontoon_model::Failover>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub strict: bool,
     /// Without it: `default`, or for the admin of only one project that one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<pontoon_model::ProjectName>,
@@ -141,6 +143,7 @@ impl CreateService {
             host: None,
             replicas: None,
             failover: None,
+            strict: false,
             extensions: Vec::new(),
             data: None,
             attach: None,

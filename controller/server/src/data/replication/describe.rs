@@ -4,7 +4,7 @@ use pontoon_api::data::replication::{Member, Replication};
 use pontoon_api::states::{MemberRole, MemberState, Survives};
 use pontoon_core::State;
 use pontoon_core::data::postgres_replication::{self, Members};
-use pontoon_model::{self as model, AppName, HostState, MemberId, ReplicationRow, ServoStatus, Standing};
+use pontoon_model::{self as model, AppName, HostState, Layout, MemberId, ServoStatus, Standing};
 use pontoon_proto::ReportedUsage;
 
 use super::problems;
@@ -12,7 +12,9 @@ use super::problems;
 pub(crate) fn replication(state: &State, app: &AppName, usage: &[ReportedUsage]) -> Option<Replication> {
     let members = Members { state, row: state.replication_of(app)? };
     Some(Replication {
-        replicas: ReplicationRow::REPLICAS as u32,
+        replicas: members.row.layout.members() as u32,
+        strict: members.row.layout == Layout::StrictTwo,
+        single_copy: members.row.term.protection.has_single_copy(),
         epoch: members.row.term.epoch,
         reason: members.row.why.clone(),
         since: members.row.since,

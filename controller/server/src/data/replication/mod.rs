@@ -9,7 +9,7 @@ use pontoon_api::data::replication::{ForceFailover, ReplicasSet, SetReplicas};
 use pontoon_api::data::services::UpdateService;
 use pontoon_core::command;
 use pontoon_core::data::volume_replica;
-use pontoon_model::{AppName, Capability, Failover, ReplicationRow, ServiceSettings};
+use pontoon_model::{AppName, Capability, Failover, Layout, ServiceSettings};
 
 use super::services::update::{self, Update};
 use crate::builds::start::Builder;
@@ -25,28 +25,32 @@ use crate::rest::{Api, Cluster};
 pub(super) enum Replicas {
     None,
     /// PostgreSQL's own replication.
-    Members,
+    Members(Layout),
     /// A replica of its volumes.
     Volumes(Failover),
 }
 
 impl Replicas {
-    pub(super) fn of(kind: &str, count: u32, failover: Option<Failover>) -> ApiResult<Self> {
-        let refusal = match (kind == ServiceSettings::POSTGRES, count as usize, failover) {
+    pub(super) fn of(kind: &str, &SetReplicas { replicas: count, strict, failover }: &SetReplicas) -> ApiResult<Self> {
+        let refusal = match (kind == ServiceSettings::POSTGRES, count, failover) {
+            (true, 2, None) => return Ok(Self::Members(if strict { Layout::StrictTwo } else { Layout::Two })),
+            _ if strict => "--strict is only for PostgreSQL with 2 replicas".into(),
             (_, 1, None) => return Ok(Self::None),
-            (true, ReplicationRow::REPLICAS, None) => return Ok(Self::Members),
+            (true, 3, None) => return Ok(Self::Members(Layout::Three)),
             (false, 2, _) => return Ok(Self::Volumes(failover.unwrap_or_default())),
-            (_, 1, _) | (true, ReplicationRow::REPLICAS, _) => {
-                "--failover is only for 2 replicas; PostgreSQL with 3 always fails over".into()
+            (_, 1, _) | (true, 2 | 3, _) => {
+                "--failover is only for 2 replicas of other kinds than PostgreSQL, which always fails over".into()
             }
-            (true, ..) => format!(
-                "a PostgreSQL service has 1 or 3 replicas, not {count}; with two, `pontoon db standby` gives a standby that you promote yourself"
-            ),
+            (true, ..) => format!("a PostgreSQL service has 1, 2 or 3 replicas, not {count}"),
             (false, ..) => format!(
                 "only a service of the kind postgres can have 3 replicas; a {kind} service has 1 or 2, not {count}"
             ),
         };
         Err(ApiError::invalid(refusal))
+    }
+
+    pub(super) fn layout(self) -> Option<Layout> {
+        if let Self::Members(layout) = self { Some(layout) } else { None }
     }
 
     pub(super) fn of_volumes(self) -> Option<Failover> {
@@ -66,9 +70,9 @@ pub(crate) async fn set_replicas(
     let service = state.live_release(&app).and_then(|release| release.settings.service.as_ref());
     let service =
         service.ok_or_else(|| ApiError::conflict(format!("{app} is not a running service; see `pontoon db list`")))?;
-    let replicas = Replicas::of(&service.kind, body.replicas, body.failover)?;
-    let replicated = replicas == Replicas::Members;
-    let set = command::SetReplicated { app: app.clone(), replicated };
+    let replicas = Replicas::of(&service.kind, &body)?;
+    let set = command::SetReplicated::new(app.clone(), replicas.layout());
+    let replicated = set.replicated;
     let first = if replicas.of_volumes() != volume_replica::wanted(&state, &app) && !replicated {
         Vec::new()
     } else if replicated && !service.supports.contains(&Capability::Replicas) {

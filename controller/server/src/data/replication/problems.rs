@@ -7,7 +7,7 @@ use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_api::states::{MemberRole, MemberState, ServiceState};
 use pontoon_core::State;
 use pontoon_core::data::postgres_replication::{Members, Survives};
-use pontoon_model::{AppName, HostState, ReplicationRow, Stage};
+use pontoon_model::{AppName, HostState, Stage};
 
 use super::describe;
 use crate::data::services;
@@ -54,18 +54,18 @@ fn no_failover(members: Members<'_>) -> Option<Problem> {
     let app = &members.row.app;
     (!members.can_fail_over()).then(|| {
         let mut causes = unwell(members);
-        if members.row.members.len() < ReplicationRow::REPLICAS {
-            causes.push(format!("it has only {} of {} members", members.row.members.len(), ReplicationRow::REPLICAS));
+        let (count, wanted) = (members.row.members.len(), members.row.layout.members());
+        if count < wanted {
+            causes.push(format!("it has only {count} of {wanted} members"));
         }
         if matches!(members.row.term.stage, Stage::Single | Stage::Securing) {
             causes.push("commits do not wait for a standby yet".to_owned());
         }
-        let problem = Problem::of_app(
-            Warning,
-            Kind::FailoverImpossible,
-            app,
-            format!("it could not fail over now: {}", causes.join(", ")),
-        );
+        if let Some(primary) = members.row.primary().filter(|_| members.row.term.protection.has_single_copy()) {
+            causes.insert(0, format!("there is only one copy of its new commits, on {}", primary.host));
+        }
+        let message = format!("it could not fail over now: {}", causes.join(", "));
+        let problem = Problem::of_app(Warning, Kind::FailoverImpossible, app, message);
         let is_one_away = members.all().any(|(_, member)| member.away_since.is_some());
         let replaced = if is_one_away { "; a member that stays away for 30 minutes is replaced" } else { "" };
         problem.next_step(format!("see `pontoon db show {app}`{replaced}"))
@@ -80,7 +80,7 @@ fn shared_site(members: Members<'_>) -> Option<Problem> {
             sites.join(" and ")
         );
         Problem::of_app(Warning, Kind::MembersShareSite, &members.row.app, message)
-            .next_step("with hosts in three sites, its members spread out by themselves")
+            .next_step("with hosts in more sites, its members spread out by themselves")
     })
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use pontoon_api::SetScale;
+use pontoon_api::data::replication::SetReplicas;
 use pontoon_api::data::services::{AttachTo, ChangeLinks, CreateService, ForkedData, Kind};
 use pontoon_api::states::ServiceState;
 use pontoon_core::State;
@@ -12,7 +13,7 @@ use pontoon_core::data::{volume_replica, volumes};
 use pontoon_core::operations::steps::{self, NewService};
 use pontoon_model::accounts::Role;
 use pontoon_model::operations::{Backup, Step};
-use pontoon_model::{AppName, Digest, HostName, Link, MemoryBytes, ProjectName, ServiceSettings};
+use pontoon_model::{AppName, Digest, HostName, Layout, Link, MemoryBytes, ProjectName, ServiceSettings};
 
 use super::recipes::{Additions, Recipe};
 use super::{credentials_of, find, random_password, runtime_of, settings_of, state_of};
@@ -158,8 +159,8 @@ async fn set_up(
     if let Some(host) = parts.host {
         commands.push(command::PlaceVolumes { app: app.clone(), host }.into());
     }
-    if replicas_of(body)? == Replicas::Members {
-        commands.push(command::SetReplicated { app: app.clone(), replicated: true }.into());
+    if let Replicas::Members(layout) = replicas_of(body)? {
+        commands.push(command::SetReplicated::new(app.clone(), Some(layout)).into());
     }
     if let Some(scale) = parts.scale {
         commands.push(set_scale(app, scale).into());
@@ -185,29 +186,29 @@ pub(crate) fn check_new(state: &State, body: &CreateService) -> ApiResult<()> {
     }
     match replicas_of(body)? {
         Replicas::None => {}
-        Replicas::Members => check_replicas(state, body)?,
+        Replicas::Members(layout) => check_replicas(state, body, layout)?,
         Replicas::Volumes(_) => volume_replica::check_sites(state, name)?,
     }
     Ok(())
 }
 
 fn replicas_of(body: &CreateService) -> ApiResult<Replicas> {
-    let count = body.replicas.unwrap_or(1);
+    let wanted = SetReplicas { replicas: body.replicas.unwrap_or(1), strict: body.strict, failover: body.failover };
     let kind = if body.standby_of.is_some() { None } else { body.kind.as_deref() };
     match kind {
-        Some(kind) => Replicas::of(Kind::named(kind).map_err(ApiError::invalid)?.name, count, body.failover),
-        None if count == 1 && body.failover.is_none() => Ok(Replicas::None),
+        Some(kind) => Replicas::of(Kind::named(kind).map_err(ApiError::invalid)?.name, &wanted),
+        None if wanted.replicas == 1 && body.failover.is_none() && !body.strict => Ok(Replicas::None),
         None => Err(ApiError::invalid(
             "only a built-in kind can be created with replicas; for your own service, set `replicas` under [volumes] in its pontoon.toml",
         )),
     }
 }
 
-fn check_replicas(state: &State, body: &CreateService) -> ApiResult<()> {
+fn check_replicas(state: &State, body: &CreateService, layout: Layout) -> ApiResult<()> {
     /// As in the recipe.
     const MEMORY: MemoryBytes = MemoryBytes::mib(256);
     let first = volumes::new_host(state, &body.name, body.host.as_ref())?;
-    Ok(check_room(state, &body.name, &first, body.memory.unwrap_or(MEMORY))?)
+    Ok(check_room(state, &body.name, &first, body.memory.unwrap_or(MEMORY), layout)?)
 }
 
 /// So that a new service is not older than those that were updated, and shares their images.

@@ -9,7 +9,7 @@ use pontoon_core::State;
 use pontoon_core::data::recovery::DataCopy;
 use pontoon_core::data::volume_replica;
 use pontoon_core::what_if::outage::Effect;
-use pontoon_model::{AppName, Failover, ProcessName, ServiceSettings, Timestamp};
+use pontoon_model::{AppName, Failover, Layout, ProcessName, ServiceSettings, Timestamp};
 
 use super::{Failure, gap, join};
 
@@ -61,9 +61,16 @@ pub(super) fn gap_of(
             let what = "pauses until a standby has taken over, and loses no commit, except in sessions that turn synchronous_commit off";
             (GapKind::Data, Warning, what.into(), None)
         }
+        Effect::CommitsAlone => {
+            let what = "pauses for a few seconds, and then has one copy of new commits until its standby is back";
+            (GapKind::Data, Warning, what.into(), None)
+        }
         Effect::LosesMembers { left } => {
             let what = format!("takes no writes until members return; healthy members left: {left}");
-            let step = format!("it needs a quorum, and a member in each of three sites; see `pontoon db show {app}`");
+            let step = match state.replication_of(app).map(|row| row.layout) {
+                Some(Layout::StrictTwo) => format!("it is strict; `pontoon db replicas {app} 2` lets it commit alone"),
+                _ => format!("it needs a quorum, and each member in a site of its own; see `pontoon db show {app}`"),
+            };
             (GapKind::Data, Critical, what, Some(step))
         }
     };
