@@ -196,7 +196,7 @@ async fn url(session: &Session, name: &AppName, read: bool) -> anyhow::Result<()
     let found = session.client.send(call::show_service_url(name)).await?;
     let url = if read { found.read_url.clone() } else { Some(found.url.clone()) };
     let url = url.with_context(|| {
-        format!("{name} has no standbys to read from; add them with `pontoon db replicas {name} 3`")
+        format!("{name} has no standbys to read from; add them with `pontoon db replicas {name} 2`")
     })?;
     Ok(output::print(session.format, &found, |_| url)?)
 }

@@ -38,10 +38,13 @@ pub struct CreateArgs {
     /// Host that stores its data
     #[arg(long)]
     pub host: Option<HostName>,
-    /// 3 gives PostgreSQL a member on each of three hosts, with automatic failover; 2 gives other kinds a replica in another site
+    /// 2 or 3 give PostgreSQL members on as many hosts, with automatic failover; 2 gives other kinds a replica in another site
     #[arg(long, value_name = "COUNT")]
     pub replicas: Option<u32>,
-    /// With 2 replicas: auto, or manual by `pontoon volume failover` [default: manual]
+    /// For PostgreSQL with 2 replicas: let commits wait while one is away, instead of going on with one copy
+    #[arg(long)]
+    pub strict: bool,
+    /// For other kinds with 2 replicas: auto, or manual by `pontoon volume failover` [default: manual]
     #[arg(long, value_name = "MODE")]
     pub failover: Option<Failover>,
     /// Read its password from this file, or - for standard input [default: a random password]
@@ -76,6 +79,7 @@ pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<(
         memory,
         host,
         replicas,
+        strict,
         failover,
         password_file,
         extensions,
@@ -98,6 +102,7 @@ pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<(
         memory,
         host,
         replicas,
+        strict,
         failover,
         extensions,
         attach: app.clone().map(|app| AttachTo { app, variable: variable.clone(), replace: how.replace }),
@@ -107,13 +112,11 @@ pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<(
         wait::warn_of_unkept_files(&session.client, app, &Progress::start()).await;
     }
     let operation = create(session, service, packed).await?;
-    if replicas == Some(2) {
-        replica::summary(&session.client.send(call::show_data(&name)).await?)
-            .iter()
-            .for_each(|text| output::note(text));
-    } else {
-        replicas::summary(&find(session, &name).await?).iter().flat_map(|text| text.lines()).for_each(output::note);
-    }
+    let summary = match replicas::summary(&find(session, &name).await?) {
+        None if replicas == Some(2) => replica::summary(&session.client.send(call::show_data(&name)).await?),
+        of_members => of_members,
+    };
+    summary.iter().flat_map(|text| text.lines()).for_each(output::note);
     if let Some((app, step)) = app.zip(operation.steps.last()) {
         return print_attached(session, &app, step, format!("attached {name} to {app} as {variable}")).await;
     }

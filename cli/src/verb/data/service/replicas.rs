@@ -32,23 +32,27 @@ const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 pub struct ReplicasArgs {
     #[command(flatten)]
     pub service: NameArg,
-    /// 3 for PostgreSQL, which loses no commit; 2 for other kinds, which lose about a minute; or 1 for a single server
+    /// 2 or 3 for PostgreSQL, which loses no commit; 2 for other kinds, which lose about a minute; or 1 for a single server
     pub replicas: u32,
-    /// With 2 replicas: auto, or manual by `pontoon volume failover` [default: manual]
+    /// For PostgreSQL with 2 replicas: let commits wait while one is away, instead of going on with one copy
+    #[arg(long)]
+    pub strict: bool,
+    /// For other kinds with 2 replicas: auto, or manual by `pontoon volume failover` [default: manual]
     #[arg(long, value_name = "MODE")]
     pub failover: Option<Failover>,
 }
 
 pub(super) async fn set(
     session: &Session,
-    ReplicasArgs { service: NameArg { name }, replicas, failover }: ReplicasArgs,
+    ReplicasArgs { service: NameArg { name }, replicas, strict, failover }: ReplicasArgs,
 ) -> anyhow::Result<()> {
     let client = &session.client;
-    let set = client.send(call::set_replicas(&name, &SetReplicas { replicas, failover })).await?;
+    let set = client.send(call::set_replicas(&name, &SetReplicas { replicas, strict, failover })).await?;
+    let has_members = find(session, &name).await?.replication.is_some();
     if let Some(id) = set.build {
         let build = wait::appeared(async || client.send(call::show_build(&name, id)).await).await?;
         let failed =
-            || if replicas == 3 { stays_single(&name) } else { format!("{name} keeps the replicas that it had") };
+            || if has_members { stays_single(&name) } else { format!("{name} keeps the replicas that it had") };
         let updating = async { deploy::until_live(client, &name, build).await.with_context(failed) };
         wait::unless_interrupted(updating, &continues(&name)).await?;
     }
@@ -57,7 +61,7 @@ pub(super) async fn set(
         let done = format!("{name} is a single server on {}", or_none(service.host.as_ref()));
         return Ok(output::print(session.format, &service, |_| done)?);
     }
-    if replicas == 2 {
+    if !has_members {
         let done = replica::summary(&replica::until_synced(session, &name).await?);
         return Ok(output::print(session.format, &find(session, &name).await?, |_| done.unwrap_or_default())?);
     }
@@ -99,7 +103,7 @@ pub(super) async fn until_replicated(session: &Session, name: &AppName) -> anyho
             if last_fine.elapsed() > PATIENCE || began.elapsed() > COPY_TIMEOUT {
                 bail!("its members are: {}. See `pontoon status` and `pontoon logs --app {name}`", states.join(", "));
             }
-            progress.now(&format!("adding replicas: {}", states.join(", ")));
+            progress.now(&format!("changing its members: {}", states.join(", ")));
             tokio::time::sleep(wait::POLL * 3).await;
         }
     };
@@ -147,6 +151,9 @@ pub(super) async fn force(session: &Session, service: &Service, yes: &YesArg) ->
     let (host, others) = (&survivor.host, others.join(" and "));
     let loss = match survivor.role {
         MemberRole::Primary => format!("{host} was the last primary, so it has every commit"),
+        _ if replication.is_some_and(|replication| replication.single_copy) => {
+            format!("{others} has committed alone since {host} was away, and all of that is lost")
+        }
         _ => format!("Commits that had reached only {others} are lost, and it is not known whether there are any"),
     };
     yes.confirm(name, &format!(
@@ -188,6 +195,8 @@ pub(super) fn summary(service: &Service) -> Option<String> {
     let mut text = format!("{} has members on {}", service.name, hosts.join(", "));
     if replication.survives == Survives::Site {
         text += ", and survives the loss of a site";
+    } else if replication.strict {
+        text += ", and takes writes only while both run";
     }
     let lasting = |kind| matches!(kind, ProblemKind::MembersShareSite | ProblemKind::MembersUnreachable);
     let warnings = replication.problems.iter().filter(|problem| lasting(problem.kind));
@@ -209,6 +218,7 @@ pub(super) fn show(replication: &Replication) -> String {
     let mut text =
         table(["MEMBER", "ROLE", "HOST", "SITE", "SERVO", "LAG", "STATE"], replication.members.iter().map(row));
     text += &match replication.failover_possible {
+        true if replication.strict => "\n\nfailover: possible now; commits then wait for the second member".to_owned(),
         true => format!("\n\nfailover: possible now; it survives the loss of a {}", replication.survives),
         false => "\n\nfailover: not possible now".to_owned(),
     };

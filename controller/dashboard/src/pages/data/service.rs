@@ -33,16 +33,13 @@ pub(crate) fn kind_name(kind: &str) -> &str {
     }
 }
 
-/// How many copies a replicated service of this kind has.
-pub(crate) fn replicas_of(kind: &str) -> u32 {
-    if kind == ServiceSettings::POSTGRES { 3 } else { 2 }
-}
-
 pub(super) fn copies(service: &Service, data: Option<&AppData>) -> Markup {
     match (&service.replication, &service.standby, &service.standby_of) {
         _ if service.replaced => badge(Tone::Neutral, "replaced by its standby"),
         (Some(Replication { survives: Survives::Site, .. }), ..) => badge(Tone::Good, "survives a site"),
         (Some(Replication { survives: Survives::Host, .. }), ..) => badge(Tone::Warning, "survives only a host"),
+        (Some(Replication { single_copy: true, .. }), ..) => badge(Tone::Warning, "only one copy now"),
+        (Some(Replication { strict: true, failover_possible: true, .. }), ..) => badge(Tone::Good, "always two copies"),
         (Some(_), ..) => badge(Tone::Warning, "no failover now"),
         (_, Some(standby), _) => html! { "standby " (super::link(standby)) },
         (.., Some(primary)) => html! { "standby of " (super::link(primary)) },
@@ -90,7 +87,15 @@ fn actions(service: &Service, primary: Option<&Service>, data: &AppData) -> Mark
         [("manual", "When I say so"), ("auto", "Automatic; may lose the last minute")],
     )
     .wide();
-    let wanted = replicas_of(&service.kind);
+    let is_postgres = service.kind == ServiceSettings::POSTGRES;
+    let members = |verb| {
+        let now = service.replication.as_ref();
+        let count = Field::select("replicas", "Members", [("2", "Two"), ("3", "Three")]);
+        let strict = Field::switch("strict", "With two, wait while one is away", now.is_some_and(|now| now.strict));
+        let form = action(Endpoint::SetReplicas, name, "replicas", verb).subject(name);
+        form.fields([count.value(now.map_or(2, |now| now.replicas)), strict])
+            .dialog("Each member is a copy on a host of its own. The database may restart once.")
+    };
     html! {
         @if service.is_running() {
             (ui::offer(Endpoint::ShowServiceUrl, format!("/apps/{name}/data/url"), "Show its URL"))
@@ -103,11 +108,14 @@ fn actions(service: &Service, primary: Option<&Service>, data: &AppData) -> Mark
         @if service.standby_of.is_some() {
             @if let Some(primary) = primary.filter(|_| service.is_running()) { (promote_form(primary, name)) }
         } @else if service.replication.is_some() || data.replica.is_some() {
+            @if is_postgres { (members("Change members")) }
             (replicas(1, "Stop replicating").ask("Its other copies are removed, so it no longer survives the loss of its host. It may restart."))
         } @else if service.standby.is_none() && service.is_running() {
-            (replicas(wanted, "Replicate").subject(name).fields((wanted == 2).then_some(failover)).dialog(format!("It gets {wanted} copies in different sites, and may restart once.")))
+            @if is_postgres { (members("Replicate")) } @else {
+                (replicas(2, "Replicate").subject(name).fields([failover]).dialog("It gets a copy in another site, and may restart once."))
+            }
             @if service.supports_standby {
-                (action(Endpoint::CreateService, name, "standby", "Add a standby").dialog("A second database follows this one, so two hosts are enough. It only takes over when you promote it."))
+                (action(Endpoint::CreateService, name, "standby", "Add a standby").dialog("A second database follows this one. Unlike a member, it only takes over when you promote it, and may lack the last commits."))
             }
         }
     }
@@ -160,7 +168,11 @@ async fn rotate_password(form: Submitted, Path(app): Path<AppName>) -> Answer<Do
 async fn set_replicas(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
     form.send(call::set_replicas(
         &app,
-        &SetReplicas { replicas: form.count("replicas")?, failover: form.choice("failover")? },
+        &SetReplicas {
+            replicas: form.count("replicas")?,
+            strict: form.is_on("strict"),
+            failover: form.choice("failover")?,
+        },
     ))
     .await?;
     done(Tab::Data.of(&app), "The change has begun")

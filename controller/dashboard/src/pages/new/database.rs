@@ -1,8 +1,10 @@
 //! A new database.
 
+use std::collections::BTreeSet;
+
 use pontoon_api::data::services::{AttachTo, CreateService, Kind};
 
-use crate::pages::data::service::{kind_name, replicas_of};
+use crate::pages::data::service::kind_name;
 use crate::pages::operations;
 use crate::pages::prelude::*;
 
@@ -12,17 +14,15 @@ pub(super) fn routes() -> Routes {
 
 async fn ask(api: Api) -> Answer<Markup> {
     let hosts = api.send(call::list_hosts()).await.if_allowed()?;
-    let copies =
-        "PostgreSQL gets three members and loses no commit. The others get a replica, which is up to a minute behind.";
+    let sites = BTreeSet::from_iter(hosts.iter().flatten().map(|host| &host.site));
+    let copies = [("1", "One"), ("2", "Two, in different sites"), ("3", "Three, only for PostgreSQL")];
+    let copies = Field::select("replicas", "Copies", copies).value(if sites.len() >= 3 { 2 } else { 1 }).hint(
+        "With two or more, PostgreSQL survives the loss of a site and loses no commit. The others get a replica, which is up to a minute behind.",
+    );
     let form = Form::new(Endpoint::CreateService, visit::path(), "Create").hidden("app", visit::query().raw("app"));
     let form =
         form.fields([Field::select("kind", "Kind", Kind::ALL.map(|kind| (kind.name, kind_name(kind.name)))).wide()]);
-    let form = form.fields(super::name_fields(&api).await?).fields([Field::switch(
-        "replicas",
-        "Keep copies in other sites",
-        false,
-    )
-    .hint(copies)]);
+    let form = form.fields(super::name_fields(&api).await?).fields([copies]);
     let variable =
         Field::text("variable", "Variable for its URL").hint("Empty: DATABASE_URL, REDIS_URL or MONGODB_URI.");
     let form = form.more((!visit::query().raw("app").is_empty()).then_some(variable)).more([
@@ -44,7 +44,7 @@ async fn create(form: Submitted) -> Answer<Done> {
         memory: form.optional("memory")?,
         host: form.optional("host")?,
         extensions: form.words("extensions")?,
-        replicas: form.is_on("replicas").then(|| replicas_of(form.raw("kind"))),
+        replicas: form.optional("replicas")?.filter(|count| *count != 1),
         ..CreateService::named(super::free_name(&form).await?)
     };
     operations::follow(form.send(call::create_service(&service)).await?.operation)
