@@ -127,3 +127,6 @@ pub const TRASH: u32 = 6;
 
 /// From this level on apps move to renewed base images, and there is a maintenance window (decision 0055).
 pub const MAINTENANCE: u32 = 6;
+
+/// From this level on the balancers can be the name servers of the base domain (decision 0057).
+pub const ZONE: u32 = 6;

@@ -224,3 +224,29 @@ fn an_account_belongs_to_one_directory_and_new_settings_retry_all_host_names() {
     world.apply(none).unwrap();
     assert_eq!(world.state.acme().row().unwrap().account, None);
 }
+
+#[test]
+fn names_below_a_delegated_base_domain_share_the_wildcard() {
+    const WILDCARD: &str = "*.apps.example";
+    let mut world = World::with_apps();
+    refused(world.apply(ServeZone { is_on: true }), RejectedKind::Invalid, "nobody can delegate localhost");
+    world.apply(ChangeSettings { base_domain: "apps.example".into() }).unwrap();
+    world.apply(set(settings())).unwrap();
+    world.apply(ServeZone { is_on: true }).unwrap();
+    ["store.apps.example", "*.deep.apps.example"].into_iter().for_each(|name| domain(&mut world, "shop", name));
+    assert_eq!(due(&world), ["store.apps.example"], "an order by DNS would fail, and then wait");
+    world.apply(put(1, &["store.apps.example"], world.now, 90 * DAY, CertificateOrigin::Ordered)).unwrap();
+
+    let zone = Zone { name: "apps.example".into(), delegation: [[192, 0, 2, 1].into()].into(), ..Zone::default() };
+    world.apply(NoteZone { zone: zone.clone() }).unwrap();
+    let ended = |world: &World| certificates::due(&world.state, world.now, false).ended;
+    assert_eq!((due(&world), ended(&world)), (vec![WILDCARD.into(), "*.deep.apps.example".into()], vec![]));
+    world.apply(put(2, &[WILDCARD], world.now, 90 * DAY, CertificateOrigin::Ordered)).unwrap();
+    assert_eq!(ended(&world), [Digest([1; 32])]);
+    assert_eq!(ordering(&world, "store.apps.example"), ordering(&world, WILDCARD));
+
+    world.apply(ChangeSettings { base_domain: "other.example".into() }).unwrap();
+    assert!(world.state.edge().certificate(&Digest([2; 32])).is_none());
+    assert_eq!(world.state.edge().zone().map(|zone| (&*zone.name, zone.delegation.len())), Some(("other.example", 0)));
+    refused(world.apply(NoteZone { zone }), RejectedKind::Conflict, "no longer answer");
+}

@@ -485,6 +485,8 @@ fn commands() -> Vec<Command> {
             maintenance: Maintenance { timezone: Some("Europe/Berlin".into()), ..Maintenance::default() },
         }
         .into(),
+        ServeZone { is_on: true }.into(),
+        NoteZone { zone: zone() }.into(),
     ]
 }
 
@@ -817,6 +819,13 @@ fn replication_ops() -> Vec<Op> {
 
 fn link() -> Link {
     Link { app: name("db"), process: Some(name("server")), variable: Some("URL".into()), standby: true, read: false }
+}
+
+fn zone() -> Zone {
+    let addresses = BTreeSet::from([[192, 0, 2, 1].into()]);
+    let balancer = ZoneBalancer { addresses: addresses.clone(), port: 80, is_name_server: true };
+    let balancers = [(name("a"), balancer)].into();
+    Zone { name: "apps.example.org".into(), serial: 3, balancers, delegation: addresses, faults: vec!["why".into()] }
 }
 
 fn snapshot() -> VolumeSnapshot {
@@ -1447,6 +1456,7 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "FirstIdRow", &pontoon_core::FirstIdRow { app: name("web"), id: 7 });
     let trouble = DnsTrouble::HookFailed { addresses: [[192, 0, 2, 1].into()].into(), error: "why".into() };
     row(&mut text, "DnsFailoverRow", &DnsFailoverRow { trouble });
+    row(&mut text, "Zone", &zone());
     let traffic = Traffic { compress: true, ..Traffic::default() };
     row(&mut text, "TrafficRow.compress", &TrafficRow { app: name("web"), traffic, version: 3 });
     row(&mut text, "GitRow", &git_row());

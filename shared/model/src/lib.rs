@@ -105,6 +105,7 @@ pub use traffic::peer::{PeerRow, Reach};
 pub use traffic::port::{PortRow, PortSettings, ProxyHeader};
 pub use traffic::route::{Route, RouteServo, RouteTable};
 pub use traffic::settings::{Traffic, TrafficRow};
+pub use traffic::zone::{Zone, ZoneBalancer};
 pub use {access::token, apps::side_release, base::labels, machines::epoch};
 
 kinds!(Model);

@@ -526,7 +526,12 @@ fn members(text: &mut String) {
     };
     message(text, "MeasuredReply", &measured);
     message(text, "ConnectedRequest", &ConnectedRequest { from: ControllerId(1) });
-    let machine = ConnectedMachine { role: MachineRole::Balancer, name: "lb".into(), version: Some("0.1.0".into()) };
+    let machine = ConnectedMachine {
+        role: MachineRole::Balancer,
+        name: "lb".into(),
+        version: Some("0.1.0".into()),
+        dns_problem: None,
+    };
     message(text, "ConnectedReply", &ConnectedReply { machines: vec![machine] });
     message(text, "EdgeProgressRequest", &EdgeProgressRequest { from: ControllerId(1) });
     message(text, "EdgeProgress", &EdgeProgress { balancers: vec![(name("lb"), RouteVersion(4))] });

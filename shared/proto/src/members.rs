@@ -113,12 +113,16 @@ pub struct ConnectedReply {
     pub machines: Vec<ConnectedMachine>,
 }
 
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConnectedMachine {
     pub role: MachineRole,
     pub name: String,
     /// Its version of Pontoon, if it reports that.
     pub version: Option<String>,
+    /// Of a balancer: why it answers no DNS queries, although it should.
+    #[since(6)]
+    pub dns_problem: Option<String>,
 }
 
 /// Asks a controller for the edge versions of its connected balancers.

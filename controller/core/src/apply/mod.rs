@@ -234,6 +234,8 @@ impl State {
             Command::DescribeHost(command) => self.describe_host(command),
             Command::NoteClone(command) => self.note_clone(command),
             Command::NoteDnsFailover(command) => self.note_dns_failover(command),
+            Command::ServeZone(command) => self.serve_zone(command),
+            Command::NoteZone(command) => self.note_zone(command),
             Command::LabelHost(command) => self.label_host(command),
             Command::DrainHost(command) => self.drain_host(command),
             Command::EndBuild(command) => self.end_build(command),
@@ -388,6 +390,7 @@ fn needs_deduplication(command: &Command) -> bool {
             | Command::NoteAcmeAccount(_)
             | Command::NoteOrder(_)
             | Command::NoteDnsFailover(_)
+            | Command::NoteZone(_)
             | Command::SetChallenge(_)
             | Command::Reseal(_)
     )

@@ -216,6 +216,8 @@ commands! {
     Purge,
     RenewBaseImage,
     SetMaintenance,
+    ServeZone,
+    NoteZone,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

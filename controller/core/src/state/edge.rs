@@ -9,7 +9,7 @@ use pontoon_model::accounts::DashboardAddress;
 use pontoon_model::{
     Access, AccessRow, AppName, BalancerName, Certificate, CertificateOrigin, Challenge, Digest, Domain, DomainRow,
     EdgeKeys, PeerRow, PortRow, ProcessName, ReleaseNumber, RouteVersion, SideRelease, SideReleasesRow, SiteName,
-    Traffic, TrafficRow,
+    Traffic, TrafficRow, Zone,
 };
 
 /// Domains, traffic and access settings, certificates, challenges, keys, addresses of balancers for each other, ports and side
@@ -37,6 +37,7 @@ pub struct Edge {
     /// Side releases, of apps that have any.
     pub(crate) beside: OrdMap<AppName, Arc<SideReleasesRow>>,
     pub(crate) dashboard: Option<DashboardAddress>,
+    pub(crate) zone: Option<Arc<Zone>>,
 }
 
 impl Edge {
@@ -116,7 +117,14 @@ impl Edge {
 
     /// Whether an app or the dashboard has this host name, so that it may have a certificate.
     pub(crate) fn serves(&self, host: &str) -> bool {
-        self.domains_at(host).next().is_some() || self.dashboard().is_some_and(|address| address.host == host)
+        self.domains_at(host).next().is_some()
+            || self.dashboard().is_some_and(|address| address.host == host)
+            || self.zone().is_some_and(|zone| zone.wildcard() == host)
+    }
+
+    /// Set if the balancers are the name servers of the base domain.
+    pub fn zone(&self) -> Option<&Arc<Zone>> {
+        self.zone.as_ref()
     }
 
     /// The ACME challenge that balancers answer for a host name.

@@ -12,7 +12,7 @@ use pontoon_model::{
     ChosenTiming, Controller, CopiesRow, Deployment, DnsFailoverRow, DomainRow, EdgeKeys, EdgeStamp, Founding, Host,
     JobsRow, JoinToken, LinksRow, LogDrainsRow, Machine, OpenPortsRow, OrderRow, PeerRow, PoolRow, PortRow, Project,
     Release, ReplicationRow, RevokedKey, RouteVersion, SealingKey, Servo, SideReleasesRow, SourcesRow, TemplateSources,
-    TrafficRow, UndoRow, VolumesRow, WebhooksRow, wire,
+    TrafficRow, UndoRow, VolumesRow, WebhooksRow, Zone, wire,
 };
 
 use super::answers::AnsweredRow;
@@ -60,6 +60,7 @@ impl State {
             .chain(rows(self.edge.certificates.values().cloned(), level))
             .chain(rows(self.edge.keys.iter().cloned(), level))
             .chain(rows(self.edge.challenges.values().cloned(), level))
+            .chain(rows(self.edge.zone.iter().cloned(), level))
             .chain(rows(self.edge.ports.values().cloned(), level))
             .chain(rows(self.edge.beside.values().cloned(), level))
             .chain(rows(self.acme.row.iter().cloned(), level))
@@ -209,6 +210,10 @@ impl State {
             Challenge::KIND => {
                 let row = decode_envelope::<Challenge>(&envelope)?;
                 self.change_edge(|edge| edge.challenges.insert(row.host.clone(), row.into()));
+            }
+            Zone::KIND => {
+                let row = decode_envelope::<Zone>(&envelope)?;
+                self.change_edge(|edge| edge.zone = Some(row.into()));
             }
             AcmeRow::KIND => {
                 let row = decode_envelope::<AcmeRow>(&envelope)?;

@@ -52,7 +52,7 @@ pub enum Ordering {
 pub struct Due {
     /// Host names to order a certificate for now, the longest overdue first.
     pub hosts: Vec<String>,
-    /// Certificates to remove: ordered, expired, and never to be renewed.
+    /// Certificates to remove: ordered, never to be renewed, and expired or not needed.
     pub ended: Vec<Digest>,
     /// When there will be something to do; `None` if not before the state changes.
     pub next: Option<Timestamp>,
@@ -76,7 +76,8 @@ pub fn wait_after(failures: u32) -> Duration {
 /// What there is to do at `now`. `by_dns`: whether the controllers can answer DNS-01 challenges.
 pub fn due(state: &State, now: Timestamp, by_dns: bool) -> Due {
     let mut due = Due::default();
-    let hosts = hosts(state, now, by_dns);
+    let mut hosts = hosts(state, now, by_dns);
+    hosts.retain(|one| one.host.starts_with('*') || !is_covered(state, &one.host));
     let mut waiting = Vec::new();
     for host in &hosts {
         match host.ordering {
@@ -96,8 +97,12 @@ pub fn due(state: &State, now: Timestamp, by_dns: bool) -> Due {
     let is_ordered = |host: &&HostCertificate| matches!(host.ordering, Ordering::At(_));
     let renewed: BTreeSet<&str> = hosts.iter().filter(is_ordered).map(|host| host.host.as_str()).collect();
     let ordered = state.edge().certificates().filter(|row| row.origin == CertificateOrigin::Ordered);
+    let wildcard = hosts.iter().find(|one| is_covered(state, &one.host)).and_then(|one| one.shown.as_ref());
+    let wildcard = wildcard.filter(|row| row.ends > now);
     for row in ordered.filter(|row| !row.names.iter().any(|name| renewed.contains(name.as_str()))) {
-        match row.ends <= now {
+        // Balancers would prefer it to the wildcard's.
+        let has_wildcard = |name: &String| !name.starts_with('*') && is_covered(state, name) && wildcard.is_some();
+        match row.ends <= now || row.names.iter().all(has_wildcard) {
             true => due.ended.push(row.fingerprint),
             false => earliest(&mut due.next, row.ends),
         }
@@ -127,7 +132,9 @@ fn earliest(next: &mut Option<Timestamp>, at: Timestamp) {
 pub fn hosts(state: &State, now: Timestamp, by_dns: bool) -> Vec<HostCertificate> {
     let shown = CertificatesByName::of(state);
     let dashboard = state.edge().dashboard().map(|address| address.host.as_str());
-    let hosts: BTreeSet<&str> = state.edge().domains().map(|row| row.domain.host()).chain(dashboard).collect();
+    let wildcard = state.edge().zone().map(|zone| zone.wildcard()).filter(|wildcard| is_covered(state, wildcard));
+    let domains = state.edge().domains().map(|row| row.domain.host());
+    let hosts: BTreeSet<&str> = domains.chain(dashboard).chain(wildcard.as_deref()).collect();
     hosts.into_iter().map(|host| of_host(state, &shown, host, (now, by_dns))).collect()
 }
 
@@ -136,11 +143,17 @@ pub fn host(state: &State, host: &str, now: Timestamp, by_dns: bool) -> HostCert
     of_host(state, &CertificatesByName::of(state), host, (now, by_dns))
 }
 
-/// Whether `host` has a certificate, or gets one once it is added. Default host names are never added.
+/// Whether `host` has a certificate, or gets one once it is added. Default host names only get that of the zone.
 pub fn is_expected(state: &State, host: &str) -> bool {
     let is_default = host.split_once('.').is_some_and(|(_, parent)| parent == state.settings().base_domain);
-    let is_ordered = !is_default && state.acme().row().is_some_and(|row| !row.settings.except.contains(host));
+    let is_ordered = (!is_default || is_covered(state, host))
+        && state.acme().row().is_some_and(|row| !row.settings.except.contains(host));
     is_ordered || CertificatesByName::of(state).best(host).is_some()
+}
+
+/// Whether `host` uses the certificate of the zone's wildcard.
+fn is_covered(state: &State, host: &str) -> bool {
+    state.edge().zone().is_some_and(|zone| zone.covers(host))
 }
 
 fn of_host(
@@ -149,7 +162,14 @@ fn of_host(
     host: &str,
     (now, by_dns): (Timestamp, bool),
 ) -> HostCertificate {
-    let order = state.acme().order(host).cloned();
+    let zone = state.edge().zone().filter(|zone| zone.answers_for(host));
+    if let Some(wildcard) =
+        zone.filter(|zone| zone.covers(host)).map(|zone| zone.wildcard()).filter(|name| name != host)
+    {
+        let of_wildcard = of_host(state, shown, &wildcard, (now, by_dns));
+        return HostCertificate { host: host.to_owned(), shown: shown.best(host).cloned(), ..of_wildcard };
+    }
+    let (order, by_dns) = (state.acme().order(host).cloned(), by_dns || zone.is_some());
     let uploaded = shown.find(host, CertificateOrigin::Uploaded);
     let ordered = shown.find(host, CertificateOrigin::Ordered);
     let ordering = match state.acme().row() {

@@ -2,7 +2,7 @@
 
 use pontoon_model::{
     Access, AcmeAccount, AcmeSettings, AppName, Certificate, Challenge, Digest, DnsTrouble, Domain, OrderRow,
-    PortSettings, ProcessName, Secret, Traffic, Trouble, wire,
+    PortSettings, ProcessName, Secret, Traffic, Trouble, Zone, wire,
 };
 use serde::{Deserialize, Serialize};
 
@@ -126,6 +126,20 @@ pub struct RemovePort {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteDnsFailover {
     pub trouble: Option<DnsTrouble>,
+}
+
+/// Makes the balancers the name servers of the base domain, or ends that.
+#[wire(kind = 288, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServeZone {
+    pub is_on: bool,
+}
+
+/// Records what the leader has found out about the zone.
+#[wire(kind = 289, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteZone {
+    pub zone: Zone,
 }
 
 #[wire(kind = 115, level = 1)]

@@ -42,6 +42,7 @@ impl State {
             self.check_base_domain(&command.base_domain)?;
             self.put_settings(Settings { base_domain: command.base_domain.clone() });
             self.touch_routes();
+            self.rename_zone();
         }
         Ok(Reply::Done)
     }

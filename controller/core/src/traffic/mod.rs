@@ -6,3 +6,4 @@ pub(crate) mod commands;
 mod dns_failover;
 pub mod edge;
 pub mod ports;
+mod zone;

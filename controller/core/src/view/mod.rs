@@ -463,6 +463,7 @@ pub fn edge_table_after(table: &EdgeTable, old: &State, new: &State) -> EdgeTabl
         put(EdgeKey::Access(app.clone()), is_same, &entry);
     }
     entries.extend(new.dashboard_entry().map(|entry| Arc::new(EdgeEntry::Dashboard(entry))));
+    entries.extend(now.zone().map(|zone| Arc::new(EdgeEntry::Zone(zone.as_ref().clone()))));
     EdgeTable { version: now.version(), entries }
 }
 

@@ -94,6 +94,8 @@ pub enum ChallengeKind {
     Http01,
     /// A certificate on port 443 (RFC 8737).
     TlsAlpn01,
+    /// A TXT record in the [`crate::Zone`] (RFC 8555, 8.4). Only for balancers of level 6.
+    Dns01,
 }
 
 impl AcmeSettings {

@@ -63,6 +63,8 @@ pub enum EdgeEntry {
     },
     /// Only for balancers of level 5.
     Dashboard(crate::accounts::DashboardEntry),
+    /// Only for balancers of level 6.
+    Zone(crate::Zone),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -81,6 +83,7 @@ pub enum EdgeKey {
     /// Access settings of an app.
     Access(AppName),
     Dashboard,
+    Zone,
 }
 
 impl EdgeEntry {
@@ -96,6 +99,7 @@ impl EdgeEntry {
             Self::Split { app, .. } => EdgeKey::Split(app.clone()),
             Self::Access { app, .. } => EdgeKey::Access(app.clone()),
             Self::Dashboard(_) => EdgeKey::Dashboard,
+            Self::Zone(_) => EdgeKey::Zone,
         }
     }
 }

@@ -12,3 +12,4 @@ pub mod peer;
 pub mod port;
 pub mod route;
 pub mod settings;
+pub mod zone;

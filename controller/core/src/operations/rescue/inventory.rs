@@ -26,7 +26,8 @@ pub fn inventory(
     gaps.extend(live().filter_map(|(app, release)| gap_in_app(app, release, has_bundle)));
     let edge = state.edge();
     let custom = edge.domains().map(|row| row.domain.host().to_owned());
-    let base = circumstances.base_domain.is_none().then(|| format!("*.{}", state.header.settings.base_domain));
+    let has_records = circumstances.base_domain.is_none() && edge.zone().is_none();
+    let base = has_records.then(|| format!("*.{}", state.header.settings.base_domain));
     let is_changeable = |host: &String| circumstances.base_domain.as_ref().is_none_or(|own| !host.ends_with(own));
     let dashboard = edge.dashboard().map(|address| address.host.clone()).filter(is_changeable);
     Inventory {
@@ -118,8 +119,9 @@ fn notes(before: &State, circumstances: &Circumstances) -> Vec<String> {
         .apps()
         .filter(is_unbound)
         .map(|app| format!("servos of {} were bound to a lost site, and may run anywhere", app.name));
-    let replicated =
-        before.replications().map(|row| format!("{} gets its standbys once there are three hosts", row.app));
+    let replicated = before
+        .replications()
+        .map(|row| format!("{} gets its standbys once there are {} hosts", row.app, row.layout.members()));
     let base = circumstances
         .base_domain
         .iter()
@@ -130,5 +132,11 @@ fn notes(before: &State, circumstances: &Circumstances) -> Vec<String> {
             circumstances.target.url
         )
     });
-    unbound.chain(replicated).chain(base).chain(folder).collect()
+    let zone = before.edge().zone().filter(|_| circumstances.base_domain.is_none()).map(|zone| {
+        format!(
+            "the name servers of {} get new addresses; `pontoon domain base` then prints the records to change",
+            zone.name
+        )
+    });
+    unbound.chain(replicated).chain(zone).chain(base).chain(folder).collect()
 }

@@ -92,6 +92,7 @@ impl State {
             }
         });
         self.put_settings(Settings { base_domain });
+        self.replace_zone(None);
     }
 
     /// Servos that were bound to a site that is gone may run anywhere.
