@@ -19,6 +19,7 @@ use crate::error::BalancerError;
 use crate::handover::{HandoverError, HandoverSocket, Offer, Predecessor, Progress, Purpose, Respawn, Takeover};
 use crate::health::Watcher;
 use crate::hosts::{self, Hosts};
+use crate::names::NameServer;
 use crate::peers;
 use crate::proxy::client::listen::Inherited;
 use crate::proxy::ports::{self, Binding, PortStatuses, Ports, Sockets};
@@ -106,7 +107,7 @@ impl Balancer {
         tasks.spawn_boxed(run_until(relays.clone().run(known.clone()), &signals.running, &signals));
         let (watcher, watching) = Watcher::new(hosts.clone(), deaths.clone(), signals.running.clone());
         let tails = SharedTails::default();
-        let readiness = Arc::new(Readiness::new(table.clone(), signals.serving.clone()));
+        let readiness = Arc::new(Readiness::new(config.name.clone(), table.clone(), signals.serving.clone()));
         let dependencies = Dependencies {
             table: &table,
             watcher: &watcher,
@@ -159,6 +160,8 @@ impl Balancer {
         let binding = Binding { ip: config.listen.ip(), inherited: inherited_ports, sockets: sockets_of_ports.clone() };
         let ports = Ports::new(parts, binding, config.worker_count(), port_statuses.clone());
         let ports = pontoon_kit::spawn(ports.run(signals.serving.clone()));
+        let (names, names_report) = NameServer::new(&config, table.clone(), readiness.clone());
+        tasks.spawn_boxed(run_until(names.run(), &signals.serving, &signals));
         let mut admin_address = None;
         if let Some(socket) = admin_socket {
             admin_address = Some(socket.local_addr().map_err(data_dir)?);
@@ -223,6 +226,7 @@ impl Balancer {
             tails,
             link,
             ports: port_statuses,
+            names_report,
             sources: reported,
         };
         let session = Arc::new(session);

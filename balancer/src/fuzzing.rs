@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use http::{HeaderName, HeaderValue, Uri};
 use pontoon_model::{AppName, Secret, ServoId};
 
+use crate::names::answer::{self, Records, Transport};
 use crate::proxy::fuzzing as proxy;
 use crate::secrets::CookieKeys;
 use crate::store::fuzzing as store;
@@ -97,4 +98,17 @@ pub fn word(bytes: &[u8]) {
 /// was loaded.
 pub fn stored(bytes: &[u8]) {
     store::read(bytes);
+}
+
+/// A DNS query: the response is valid and fits into a datagram, and is no larger than the query for a client above its rate limit.
+pub fn dns_query(bytes: &[u8]) {
+    let zone = answer::sample_zone();
+    let records = Records::new(&zone, &[IpAddr::from([192, 0, 2, 1])].into());
+    for (transport, most) in [(Transport::Udp, 1232), (Transport::LimitedUdp, bytes.len())] {
+        let mut response = Vec::new();
+        if records.respond(bytes, &Default::default(), transport, &mut response).is_some() {
+            assert!(response.len() <= most, "{} bytes", response.len());
+            hickory_proto::op::Message::from_vec(&response).expect("a valid response");
+        }
+    }
 }

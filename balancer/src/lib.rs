@@ -2,8 +2,8 @@
 //!
 //! It receives route tables from a controller ([`session`]), keeps the newest in memory ([`table`]) and on disk
 //! ([`store`]), and continues to serve when no controller can be reached. [`proxy`] carries requests, [`health`] checks
-//! servos that have failed, [`secrets`] holds certificates and keys, [`peers`] the balancers of other sites, and
-//! [`handover`] replaces the process without refusing a connection.
+//! servos that have failed, [`secrets`] holds certificates and keys, [`peers`] the balancers of other sites,
+//! [`names`] answers DNS queries, and [`handover`] replaces the process without refusing a connection.
 
 mod access_log;
 mod active;
@@ -17,6 +17,7 @@ mod handover;
 mod health;
 mod hosts;
 mod millis;
+mod names;
 pub mod peers;
 mod proxy;
 mod readiness;

@@ -5,10 +5,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use pontoon_kit::CancellationToken;
-use pontoon_model::{AppName, RouteVersion};
+use pontoon_model::{AppName, BalancerName, RouteVersion};
 
 use crate::table::{Route, Table};
 
+/// Below `.well-known`, which apps do not use for pages (RFC 8615).
+pub(crate) const PATH: &str = "/.well-known/pontoon/health";
+/// What a probe by another balancer adds, and where it finds [`Readiness::proof`].
+pub(crate) const PROBE_QUERY: &str = "probe=";
+pub(crate) const PROOF_HEADER: &str = "pontoon-proof";
 /// How long a result is cached: anybody may send these checks as often as they like.
 const CACHE_TIME: Duration = Duration::from_secs(1);
 
@@ -26,6 +31,7 @@ pub(crate) enum NotReady {
 }
 
 pub(crate) struct Readiness {
+    name: BalancerName,
     table: Arc<Table>,
     /// Cancelled when this balancer accepts no more requests.
     serving: CancellationToken,
@@ -41,8 +47,16 @@ struct Cache {
 }
 
 impl Readiness {
-    pub(crate) fn new(table: Arc<Table>, serving: CancellationToken) -> Self {
-        Self { table, serving, cache: Mutex::default() }
+    pub(crate) fn new(name: BalancerName, table: Arc<Table>, serving: CancellationToken) -> Self {
+        Self { name, table, serving, cache: Mutex::default() }
+    }
+
+    /// Signs the `ADDRESS,NONCE` of another balancer's probe, if that address is this balancer's. Whoever gets a home's former
+    /// address can therefore not pass for it.
+    pub(crate) fn proof(&self, probe: &str) -> Option<String> {
+        let (address, zone) = (probe.split_once(',')?.0.parse().ok()?, self.table.watch_zone().borrow().clone()?);
+        zone.balancers.get(&self.name)?.addresses.get(&address)?;
+        self.table.secrets().probes.load().sign(probe.as_bytes())
     }
 
     /// Whether a request for this app, or for any app, would find a servo, as far as is known.
@@ -109,7 +123,7 @@ mod tests {
     fn the_first_reason_that_applies_is_reported() {
         let table = Arc::new(Table::new(SiteName::new("here").unwrap()));
         let serving = CancellationToken::new();
-        let readiness = Readiness::new(table.clone(), serving.clone());
+        let readiness = Readiness::new("b".parse().unwrap(), table.clone(), serving.clone());
         assert_eq!(readiness.check(None), Err(NotReady::NoRoutes));
         table.apply_table(&RouteTable { version: RouteVersion(1), routes: Vec::new() }).unwrap();
         assert_eq!(readiness.check(None), Err(NotReady::NoServo));

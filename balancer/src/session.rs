@@ -10,8 +10,8 @@ use pontoon_model::epoch::{epoch_of, is_former};
 use pontoon_model::{BalancerName, Reach, SiteName};
 use pontoon_proto::services::BalancersClient;
 use pontoon_proto::{
-    BalancerAck, BalancerDirective, BalancerHello, BalancerMessage, KnownControllers, MAX_MESSAGE_BYTES, REPORT_EVERY,
-    SourceReport, legacy, session,
+    BalancerAck, BalancerDirective, BalancerHello, BalancerMessage, KnownControllers, MAX_MESSAGE_BYTES, PortReport,
+    REPORT_EVERY, SourceReport, legacy, session,
 };
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::sync::watch;
@@ -63,6 +63,8 @@ pub(crate) struct Session {
     pub(crate) tails: SharedTails,
     pub(crate) link: Arc<Link>,
     pub(crate) ports: PortStatuses,
+    /// Set while this balancer is a name server.
+    pub(crate) names_report: watch::Receiver<Option<PortReport>>,
     /// The addresses from which this balancer connects to servos.
     pub(crate) sources: watch::Receiver<Option<SourceReport>>,
 }
@@ -275,7 +277,7 @@ impl Session {
                 last_edge = edge;
             }
             // Controllers that do not understand this message never name a port.
-            let now = self.ports.reports();
+            let now = Vec::from_iter(self.ports.reports().into_iter().chain(self.names_report.borrow().clone()));
             if now != last_ports && outgoing.try_send(BalancerMessage::Ports(now.clone())).is_ok() {
                 last_ports = now;
             }

@@ -61,13 +61,13 @@ async fn seen_by(credentials: &Credentials, controller: SocketAddr) -> Option<Ip
 }
 
 /// Whether connections to other machines can come from this address.
-fn is_source(address: &IpAddr) -> bool {
+pub(crate) fn is_source(address: &IpAddr) -> bool {
     let is_link_local = matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local());
     !(address.is_loopback() || address.is_unspecified() || is_link_local)
 }
 
 /// The addresses of this machine, from files in /proc: its systemd unit does not allow netlink.
-fn own() -> Vec<IpAddr> {
+pub(crate) fn own() -> Vec<IpAddr> {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let ipv4 = local_ipv4(&read("/proc/net/fib_trie")).into_iter().map(IpAddr::V4);
     ipv4.chain(local_ipv6(&read("/proc/net/if_inet6")).into_iter().map(IpAddr::V6)).collect()

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use data_encoding::BASE64URL_NOPAD;
 use pontoon_model::{Challenge, ChallengeKind, Digest};
 use rcgen::{CertificateParams, CustomExtension, KeyPair};
 use rustls::crypto::ring::sign::any_supported_type;
@@ -18,7 +19,7 @@ pub(crate) const ACME_TLS: &[u8] = b"acme-tls/1";
 
 /// Why a challenge cannot be answered.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ChallengeError {
+pub(crate) enum ChallengeError {
     #[error("cannot create its certificate: {0}")]
     Make(#[from] rcgen::Error),
     #[error("cannot use its key: {0}")]
@@ -35,16 +36,20 @@ pub(crate) struct Challenges {
 enum PendingChallenge {
     File { token: Box<str>, answer: Bytes },
     Certificate(Arc<CertifiedKey>),
+    Text(String),
 }
 
 impl Challenges {
-    pub(super) fn put(&self, challenge: &Challenge) -> Result<(), ChallengeError> {
+    pub(crate) fn put(&self, challenge: &Challenge) -> Result<(), ChallengeError> {
         let pending = match challenge.kind {
             ChallengeKind::Http01 => PendingChallenge::File {
                 token: challenge.token.as_str().into(),
                 answer: Bytes::from(challenge.key_authorization.clone()),
             },
             ChallengeKind::TlsAlpn01 => PendingChallenge::Certificate(certificate(challenge)?),
+            ChallengeKind::Dns01 => {
+                PendingChallenge::Text(BASE64URL_NOPAD.encode(&Digest::of(challenge.key_authorization.as_bytes()).0))
+            }
         };
         self.pending.pin().insert(challenge.host.as_str().into(), pending);
         Ok(())
@@ -67,8 +72,17 @@ impl Challenges {
     pub(super) fn certificate(&self, host: &str) -> Option<Arc<CertifiedKey>> {
         match self.pending.pin().get(host)? {
             PendingChallenge::Certificate(key) => Some(key.clone()),
-            PendingChallenge::File { .. } => None,
+            PendingChallenge::File { .. } | PendingChallenge::Text(_) => None,
         }
+    }
+
+    /// The TXT records of `_acme-challenge.HOST`, which prove both that name and its wildcard.
+    pub(crate) fn texts(&self, host: &str) -> Vec<String> {
+        let text = |host: &str| match self.pending.pin().get(host)? {
+            PendingChallenge::Text(text) => Some(text.clone()),
+            PendingChallenge::File { .. } | PendingChallenge::Certificate(_) => None,
+        };
+        text(host).into_iter().chain(text(&format!("*.{host}"))).collect()
     }
 }
 

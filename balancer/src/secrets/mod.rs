@@ -9,6 +9,7 @@ mod tickets;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use pontoon_kit::signing::SigningKeys;
 use pontoon_model::{Certificate, Challenge, Digest, Secret};
 use rustls::ServerConfig;
 use rustls::crypto::ring::default_provider;
@@ -28,6 +29,8 @@ const PROTOCOLS: [&[u8]; 3] = [b"h2", b"http/1.1", ACME_TLS];
 pub(crate) struct Secrets {
     resolver: Arc<CertificateResolver>,
     cookies: ArcSwap<CookieKeys>,
+    /// For the balancers' probes of each other.
+    pub(crate) probes: ArcSwap<SigningKeys>,
     tickets: Arc<Tickets>,
 }
 
@@ -55,7 +58,12 @@ fn is_authority(hello: &ClientHello<'_>) -> bool {
 
 impl Default for Secrets {
     fn default() -> Self {
-        Self { resolver: Arc::default(), cookies: ArcSwap::from_pointee(CookieKeys::new(&[])), tickets: Arc::default() }
+        Self {
+            resolver: Arc::default(),
+            probes: ArcSwap::default(),
+            cookies: ArcSwap::from_pointee(CookieKeys::new(&[])),
+            tickets: Arc::default(),
+        }
     }
 }
 
@@ -110,5 +118,6 @@ impl Secrets {
     pub(crate) fn set_keys(&self, keys: &[Secret]) {
         self.cookies.store(Arc::new(CookieKeys::new(keys)));
         self.tickets.set(keys);
+        self.probes.store(SigningKeys::derive(keys.iter().map(|key| key.0.as_str()), "pontoon probe").into());
     }
 }

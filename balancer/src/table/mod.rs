@@ -31,7 +31,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use pontoon_model::{EdgeEntry, EdgeKey, EdgeTable, RouteServo, RouteVersion, ServoId, SiteName};
+use pontoon_model::{EdgeEntry, EdgeKey, EdgeTable, RouteServo, RouteVersion, ServoId, SiteName, Zone};
 use pontoon_proto::{BalancerAck, EdgeDelta};
 use tokio::sync::{Notify, watch};
 
@@ -89,6 +89,7 @@ pub struct Table {
     secrets: Arc<Secrets>,
     pub(crate) sign_in: sign_in::SignIn,
     peers: Arc<Peers>,
+    zone: watch::Sender<Option<Arc<Zone>>>,
     /// Locked for a whole change, or to see a consistent table; always before `updater`. Contains the table that is
     /// being received, if any.
     incoming: Mutex<Option<IncomingTable>>,
@@ -118,6 +119,7 @@ impl Table {
             secrets: Arc::default(),
             sign_in: Default::default(),
             peers: Arc::new(Peers::new(site)),
+            zone: watch::Sender::new(None),
             incoming: Mutex::default(),
             listing: Mutex::default(),
             edge: Mutex::default(),
@@ -169,6 +171,11 @@ impl Table {
         &self.peers
     }
 
+    /// Has a value while the balancers are name servers.
+    pub(crate) fn watch_zone(&self) -> watch::Receiver<Option<Arc<Zone>>> {
+        self.zone.subscribe()
+    }
+
     /// The edge table in the form that controllers send.
     pub fn edge(&self) -> EdgeTable {
         self.lock_edge().table()
@@ -211,6 +218,7 @@ impl Table {
                 EdgeEntry::Dashboard(entry) => self.sign_in.set(Some(entry)),
                 EdgeEntry::Challenge(challenge) => self.secrets.put_challenge(challenge),
                 EdgeEntry::Peer(row) => self.peers.put(row),
+                EdgeEntry::Zone(zone) => drop(self.zone.send_replace(Some(zone.clone().into()))),
                 // Listeners watch the edge version and read the ports themselves.
                 EdgeEntry::Port { .. } => {}
                 EdgeEntry::Split { app, route, beside, share } => {
@@ -227,6 +235,7 @@ impl Table {
                 EdgeKey::Dashboard => self.sign_in.set(None),
                 EdgeKey::Challenge(host) => self.secrets.remove_challenge(host),
                 EdgeKey::Peer(name) => self.peers.take(name),
+                EdgeKey::Zone => drop(self.zone.send_replace(None)),
                 EdgeKey::Port(_) => {}
                 EdgeKey::Split(app) => self.splits.take(app),
             },

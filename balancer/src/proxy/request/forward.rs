@@ -56,7 +56,10 @@ pub(crate) async fn answer(
         path => path.map_or("", if is_dashboard { PathAndQuery::path } else { PathAndQuery::as_str }),
     };
     let info = RequestInfo { client: client.address, method: parts.method.as_str(), path, protocol };
-    let mut log = worker.log.begin(&info);
+    // The other balancers probe every few seconds.
+    let is_probe =
+        health::probe_in(&parts).is_some() && host.as_ref().is_ok_and(|host| worker.table.find(host, "/").is_none());
+    let mut log = if is_probe { None } else { worker.log.begin(&info) };
     let host = match host {
         Ok(host) => host,
         Err(error) => {

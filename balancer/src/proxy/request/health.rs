@@ -5,10 +5,12 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use http::request::Parts;
 use http::{Method, Response, StatusCode};
 
-use crate::readiness::Readiness;
+use crate::readiness::{PATH, PROBE_QUERY, PROOF_HEADER, Readiness};
 
-/// Below `.well-known`, which apps do not use for pages (RFC 8615).
-const PATH: &str = "/.well-known/pontoon/health";
+/// The `ADDRESS,NONCE` of a probe by another balancer.
+pub(crate) fn probe_in(parts: &Parts) -> Option<&str> {
+    parts.uri.query().filter(|_| parts.uri.path() == PATH)?.strip_prefix(PROBE_QUERY)
+}
 
 /// Whether this site can serve requests; with `?app=NAME`, whether it can serve this app. None if the request is no
 /// health check.
@@ -21,6 +23,9 @@ pub(crate) fn answer(readiness: &Readiness, parts: &Parts) -> Option<Response<By
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    if let Some(proof) = probe_in(parts).and_then(|probe| readiness.proof(probe)?.try_into().ok()) {
+        response.headers_mut().insert(PROOF_HEADER, proof);
+    }
     Some(response)
 }
 
