@@ -114,6 +114,7 @@ pub enum ProblemKind {
     RecoveryKitNotSaved,
     CertificateExpiring,
     DnsFailoverFailing,
+    DelegationBroken,
     LogDrainFailing,
     WebhookFailing,
     PoolProviderFailing,

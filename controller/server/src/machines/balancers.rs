@@ -42,9 +42,14 @@ pub(crate) async fn list(
 
 /// The names of those with a session at any controller.
 pub(crate) async fn connected(api: &Api) -> BTreeSet<String> {
+    sessions(api).await.into_iter().map(|machine| machine.name).collect()
+}
+
+/// The same, with what they have said.
+pub(crate) async fn sessions(api: &Api) -> Vec<pontoon_proto::ConnectedMachine> {
     let others = connected_all(api.consensus.id(), &api.members.peers.others()).await;
     let machines = others.into_iter().chain([api.connected.list()]).flat_map(|reply| reply.machines);
-    machines.filter(|machine| machine.role == MachineRole::Balancer).map(|machine| machine.name).collect()
+    machines.filter(|machine| machine.role == MachineRole::Balancer).collect()
 }
 
 pub(crate) async fn routes(

@@ -152,6 +152,8 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::AddDomain => route(endpoint, traffic::edge::add_domain),
         Endpoint::RemoveDomain => route(endpoint, traffic::edge::remove_domain),
         Endpoint::SetBaseDomain => route(endpoint, traffic::edge::set_base_domain),
+        Endpoint::ShowBaseDomain => route(endpoint, traffic::zone::show),
+        Endpoint::SetNameServers => route(endpoint, traffic::zone::set),
         Endpoint::CheckDns => route(endpoint, traffic::dns::check),
         Endpoint::ShowTraffic => route(endpoint, traffic::edge::traffic),
         Endpoint::ChangeTraffic => route(endpoint, traffic::edge::change_traffic),

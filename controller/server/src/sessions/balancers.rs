@@ -154,7 +154,12 @@ impl BalancersService {
                     }
                 }
                 BalancerMessage::EdgeApplied(version) => self.heartbeats.note_edge_version(name, version),
-                BalancerMessage::Ports(reports) => self.heartbeats.note_ports(name, reports),
+                BalancerMessage::Ports(reports) => {
+                    self.heartbeats.note_ports(name, reports);
+                    let has_zone = self.feed.look(|state| state.edge().zone().is_some());
+                    let problem = self.heartbeats.port_status(name, pontoon_model::Zone::PORT).flatten();
+                    self.connected.note_dns_problem(name.as_str(), problem.filter(|_| has_zone));
+                }
                 BalancerMessage::Busy(servos) => self.heartbeats.note_busy_servos(name, servos),
                 BalancerMessage::Sources(report) => drop(sources.send_replace(Some(report))),
                 BalancerMessage::Wake { apps } => apps.into_iter().for_each(|app| self.wake(app)),
@@ -224,6 +229,7 @@ impl BalancersService {
         let known = self.feed.at(index).await.edge().version();
         let readable = |table: Arc<EdgeTable>| {
             let table = if level >= pontoon_core::level::WALLS { table } else { edge::without_allowlists(table) };
+            let table = if level >= pontoon_core::level::ZONE { table } else { edge::without_zone(&table) };
             if level >= pontoon_core::level::ACCOUNTS {
                 table
             } else {

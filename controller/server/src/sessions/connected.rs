@@ -21,6 +21,7 @@ struct Session {
     version: Option<String>,
     /// The session's feature level.
     level: u32,
+    dns_problem: Option<String>,
 }
 
 impl ConnectedMachines {
@@ -28,8 +29,14 @@ impl ConnectedMachines {
     pub(super) fn register(&self, role: MachineRole, name: &str, version: Option<String>, level: u32) -> SessionGuard {
         let version = version.filter(|version| (1..=MAX_VERSION).contains(&version.len()));
         let (epoch, key) = (rand::random(), (role, name.to_owned()));
-        self.lock().insert(key.clone(), Session { epoch, version, level });
+        self.lock().insert(key.clone(), Session { epoch, version, level, dns_problem: None });
         SessionGuard { connected: self.clone(), key, epoch }
+    }
+
+    pub(super) fn note_dns_problem(&self, balancer: &str, problem: Option<String>) {
+        if let Some(session) = self.lock().get_mut(&(MachineRole::Balancer, balancer.to_owned())) {
+            session.dns_problem = problem;
+        }
     }
 
     pub(crate) fn list(&self) -> ConnectedReply {
@@ -37,6 +44,7 @@ impl ConnectedMachines {
             role: *role,
             name: name.clone(),
             version: session.version.clone(),
+            dns_problem: session.dns_problem.clone(),
         };
         ConnectedReply { machines: self.lock().iter().map(machine).collect() }
     }
@@ -83,7 +91,12 @@ mod tests {
         let old = connected.register(MachineRole::Agent, "h", None, 4);
         let new = connected.register(MachineRole::Agent, "h", Some("0.2.0".into()), 5);
         drop(old);
-        let row = ConnectedMachine { role: MachineRole::Agent, name: "h".into(), version: Some("0.2.0".into()) };
+        let row = ConnectedMachine {
+            role: MachineRole::Agent,
+            name: "h".into(),
+            version: Some("0.2.0".into()),
+            dns_problem: None,
+        };
         assert_eq!(connected.list().machines, [row], "the end of the older session does not unregister the newer one");
         drop(new);
         let long = connected.register(MachineRole::Agent, "h", Some("9".repeat(MAX_VERSION + 1)), 5);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pontoon_core::view;
-use pontoon_model::{EdgeEntry, EdgeKey, EdgeTable, RouteVersion, Secret, SecretPlace};
+use pontoon_model::{ChallengeKind, EdgeEntry, EdgeKey, EdgeTable, RouteVersion, Secret, SecretPlace};
 use pontoon_proto::{BalancerDirective, EdgeDelta};
 
 use super::pieces::split_by_size;
@@ -50,6 +50,16 @@ pub(super) fn without_allowlists(table: Arc<EdgeTable>) -> Arc<EdgeTable> {
     entries.extend(listed.iter().map(|app| closed(app).into()));
     entries.sort_by_cached_key(|entry| entry.key());
     Arc::new(EdgeTable { version: table.version, entries })
+}
+
+/// The table for a balancer that cannot be a name server.
+pub(super) fn without_zone(table: &EdgeTable) -> Arc<EdgeTable> {
+    let is_known = |entry: &&Arc<EdgeEntry>| match &***entry {
+        EdgeEntry::Zone(_) => false,
+        EdgeEntry::Challenge(challenge) => challenge.kind != ChallengeKind::Dns01,
+        _ => true,
+    };
+    Arc::new(EdgeTable { version: table.version, entries: table.entries.iter().filter(is_known).cloned().collect() })
 }
 
 fn closed(app: &pontoon_model::AppName) -> EdgeEntry {
@@ -127,6 +137,7 @@ fn unseal_entry(entry: Arc<EdgeEntry>, keys: &SealingKeys) -> Result<Arc<EdgeEnt
         | EdgeEntry::Port { .. }
         | EdgeEntry::Split { .. }
         | EdgeEntry::Dashboard(_)
+        | EdgeEntry::Zone(_)
         | EdgeEntry::Access { .. } => entry,
     })
 }
@@ -141,6 +152,7 @@ fn size(entry: &EdgeEntry) -> usize {
                 names + certificate.chain.len() + certificate.key.0.len()
             }
             EdgeEntry::Challenge(_) => 0,
+            EdgeEntry::Zone(zone) => (zone.balancers.len() + zone.faults.len()) * ENTRY_OVERHEAD,
             EdgeEntry::Dashboard(dashboard) => (dashboard.apps.len() + dashboard.visitors.len()) * ENTRY_OVERHEAD,
             EdgeEntry::Port { .. } | EdgeEntry::Split { .. } | EdgeEntry::Access { .. } => 0,
             EdgeEntry::Keys(keys) => keys.iter().map(|key| key.0.len() + 8).sum(),

@@ -9,6 +9,8 @@ pub(crate) mod edge;
 mod edge_keys;
 pub(crate) mod ports;
 pub(crate) mod problems;
+mod records;
+pub(crate) mod zone;
 
 #[cfg(test)]
 mod tests;
@@ -22,6 +24,7 @@ use edge_keys::EdgeKeyRotator;
 
 pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api, config: &Config, memory: LeaderMemory) {
     runner.add(DnsUpdater::new(api, config.dns_failover.clone(), memory));
+    runner.add(zone::ZoneKeeper(api.clone()));
     runner.add(EdgeKeyRotator {
         feed: api.cluster.feed.clone(),
         proposer: api.cluster.proposer.clone(),

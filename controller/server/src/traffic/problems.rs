@@ -11,7 +11,14 @@ use pontoon_model::{DnsTrouble, Timestamp};
 pub(crate) fn all(state: &State, now: Timestamp, by_dns: bool) -> Vec<Problem> {
     let expiring = certificates::ending_soon(state, now, by_dns);
     let expiring = expiring.iter().map(|(host, certificate)| expiring_certificate(host, certificate.ends, now));
-    expiring.chain(state.dns_trouble().map(dns_failover)).collect()
+    expiring.chain(state.dns_trouble().map(dns_failover)).chain(delegation(state)).collect()
+}
+
+fn delegation(state: &State) -> Option<Problem> {
+    let zone = state.edge().zone().filter(|zone| !zone.faults.is_empty())?;
+    let message = format!("visitors may not find the apps below {}: {}", zone.name, zone.faults.join("; "));
+    let problem = Problem::new(Warning, Kind::DelegationBroken, Problem::CLUSTER, message);
+    Some(problem.next_step("`pontoon domain base` prints the records that it needs"))
 }
 
 fn dns_failover(trouble: &DnsTrouble) -> Problem {

@@ -309,6 +309,12 @@ generate::endpoints! {
         /// Changes the base domain, and with it the default host name of every app.
         SetBaseDomain: PUT "/v1/base-domain", Admin,
             set_base_domain(), body edge::SetBaseDomain => Changed;
+        /// The base domain and the DNS records that it needs. If the balancers are its name servers, also checks the delegation.
+        ShowBaseDomain: GET "/v1/base-domain", Admin,
+            show_base_domain() => dns::BaseDomain;
+        /// Makes the balancers the name servers of the base domain, or ends that.
+        SetNameServers: PUT "/v1/base-domain/name-servers", Admin,
+            set_name_servers(), body dns::SetNameServers => Changed;
         /// Whether a host name resolves to the balancers, as seen from this controller.
         CheckDns: GET "/v1/dns/{name}", Any,
             check_dns(name: &str) => dns::DnsCheck;

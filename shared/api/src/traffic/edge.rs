@@ -31,6 +31,9 @@ pub struct DomainAdded {
     /// The app had the domain already, so nothing has changed.
     #[serde(default)]
     pub already: bool,
+    /// What its DNS needs.
+    #[serde(default)]
+    pub records: Option<Vec<super::dns::DnsRecord>>,
 }
 
 /// A domain of an app.

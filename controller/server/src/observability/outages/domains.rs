@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use pontoon_api::observability::outages::Gap;
-use pontoon_api::problems::Severity::Warning;
+use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::states::GapKind;
 use pontoon_core::State;
 use pontoon_model::{Balancer, Reach};
@@ -67,9 +68,25 @@ impl Resolved {
         };
         let lost = self.0.iter().filter(|(_, addresses)| !addresses.is_empty() && addresses.iter().all(is_lost));
         let other = state.balancers().find(|row| !failure.hits(&row.site, row.name.as_str()));
+        let zone = state.edge().zone().filter(|zone| !zone.delegation.is_empty());
+        let step = |name: &String, row: &Arc<Balancer>| match zone {
+            Some(zone) if zone.contains(name) => {
+                format!("let visitors reach ports 80 and 443 of the balancer {}", row.name)
+            }
+            Some(_) => format!("`pontoon domain check {name}` prints the records that it needs"),
+            None => format!(
+                "add a DNS record with the public address of the balancer {}, or run `pontoon domain base --name-servers on`",
+                row.name
+            ),
+        };
+        let without_servers = zone.filter(|zone| zone.delegation.iter().all(is_lost)).map(|zone| {
+            let what =
+                format!("no name server of {} is left, so neither its names nor their aliases are found", zone.name);
+            let step = "delegate it to a balancer in another site, too; `pontoon domain base` prints the records";
+            Gap { next_step: Some(step.to_owned()), ..gap(GapKind::Domain, Critical, &zone.name, what) }
+        });
         let gap_of = |name: &String| Gap {
-            next_step: other
-                .map(|row| format!("add a DNS record with the public address of the balancer {}", row.name)),
+            next_step: other.map(|row| step(name, row)),
             ..gap(
                 GapKind::Domain,
                 Warning,
@@ -77,7 +94,7 @@ impl Resolved {
                 format!("{name} leads only to balancers that would be down, unless its DNS has health checks"),
             )
         };
-        lost.map(|(name, _)| gap_of(name)).collect()
+        without_servers.into_iter().chain(lost.map(|(name, _)| gap_of(name))).collect()
     }
 
     pub(super) fn unchecked(&self, state: &State) -> Vec<String> {

@@ -90,7 +90,7 @@ fn a_name_is_judged_only_by_addresses_that_are_known() {
     let addresses = |lasts: &[u8]| lasts.iter().map(|last| [192, 0, 2, *last].into()).collect();
     let names = Resolved(names.map(|(name, lasts)| (name.to_owned(), addresses(lasts))).into());
     let (gaps, unchecked) = of_a(voters("a b c"), &["a", "b"], &names);
-    assert!(matches!(&gaps[..], [only] if only.starts_with("one leads") && only.ends_with("balancer b")), "{gaps:?}");
+    assert!(matches!(&gaps[..], [only] if only.starts_with("one leads") && only.contains("balancer b,")), "{gaps:?}");
     assert_eq!(
         unchecked,
         ["cdn leads to 192.0.2.9, which is not known as the address of a balancer", "none could not be resolved"]

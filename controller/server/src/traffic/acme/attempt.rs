@@ -65,7 +65,8 @@ async fn get(
         });
     }
     let limit = TIMEOUT + context.dns.as_ref().map_or(Duration::ZERO, |_| HOOK_ALLOWANCE);
-    let issued = timeout(limit, context.order(account, host, open)).await.unwrap_or(Err(Failure::Slow))?;
+    let is_in_zone = feed.look(|state| state.edge().zone().is_some_and(|zone| zone.answers_for(host)));
+    let issued = timeout(limit, context.order(account, host, is_in_zone, open)).await.unwrap_or(Err(Failure::Slow))?;
     let certificate = checked(feed, context, &issued)?;
     let ends = certificate.ends;
     // Applying this replaces the former certificate, ends the order and removes its challenge in one step.

@@ -176,7 +176,7 @@ fn unproven(host: &str, tried: &[(ProofMethod, Problem)], balancers: &[IpAddr]) 
         .iter()
         .map(|(method, problem)| {
             let method = match method {
-                ProofMethod::Dns01 => "of the DNS record",
+                ProofMethod::Dns01 | ProofMethod::Balancers(ChallengeKind::Dns01) => "of the DNS record",
                 ProofMethod::Balancers(ChallengeKind::Http01) => "on port 80",
                 ProofMethod::Balancers(ChallengeKind::TlsAlpn01) => "on port 443",
             };
@@ -185,7 +185,11 @@ fn unproven(host: &str, tried: &[(ProofMethod, Problem)], balancers: &[IpAddr]) 
         .collect();
     let any = |kind: &str| tried.iter().any(|(_, problem)| is(problem, kind));
     let by_dns = tried.iter().any(|(method, _)| *method == ProofMethod::Dns01);
-    let advice = if by_dns && !any("caa") {
+    let by_zone = tried.iter().any(|(method, _)| *method == ProofMethod::Balancers(ChallengeKind::Dns01));
+    let advice = if by_zone && !any("caa") {
+        "the authority did not get its answer from the balancers: open their port 53 for UDP and TCP, and see `pontoon domain base`"
+            .to_owned()
+    } else if by_dns && !any("caa") {
         format!(
             "the authority did not find the DNS record that `acme_dns_hook` added for {host}: the program must not \
              exit before all name servers of the zone have it"

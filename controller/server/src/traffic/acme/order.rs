@@ -37,8 +37,9 @@ const METHODS: [ProofMethod; 3] = [
 ];
 
 /// The methods for one host name. Authorities accept only DNS-01 for a wildcard.
-fn methods(host: &str, has_hook: bool) -> &'static [ProofMethod] {
+fn methods(host: &str, has_hook: bool, is_in_zone: bool) -> &'static [ProofMethod] {
     match (host.starts_with('*'), has_hook) {
+        _ if is_in_zone => &[ProofMethod::Balancers(ChallengeKind::Dns01)],
         (true, _) => &METHODS[..1],
         (false, true) => &METHODS,
         (false, false) => &METHODS[1..],
@@ -104,17 +105,19 @@ enum Unproven {
 
 impl OrderContext {
     /// Gets a certificate for `host`, and continues the order in `open` if there is one. After an error or a cancellation,
-    /// `open` has the order that was in progress.
+    /// `open` has the order that was in progress. `is_in_zone`: whether the balancers are its name servers.
     pub(super) async fn order(
         &self,
         account: &Account,
         host: &str,
+        is_in_zone: bool,
         open: &mut Option<OpenOrder>,
     ) -> Result<Issued, Failure> {
         let (mut tried, mut no_record) = (Vec::new(), None);
+        let methods = methods(host, self.dns.is_some(), is_in_zone);
+        open.take_if(|open| !methods.contains(&open.method));
         let continued = open.as_ref().map(|open| open.method);
-        let methods = methods(host, self.dns.is_some()).iter();
-        for &method in methods.skip_while(|method| continued.is_some_and(|continued| continued != **method)) {
+        for &method in methods.iter().skip_while(|method| continued.is_some_and(|continued| continued != **method)) {
             let result = self.order_by(method, account, host, open).await?;
             // A failed proof makes an order invalid, so each method needs a new one.
             *open = None;
@@ -315,7 +318,7 @@ impl OpenOrder {
 
 fn challenge_type(method: ProofMethod) -> ChallengeType {
     match method {
-        ProofMethod::Dns01 => ChallengeType::Dns01,
+        ProofMethod::Dns01 | ProofMethod::Balancers(ChallengeKind::Dns01) => ChallengeType::Dns01,
         ProofMethod::Balancers(ChallengeKind::Http01) => ChallengeType::Http01,
         ProofMethod::Balancers(ChallengeKind::TlsAlpn01) => ChallengeType::TlsAlpn01,
     }

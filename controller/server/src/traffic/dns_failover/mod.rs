@@ -18,6 +18,7 @@ use pontoon_kit::{Backoff, network, program};
 use pontoon_model::{Balancer, DnsTrouble, Reach};
 use tokio::time::{Instant, sleep};
 
+use super::records;
 use crate::config::DnsFailover;
 use crate::leader::{LeaderMemory, LeaderTask, Term};
 use crate::machines::network::Graph;
@@ -164,17 +165,10 @@ fn addresses_of(config: &DnsFailover, state: &State, balancer: &Balancer, is_dia
     }
 }
 
-/// `sources` are the addresses of the machine, and those at which controllers see it: behind NAT, that of the router.
 fn select(config: &DnsFailover, listen: IpAddr, sources: impl Iterator<Item = IpAddr>) -> BTreeSet<IpAddr> {
-    let is_allowed = |ip: &IpAddr| match config.networks.is_empty() {
-        true => network::is_public(*ip),
-        false => config.networks.iter().any(|network| network.contains(*ip)),
+    let is_allowed = |ip: IpAddr| match config.networks.is_empty() {
+        true => network::is_public(ip),
+        false => config.networks.iter().any(|network| network.contains(ip)),
     };
-    let listen = listen.to_canonical();
-    if !listen.is_unspecified() && is_allowed(&listen) {
-        return [listen].into();
-    }
-    // `[::]` also takes IPv4.
-    let listens_to = |ip: &IpAddr| ip.is_ipv4() == listen.is_ipv4() || listen.is_ipv6() && listen.is_unspecified();
-    sources.map(|ip| ip.to_canonical()).filter(listens_to).filter(is_allowed).collect()
+    records::reachable_at(listen, sources, &is_allowed)
 }
