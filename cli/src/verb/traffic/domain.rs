@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use pontoon_api::query::{AppQuery, DomainQuery};
-use pontoon_api::traffic::edge::{AddDomain, Domain, SetBaseDomain};
+use pontoon_api::traffic::edge::{AddDomain, Domain};
 use pontoon_api::{Balancer, call};
 
-use super::access;
-use crate::args::{AppArg, Format, parse_base_domain};
+use super::{access, base_domain};
+use crate::args::{AppArg, Format};
 use crate::error::Usage;
 use crate::output::{self, age, table};
 use crate::session::{Session, app_of};
@@ -27,12 +27,8 @@ pub enum Verb {
         /// Domain to check, e.g. shop.example.org
         domain: String,
     },
-    /// Change the base domain; every app moves to APP.DOMAIN at once
-    Base {
-        /// The new base domain, e.g. apps.example.org
-        #[arg(value_parser = parse_base_domain)]
-        domain: String,
-    },
+    /// Show the base domain and its DNS records, change it, or make the balancers its name servers
+    Base(base_domain::BaseArgs),
     /// Redirect example.org to www.example.org or vice versa; the app needs both domains
     Www(access::WwwArgs),
     /// List the domains of all apps, or of one
@@ -66,13 +62,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             output::print(session.format, &check, |check| check.text.clone())?;
             if check.leads_here { Ok(()) } else { bail!("the DNS records do not point to a known balancer") }
         }
-        Verb::Base { domain } => {
-            let request = SetBaseDomain { base_domain: domain.clone() };
-            let changed = session.client.send(call::set_base_domain(&request)).await?;
-            output::print(session.format, &changed, |_| format!("apps are now served at APP.{domain}"))?;
-            note_records(session, &format!("*.{domain}")).await;
-            Ok(())
-        }
+        Verb::Base(args) => base_domain::run(session, args).await,
         Verb::Www(args) => access::www(session, args).await,
         Verb::List { app } => {
             let domains = session.client.send(call::list_domains(&AppQuery { app: app.app.clone() })).await?;
@@ -89,11 +79,18 @@ async fn add(session: &Session, args: &DomainArgs) -> anyhow::Result<()> {
         true => format!("{app} already has the domain {domain}; nothing changed"),
         false => format!("{app} is now served at {domain}"),
     })?;
-    note_records(session, domain.host()).await;
+    match &added.records {
+        Some(records) if session.format == Format::Table && !records.is_empty() => {
+            output::note(&format!("create these DNS records:\n\n{}", base_domain::records(records)));
+        }
+        Some(_) => {}
+        None => note_records(session, domain.host()).await,
+    }
     Ok(())
 }
 
-async fn note_records(session: &Session, host: &str) {
+/// For released controllers, which do not name the records.
+pub(super) async fn note_records(session: &Session, host: &str) {
     if session.format == Format::Table {
         // A token for one app may not list the balancers; the records are then described in general.
         let balancers = session.client.send(call::list_balancers()).await.unwrap_or_default();

@@ -2,6 +2,7 @@
 
 mod access;
 mod acme;
+mod base_domain;
 mod cert;
 mod domain;
 mod http;

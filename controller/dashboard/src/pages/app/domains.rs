@@ -35,7 +35,7 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
     };
     let field = Field::text("domain", "Domain")
         .example("www.example.org")
-        .hint("Point its DNS record at the balancers.")
+        .hint("You are then shown the DNS records that it needs.")
         .required();
     let add = Form::new(Endpoint::AddDomain, Tab::Domains.of(&app), "Add the domain").fields([field]);
     let about = format!("Its default name is {}.", or_dash(row.domains.first()));
@@ -140,7 +140,10 @@ fn port_card(app: &App, ports: &[Port]) -> Markup {
 
 async fn add(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
     let added = form.send(call::add_domain(&app, &AddDomain { domain: form.get("domain")? })).await?;
-    done(Tab::Domains.of(&app), if added.already { "The app has this domain already" } else { "Added the domain" })
+    let what = if added.already { "The app has this domain already" } else { "Added the domain" };
+    let records =
+        String::from_iter(added.records.iter().flatten().map(|record| format!(". It needs the DNS record `{record}`")));
+    done(Tab::Domains.of(&app), format!("{what}{records}"))
 }
 
 async fn remove(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {

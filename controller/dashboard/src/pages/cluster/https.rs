@@ -33,7 +33,7 @@ async fn show(api: Api) -> Answer<Markup> {
     let base = Form::new(Endpoint::SetBaseDomain, "/https/base-domain", "Change").subject("the base domain");
     let base = base.fields([Field::text("domain", "Base domain")
         .example("apps.example.org")
-        .hint("First point `*.DOMAIN` at the balancers.")
+        .hint("The next page has the DNS records that it needs.")
         .required()
         .wide()]);
     let base =
@@ -44,12 +44,12 @@ async fn show(api: Api) -> Answer<Markup> {
     });
     let wildcard = format!("*.{}", status.base_domain);
     let no_https = certificates.iter().all(|one| !one.names.contains(&wildcard)).then(|| {
-        format!("These names get no automatic certificates. For HTTPS, add a domain to the app, or upload a certificate for `{wildcard}`.")
+        format!("These names have no certificate yet. For HTTPS, make the balancers their name servers under DNS records, or upload a certificate for `{wildcard}`.")
     });
     let has_failed = acme.error.is_some() || acme.names.iter().any(|name| name.certificate.error.is_some());
     Ok(Page::of(Section::Https).show(html! {
         div.columns {
-            (card("Base domain").action(base).show(html! { p { "Apps are reached at " code { "APP." (status.base_domain) } "." } (notices(Tone::Neutral, no_https)) }))
+            (card("Base domain").action(ui::offer(Endpoint::ShowBaseDomain, super::dns::PAGE, "DNS records")).action(base).show(html! { p { "Apps are reached at " code { "APP." (status.base_domain) } "." } (notices(Tone::Neutral, no_https)) }))
             (address_card(dashboard.as_ref(), &status.base_domain))
         }
         (acme_card(&acme))
@@ -135,7 +135,7 @@ async fn set_base_domain(form: Submitted) -> Answer<Done> {
         base_domain: form.get::<pontoon_model::Domain>("domain")?.to_string(),
     }))
     .await?;
-    done(PAGE, "Changed the base domain")
+    done(super::dns::PAGE, "Changed the base domain")
 }
 
 async fn set_acme(form: Submitted) -> Answer<Done> {

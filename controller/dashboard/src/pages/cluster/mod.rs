@@ -2,6 +2,7 @@
 
 mod alerts;
 mod backups;
+mod dns;
 pub(crate) mod drill;
 mod host;
 mod https;
@@ -16,6 +17,7 @@ pub(super) fn routes() -> Routes {
     [
         alerts::routes(),
         backups::routes(),
+        dns::routes(),
         host::routes(),
         https::routes(),
         log_drains::routes(),

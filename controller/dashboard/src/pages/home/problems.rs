@@ -43,6 +43,7 @@ fn remedy(problem: &Problem) -> Markup {
         HostSuspect | HostLost | HostDockerDown | HostFirewallFlushed | HostDiskLow | HostPortsOpen | HostCloned => {
             ui::offer(Endpoint::ListHosts, format!("/hosts/{}", problem.subject), "Open the host")
         }
+        DelegationBroken => ui::offer(Endpoint::ShowBaseDomain, "/https/dns", "Check the DNS"),
         BalancerDisconnected | DnsFailoverFailing => {
             ui::offer(Endpoint::ListBalancers, "/hosts#balancers", "Open the balancers")
         }
