@@ -487,6 +487,7 @@ fn commands() -> Vec<Command> {
         .into(),
         ServeZone { is_on: true }.into(),
         NoteZone { zone: zone() }.into(),
+        SetVolumeReplica { app: name("shop"), replica: Some(Failover::Auto) }.into(),
     ]
 }
 

@@ -432,3 +432,22 @@ fn two_hosts_never_run_the_app_at_once() {
     assert!(failovers.sum::<u32>() >= 12);
     assert!((0..12).any(|seed| simulate(seed, Replica::LEASE / 2).is_none()), "the control: half a lease is too short");
 }
+
+#[test]
+fn a_replica_that_a_person_has_asked_for_outlives_deploys() {
+    let (mut world, notes) = (world(&["a/east"]), app());
+    let set = |replica| SetVolumeReplica { app: app(), replica };
+    world.build_with_volume(&notes).unwrap();
+    world.converge();
+    refused(world.apply(set(Some(Failover::Manual))), RejectedKind::Conflict, "second site");
+    assert_eq!(world.state.app(&notes).unwrap().replica, None);
+    world.host("b", "west", MemoryBytes::mib(4096));
+    for replica in [Some(Failover::Manual), None] {
+        world.apply(set(replica)).unwrap();
+        world.converge();
+        assert_eq!(world.state.live_release(&notes).unwrap().settings.replica, replica);
+        world.build_with_volume(&notes).unwrap();
+        world.converge();
+        assert_eq!(world.state.live_release(&notes).unwrap().settings.replica, replica);
+    }
+}

@@ -152,6 +152,7 @@ impl State {
                 self.within_quota_of(&command.app, |state| state.set_replicated(command))
             }
             Command::ForcePrimary(command) => self.force_primary(command),
+            Command::SetVolumeReplica(command) => self.as_a_whole(|state| state.set_volume_replica(command)),
             Command::ReportMembers(command) => self.report_members(command),
             Command::DeployProject(command) => self.as_a_whole(|state| state.deploy_project(command)),
             Command::CancelProjectDeploy(command) => self.cancel_project_deploy(command),

@@ -312,7 +312,8 @@ impl State {
         }
     }
 
-    pub(super) fn make_release(&mut self, mut app: App, mut release: Release) -> Reply {
+    pub(crate) fn make_release(&mut self, mut app: App, mut release: Release) -> Reply {
+        crate::data::volume_replica::setting::inherit(&app, &mut release);
         app.releases_made += 1;
         release.number = ReleaseNumber(app.releases_made);
         release.settings.user.clone_from(&self.actor);

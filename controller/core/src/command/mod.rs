@@ -218,6 +218,7 @@ commands! {
     SetMaintenance,
     ServeZone,
     NoteZone,
+    SetVolumeReplica,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

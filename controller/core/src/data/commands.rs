@@ -222,6 +222,14 @@ impl SetReplicated {
     }
 }
 
+/// Gives the volumes of an app a replica whatever its source says, or takes it away until its source asks again. Makes a release.
+#[wire(kind = 291, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetVolumeReplica {
+    pub app: AppName,
+    pub replica: Option<pontoon_model::Failover>,
+}
+
 /// Gives up the members that cannot be reached, and goes on with the data of `member`. Commits may be lost.
 #[wire(kind = 232, level = 5)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

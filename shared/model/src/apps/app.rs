@@ -54,6 +54,9 @@ pub struct App {
     /// Neither it nor its data can be deleted.
     #[since(6)]
     pub is_protected: bool,
+    /// Gives its volumes a replica in releases whose source asks for none.
+    #[since(6)]
+    pub replica: Option<crate::Failover>,
     /// Stands in for a field of a later Pontoon version; exists only in test builds.
     #[cfg(feature = "next-level")]
     #[since(7)]
@@ -81,6 +84,7 @@ impl App {
             authors: Authors::default(),
             uploads: Vec::new(),
             is_protected: false,
+            replica: None,
             #[cfg(feature = "next-level")]
             note: String::new(),
         }

@@ -119,6 +119,8 @@ pub enum ReleaseReason {
         /// The release that was copied.
         to: ReleaseNumber,
     },
+    /// Its volumes got or lost their replica. Only from level 6 on.
+    Replica,
 }
 
 impl fmt::Display for ReleaseReason {
@@ -127,6 +129,7 @@ impl fmt::Display for ReleaseReason {
             Self::Deploy { build } => write!(f, "deploy (build {build})"),
             Self::Env { keys } => write!(f, "env: {}", keys.join(", ")),
             Self::Rollback { to } => write!(f, "rollback to {to}"),
+            Self::Replica => f.write_str("replica of its volumes"),
         }
     }
 }

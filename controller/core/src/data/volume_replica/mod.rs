@@ -1,6 +1,7 @@
 //! Decisions about the replicas of volumes: where they are, who gets a lease, and when an app fails over (docs/decisions/0040).
 
 mod apply;
+pub mod setting;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

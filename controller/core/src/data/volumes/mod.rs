@@ -278,7 +278,7 @@ pub(crate) fn loader_size(state: &State, app: &AppName) -> Size {
     state.app(app).zip(process).map(|(app, process)| app.scale_of(process).size).unwrap_or_default()
 }
 
-pub(crate) fn total_memory(state: &State, owner: &AppName) -> MemoryBytes {
+pub fn total_memory(state: &State, owner: &AppName) -> MemoryBytes {
     state.apps_of_owner(owner).into_iter().map(|app| memory_of(state, app)).sum()
 }
 
