@@ -65,8 +65,11 @@ pub struct SetReplicas {
     pub failover: Option<pontoon_model::Failover>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicasSet {
+    /// Restarts an app that is no service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deployment: Option<pontoon_model::DeploymentId>,
     /// Updates a service whose scripts are too old for replicas, or whose volumes get or lose their replica.
     pub build: Option<BuildId>,
     /// The operation that it has started.

@@ -441,7 +441,7 @@ generate::endpoints! {
         /// direction.
         ConnectToService: GET "/v1/apps/{app}/service-connection", OwnApp,
             connect_to_service(app: &AppName) => WebSocket;
-        /// Gives a PostgreSQL service three members, another service a replica of its volumes, or makes it a single server again. `replication` in the list of services shows
+        /// Gives a PostgreSQL service its members, another service or an app a replica of its volumes, or makes it a single server again. `replication` in the list of services shows
         /// the progress.
         SetReplicas: PUT "/v1/apps/{app}/replicas", OwnApp,
             set_replicas(app: &AppName), body replication::SetReplicas => replication::ReplicasSet;

@@ -1,10 +1,14 @@
 //! What would happen if a site or a host failed now.
 
+use std::fmt;
+
 use pontoon_model::OperationId;
-use pontoon_model::{HostName, SiteName};
+use pontoon_model::{AppName, HostName, MemoryBytes, SiteName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::apps::SetScale;
+use crate::data::replication::SetReplicas;
 use crate::problems::Severity;
 use crate::states::GapKind;
 
@@ -53,4 +57,45 @@ pub struct Gap {
     pub next_step: Option<String>,
     /// The writes after this time would be lost, in Unix milliseconds; 0 if all would.
     pub loses_writes_since: Option<u64>,
+    /// Set if `pontoon protect` can close it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<Remedy>,
+}
+
+impl Gap {
+    /// Whether it concerns all apps, or host names.
+    pub fn is_of_cluster(&self) -> bool {
+        !matches!(self.kind, GapKind::Servos | GapKind::Data)
+    }
+}
+
+/// One change that closes a gap.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Remedy {
+    pub app: AppName,
+    /// What it gets, such as "a second servo".
+    pub what: String,
+    /// What that takes on another host.
+    pub memory: MemoryBytes,
+    /// `None` if its data has not been measured yet.
+    pub disk: Option<MemoryBytes>,
+    pub change: RemedyChange,
+}
+
+/// The body of the request that makes the change.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RemedyChange {
+    Scale(SetScale),
+    Replicas(SetReplicas),
+}
+
+impl fmt::Display for Remedy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { app, what, memory, .. } = self;
+        let disk = self.disk.map_or("as much disk space as its data".to_owned(), |disk| {
+            format!("{} MB of disk space", disk.0.div_ceil(1_000_000).max(1))
+        });
+        write!(f, "{app} gets {what}. That takes {memory} of memory, and {disk}")
+    }
 }

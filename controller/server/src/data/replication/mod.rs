@@ -49,6 +49,15 @@ impl Replicas {
         Err(ApiError::invalid(refusal))
     }
 
+    /// For an app that is no service.
+    fn of_app(wanted: &SetReplicas) -> ApiResult<Option<Failover>> {
+        match *wanted {
+            SetReplicas { replicas: 1, strict: false, failover: None } => Ok(None),
+            SetReplicas { replicas: 2, strict: false, failover } => Ok(Some(failover.unwrap_or_default())),
+            _ => Err(ApiError::invalid("the volumes of an app have 1 or 2 replicas, and --failover only with 2")),
+        }
+    }
+
     pub(super) fn layout(self) -> Option<Layout> {
         if let Self::Members(layout) = self { Some(layout) } else { None }
     }
@@ -68,8 +77,11 @@ pub(crate) async fn set_replicas(
 ) -> ApiResult<Applied<ReplicasSet>> {
     find_app(&state, &app)?;
     let service = state.live_release(&app).and_then(|release| release.settings.service.as_ref());
-    let service =
-        service.ok_or_else(|| ApiError::conflict(format!("{app} is not a running service; see `pontoon db list`")))?;
+    let Some(service) = service else {
+        let set = command::SetVolumeReplica { app, replica: Replicas::of_app(&body)? };
+        let Applied { index, body: Changed { deployment, .. } } = api.cluster.change(key, set).await?;
+        return Ok(Applied { index, body: ReplicasSet { deployment, ..ReplicasSet::default() } });
+    };
     let replicas = Replicas::of(&service.kind, &body)?;
     let set = command::SetReplicated::new(app.clone(), replicas.layout());
     let replicated = set.replicated;
@@ -80,12 +92,12 @@ pub(crate) async fn set_replicas(
         vec![set.into()]
     } else {
         let (_, index) = api.cluster.propose(key, set).await?;
-        return Ok(Applied { index, body: ReplicasSet { build: None, operation: None } });
+        return Ok(Applied { index, body: ReplicasSet::default() });
     };
     let update = Update { service: &app, how: &UpdateService::default(), replica: replicas.of_volumes(), first };
     let Applied { index, body: operation } = update::start(&Builder::of(&api), &caller, key, update).await?;
     let build = operation.begun.first().and_then(|begun| begun.build);
-    Ok(Applied { index, body: ReplicasSet { build, operation: Some(operation.id) } })
+    Ok(Applied { index, body: ReplicasSet { build, operation: Some(operation.id), deployment: None } })
 }
 
 pub(crate) async fn force(

@@ -9,7 +9,7 @@ use crate::rest::Api;
 use crate::sessions::usage::volume_size;
 
 /// The volumes of all apps.
-pub(super) async fn all(api: &Api, state: &State) -> Vec<Volume> {
+pub(crate) async fn all(api: &Api, state: &State) -> Vec<Volume> {
     if state.volumes().next().is_none() {
         return Vec::new();
     }

@@ -132,7 +132,7 @@ fn protection(state: &State, app: &AppName, failure: &Failure<'_>) -> String {
             format!("see `pontoon volume show --app {app}`")
         }
         Some(service) if service.kind == ServiceSettings::POSTGRES => {
-            format!("replicate it: `pontoon db replicas {app} 3`")
+            format!("replicate it: `pontoon db replicas {app} 2`")
         }
         Some(_) => format!("replicate it: `pontoon db replicas {app} 2 --failover auto`"),
         None if group.is_some() => "add `x-pontoon: { replicas: 2, failover: auto }` to its compose file".into(),

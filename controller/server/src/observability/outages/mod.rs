@@ -2,6 +2,7 @@
 
 pub(crate) mod apps;
 mod domains;
+mod remedies;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +24,7 @@ use pontoon_model::{HostName, HostState, SiteName, Timestamp};
 
 use super::problems::MachineReports;
 use super::status;
+use crate::data::volumes::describe;
 use crate::machines::problems::controllers::{can_store, is_voter};
 use crate::machines::problems::network;
 use crate::rest::Api;
@@ -41,7 +43,9 @@ pub(crate) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) 
 
 /// Gathers what the state lacks. The result runs the planner many times, and so belongs on a blocking thread.
 pub(crate) async fn examiner(api: Api, state: Arc<State>) -> impl FnOnce() -> Outages + Send {
-    let (reports, names) = tokio::join!(status::gather_machines(&api, &state), domains::resolve(&state));
+    let (reports, volumes, names) =
+        tokio::join!(status::gather_machines(&api, &state), describe::all(&api, &state), domains::resolve(&state));
+    let reports = MachineReports { volumes, ..reports };
     move || {
         let (feed, mut all) = (&api.cluster.feed, examine(&state, &reports, &names, api.cluster.feed.now()));
         for outage in &mut all.outages {
@@ -125,7 +129,15 @@ fn gaps(state: &State, reports: &MachineReports, names: &Resolved, failure: &Fai
         _ => gaps.extend(names.gaps(state, failure)),
     }
     let effects = outage::effects(state, &outage, now);
-    gaps.extend(effects.iter().map(|(app, effect)| apps::gap_of(state, app, effect, outage.has_quorum, failure, now)));
+    gaps.extend(effects.iter().map(|(app, effect)| {
+        let gap = apps::gap_of(state, app, effect, outage.has_quorum, failure, now);
+        let Some(remedy) = remedies::of(state, app, effect, &reports.volumes) else { return gap };
+        Gap {
+            next_step: Some(format!("`pontoon protect {app}` gives it {}", remedy.what)),
+            remedy: Some(remedy),
+            ..gap
+        }
+    }));
     gaps.sort_by_key(|gap| Reverse(gap.severity));
     gaps
 }
@@ -142,7 +154,15 @@ fn advise_single_server(state: &State, gaps: &mut [Gap]) {
 }
 
 fn gap(kind: GapKind, severity: Severity, subject: impl ToString, message: String) -> Gap {
-    Gap { kind, subject: subject.to_string(), severity, message, next_step: None, loses_writes_since: None }
+    Gap {
+        kind,
+        subject: subject.to_string(),
+        severity,
+        message,
+        next_step: None,
+        loses_writes_since: None,
+        remedy: None,
+    }
 }
 
 fn join(what: &str, role: &str, failure: &Failure<'_>) -> String {

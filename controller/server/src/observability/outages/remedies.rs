@@ -1,0 +1,51 @@
+//! The changes that `pontoon protect` and the dashboard offer beside a gap, and what they cost.
+
+use pontoon_api::SetScale;
+use pontoon_api::data::replication::SetReplicas;
+use pontoon_api::data::volumes::Volume;
+use pontoon_api::observability::outages::{Remedy, RemedyChange};
+use pontoon_core::State;
+use pontoon_core::data::{postgres_replication, volume_replica, volumes};
+use pontoon_core::what_if::outage::Effect;
+use pontoon_model::{AppName, Failover, Layout, MemoryBytes, ProcessName, ServiceSettings};
+
+/// `None` if there is none, or it would be refused. `measured` has the sizes of volumes.
+pub(super) fn of(state: &State, app: &AppName, effect: &Effect, measured: &[Volume]) -> Option<Remedy> {
+    volume_replica::check_sites(state, app).ok()?;
+    let data =
+        measured.iter().filter(|volume| volume.app == *app).map(|volume| volume.used).sum::<Option<MemoryBytes>>();
+    let (what, memory, disk, change) = match effect {
+        Effect::Restarts { process } | Effect::Stops { process, .. } if *process == ProcessName::web() => {
+            let (row, release) = (state.app(app)?, state.live_release(app)?);
+            let scale = row.scale_of(process);
+            (scale.count.total() == 1 && state.group_of(app).is_none() && state.autoscale_of(app).is_none())
+                .then_some(())?;
+            let change = RemedyChange::Scale(SetScale { count: Some(scale.count.anywhere + 1), ..SetScale::default() });
+            let bundle = release.blobs_for(None).map(|blob| blob.size).sum();
+            ("a second servo", scale.size.memory, Some(bundle), change)
+        }
+        Effect::LosesVolumes { .. } => {
+            let (what, failover) = copy_for(state, app)?;
+            let change = RemedyChange::Replicas(SetReplicas { replicas: 2, strict: false, failover });
+            // A replica runs nothing until it takes over.
+            let memory = if failover.is_some() { MemoryBytes(0) } else { volumes::total_memory(state, app) };
+            (what, memory, data, change)
+        }
+        _ => return None,
+    };
+    Some(Remedy { app: app.clone(), what: what.to_owned(), memory, disk, change })
+}
+
+/// With the failover of a replica; PostgreSQL's members need none.
+fn copy_for(state: &State, app: &AppName) -> Option<(&'static str, Option<Failover>)> {
+    const REPLICA: &str = "a replica of its volumes, which takes over by itself and may lack the last minute of writes";
+    let has_copy = state.replication_of(app).is_some() || state.standby_of(app).is_some();
+    (!has_copy && volume_replica::wanted(state, app) != Some(Failover::Auto)).then_some(())?;
+    let row = state.volumes_of(app)?;
+    if state.service(app).is_some_and(|service| service.kind == ServiceSettings::POSTGRES) {
+        postgres_replication::check_room(state, app, &row.host, volumes::total_memory(state, app), Layout::Two).ok()?;
+        return Some(("a standby, which takes over by itself and loses no commit", None));
+    }
+    volume_replica::setting::changeable_release(state, app, Some(Failover::Auto)).ok()?;
+    volume_replica::new_host(state, row).ok().map(|_| (REPLICA, Some(Failover::Auto)))
+}
