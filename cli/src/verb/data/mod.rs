@@ -6,7 +6,7 @@ mod download;
 mod link;
 #[cfg(feature = "server")]
 mod restore;
-mod service;
+pub(crate) mod service;
 mod trash;
 mod volume;
 

@@ -4,7 +4,7 @@ mod create;
 mod moment;
 mod password;
 mod proxy;
-mod replicas;
+pub(crate) mod replicas;
 mod restore;
 mod transfer;
 mod update;

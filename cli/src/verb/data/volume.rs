@@ -8,6 +8,7 @@ pub(super) mod task;
 use anyhow::{Context, bail};
 use clap::Subcommand;
 use pontoon_api::call;
+use pontoon_api::data::replication::SetReplicas;
 use pontoon_api::data::volumes::{AppData, Prune, Repository, Volume};
 use pontoon_model::{AppName, HostName, Leftover, Timestamp, VolumeAction, VolumeSnapshot};
 
@@ -42,6 +43,16 @@ pub enum Verb {
     Import(files::ImportArgs),
     /// Print where the snapshots of an app are, and the passwords with which restic opens them
     Repositories(AppArg),
+    /// Give the volumes of an app a replica in another site, or remove it; the app restarts
+    Replicas {
+        /// 2 for a replica, which stays through later deploys; or 1
+        replicas: u32,
+        /// With 2 replicas: auto, or manual by `pontoon volume failover` [default: manual]
+        #[arg(long, value_name = "MODE")]
+        failover: Option<pontoon_model::Failover>,
+        #[command(flatten)]
+        app: AppArg,
+    },
     /// Continue on the replica of the volumes; without loss if their host is up
     Failover(replica::FailoverArgs),
     /// Copy the volumes of an app to another host, and restart it there
@@ -97,6 +108,11 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Files(args) => files::list(session, args).await?,
         Verb::Export(args) => files::export(session, args).await?,
         Verb::Import(args) => files::import(session, args).await?,
+        Verb::Replicas { replicas, failover, app } => {
+            let (app, wanted) = (app_of(&app)?, SetReplicas { replicas, strict: false, failover });
+            let done = super::service::replicas::change(session, &app, &wanted).await?;
+            output::print(session.format, &session.client.send(call::show_data(&app)).await?, |_| done)?;
+        }
         Verb::Failover(args) => replica::fail_over(session, args).await?,
         Verb::Repositories(app) => {
             let row = |Repository { location, password }: &Repository| {

@@ -2,7 +2,7 @@
 
 mod autoscale;
 mod pool;
-mod scale;
+pub(crate) mod scale;
 
 use clap::Subcommand;
 

@@ -143,7 +143,7 @@ fn changes(args: &ScaleArgs) -> Result<Vec<SetScale>, Usage> {
     Ok(args.counts.iter().map(one).collect())
 }
 
-async fn until_scaled(client: &Client, app: &AppName, processes: &[ProcessName]) -> anyhow::Result<String> {
+pub(crate) async fn until_scaled(client: &Client, app: &AppName, processes: &[ProcessName]) -> anyhow::Result<String> {
     let progress = Progress::start();
     let started = Instant::now();
     loop {

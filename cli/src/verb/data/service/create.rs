@@ -9,7 +9,7 @@ use pontoon_api::data::services::{AttachTo, CreateService, Kind};
 use pontoon_api::manifest::Manifest;
 use pontoon_api::operations::{Operation, OperationStep};
 use pontoon_api::{Changed, call};
-use pontoon_model::{AppName, Failover, HostName, MemoryBytes};
+use pontoon_model::{AppName, Failover, HostName, MemoryBytes, ServiceSettings};
 
 use super::{AttachArgs, NameArg, find, replicas};
 use crate::error::Usage;
@@ -95,6 +95,14 @@ pub(super) async fn run(session: &Session, args: CreateArgs) -> anyhow::Result<(
         (Some(kind), known.variable.to_owned(), None)
     };
     let variable = how.variable.unwrap_or(variable);
+    let is_postgres =
+        kind.as_deref().and_then(|kind| Kind::named(kind).ok()).map(|kind| kind.name == ServiceSettings::POSTGRES);
+    let (replicas, failover) = match is_postgres.filter(|_| replicas.is_none() && failover.is_none() && !strict) {
+        Some(is_postgres) if replicas::offer(session, &name, is_postgres).await? => {
+            (Some(2), (!is_postgres).then_some(Failover::Auto))
+        }
+        _ => (replicas, failover),
+    };
     let service = CreateService {
         project,
         kind,

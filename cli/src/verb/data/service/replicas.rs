@@ -1,5 +1,7 @@
 //! `pontoon db replicas`, `pontoon db failover --force`, and the members in `pontoon db show`.
 
+use std::collections::BTreeSet;
+use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
@@ -13,7 +15,7 @@ use pontoon_model::{AppName, Failover, Link};
 
 use super::{AttachArgs, NameArg, find, link};
 use crate::args::WaitArg;
-use crate::confirm::YesArg;
+use crate::confirm::{self, YesArg};
 use crate::output::{self, or_none, table};
 use crate::progress::{self, Progress};
 use crate::session::Session;
@@ -46,27 +48,52 @@ pub(super) async fn set(
     session: &Session,
     ReplicasArgs { service: NameArg { name }, replicas, strict, failover }: ReplicasArgs,
 ) -> anyhow::Result<()> {
+    let done = change(session, &name, &SetReplicas { replicas, strict, failover }).await?;
+    Ok(output::print(session.format, &find(session, &name).await?, |_| done)?)
+}
+
+/// For a service, or an app with volumes. Returns when it has those replicas, and says where.
+pub(crate) async fn change(session: &Session, name: &AppName, wanted: &SetReplicas) -> anyhow::Result<String> {
     let client = &session.client;
-    let set = client.send(call::set_replicas(&name, &SetReplicas { replicas, strict, failover })).await?;
-    let has_members = find(session, &name).await?.replication.is_some();
-    if let Some(id) = set.build {
-        let build = wait::appeared(async || client.send(call::show_build(&name, id)).await).await?;
-        let failed =
-            || if has_members { stays_single(&name) } else { format!("{name} keeps the replicas that it had") };
-        let updating = async { deploy::until_live(client, &name, build).await.with_context(failed) };
-        wait::unless_interrupted(updating, &continues(&name)).await?;
+    let set = client.send(call::set_replicas(name, wanted)).await?;
+    let service = client.send(call::list_services()).await?.into_iter().find(|service| service.name == *name);
+    let has_members = service.as_ref().is_some_and(|service| service.replication.is_some());
+    let failed = || if has_members { stays_single(name) } else { format!("{name} keeps the replicas that it had") };
+    let updating = async {
+        if let Some(id) = set.build {
+            let build = wait::appeared(async || client.send(call::show_build(name, id)).await).await?;
+            deploy::until_live(client, name, build).await?;
+        } else if let Some(id) = set.deployment {
+            wait::deployment(client, name, id, &Progress::start()).await?;
+        }
+        anyhow::Ok(())
+    };
+    wait::unless_interrupted(async { updating.await.with_context(failed) }, &continues(name)).await?;
+    Ok(match wanted.replicas {
+        1 if service.is_none() => format!("the volumes of {name} have no replica"),
+        1 => format!("{name} is a single server on {}", or_none(until_single(session, name).await?.host)),
+        _ if has_members => summary(&until_replicated(session, name).await?).unwrap_or_default(),
+        _ => replica::summary(&replica::until_synced(session, name).await?).unwrap_or_default(),
+    })
+}
+
+/// Asks on a terminal whether a new database of a cluster with three sites is to have a second copy. Otherwise only says so.
+pub(super) async fn offer(session: &Session, name: &AppName, is_postgres: bool) -> anyhow::Result<bool> {
+    // A member of a project may not list them.
+    let hosts = session.client.send(call::list_hosts()).await.unwrap_or_default();
+    if BTreeSet::from_iter(hosts.iter().map(|host| &host.site)).len() < 3 {
+        return Ok(false);
     }
-    if replicas == 1 {
-        let service = until_single(session, &name).await?;
-        let done = format!("{name} is a single server on {}", or_none(service.host.as_ref()));
-        return Ok(output::print(session.format, &service, |_| done)?);
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        output::note(&format!(
+            "note: {name} does not survive the loss of its site; `pontoon protect {name}` changes that"
+        ));
+        return Ok(false);
     }
-    if !has_members {
-        let done = replica::summary(&replica::until_synced(session, &name).await?);
-        return Ok(output::print(session.format, &find(session, &name).await?, |_| done.unwrap_or_default())?);
-    }
-    let service = until_replicated(session, &name).await?;
-    Ok(output::print(session.format, &service, |service| summary(service).unwrap_or_default())?)
+    confirm::agrees(&match is_postgres {
+        true => format!("Give {name} a standby in a second site? That takes its memory and disk space again."),
+        false => format!("Give {name} a replica in a second site? That takes its disk space again."),
+    })
 }
 
 fn continues(name: &AppName) -> String {

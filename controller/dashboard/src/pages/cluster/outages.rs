@@ -1,6 +1,8 @@
 //! What a failure of a site or host would do, and who reaches whom.
 
-use pontoon_api::observability::outages::{Gap, Outage};
+use pontoon_api::SetScale;
+use pontoon_api::data::replication::SetReplicas;
+use pontoon_api::observability::outages::{Gap, Outage, RemedyChange};
 use pontoon_api::states::GapKind;
 use pontoon_model::{HostName, SiteName};
 
@@ -9,7 +11,7 @@ use crate::pages::app::overview::servo_list;
 use crate::pages::prelude::*;
 
 pub(super) fn routes() -> Routes {
-    vec![("/sites/{site}", get(site)), ("/network", get(network))]
+    vec![("/sites/{site}", get(site)), ("/network", get(network)), ("/apps/{app}/protect", post(protect))]
 }
 
 pub(crate) const SURVIVES: &str = "only requests in flight are lost.";
@@ -53,6 +55,18 @@ pub(super) fn draw(outage: &Outage) -> Markup {
 }
 
 fn remedy(gap: &Gap) -> Markup {
+    if let Some(remedy) = &gap.remedy {
+        let form =
+            |endpoint| Form::new(endpoint, format!("/apps/{}/protect", remedy.app), "Protect").subject(&remedy.app);
+        return match &remedy.change {
+            RemedyChange::Scale(scale) => {
+                form(Endpoint::SetScale).hidden("servos", scale.count.unwrap_or_default()).dialog(format!("{remedy}."))
+            }
+            RemedyChange::Replicas(wanted) => form(Endpoint::SetReplicas)
+                .hidden("failover", if wanted.failover.is_some() { "auto" } else { "" })
+                .dialog(format!("{remedy}. It restarts once.")),
+        };
+    }
     match (&gap.kind, gap.subject.parse()) {
         (GapKind::Data, Ok(app)) => ui::offer(Endpoint::SetReplicas, Tab::Data.of(&app), "Open its data"),
         (GapKind::Servos, Ok(app)) => ui::offer(Endpoint::SetScale, Tab::Scaling.of(&app), "Open its scaling"),
@@ -61,6 +75,19 @@ fn remedy(gap: &Gap) -> Markup {
         }
         _ => html! {},
     }
+}
+
+async fn protect(form: Submitted, Path(app): Path<AppName>) -> Answer<Done> {
+    if let Some(count) = form.number("servos")? {
+        form.send(call::set_scale(&app, &SetScale { count: Some(count), ..SetScale::default() })).await?;
+        return done(Tab::Scaling.of(&app), "The second servo is starting");
+    }
+    form.send(call::set_replicas(
+        &app,
+        &SetReplicas { replicas: 2, strict: false, failover: form.choice("failover")? },
+    ))
+    .await?;
+    done(Tab::Data.of(&app), "The copy has begun")
 }
 
 async fn site(api: Api, Path(site): Path<SiteName>) -> Answer<Markup> {

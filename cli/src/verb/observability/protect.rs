@@ -1,0 +1,83 @@
+//! `pontoon protect`: closes the gaps that `status --sites` shows for an app.
+
+use std::io::{self, IsTerminal};
+
+use anyhow::{Context as _, ensure};
+use clap::Args;
+use pontoon_api::call;
+use pontoon_api::observability::outages::{Gap, Outages, Remedy, RemedyChange};
+use pontoon_api::problems::Severity;
+use pontoon_model::{AppName, ProcessName};
+use serde_json::json;
+
+use crate::confirm::{self, YesArg};
+use crate::error::Usage;
+use crate::session::Session;
+use crate::verb::data::service::replicas;
+use crate::verb::scaling::scale::until_scaled;
+use crate::{output, wait};
+
+#[derive(Debug, Args)]
+#[command(after_help = "To protect an app from deletion, use `pontoon app protect`.")]
+pub struct ProtectArgs {
+    /// App or database
+    app: AppName,
+    #[command(flatten)]
+    yes: YesArg,
+}
+
+pub(super) async fn run(session: &Session, ProtectArgs { app, yes }: ProtectArgs) -> anyhow::Result<()> {
+    let client = &session.client;
+    let row = client.send(call::show_app(&app)).await?;
+    ensure!(row.live.is_some(), "{app} has not been deployed yet");
+    let mut concerned = Vec::from_iter(client.send(call::list_links(&app)).await?.into_values().map(|link| link.app));
+    concerned.push(app.clone());
+    let before = client.send(call::show_outages()).await?;
+    let mut remedies = Vec::from_iter(gaps(&before, &concerned).filter_map(|(_, gap)| gap.remedy.clone()));
+    // Databases first: an app's second servo needs less.
+    remedies.sort_by_key(|remedy| (remedy.app == app, remedy.app.clone()));
+    remedies.dedup_by_key(|remedy| remedy.app.clone());
+    if !remedies.is_empty() {
+        remedies.iter().for_each(|remedy| output::note(&format!("{remedy}.")));
+        let no_terminal = Usage("add --yes to confirm without a terminal".into());
+        ensure!(yes.yes || io::stdin().is_terminal(), no_terminal);
+        ensure!(yes.yes || confirm::agrees("What has data restarts once. Go on?")?, "nothing was changed");
+    }
+    for remedy in &remedies {
+        let left = || format!("{} did not get {}; `pontoon protect {app}` continues", remedy.app, remedy.what);
+        apply(session, remedy).await.with_context(left)?;
+    }
+    let after = client.send(call::show_outages()).await?;
+    let left = Vec::from_iter(gaps(&after, &concerned));
+    let line = |(site, gap): &(String, &Gap)| {
+        let step = gap.next_step.as_ref().map(|step| format!("; {step}")).unwrap_or_default();
+        format!("\n  if {site} fails: {}", output::one_line(&format!("{}{step}", gap.message)))
+    };
+    let survives = left.iter().all(|(_, gap)| gap.severity != Severity::Critical);
+    let verdict = if survives { "survives the loss of any site" } else { "does not survive the loss of every site" };
+    let report =
+        json!({ "made": remedies, "survives": survives, "gaps": Vec::from_iter(left.iter().map(|(_, gap)| gap)) });
+    output::print(session.format, &report, |_| format!("{app} {verdict}{}", String::from_iter(left.iter().map(line))))?;
+    ensure!(survives, "some gaps need more than this command; see `pontoon status --sites`");
+    Ok(())
+}
+
+/// Those of these apps and of the whole cluster, each with its site.
+fn gaps<'a>(all: &'a Outages, apps: &[AppName]) -> impl Iterator<Item = (String, &'a Gap)> {
+    let of_sites = all.outages.iter().filter(|outage| outage.host.is_none());
+    let gaps = of_sites.flat_map(|outage| outage.gaps.iter().map(|gap| (outage.site.to_string(), gap)));
+    gaps.filter(|(_, gap)| gap.is_of_cluster() || apps.iter().any(|app| gap.subject == app.as_str()))
+}
+
+async fn apply(session: &Session, Remedy { app, change, .. }: &Remedy) -> anyhow::Result<()> {
+    match change {
+        RemedyChange::Replicas(wanted) => replicas::change(session, app, wanted).await.map(drop),
+        RemedyChange::Scale(scale) => {
+            session.client.send(call::set_scale(app, scale)).await?;
+            let continues = format!("the cluster continues to start it; see `pontoon ps --app {app}`");
+            wait::unless_interrupted(until_scaled(&session.client, app, &[ProcessName::web()]), &continues)
+                .await
+                .map(drop)
+        }
+    }
+}
