@@ -488,6 +488,7 @@ fn commands() -> Vec<Command> {
         ServeZone { is_on: true }.into(),
         NoteZone { zone: zone() }.into(),
         SetVolumeReplica { app: name("shop"), replica: Some(Failover::Auto) }.into(),
+        SetCloudflare { name: "example.org".into(), token: Some("token".into()) }.into(),
     ]
 }
 
@@ -1458,6 +1459,7 @@ fn golden_bytes_of_every_row() {
     let trouble = DnsTrouble::HookFailed { addresses: [[192, 0, 2, 1].into()].into(), error: "why".into() };
     row(&mut text, "DnsFailoverRow", &DnsFailoverRow { trouble });
     row(&mut text, "Zone", &zone());
+    row(&mut text, "CloudflareRow", &CloudflareRow { tokens: [("example.org".into(), "token".into())].into() });
     let traffic = Traffic { compress: true, ..Traffic::default() };
     row(&mut text, "TrafficRow.compress", &TrafficRow { app: name("web"), traffic, version: 3 });
     row(&mut text, "GitRow", &git_row());

@@ -171,6 +171,10 @@ impl State {
                 let drain = self.log_drains.as_mut().and_then(|row| Arc::make_mut(row).drains.get_mut(name));
                 drain.filter(|drain| drain.url == *from).into_iter().for_each(|drain| drain.url = to.clone());
             }
+            SecretPlace::Cloudflare { name } => {
+                let token = self.cloudflare.as_mut().and_then(|row| Arc::make_mut(row).tokens.get_mut(name));
+                token.filter(|token| *token == from).into_iter().for_each(|token| *token = to.clone());
+            }
             SecretPlace::Pool { name } => {
                 let pool = self.pools.get_mut(name).filter(|row| row.settings.secret == *from);
                 pool.into_iter().for_each(|row| Arc::make_mut(row).settings.secret = to.clone());

@@ -152,7 +152,7 @@ impl State {
                 self.within_quota_of(&command.app, |state| state.set_replicated(command))
             }
             Command::ForcePrimary(command) => self.force_primary(command),
-            Command::SetVolumeReplica(command) => self.as_a_whole(|state| state.set_volume_replica(command)),
+            Command::SetVolumeReplica(command) => self.set_volume_replica(command),
             Command::ReportMembers(command) => self.report_members(command),
             Command::DeployProject(command) => self.as_a_whole(|state| state.deploy_project(command)),
             Command::CancelProjectDeploy(command) => self.cancel_project_deploy(command),
@@ -237,6 +237,7 @@ impl State {
             Command::NoteDnsFailover(command) => self.note_dns_failover(command),
             Command::ServeZone(command) => self.serve_zone(command),
             Command::NoteZone(command) => self.note_zone(command),
+            Command::SetCloudflare(command) => self.set_cloudflare(command),
             Command::LabelHost(command) => self.label_host(command),
             Command::DrainHost(command) => self.drain_host(command),
             Command::EndBuild(command) => self.end_build(command),

@@ -219,6 +219,7 @@ commands! {
     ServeZone,
     NoteZone,
     SetVolumeReplica,
+    SetCloudflare,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

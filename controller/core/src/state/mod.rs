@@ -38,8 +38,8 @@ use pontoon_model::operations::Operation;
 use pontoon_model::operations::rescue::Rescue;
 use pontoon_model::{
     ApiToken, App, AppName, AutoscaleRow, BackupWriter, BackupsRow, Balancer, BalancerName, Build, BuildId,
-    ChosenTiming, Controller, ControllerId, CopiesRow, Deployment, DeploymentId, Digest, DnsFailoverRow, Host,
-    HostName, JobsRow, LinksRow, LogDrainsRow, Maintenance, OperationId, PoolRow, Project, ProjectName, Release,
+    ChosenTiming, CloudflareRow, Controller, ControllerId, CopiesRow, Deployment, DeploymentId, Digest, DnsFailoverRow,
+    Host, HostName, JobsRow, LinksRow, LogDrainsRow, Maintenance, OperationId, PoolRow, Project, ProjectName, Release,
     ReleaseNumber, ReplicationRow, RouteVersion, Servo, ServoId, TemplateSources, Timestamp, TokenId, UndoRow,
     VolumesRow, WebhooksRow, wire,
 };
@@ -99,6 +99,7 @@ pub struct State {
     /// `None` without any.
     pub(crate) template_sources: Option<Arc<TemplateSources>>,
     pub(crate) dns_failover: Option<Arc<DnsFailoverRow>>,
+    pub(crate) cloudflare: Option<Arc<CloudflareRow>>,
     /// `None` without log drains.
     pub(crate) log_drains: Option<Arc<LogDrainsRow>>,
     /// `None` if the cluster makes no backups.

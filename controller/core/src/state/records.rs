@@ -9,10 +9,10 @@ use pontoon_model::operations::Operation;
 use pontoon_model::wire::{Envelope, Wire, WireError, decode_envelope};
 use pontoon_model::{
     AccessRow, AcmeRow, ApiToken, App, AuthorityRow, AutoscaleRow, BackupsRow, Balancer, Build, Certificate, Challenge,
-    ChosenTiming, Controller, CopiesRow, Deployment, DnsFailoverRow, DomainRow, EdgeKeys, EdgeStamp, Founding, Host,
-    JobsRow, JoinToken, LinksRow, LogDrainsRow, Machine, OpenPortsRow, OrderRow, PeerRow, PoolRow, PortRow, Project,
-    Release, ReplicationRow, RevokedKey, RouteVersion, SealingKey, Servo, SideReleasesRow, SourcesRow, TemplateSources,
-    TrafficRow, UndoRow, VolumesRow, WebhooksRow, Zone, wire,
+    ChosenTiming, CloudflareRow, Controller, CopiesRow, Deployment, DnsFailoverRow, DomainRow, EdgeKeys, EdgeStamp,
+    Founding, Host, JobsRow, JoinToken, LinksRow, LogDrainsRow, Machine, OpenPortsRow, OrderRow, PeerRow, PoolRow,
+    PortRow, Project, Release, ReplicationRow, RevokedKey, RouteVersion, SealingKey, Servo, SideReleasesRow,
+    SourcesRow, TemplateSources, TrafficRow, UndoRow, VolumesRow, WebhooksRow, Zone, wire,
 };
 
 use super::answers::AnsweredRow;
@@ -84,6 +84,7 @@ impl State {
             .chain(rows(self.template_sources.iter().cloned(), level))
             .chain(rows(self.git.values().cloned(), level))
             .chain(rows(self.dns_failover.iter().cloned(), level))
+            .chain(rows(self.cloudflare.iter().cloned(), level))
             .chain(rows(self.users.values().cloned(), level))
             .chain(rows(self.operations.values().cloned(), level))
             .chain(self.trash_records())
@@ -293,6 +294,7 @@ impl State {
                 let row = decode_envelope::<GitRow>(&envelope)?;
                 self.git.insert(row.app.clone(), row.into());
             }
+            CloudflareRow::KIND => self.cloudflare = Some(decode_envelope::<CloudflareRow>(&envelope)?.into()),
             DnsFailoverRow::KIND => self.dns_failover = Some(decode_envelope::<DnsFailoverRow>(&envelope)?.into()),
             TemplateSources::KIND => {
                 self.template_sources = Some(decode_envelope::<TemplateSources>(&envelope)?.into())

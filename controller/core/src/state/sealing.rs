@@ -66,10 +66,13 @@ impl State {
             .users()
             .filter_map(|user| Some((SecretPlace::Totp { user: user.email.clone() }, &user.totp.as_ref()?.secret)));
         let of_provider = self.sign_in.provider.iter().map(|row| (SecretPlace::IdentityProvider, &row.client_secret));
+        let of_cloudflare = self.cloudflare.iter().flat_map(|row| &row.tokens);
+        let of_cloudflare = of_cloudflare.map(|(name, token)| (SecretPlace::Cloudflare { name: name.clone() }, token));
         environments
             .chain(overrides)
             .chain(of_users)
             .chain(of_provider)
+            .chain(of_cloudflare)
             .chain(of_git)
             .chain(of_projects)
             .chain(repositories)

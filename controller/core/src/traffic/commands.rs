@@ -128,6 +128,14 @@ pub struct NoteDnsFailover {
     pub trouble: Option<DnsTrouble>,
 }
 
+/// Has the records of `name` at Cloudflare follow the balancers, or ends that.
+#[wire(kind = 292, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetCloudflare {
+    pub name: String,
+    pub token: Option<Secret>,
+}
+
 /// Makes the balancers the name servers of the base domain, or ends that.
 #[wire(kind = 288, level = 6)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

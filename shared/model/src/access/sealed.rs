@@ -147,6 +147,8 @@ pub enum SecretPlace {
     Totp { user: crate::accounts::Email },
     /// The client secret for single sign-on.
     IdentityProvider,
+    /// The API token for the DNS records of a name.
+    Cloudflare { name: String },
 }
 
 impl SecretPlace {
@@ -166,6 +168,7 @@ impl SecretPlace {
             Self::Repository { app } => format!("repository\0{app}"),
             Self::Totp { user } => format!("totp\0{user}"),
             Self::IdentityProvider => "identity provider".to_owned(),
+            Self::Cloudflare { name } => format!("cloudflare\0{name}"),
             Self::Git { app } => format!("git\0{app}"),
             Self::Project { project, name } => format!("project\0{project}\0{name}"),
         }
@@ -189,6 +192,7 @@ impl fmt::Display for SecretPlace {
             Self::Repository { app } => write!(f, "the password of the snapshots of {app}"),
             Self::Totp { user } => write!(f, "the second factor of {user}"),
             Self::IdentityProvider => f.write_str("the client secret for single sign-on"),
+            Self::Cloudflare { name } => write!(f, "the Cloudflare token for {name}"),
             Self::Git { app } => write!(f, "a secret in the git settings of {app}"),
             Self::Project { project, name } => write!(f, "the variable {name} of the project {project}"),
         }

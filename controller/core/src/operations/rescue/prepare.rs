@@ -111,7 +111,7 @@ impl State {
 
     /// Without these settings nothing is sent, ordered, fetched or rented. Servos are kept offline by their wall, which a grant can lift.
     fn forget_the_outside(&mut self) {
-        (self.webhooks, self.log_drains, self.dns_failover) = (None, None, None);
+        (self.webhooks, self.log_drains, self.dns_failover, self.cloudflare) = (None, None, None, None);
         (self.acme, self.pools, self.git) = Default::default();
         for name in Vec::from_iter(self.projects.keys().cloned()) {
             self.change_project(&name, |project| project.grants.clear());
