@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use pontoon_api::Endpoint::{self, *};
 
-const UNUSED: [(&[Endpoint], &str); 17] = [
+const UNUSED: [(&[Endpoint], &str); 18] = [
+    (&[SetCloudflare, EndCloudflare], "set once for an apex domain; a failure shows as a problem"),
     (&[ShowInstallation, UpgradeHost, KeepUpgrade], "steps of `pontoon upgrade`, which restarts the controllers too"),
     (&[ShowMaintenance, SetMaintenance], "set once for a cluster; what is overdue shows as a problem"),
     (&[RollBackWithData], "rare, and it discards writes; pages roll an app back, and restore a database to a time"),

@@ -94,7 +94,7 @@ pub struct Config {
 }
 
 /// The table `[dns_failover]`.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DnsFailover {
     /// Called as `HOOK set ADDRESS…`.

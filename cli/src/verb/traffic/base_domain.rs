@@ -69,7 +69,7 @@ pub(super) fn records(all: &[DnsRecord]) -> String {
     table(["NAME", "TYPE", "VALUE"], all.iter().map(|one| [one.name.clone(), one.kind.to_string(), one.value.clone()]))
 }
 
-fn show(BaseDomain { name, name_servers, records: all, faults, notes }: &BaseDomain) -> String {
+fn show(BaseDomain { name, name_servers, records: all, faults, cloudflare, notes }: &BaseDomain) -> String {
     let lines =
         |what, all: &[String]| String::from_iter(all.iter().map(|one| format!("\n{what}: {}", output::one_line(one))));
     let verdict = match (name_servers, faults.is_empty()) {
@@ -80,9 +80,10 @@ fn show(BaseDomain { name, name_servers, records: all, faults, notes }: &BaseDom
         (true, false) => "`pontoon domain base` checks again.".to_owned(),
     };
     format!(
-        "Apps are served at APP.{name}. That needs these records at your DNS provider:\n\n{}\n{}{}\n{verdict}",
+        "Apps are served at APP.{name}. That needs these records at your DNS provider:\n\n{}\n{}{}{}\n{verdict}",
         records(all),
         lines("problem", faults),
-        lines("note", notes)
+        lines("note", notes),
+        lines("kept up to date at Cloudflare", cloudflare)
     )
 }

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use pontoon_api::query::{AppQuery, DomainQuery};
+use pontoon_api::traffic::dns::SetCloudflare;
 use pontoon_api::traffic::edge::{AddDomain, Domain};
 use pontoon_api::{Balancer, call};
 
@@ -14,6 +16,7 @@ use crate::args::{AppArg, Format};
 use crate::error::Usage;
 use crate::output::{self, age, table};
 use crate::session::{Session, app_of};
+use crate::small_file;
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
@@ -29,6 +32,17 @@ pub enum Verb {
     },
     /// Show the base domain and its DNS records, change it, or make the balancers its name servers
     Base(base_domain::BaseArgs),
+    /// Keep the records of a domain at Cloudflare on the healthy balancers; for an apex domain, which cannot be a CNAME
+    Cloudflare {
+        /// Domain whose A and AAAA records are replaced, e.g. example.org
+        domain: String,
+        /// Read the API token from this file, or - for standard input
+        #[arg(long, value_name = "FILE", required_unless_present = "off")]
+        token_file: Option<PathBuf>,
+        /// Leave the records as they are from now on, and forget the token
+        #[arg(long, conflicts_with = "token_file")]
+        off: bool,
+    },
     /// Redirect example.org to www.example.org or vice versa; the app needs both domains
     Www(access::WwwArgs),
     /// List the domains of all apps, or of one
@@ -63,6 +77,21 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             if check.leads_here { Ok(()) } else { bail!("the DNS records do not point to a known balancer") }
         }
         Verb::Base(args) => base_domain::run(session, args).await,
+        Verb::Cloudflare { domain, token_file, .. } => {
+            let name = parse(&domain)?.host().to_owned();
+            let Some(file) = token_file else {
+                return session
+                    .change(call::end_cloudflare(&name), format!("the records of {name} stay as they are"))
+                    .await;
+            };
+            let token = small_file::read_or_stdin(&file, small_file::MOST_SECRET)
+                .with_context(|| format!("cannot read the token from {}", file.display()))?;
+            let changed = session.client.send(call::set_cloudflare(&name, &SetCloudflare { token })).await?;
+            changed.notes.iter().for_each(|note| output::note(note));
+            Ok(output::print(session.format, &changed, |_| {
+                format!("the records of {name} now follow the healthy balancers")
+            })?)
+        }
         Verb::Www(args) => access::www(session, args).await,
         Verb::List { app } => {
             let domains = session.client.send(call::list_domains(&AppQuery { app: app.app.clone() })).await?;

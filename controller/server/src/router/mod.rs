@@ -154,6 +154,8 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::SetBaseDomain => route(endpoint, traffic::edge::set_base_domain),
         Endpoint::ShowBaseDomain => route(endpoint, traffic::zone::show),
         Endpoint::SetNameServers => route(endpoint, traffic::zone::set),
+        Endpoint::SetCloudflare => route(endpoint, traffic::dns_failover::handlers::set),
+        Endpoint::EndCloudflare => route(endpoint, traffic::dns_failover::handlers::end),
         Endpoint::CheckDns => route(endpoint, traffic::dns::check),
         Endpoint::ShowTraffic => route(endpoint, traffic::edge::traffic),
         Endpoint::ChangeTraffic => route(endpoint, traffic::edge::change_traffic),

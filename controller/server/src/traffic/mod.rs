@@ -3,7 +3,7 @@
 pub(crate) mod acme;
 pub(crate) mod app_access;
 pub(crate) mod dns;
-mod dns_failover;
+pub(crate) mod dns_failover;
 pub(crate) mod domain_rights;
 pub(crate) mod edge;
 mod edge_keys;

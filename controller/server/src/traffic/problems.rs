@@ -27,7 +27,7 @@ fn dns_failover(trouble: &DnsTrouble) -> Problem {
             let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
             (
                 format!("they could not be set to {}, as {error}", addresses.join(", ")),
-                "fix the hook on every controller; the leader keeps trying",
+                "fix the hook on every controller, or give a new token to `pontoon domain cloudflare`; the leader keeps trying",
             )
         }
         DnsTrouble::NoAddress => (

@@ -315,6 +315,12 @@ generate::endpoints! {
         /// Makes the balancers the name servers of the base domain, or ends that.
         SetNameServers: PUT "/v1/base-domain/name-servers", Admin,
             set_name_servers(), body dns::SetNameServers => Changed;
+        /// Replaces the A and AAAA records of a name at Cloudflare, now and whenever the healthy balancers change.
+        SetCloudflare: PUT "/v1/cloudflare/{name}", Admin,
+            set_cloudflare(name: &str), body dns::SetCloudflare => Changed;
+        /// Leaves the records of a name at Cloudflare as they are from now on, and forgets its token.
+        EndCloudflare: DELETE "/v1/cloudflare/{name}", Admin,
+            end_cloudflare(name: &str) => Changed;
         /// Whether a host name resolves to the balancers, as seen from this controller.
         CheckDns: GET "/v1/dns/{name}", Any,
             check_dns(name: &str) => dns::DnsCheck;

@@ -66,6 +66,8 @@ pub struct BaseDomain {
     pub records: Vec<DnsRecord>,
     /// With `name_servers`: what is wrong with the delegation, as checked just now. In sentences.
     pub faults: Vec<String>,
+    /// The names whose records at Cloudflare follow the balancers.
+    pub cloudflare: Vec<String>,
     /// What works, but could be better. In sentences.
     pub notes: Vec<String>,
 }
@@ -74,4 +76,11 @@ pub struct BaseDomain {
 #[serde(deny_unknown_fields)]
 pub struct SetNameServers {
     pub on: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetCloudflare {
+    /// An API token that may edit the DNS of the zone.
+    pub token: String,
 }

@@ -11,7 +11,7 @@ pub(super) fn routes() -> Routes {
 }
 
 async fn show(api: Api) -> Answer<Markup> {
-    let BaseDomain { name, name_servers, records, faults, notes } = api.send(call::show_base_domain()).await?;
+    let BaseDomain { name, name_servers, records, faults, notes, .. } = api.send(call::show_base_domain()).await?;
     let form = |verb| Form::new(Endpoint::SetNameServers, PAGE, verb).hidden("on", !name_servers);
     let switch = match name_servers {
         true => form("Stop answering").ask("Visitors no longer find the apps until you replace the NS records, and the wildcard certificate is removed."),

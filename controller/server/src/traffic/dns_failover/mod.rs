@@ -1,9 +1,13 @@
-//! Failover for DNS without health checks: the leader calls the operator's program whenever the addresses of the healthy balancers
-//! change. [`health`] says which balancers count.
+//! Failover for DNS without health checks: the leader calls the operator's program and [`cloudflare`] whenever the addresses of the healthy
+//! balancers change. [`health`] says which balancers count.
 //!
 //! The program gets the whole list, and never an empty one. Each leader calls it once at first, as it cannot know how far the last
 //! call of the former one got.
 
+mod cloudflare;
+#[cfg(test)]
+mod fake_cloudflare;
+pub(crate) mod handlers;
 mod health;
 #[cfg(test)]
 mod tests;
@@ -14,8 +18,8 @@ use std::time::Duration;
 
 use pontoon_core::command::NoteDnsFailover;
 use pontoon_core::{Command, State};
-use pontoon_kit::{Backoff, network, program};
-use pontoon_model::{Balancer, DnsTrouble, Reach};
+use pontoon_kit::{Backoff, network, next_tick, program};
+use pontoon_model::{Balancer, DnsTrouble, Reach, Secret, SecretPlace};
 use tokio::time::{Instant, sleep};
 
 use super::records;
@@ -23,6 +27,7 @@ use crate::config::DnsFailover;
 use crate::leader::{LeaderMemory, LeaderTask, Term};
 use crate::machines::network::Graph;
 use crate::rest::Api;
+use cloudflare::Cloudflare;
 use health::Health;
 
 /// Time limit for one call. The next change waits for it.
@@ -50,21 +55,24 @@ const TIMING: Timing = Timing {
 
 pub(super) struct DnsUpdater {
     config: Option<DnsFailover>,
+    cloudflare_url: String,
     api: Api,
     memory: LeaderMemory,
     timing: Timing,
 }
 
-/// The last call of the hook.
+/// The last change of the records.
 struct Call {
     addresses: BTreeSet<IpAddr>,
+    tokens: BTreeMap<String, Secret>,
     /// If it has failed: why, and when to try again.
     failure: Option<(String, Instant)>,
 }
 
 impl Call {
-    fn is_enough_for(&self, wanted: &BTreeSet<IpAddr>) -> bool {
-        self.addresses == *wanted && self.failure.as_ref().is_none_or(|(_, retry_at)| Instant::now() < *retry_at)
+    fn is_enough_for(&self, wanted: &BTreeSet<IpAddr>, tokens: &BTreeMap<String, Secret>) -> bool {
+        (&self.addresses, &self.tokens) == (wanted, tokens)
+            && self.failure.as_ref().is_none_or(|(_, retry_at)| Instant::now() < *retry_at)
     }
 
     fn trouble(&self) -> Option<DnsTrouble> {
@@ -79,24 +87,28 @@ impl LeaderTask for DnsUpdater {
     async fn lead(&mut self, _: &Term) {
         // Until the balancers have found this leader, silence says nothing.
         sleep(self.timing.down_after).await;
-        match &self.config {
-            Some(config) => self.follow_balancers(config).await,
-            // Somebody may have removed a failing hook.
-            None => self.record(None).await,
-        }
+        self.follow_balancers().await;
     }
 }
 
 impl DnsUpdater {
     pub(super) fn new(api: &Api, config: Option<DnsFailover>, memory: LeaderMemory) -> Self {
-        Self { config, api: api.clone(), memory, timing: TIMING }
+        Self { config, cloudflare_url: cloudflare::URL.to_owned(), api: api.clone(), memory, timing: TIMING }
     }
 
-    async fn follow_balancers(&self, config: &DnsFailover) {
+    async fn follow_balancers(&self) {
+        let config = &self.config.clone().unwrap_or_default();
         let (mut health, mut last) = (Health::new(self.timing), None::<Call>);
         let mut backoff = Backoff::new(self.timing.retry_first, RETRY_MOST);
         let mut dialable = BTreeMap::new();
         loop {
+            let tokens = self.api.cluster.feed.look(State::cloudflare_tokens);
+            if self.config.is_none() && tokens.is_empty() {
+                // Somebody may have removed what was failing.
+                self.record(None).await;
+                next_tick(self.timing.check_every).await;
+                continue;
+            }
             if config.balancers.is_empty() {
                 // While nobody reaches a balancer, its last result stays.
                 dialable.extend(Graph::gather(&self.api).await.dialable_balancers());
@@ -104,17 +116,36 @@ impl DnsUpdater {
             let wanted = self.wanted(config, &dialable, &mut health);
             if wanted.is_empty() {
                 self.record(Some(DnsTrouble::NoAddress)).await;
-            } else if let Some(call) = last.as_ref().filter(|call| call.is_enough_for(&wanted)) {
+            } else if let Some(call) = last.as_ref().filter(|call| call.is_enough_for(&wanted, &tokens)) {
                 self.record(call.trouble()).await;
             } else if self.api.consensus.reads().index().await.is_ok() {
                 // A leader that is cut off from the majority hears only the balancers of its own site, and must not publish that.
-                let failure = call_hook(config, &wanted).await.err().map(|why| (why, Instant::now() + backoff.wait()));
+                let failure =
+                    self.publish(&wanted, &tokens).await.err().map(|why| (why, Instant::now() + backoff.wait()));
                 if failure.is_none() {
                     backoff.reset();
                 }
-                self.record(last.insert(Call { addresses: wanted, failure }).trouble()).await;
+                self.record(last.insert(Call { addresses: wanted, tokens, failure }).trouble()).await;
             }
             sleep(self.timing.check_every).await;
+        }
+    }
+
+    /// One that fails stops no other.
+    async fn publish(&self, addresses: &BTreeSet<IpAddr>, tokens: &BTreeMap<String, Secret>) -> Result<(), String> {
+        let mut result = Ok(());
+        for (name, sealed) in tokens {
+            let setting = async {
+                let token = self.api.cluster.sealing.open_one(&SecretPlace::Cloudflare { name: name.clone() }, sealed);
+                Cloudflare::new(&self.cloudflare_url, token.map_err(|error| error.to_string())?)?
+                    .set(name, addresses)
+                    .await
+            };
+            result = result.and(setting.await.map(drop).map_err(|why| format!("for {name}, {why}")));
+        }
+        match &self.config {
+            Some(config) => result.and(call_hook(config, addresses).await),
+            None => result,
         }
     }
 

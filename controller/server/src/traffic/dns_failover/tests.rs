@@ -2,7 +2,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use pontoon_api::problems::ProblemKind;
-use pontoon_core::command::{RegisterBalancer, RegisterPeer, SetSources};
+use pontoon_core::command::{RegisterBalancer, RegisterPeer, SetCloudflare, SetSources};
 use pontoon_model::{BalancerName, ControllerId, MachineRole, Timestamp};
 use pontoon_proto::network::{NetworkReply, Presence, PresentMachine, Way};
 use pontoon_proto::{BalancerAck, BusyServos, RelayBatch};
@@ -104,10 +104,18 @@ impl Scene {
     }
 
     fn lead(&self, config: Option<DnsFailover>) {
+        self.lead_with(config, String::new());
+    }
+
+    fn lead_with(&self, config: Option<DnsFailover>, cloudflare_url: String) {
         let quick = Duration::from_millis(20);
         let timing =
             Timing { check_every: quick, down_after: Duration::from_secs(1), steady_after: quick, retry_first: quick };
-        self.api.lead(DnsUpdater { timing, ..DnsUpdater::new(&self.api.api, config, self.memory.clone()) });
+        self.api.lead(DnsUpdater {
+            timing,
+            cloudflare_url,
+            ..DnsUpdater::new(&self.api.api, config, self.memory.clone())
+        });
     }
 
     /// Waits until these are all the calls that have succeeded, and the problem contains this text or is absent.
@@ -200,4 +208,51 @@ async fn a_balancer_that_listens_for_peers_is_left_out_if_none_can_dial_it() {
         sleep(Duration::from_millis(5)).await;
     };
     assert_eq!(wanted, [parsed("203.0.113.1")].into());
+}
+
+#[tokio::test]
+async fn cloudflare_changes_only_the_addresses_of_the_name_and_says_what_it_refuses() {
+    let records = [
+        "TXT example.org a",
+        "MX example.org b",
+        "A example.org 192.0.2.9",
+        "A other.example.org 192.0.2.8",
+        "CNAME www.example.org c",
+    ];
+    let (url, zone) = fake_cloudflare::start(&records).await;
+    let addresses = ["203.0.113.1", "2001:db8::1"].map(parsed).into();
+    let set = async |token: &str, name| Cloudflare::new(&url, token.into()).unwrap().set(name, &addresses).await;
+    let token = fake_cloudflare::TOKEN;
+    assert_eq!(set(token, "example.org").await, Ok(vec![parsed("192.0.2.9")]));
+    assert_eq!(set(token, "example.org").await, Ok(vec![]));
+    for (token, name, why) in [
+        ("wrong", "example.org", "403 Forbidden: Authentication error"),
+        (token, "example.com", "the token has no zone"),
+        (token, "www.example.org", "A CNAME record with that host already exists"),
+    ] {
+        assert!(set(token, name).await.unwrap_err().contains(why), "{why}");
+    }
+    assert_eq!(zone.lock().unwrap().listed(), "TXT a, MX b, A 192.0.2.8, CNAME c, A 203.0.113.1, AAAA 2001:db8::1");
+}
+
+#[tokio::test]
+async fn the_records_at_cloudflare_follow_the_balancers_also_after_a_rate_limit() {
+    let (scene, (url, zone)) = (Scene::start().await, fake_cloudflare::start(&[]).await);
+    let (cluster, name) = (&scene.api.api.cluster, "example.org".to_owned());
+    let (state, place) = (scene.api.state(), SecretPlace::Cloudflare { name: name.clone() });
+    let token = Some(cluster.sealing.seal(state.trust(), &place, fake_cloudflare::TOKEN).unwrap());
+    cluster.proposer.propose(SetCloudflare { name, token }.into()).await.unwrap();
+    zone.lock().unwrap().is_rate_limited = true;
+    scene.lead_with(None, url);
+    scene.until(&[], Some("429 Too Many Requests")).await;
+    zone.lock().unwrap().is_rate_limited = false;
+    scene.until(&[], None).await;
+    assert_eq!(zone.lock().unwrap().listed(), "A 203.0.113.1, A 203.0.113.2");
+
+    zone.lock().unwrap().is_rate_limited = true;
+    *scene.up.lock().unwrap() = "b home";
+    scene.until(&[], Some("429")).await;
+    zone.lock().unwrap().is_rate_limited = false;
+    scene.until(&[], None).await;
+    assert_eq!(zone.lock().unwrap().listed(), "A 203.0.113.2");
 }

@@ -30,10 +30,17 @@ const RECHECK_AFTER: Duration = Duration::from_secs(15);
 const CHECK_EVERY: Duration = Duration::from_secs(5 * 60);
 
 pub(crate) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<BaseDomain> {
-    let name = state.settings().base_domain.clone();
+    let (name, cloudflare) = (state.settings().base_domain.clone(), state.cloudflare_tokens().into_keys().collect());
     let Some(mut zone) = state.edge().zone().map(|zone| Zone::clone(zone)) else {
         let records = records::of_host(&state, &format!("*.{name}"), None);
-        return Json(BaseDomain { name, name_servers: false, records, faults: Vec::new(), notes: Vec::new() });
+        return Json(BaseDomain {
+            name,
+            name_servers: false,
+            records,
+            cloudflare,
+            faults: Vec::new(),
+            notes: Vec::new(),
+        });
     };
     if zone.balancers.is_empty() {
         // It has just been turned on.
@@ -44,7 +51,14 @@ pub(crate) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) 
         format!("{name} cannot be dialled, so it is no name server; it gets visitors if its router forwards ports {} and 443", balancer.port)
     });
     let notes = found.notes.into_iter().chain(homes).collect();
-    Json(BaseDomain { name, name_servers: true, records: records::of_zone(&zone), faults: found.faults, notes })
+    Json(BaseDomain {
+        name,
+        name_servers: true,
+        records: records::of_zone(&zone),
+        cloudflare,
+        faults: found.faults,
+        notes,
+    })
 }
 
 pub(crate) async fn set(
