@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use pontoon_testbed::cluster::PATIENCE;
 use pontoon_testbed::lab::Leader::{Elsewhere, InThatSite};
 use pontoon_testbed::lab::Target::{Primary, Standby};
@@ -364,5 +364,60 @@ fn forcing_a_lagging_standby_loses_commits() -> Result<()> {
         let mut older = history.commits.iter().filter(|commit| commit.at + SHORT_PAUSE < lag_begins);
         ensure!(older.all(|commit| !loss.acknowledged.contains(&commit.number)), "older commits are lost: {loss:?}");
         Ok(())
+    })
+}
+
+/// `PONTOON_FAULT_ROUNDS` repeats its faults.
+#[test]
+fn two_members_lose_no_commit_when_either_site_fails() -> Result<()> {
+    let rounds = std::env::var("PONTOON_FAULT_ROUNDS").map_or(Ok(1), |text| text.parse())?;
+    in_lab(Options::default(), 2, |database| {
+        for round in 0..rounds {
+            let [one, other] = if round % 2 == 0 { [InThatSite, Elsewhere] } else { [Elsewhere, InThatSite] };
+            fail_over(database, &[Fault::PowerOff(Primary, one), Fault::CutOff(Primary, other)])?;
+            let outcomes = survive(database, &[Fault::PowerOff(Standby, other), Fault::CutOff(Standby, one)])?;
+            ensure!(outcomes.iter().all(|outcome| !outcome.has_new_primary), "{outcomes:?}");
+        }
+        switch_over(database, Fault::Restart)
+    })
+}
+
+#[test]
+fn a_stale_standby_is_not_promoted_and_the_members_change_under_load() -> Result<()> {
+    in_lab(Options::default(), 3, |database| {
+        let lab = &database.lab;
+        let set = |more: &[&str]| lab.ok(&[&["db", "replicas", Database::NAME], more].concat());
+        let members = || {
+            let replication = database.until_healthy()?;
+            let primary = replication.primary()?;
+            anyhow::Ok((
+                primary,
+                replication.members.iter().map(|one| one.host).find(|site| *site != primary).context("no standby")?,
+            ))
+        };
+        set(&["2"])?;
+        let (primary, standby) = members()?;
+        database.take_down_member(standby)?;
+        until("the warning", PATIENCE, || {
+            let status = lab.run(&["status"])?.stdout;
+            ensure!(status.contains("only one copy"), "{status}");
+            Ok(())
+        })?;
+        database.ledger.until_commit(PATIENCE)?;
+        database.take_down_member(primary)?;
+        lab.start_role(standby, Role::Agent)?;
+        database.ensure_no_commits()?;
+        lab.start_role(primary, Role::Agent)?;
+        members()?;
+
+        set(&["2", "--strict"])?;
+        let (_, standby) = members()?;
+        database.take_down_member(standby)?;
+        database.ensure_no_commits()?;
+        lab.start_role(standby, Role::Agent)?;
+        members()?;
+        set(&["3"])?;
+        ensure!(database.until_healthy()?.members.len() == 3);
+        database.check()
     })
 }

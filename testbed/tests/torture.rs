@@ -13,7 +13,7 @@ fn settings(name: &str) -> Option<Settings> {
     let can_run =
         skip::lab_or_skip("the fault test") && skip::can_or_skip("the fault test", Bucket::program().map(drop));
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("torture").join(name);
-    can_run.then_some(Settings { five_sites: false, released: None, folder })
+    can_run.then_some(Settings { five_sites: false, replicas: 3, released: None, folder })
 }
 
 /// An empty variable counts as none, as `make` passes those.
@@ -52,7 +52,11 @@ fn seeds() -> Result<()> {
     for seed in seeds {
         let Some(settings) = settings(&format!("seed-{seed}")) else { return Ok(()) };
         let five_sites = sites.map_or(seed % 5 == 0, |sites| sites == 5);
-        torture::run(&Settings { five_sites, released: released.clone(), ..settings }, &Schedule::of(seed, faults))?;
+        let replicas = if seed % 2 == 0 && !five_sites && released.is_none() { 2 } else { 3 };
+        torture::run(
+            &Settings { five_sites, replicas, released: released.clone(), ..settings },
+            &Schedule::of(seed, faults),
+        )?;
     }
     Ok(())
 }

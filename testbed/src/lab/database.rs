@@ -17,6 +17,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 /// What `db show` says about the members.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Replication {
+    pub replicas: usize,
     pub epoch: u64,
     pub serving: bool,
     pub failover_possible: bool,
@@ -49,7 +50,8 @@ impl Replication {
 
     pub fn is_healthy(&self) -> bool {
         let streams = |member: &&Member| member.role == MemberRole::Standby && member.state == "streaming";
-        let has_all = self.members.len() == 3 && self.members.iter().filter(streams).count() == 2;
+        let has_all =
+            self.members.len() == self.replicas && self.members.iter().filter(streams).count() + 1 == self.replicas;
         self.serving && self.settled && self.failover_possible && has_all
     }
 }
@@ -64,7 +66,7 @@ impl Database {
     /// The name of the service.
     pub const NAME: &str = "db";
 
-    /// Starts a lab with a service of 1 or 3 `replicas`, and runs `test` on it once all clients are served. Prints the logs if that
+    /// Starts a lab with a service of that many `replicas`, and runs `test` on it once all clients are served. Prints the logs if that
     /// fails.
     pub fn run<T>(options: Options, replicas: u8, test: impl FnOnce(&Self) -> Result<T>) -> Result<T> {
         let begun = Instant::now();
@@ -133,10 +135,10 @@ impl Database {
         })
     }
 
-    /// Waits for a primary with two streaming standbys, and until all clients are served.
+    /// Waits for a primary with all its standbys, and until all clients are served.
     pub fn until_healthy(&self) -> Result<Replication> {
         let healthy = || {
-            until("a primary with two standbys", RECOVERY_TIMEOUT, || {
+            until("a primary with all its standbys", RECOVERY_TIMEOUT, || {
                 let replication = self.replication()?;
                 ensure!(replication.is_healthy(), "{replication:?}");
                 Ok(replication)

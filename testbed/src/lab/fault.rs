@@ -93,6 +93,7 @@ struct Scene<'a> {
     lab: &'a Lab,
     primary: Site,
     standby: Site,
+    /// With two members, the site that has none.
     other_standby: Site,
     epoch: u64,
 }
@@ -109,6 +110,7 @@ impl Fault {
         let primary = before.primary()?;
         let mut standbys = primary.others();
         standbys.rotate_left(choice % 2);
+        standbys.sort_by_key(|site| before.members.iter().all(|member| member.host != *site));
         let (lab, epoch) = (&database.lab, before.epoch);
         let scene = Scene { database, lab, primary, standby: standbys[0], other_standby: standbys[1], epoch };
         if let Some(leader) = self.leader(scene) {

@@ -37,6 +37,8 @@ const BREATHER: Duration = Duration::from_secs(4);
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub five_sites: bool,
+    /// Of the database: 3, or 2 if no two sites fail together.
+    pub replicas: u8,
     /// A binary that the agent and the balancer of one site run until the operator upgrades them.
     pub released: Option<PathBuf>,
     /// Gets the timeline, and all logs after a failure.

@@ -51,17 +51,20 @@ impl World {
         let is_over = AtomicBool::new(false);
         let ran = thread::scope(|scope| {
             let (world, is_over) = (&world, &is_over);
-            let ran = world.deploy().map_err(|error| Failure::Product(Check::Effects, error)).and_then(|()| {
-                for mut step in world.clients() {
-                    scope.spawn(move || {
-                        while !is_over.load(Ordering::Relaxed) {
-                            sleep(step());
-                        }
-                    });
-                }
-                world.start_ledger().map_err(|error| Failure::Product(Check::Health, error))?;
-                test(world)
-            });
+            let ran = world
+                .deploy(settings.replicas)
+                .map_err(|error| Failure::Product(Check::Effects, error))
+                .and_then(|()| {
+                    for mut step in world.clients() {
+                        scope.spawn(move || {
+                            while !is_over.load(Ordering::Relaxed) {
+                                sleep(step());
+                            }
+                        });
+                    }
+                    world.start_ledger().map_err(|error| Failure::Product(Check::Health, error))?;
+                    test(world)
+                });
             is_over.store(true, Ordering::Relaxed);
             ran
         });
@@ -116,14 +119,23 @@ impl World {
         Ok(fs::set_permissions(busybox, fs::Permissions::from_mode(0o755))?)
     }
 
-    fn deploy(&self) -> Result<()> {
+    fn deploy(&self, replicas: u8) -> Result<()> {
         let lab = &self.lab;
         let set = lab.json(&["backup", "set", Bucket::URL, "--endpoint", &self.bucket.endpoint])?;
         lab.ok(&["backup", "kit", "--saved"])?;
         fs::write(self.path("passphrase"), set["passphrase"].as_str().context("no passphrase")?)?;
         let with_database = || {
             [WEB, "ledger"].into_iter().try_for_each(|app| lab.ok(&["app", "create", app]).map(drop))?;
-            lab.ok(&["db", "create", "postgres", Database::NAME, "--replicas", "3", "--attach", "ledger"])?;
+            lab.ok(&[
+                "db",
+                "create",
+                "postgres",
+                Database::NAME,
+                "--replicas",
+                &replicas.to_string(),
+                "--attach",
+                "ledger",
+            ])?;
             lab.ok(&["db", "attach", Database::NAME, "--app", WEB])?;
             lab.ok(&["deploy", &ledger::app().to_string_lossy()])?;
             // Its servos are bound to their sites, so no host could be drained.
