@@ -66,7 +66,7 @@ impl Pebble {
     pub fn start(folder: &Path, options: Options) -> Result<Self> {
         let ports = free_ports(4)?;
         let ca_file = folder.join("directory-ca.pem");
-        let (authority, certificate, key) = for_loopback()?;
+        let (authority, certificate, key) = certificates_for("127.0.0.1")?;
         fs::write(&ca_file, authority)?;
         fs::write(folder.join("pebble-cert.pem"), certificate)?;
         fs::write(folder.join("pebble-key.pem"), key)?;
@@ -209,14 +209,14 @@ impl Pebble {
 }
 
 /// A new authority, a certificate for 127.0.0.1 that it signed, and the key, as PEM.
-fn for_loopback() -> Result<(String, String, String)> {
+pub(crate) fn certificates_for(address: &str) -> Result<(String, String, String)> {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     // OpenSSL takes a certificate with its issuer's name for self-signed.
     params.distinguished_name.push(DnType::CommonName, "authority of the directory");
     let (ca_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
     let authority = params.self_signed(&ca_key)?.pem();
-    let leaf = CertificateParams::new(["127.0.0.1".to_owned()])?.signed_by(&key, &Issuer::new(params, ca_key))?;
+    let leaf = CertificateParams::new([address.to_owned()])?.signed_by(&key, &Issuer::new(params, ca_key))?;
     Ok((authority, leaf.pem(), key.serialize_pem()))
 }
 

@@ -24,6 +24,7 @@ mod links;
 mod logs;
 mod maintenance;
 mod moving;
+mod names;
 mod nat;
 mod openapi;
 mod point_in_time;

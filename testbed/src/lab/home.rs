@@ -57,7 +57,12 @@ impl<'a> Home<'a> {
 
     /// Gives the home another public address, at which `forwarded` ports lead to its machine. All its connections fall silent.
     pub fn set_public_address(&self, last_byte: u8, forwarded: &[u16]) -> Result<Ipv4Addr> {
-        let (site, network, public) = (self.site, self.machines.network(), self.public_address(last_byte));
+        self.move_to(self.public_address(last_byte), forwarded)
+    }
+
+    /// The same for any address, such as one that counts as on the internet.
+    pub fn move_to(&self, public: Ipv4Addr, forwarded: &[u16]) -> Result<Ipv4Addr> {
+        let (site, network) = (self.site, self.machines.network());
         let machine = network.address(site);
         let mut script = format!(
             "iptables -t nat -F OUT-{site}; iptables -t nat -F IN-{site}; iptables -t nat -A OUT-{site} -j SNAT --to {public}\n"

@@ -1,0 +1,146 @@
+//! The balancers as name servers, on two servers and a home, with real resolvers.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use pontoon_api::traffic::dns::BaseDomain;
+use pontoon_testbed::cluster::PATIENCE;
+use pontoon_testbed::lab::{Home, Internet, Lab, Options, Resolver, Role, Site, images};
+use pontoon_testbed::{skip, until};
+
+const BASE: &str = "apps.example.org";
+const APP: &str = "echo.apps.example.org";
+const ALIAS: &str = "www.example.org";
+const RESOLVERS: [Resolver; 2] = [Resolver::Unbound, Resolver::Bind];
+/// Twice what `docs/guarantees.md` promises, for a busy machine.
+const FOUND_WITHIN: Duration = Duration::from_secs(90);
+
+fn with_internet(test: impl FnOnce(&Lab, &Internet) -> Result<()>) -> Result<()> {
+    if !skip::lab_or_skip("name servers") {
+        return Ok(());
+    }
+    let app = images::in_repository("testbed/tests/nat/app");
+    let lab = Lab::start(&Options { sources: vec![app.clone()], homes: vec![Site::C], ..Options::default() })?;
+    let testing = || {
+        let internet = Internet::start(&lab.machines)?;
+        Site::THREE.into_iter().try_for_each(|site| lab.join(site, Role::Balancer))?;
+        lab.ok(&["deploy", app.to_str().context("UTF-8")?])?;
+        lab.ok(&["scale", "0", "--site=site-a=1", "--site=site-b=1", "--site=site-c=0", "--app", "echo"])?;
+        delegate(&lab, &internet)?;
+        test(&lab, &internet)
+    };
+    testing().inspect_err(|_| lab.print_logs())
+}
+
+fn until_said(lab: &Lab, command: &[&str], part: &str) -> Result<()> {
+    until(part, PATIENCE, || {
+        let said = lab.run(command)?.stdout;
+        ensure!(said.contains(part), "{said}");
+        Ok(())
+    })
+}
+
+/// As the manual says. One machine has a resolver on loopback, as with systemd-resolved, and the other at first one on all addresses.
+fn delegate(lab: &Lab, internet: &Internet) -> Result<()> {
+    for (site, ip) in [(Site::A, "127.0.0.53"), (Site::B, "0.0.0.0")] {
+        let script = format!(
+            "import socket, time; s = socket.socket(type=socket.SOCK_DGRAM); s.bind(('{ip}', 53)); time.sleep(9999)"
+        );
+        lab.machines.write(site, "/etc/resolver.py", &script)?;
+        lab.machines.start_program(site, "resolver", "python3 /etc/resolver.py")?;
+    }
+    let (directory, authority) = internet.acme();
+    let authority = authority.to_str().context("UTF-8")?;
+    lab.ok(&[
+        "acme",
+        "set",
+        "--email",
+        "you@example.org",
+        "--agree-tos",
+        "--directory",
+        &directory,
+        "--ca-file",
+        authority,
+    ])?;
+    lab.ok(&["domain", "base", BASE, "--name-servers", "on"])?;
+    until_said(lab, &["domain", "base"], "b answers no queries: another program has port 53")?;
+    until_said(lab, &["status"], "the parent zone has no NS records")?;
+    lab.machines.stop_program(Site::B, "resolver")?;
+
+    let base: BaseDomain = serde_json::from_str(&lab.run(&["domain", "base", "-o", "json"])?.stdout)?;
+    ensure!(base.records.len() == 4, "the home is no name server: {base:?}");
+    base.records.iter().try_for_each(|one| internet.add_record(&one.name, &one.kind.to_string(), &one.value))?;
+    until_said(lab, &["domain", "base"], "is delegated to the balancers")?;
+    until("HTTPS", 2 * PATIENCE, || RESOLVERS.into_iter().try_for_each(|resolver| internet.visit(resolver, APP)))
+}
+
+fn until_answered(internet: &Internet, wanted: &[Ipv4Addr]) -> Result<()> {
+    until(&format!("the addresses {wanted:?}"), 2 * FOUND_WITHIN, || {
+        RESOLVERS.into_iter().try_for_each(|resolver| {
+            let found = internet.resolve(resolver, APP)?;
+            ensure!(found == BTreeSet::from_iter(wanted.iter().copied()), "{resolver:?} has {found:?}");
+            Ok(())
+        })
+    })
+}
+
+#[test]
+fn visitors_find_the_app_after_a_site_is_lost_with_and_without_a_quorum() -> Result<()> {
+    with_internet(|lab, internet| {
+        let added = lab.json(&["domain", "create", ALIAS, "--app", "echo"])?;
+        ensure!(added["records"][0]["type"] == "CNAME" && added["records"][0]["value"] == APP, "{added}");
+        internet.add_record(ALIAS, "CNAME", APP)?;
+        lab.ok(&["acme", "retry"])?;
+        let all = |name| RESOLVERS.into_iter().try_for_each(|resolver| internet.visit(resolver, name));
+        until("HTTPS for the alias", 2 * PATIENCE, || all(ALIAS))?;
+        let servers = [Site::A, Site::B].map(|site| lab.machines.network().address(site));
+        until_answered(internet, &servers)?;
+        let gaps = lab.ok(&["status", "--sites"])?;
+        ensure!(!gaps.contains("example.org"), "{gaps}");
+
+        for (site, has_quorum) in [(Site::A, true), (Site::B, false)] {
+            until_answered(internet, &servers)?;
+            if !has_quorum {
+                Site::THREE.into_iter().try_for_each(|site| lab.stop_role(site, Role::Controller))?;
+            }
+            let lost = Instant::now();
+            internet.power_off(site)?;
+            until("visitors to find the other site", FOUND_WITHIN, || all(APP).and_then(|()| all(ALIAS)))?;
+            eprintln!(
+                "{:.0?} after the loss of {site}, all answers lead to the app; quorum: {has_quorum}",
+                lost.elapsed()
+            );
+            internet.power_on(site)?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn the_zone_passes_zonemaster_and_follows_a_home_that_moves() -> Result<()> {
+    with_internet(|lab, internet| {
+        let report = internet
+            .run(&format!("zonemaster-cli --hints hints --no-ipv6 --no-progress --raw --level WARNING {BASE}"))?;
+        eprintln!("{report}");
+        // The lab has private addresses.
+        let is_error = |line: &&str| (line.contains("ERROR") || line.contains("CRITICAL")) && !line.contains("PRIVATE");
+        ensure!(report.contains("PRIVATE") && !report.lines().any(|line| is_error(&line)), "{report}");
+
+        let [a, b] = [Site::A, Site::B].map(|site| lab.machines.network().address(site));
+        let home = Home::of(&lab.machines, Site::C);
+        for last in [1, 2] {
+            until_answered(internet, &[a, b, home.move_to([203, 0, 113, last].into(), &[80, 443])?])?;
+        }
+        home.move_to([203, 0, 113, 2].into(), &[])?;
+        until_answered(internet, &[a, b])?;
+
+        lab.cut_off(Site::B)?;
+        until("a balancer that is cut off to answer with itself", PATIENCE, || {
+            let answer = internet.run(&format!("dig +short +tcp @{b} {APP}"))?;
+            ensure!(answer.trim() == b.to_string(), "{answer}");
+            Ok(())
+        })
+    })
+}
