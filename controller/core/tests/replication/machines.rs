@@ -257,13 +257,10 @@ impl Cluster {
             if running.orders.term.epoch > disk.epoch {
                 (disk.epoch, running.role) = (running.orders.term.epoch, Role::Unknown);
             }
+            let epoch = disk.epoch;
             if let Some(state) = self.next_state(id, &mut running) {
-                running.report = Some(MemberReport {
-                    epoch: running.orders.term.epoch,
-                    state,
-                    unreachable: BTreeSet::new(),
-                    notes: Default::default(),
-                });
+                running.report =
+                    Some(MemberReport { epoch, state, unreachable: BTreeSet::new(), notes: Default::default() });
             }
             self.running.insert(id, running);
         }
@@ -278,6 +275,7 @@ impl Cluster {
             self.source(running, term.primary).filter(|_| has_primary && orders.standbys.contains(&id)).cloned();
         let deployment = self.world.state.servo(running.servo).map(|servo| servo.deployment);
         let (role, state) = match (running.role.clone(), position) {
+            _ if term.epoch < self.disks[&id].epoch => (Role::Unknown, MemberState::Starting),
             (Role::Stopped, _) => return None,
             (Role::Unknown, None) if orders.votes => (Role::Stopped, MemberState::Broken { why }),
             (Role::Unknown, None) => {
