@@ -187,7 +187,7 @@ impl Lab {
         let (first, name) = (network.address(Site::A), site.name());
         let mut script = format!("{} {role} join {first}:{GRPC_PORT} --token {token} --site {name}", binary_of(role));
         if role == Role::Balancer {
-            script += " --peer-listen 0.0.0.0:7720";
+            script += " --peer-listen 0.0.0.0:7720 --listen-tls 0.0.0.0:443";
         }
         if role == Role::Agent {
             let (test, config) = (network.test_address(site), format!("{AGENT_DATA}/config.toml"));
