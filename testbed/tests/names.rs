@@ -92,9 +92,12 @@ fn visitors_find_the_app_after_a_site_is_lost_with_and_without_a_quorum() -> Res
         let added = lab.json(&["domain", "create", ALIAS, "--app", "echo"])?;
         ensure!(added["records"][0]["type"] == "CNAME" && added["records"][0]["value"] == APP, "{added}");
         internet.add_record(ALIAS, "CNAME", APP)?;
-        lab.ok(&["acme", "retry"])?;
         let all = |name| RESOLVERS.into_iter().try_for_each(|resolver| internet.visit(resolver, name));
-        until("HTTPS for the alias", 2 * PATIENCE, || all(ALIAS))?;
+        until("HTTPS for the alias", 2 * PATIENCE, || {
+            // The first order may have come before the record. If not, this is refused.
+            lab.run(&["acme", "retry"])?;
+            all(ALIAS)
+        })?;
         let servers = [Site::A, Site::B].map(|site| lab.machines.network().address(site));
         until_answered(internet, &servers)?;
         let gaps = lab.ok(&["status", "--sites"])?;
