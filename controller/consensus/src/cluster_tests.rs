@@ -624,7 +624,8 @@ async fn heartbeats_get_their_own_answers_also_after_a_refusal_and_after_one_tha
     assert!(is_accepted(metrics.vote).await);
     assert!(!is_accepted(outdated).await);
     assert!(is_accepted(metrics.vote).await);
-    assert_eq!(futures_util::FutureExt::now_or_never(is_accepted(metrics.vote)), None);
+    // The answer can come within the first poll, if this thread loses the processor.
+    assert!((0..100).any(|_| futures_util::FutureExt::now_or_never(is_accepted(metrics.vote)).is_none()));
     assert!(!is_accepted(outdated).await, "this is the answer to the heartbeat before");
     cluster.shut_down().await;
 }
