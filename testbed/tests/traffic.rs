@@ -29,8 +29,12 @@ fn an_app_has_a_domain_a_maintenance_and_a_certificate_at_every_balancer() -> Re
     cluster.until_serves(&format!("{APP}.localhost"), "")?;
 
     let added = cluster.run(&["domain", "add", DOMAIN, "--app", APP])?;
-    ensure!(added.stderr.contains(&format!("{DOMAIN}. A 127.0.0.1")), "{added:?}");
+    // Its address is the machine's public one, if it has one.
+    ensure!(added.stderr.contains(&format!("{DOMAIN}   A   ")), "{added:?}");
     added.ok()?;
+    let base = || cluster.run(&["domain", "base", "-o", "json"])?.ok();
+    let (before, refused) = (base()?, cluster.run(&["domain", "base", "org", "--name-servers", "on"])?);
+    ensure!(refused.stderr.contains("nobody can delegate org") && base()? == before, "{refused:?}");
     let until_at_each = |what: &str, status: u16, part: &str| {
         until(what, PATIENCE, || {
             for balancer in 0..2 {

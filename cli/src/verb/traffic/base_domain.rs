@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use clap::{Args, ValueEnum};
 use pontoon_api::call;
 use pontoon_api::traffic::dns::{BaseDomain, DnsRecord, SetNameServers};
@@ -34,11 +34,19 @@ enum Switch {
 pub(super) async fn run(session: &Session, BaseArgs { domain, name_servers }: BaseArgs) -> anyhow::Result<()> {
     let (client, mut last) = (&session.client, None);
     if let Some(domain) = &domain {
+        ensure!(
+            name_servers != Some(Switch::On) || domain.contains('.'),
+            "nobody can delegate {domain} to the balancers; choose a base domain of your own, such as apps.example.org"
+        );
         let changed = client.send(call::set_base_domain(&SetBaseDomain { base_domain: domain.clone() })).await?;
         last = Some((changed, format!("apps are now served at APP.{domain}")));
     }
     if let Some(switch) = name_servers {
-        let changed = client.send(call::set_name_servers(&SetNameServers { on: switch == Switch::On })).await?;
+        let sent = client.send(call::set_name_servers(&SetNameServers { on: switch == Switch::On })).await;
+        let changed = match &last {
+            Some((_, done)) => sent.with_context(|| format!("{done}, but setting the name servers failed"))?,
+            None => sent?,
+        };
         let done = if switch == Switch::On { "are now" } else { "are no longer" };
         last = Some((changed, format!("the balancers {done} the name servers of the base domain")));
     }
