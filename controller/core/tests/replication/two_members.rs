@@ -118,3 +118,11 @@ fn a_restored_cluster_needs_both_members() {
     cluster.mend();
     run_until_settled(&mut cluster);
 }
+
+#[test]
+fn nothing_can_be_forced_on_a_single_server_that_is_getting_its_standby() {
+    let mut cluster = Cluster::with_layout(&TWO_SITES, Layout::Two);
+    cluster.plan();
+    let members = cluster.members();
+    assert!(members.is_adopting() && members.survivor().is_err(), "{:?}", members.row);
+}

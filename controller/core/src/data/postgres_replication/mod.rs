@@ -168,10 +168,16 @@ impl<'a> Members<'a> {
         members.filter_map(|(_, member)| Some(&self.host(member)?.site)).collect()
     }
 
+    /// Whether a single server has just become the first member. It runs as before, but has not reported yet.
+    pub fn is_adopting(self) -> bool {
+        let is_new = |primary: &Member| primary.standalone && primary.report.is_none() && self.is_present(primary);
+        self.row.term.stage == Stage::Single && self.row.primary().is_some_and(is_new)
+    }
+
     /// The member that a forced failover would keep, or why there is to be none.
     pub fn survivor(self) -> Result<MemberId, Rejected> {
         let app = &self.row.app;
-        if self.is_serving() {
+        if self.is_serving() || self.is_adopting() {
             return Err(Rejected::conflict(format!(
                 "{app} is serving, so there is nothing to force; `pontoon restart --app {app}` switches over to a standby"
             )));
