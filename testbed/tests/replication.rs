@@ -414,6 +414,13 @@ fn a_stale_standby_is_not_promoted_and_the_members_change_under_load() -> Result
         let (_, standby) = members()?;
         database.take_down_member(standby)?;
         database.ensure_no_commits()?;
+        until("the way out", PATIENCE, || {
+            let status = lab.run(&["status"])?.stdout;
+            ensure!(status.contains("in strict mode, commits wait"), "{status}");
+            Ok(())
+        })?;
+        ensure!(set(&["2"])?.contains("one copy"));
+        database.ledger.until_commit(PATIENCE)?;
         lab.start_role(standby, Role::Agent)?;
         members()?;
         set(&["3"])?;

@@ -88,7 +88,7 @@ pub enum Verb {
     Restore(restore::RestoreServiceArgs),
     /// Copy a database with its current data into a new one, for example for staging
     Fork(restore::ForkArgs),
-    /// Give a PostgreSQL database three members with automatic failover, or make it a single server again
+    /// Give a database replicas on other hosts, or make it a single server again
     Replicas(replicas::ReplicasArgs),
     /// Add an asynchronous standby of a PostgreSQL database in another site
     Standby(create::StandbyArgs),

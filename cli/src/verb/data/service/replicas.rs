@@ -55,8 +55,17 @@ pub(super) async fn set(
 /// For a service, or an app with volumes. Returns when it has those replicas, and says where.
 pub(crate) async fn change(session: &Session, name: &AppName, wanted: &SetReplicas) -> anyhow::Result<String> {
     let client = &session.client;
+    let look_up = async || {
+        anyhow::Ok(client.send(call::list_services()).await?.into_iter().find(|service| service.name == *name))
+    };
+    let before = look_up().await?.and_then(|service| service.replication);
     let set = client.send(call::set_replicas(name, wanted)).await?;
-    let service = client.send(call::list_services()).await?.into_iter().find(|service| service.name == *name);
+    if before.is_some_and(|before| before.strict && before.members.iter().any(is_stuck))
+        && (wanted.replicas, wanted.strict) == (2, false)
+    {
+        return until_serving(session, name).await;
+    }
+    let service = look_up().await?;
     let has_members = service.as_ref().is_some_and(|service| service.replication.is_some());
     let failed = || if has_members { stays_single(name) } else { format!("{name} keeps the replicas that it had") };
     let updating = async {
@@ -106,6 +115,21 @@ fn stays_single(name: &AppName) -> String {
     )
 }
 
+fn is_stuck(member: &Member) -> bool {
+    matches!(member.state, MemberState::Down | MemberState::Broken | MemberState::Lost | MemberState::Stopped)
+}
+
+/// Waits for those of these apps that are getting members, as after an interrupted command.
+pub(crate) async fn until_joined(session: &Session, apps: &[AppName]) -> anyhow::Result<()> {
+    let is_joining = |replication: &Replication| !replication.settled && !replication.members.iter().any(is_stuck);
+    for service in session.client.send(call::list_services()).await? {
+        if apps.contains(&service.name) && service.replication.as_ref().is_some_and(is_joining) {
+            until_replicated(session, &service.name).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Returns when the service has all its members, and could fail over.
 pub(super) async fn until_replicated(session: &Session, name: &AppName) -> anyhow::Result<Service> {
     let (progress, began, mut last_fine) = (Progress::start(), Instant::now(), Instant::now());
@@ -116,12 +140,6 @@ pub(super) async fn until_replicated(session: &Session, name: &AppName) -> anyho
             if replication.settled {
                 return Ok(service);
             }
-            let is_stuck = |member: &Member| {
-                matches!(
-                    member.state,
-                    MemberState::Down | MemberState::Broken | MemberState::Lost | MemberState::Stopped
-                )
-            };
             if replication.members.len() >= replication.replicas as usize && !replication.members.iter().any(is_stuck) {
                 last_fine = Instant::now();
             }
@@ -135,6 +153,23 @@ pub(super) async fn until_replicated(session: &Session, name: &AppName) -> anyho
         }
     };
     wait::unless_interrupted(async { waiting.await.with_context(|| stays_single(name)) }, &continues(name)).await
+}
+
+/// After strict mode was turned off while a member is away, which may be for long.
+async fn until_serving(session: &Session, name: &AppName) -> anyhow::Result<String> {
+    let began = Instant::now();
+    while began.elapsed() < PATIENCE {
+        let mut members =
+            find(session, name).await?.replication.into_iter().flat_map(|replication| replication.members);
+        if let Some(primary) = members.find(|member| member.state == MemberState::Serving) {
+            return Ok(format!(
+                "{name} takes writes on {}. Until its standby is back, they have one copy",
+                primary.host
+            ));
+        }
+        tokio::time::sleep(wait::POLL * 3).await;
+    }
+    bail!("strict mode is off, but {name} takes no writes yet; see `pontoon db show {name}`")
 }
 
 /// Returns when a single server runs.

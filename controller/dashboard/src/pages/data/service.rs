@@ -91,7 +91,11 @@ fn actions(service: &Service, primary: Option<&Service>, data: &AppData) -> Mark
     let members = |verb| {
         let now = service.replication.as_ref();
         let count = Field::select("replicas", "Members", [("2", "Two"), ("3", "Three")]);
-        let strict = Field::switch("strict", "With two, wait while one is away", now.is_some_and(|now| now.strict));
+        let strict = Field::switch(
+            "strict",
+            "Strict mode: with two, stop writes while one is away",
+            now.is_some_and(|now| now.strict),
+        );
         let form = action(Endpoint::SetReplicas, name, "replicas", verb).subject(name);
         form.fields([count.value(now.map_or(2, |now| now.replicas)), strict])
             .dialog("Each member is a copy on a host of its own. The database may restart once.")

@@ -34,7 +34,7 @@ impl Replicas {
     pub(super) fn of(kind: &str, &SetReplicas { replicas: count, strict, failover }: &SetReplicas) -> ApiResult<Self> {
         let refusal = match (kind == ServiceSettings::POSTGRES, count, failover) {
             (true, 2, None) => return Ok(Self::Members(if strict { Layout::StrictTwo } else { Layout::Two })),
-            _ if strict => "--strict is only for PostgreSQL with 2 replicas".into(),
+            _ if strict => "strict mode is only for PostgreSQL with 2 replicas".into(),
             (_, 1, None) => return Ok(Self::None),
             (true, 3, None) => return Ok(Self::Members(Layout::Three)),
             (false, 2, _) => return Ok(Self::Volumes(failover.unwrap_or_default())),

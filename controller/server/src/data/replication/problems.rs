@@ -7,7 +7,7 @@ use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_api::states::{MemberRole, MemberState, ServiceState};
 use pontoon_core::State;
 use pontoon_core::data::postgres_replication::{Members, Survives};
-use pontoon_model::{AppName, HostState, Stage};
+use pontoon_model::{AppName, HostState, Layout, Stage};
 
 use super::describe;
 use crate::data::services;
@@ -39,9 +39,13 @@ fn unwell(members: Members<'_>) -> Vec<String> {
 
 fn not_serving(members: Members<'_>) -> Option<Problem> {
     let app = &members.row.app;
-    (!members.is_serving()).then(|| {
+    (!members.is_serving() && !members.is_adopting()).then(|| {
         let problem = Problem::of_app(Critical, Kind::ServiceNotReady, app, format!("no primary is serving: {}", unwell(members).join(", ")));
+        let is_isolated = members.row.primary().and_then(|primary| members.state_of(primary)) == Some(&pontoon_model::MemberState::Isolated);
         problem.next_step(match members.survivor() {
+            _ if is_isolated && members.row.layout == Layout::StrictTwo => {
+                format!("in strict mode, commits wait for the standby; `pontoon db replicas {app} 2` lets them go on with one copy")
+            }
             Ok(_) => format!(
                 "it waits for another member, so as to lose no commit. If none returns, `pontoon db failover {app} --force` goes on without them"
             ),
