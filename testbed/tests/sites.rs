@@ -69,7 +69,12 @@ fn status_says_what_the_loss_of_a_site_would_do_and_its_advice_closes_the_gap() 
     ensure!(before.contains("If site test.north fails, only requests in flight are lost."), "{before}");
     ensure!(before.contains("procfile-hello has no web servo until one has started elsewhere"), "{before}");
     let advice = before.split('`').nth(1).context("no command")?;
-    cluster.run(&advice.split(' ').skip(1).collect::<Vec<_>>())?.ok()?;
+    let mut command = Vec::from_iter(advice.split(' ').skip(1));
+    let asked = cluster.run(&command)?;
+    ensure!(asked.code == 2 && asked.stderr.contains("of memory"), "{asked:?}");
+    ensure!(outages()?.contains("has no web servo"), "it did not wait for an answer");
+    command.push("--yes");
+    cluster.run(&command)?.ok()?;
     cluster.until_routed(APP, 2)?;
     let after = outages()?;
     ensure!(!after.contains("fails:"), "{after}");

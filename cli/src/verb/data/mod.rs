@@ -4,6 +4,7 @@ mod backup;
 mod backups;
 mod download;
 mod link;
+mod protect;
 #[cfg(feature = "server")]
 mod restore;
 pub(crate) mod service;
@@ -26,6 +27,8 @@ pub enum Command {
     /// List, snapshot, restore, move or remove the volumes of apps
     #[command(subcommand)]
     Volume(volume::Verb),
+    /// Make an app and its databases survive the loss of a site
+    Protect(protect::ProtectArgs),
     /// Back up the whole cluster, on a schedule or into a file, and restore it
     Backup(backup::BackupArgs),
 
@@ -46,6 +49,7 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
         Command::Db(verb) => return Session::run(global, async |session| service::run(session, verb).await),
         Command::Link(verb) => Session::run(global, async |session| link::run(session, verb).await),
         Command::Volume(verb) => Session::run(global, async |session| volume::run(session, verb).await),
+        Command::Protect(args) => Session::run(global, async |session| protect::run(session, args).await),
         Command::Backup(args) => backup::run(args, global),
         Command::Trash(verb) => trash::run(verb, global),
         Command::Backups(verb) => Session::run(global, async |session| backups::run(session, verb).await),

@@ -7,7 +7,6 @@ mod history;
 mod log_drain;
 pub(crate) mod logs;
 mod operation;
-mod protect;
 pub(crate) mod requests;
 mod status;
 mod top;
@@ -22,8 +21,6 @@ use crate::session::Session;
 pub enum Command {
     /// Show the status of the cluster
     Status(status::StatusArgs),
-    /// Make an app and its databases survive the loss of a site
-    Protect(protect::ProtectArgs),
     /// Isolate a site for two minutes, and measure what that does
     Drill(drill::DrillArgs),
     /// Print a sign-in link for the dashboard, or give it an address
@@ -58,7 +55,6 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
     Session::run(global, async |session| {
         match command {
             Command::Status(args) => status::run(session, args).await,
-            Command::Protect(args) => protect::run(session, args).await,
             Command::Drill(args) => drill::run(session, args).await,
             Command::Dashboard(args) => dashboard::run(session, args).await,
             Command::Logs(args) => logs::run(session, args).await,

@@ -96,6 +96,7 @@ impl fmt::Display for Remedy {
         let disk = self.disk.map_or("as much disk space as its data".to_owned(), |disk| {
             format!("{} MB of disk space", disk.0.div_ceil(1_000_000).max(1))
         });
-        write!(f, "{app} gets {what}. That takes {memory} of memory, and {disk}")
+        let memory = if memory.0 == 0 { String::new() } else { format!("{memory} of memory, and ") };
+        write!(f, "{app} gets {what}. That takes {memory}{disk}")
     }
 }

@@ -1,6 +1,7 @@
 //! `pontoon protect`: closes the gaps that `status --sites` shows for an app.
 
 use std::io::{self, IsTerminal};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
@@ -10,12 +11,15 @@ use pontoon_api::problems::Severity;
 use pontoon_model::{AppName, ProcessName};
 use serde_json::json;
 
+use super::service::replicas;
 use crate::confirm::{self, YesArg};
 use crate::error::Usage;
 use crate::session::Session;
-use crate::verb::data::service::replicas;
 use crate::verb::scaling::scale::until_scaled;
 use crate::{output, wait};
+
+/// Twice the time between two updates of a replica.
+const NEXT_UPDATE: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Args)]
 #[command(after_help = "To protect an app from deletion, use `pontoon app protect`.")]
@@ -32,6 +36,7 @@ pub(super) async fn run(session: &Session, ProtectArgs { app, yes }: ProtectArgs
     ensure!(row.live.is_some(), "{app} has not been deployed yet");
     let mut concerned = Vec::from_iter(client.send(call::list_links(&app)).await?.into_values().map(|link| link.app));
     concerned.push(app.clone());
+    replicas::until_joined(session, &concerned).await?;
     let before = client.send(call::show_outages()).await?;
     let mut remedies = Vec::from_iter(gaps(&before, &concerned).filter_map(|(_, gap)| gap.remedy.clone()));
     // Databases first: an app's second servo needs less.
@@ -39,15 +44,16 @@ pub(super) async fn run(session: &Session, ProtectArgs { app, yes }: ProtectArgs
     remedies.dedup_by_key(|remedy| remedy.app.clone());
     if !remedies.is_empty() {
         remedies.iter().for_each(|remedy| output::note(&format!("{remedy}.")));
+        output::note("A database or an app with volumes restarts once for this.");
         let no_terminal = Usage("add --yes to confirm without a terminal".into());
         ensure!(yes.yes || io::stdin().is_terminal(), no_terminal);
-        ensure!(yes.yes || confirm::agrees("What has data restarts once. Go on?")?, "nothing was changed");
+        ensure!(yes.yes || confirm::agrees("Go on?")?, "nothing was changed");
     }
     for remedy in &remedies {
         let left = || format!("{} did not get {}; `pontoon protect {app}` continues", remedy.app, remedy.what);
         apply(session, remedy).await.with_context(left)?;
     }
-    let after = client.send(call::show_outages()).await?;
+    let after = until_in_effect(session, &remedies).await?;
     let left = Vec::from_iter(gaps(&after, &concerned));
     let line = |(site, gap): &(String, &Gap)| {
         let step = gap.next_step.as_ref().map(|step| format!("; {step}")).unwrap_or_default();
@@ -60,6 +66,21 @@ pub(super) async fn run(session: &Session, ProtectArgs { app, yes }: ProtectArgs
     output::print(session.format, &report, |_| format!("{app} {verdict}{}", String::from_iter(left.iter().map(line))))?;
     ensure!(survives, "some gaps need more than this command; see `pontoon status --sites`");
     Ok(())
+}
+
+/// A replica takes over by itself only after its next update. Returns the last report, also if that does not come in time.
+async fn until_in_effect(session: &Session, made: &[Remedy]) -> anyhow::Result<Outages> {
+    let is_replica = |remedy: &&Remedy| matches!(&remedy.change, RemedyChange::Replicas(set) if set.failover.is_some());
+    let apps = Vec::from_iter(made.iter().filter(is_replica).map(|remedy| remedy.app.clone()));
+    let began = Instant::now();
+    loop {
+        let report = session.client.send(call::show_outages()).await?;
+        let is_open = |(_, gap): (_, &Gap)| !gap.is_of_cluster() && gap.severity == Severity::Critical;
+        if !gaps(&report, &apps).any(is_open) || began.elapsed() > NEXT_UPDATE {
+            return Ok(report);
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 /// Those of these apps and of the whole cluster, each with its site.
