@@ -168,7 +168,15 @@ impl Lab {
     }
 
     fn join_others(&self) -> Result<()> {
-        self.controllers[1..].iter().try_for_each(|site| self.join(*site, Role::Controller))?;
+        for (before, site) in self.controllers.iter().enumerate().skip(1) {
+            self.join(*site, Role::Controller)?;
+            // Two homes have the same address, and `join` only avoids the ports of members.
+            until("the controller to be a member", PATIENCE, || {
+                let members = self.json(&["controllers"])?;
+                ensure!(members.as_array().is_some_and(|all| all.len() > before), "{members}");
+                Ok(())
+            })?;
+        }
         until("all controllers to vote", PATIENCE, || {
             let controllers = self.json(&["controllers"])?;
             let voters = controllers.as_array().into_iter().flatten().filter(|one| one["role"] == "voter");
