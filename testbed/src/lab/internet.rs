@@ -49,10 +49,10 @@ impl<'a> Internet<'a> {
             format!("--label={}", machines.label()),
             format!("--network=container:{}", network.router()),
             format!("--volume={}:/lab:ro", images::scripts().display()),
-            format!("--volume={}:/work", folder.path().display()),
+            format!("--volume={}:/dns", folder.path().display()),
         ];
         let routers = Vec::from_iter(machines.sites().iter().map(|site| network.router_address(*site).to_string()));
-        let mut args = vec!["run", "--detach", "--init", "--cap-add=NET_ADMIN", "--workdir=/work"];
+        let mut args = vec!["run", "--detach", "--init", "--cap-add=NET_ADMIN", "--workdir=/dns"];
         args.extend(options.iter().map(String::as_str).chain([image.as_str(), "sh", "/lab/internet.sh", &prefix]));
         args.extend(routers.iter().map(String::as_str));
         let internet = Self { machines, container: docker(&args)?.trim().to_owned(), prefix, folder };

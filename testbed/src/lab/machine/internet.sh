@@ -11,14 +11,14 @@ servers="example.org. 86400 NS ns.example.org.
 ns.example.org. 86400 A $prefix.1"
 printf '%s\n' ". 86400 NS root.invalid." "root.invalid. 86400 A $prefix.1" >hints
 printf '%s\n' ". 86400 SOA root.invalid. root.invalid. 1 14400 3600 1209600 1" "$(cat hints)" "$servers" >root
-printf '%s\n' "example.org. 86400 SOA ns.example.org. ns.example.org. 1 14400 3600 1209600 1" "$servers" "\$INCLUDE /work/records" >example
+printf '%s\n' "example.org. 86400 SOA ns.example.org. ns.example.org. 1 14400 3600 1209600 1" "$servers" "\$INCLUDE /dns/records" >example
 cat >nsd.conf <<END
 server:
     ip-address: $prefix.1
     username: ""
-    zonesdir: /work
-    pidfile: /work/nsd.pid
-    zonelistfile: /work/zones
+    zonesdir: /dns
+    pidfile: /dns/nsd.pid
+    zonelistfile: /dns/zones
     xfrdfile: ""
 remote-control:
     control-enable: no
@@ -33,7 +33,7 @@ cat >unbound.conf <<END
 server:
 $(printf '    interface: %s\n' "$prefix.2" "$@")
     access-control: 0.0.0.0/0 allow
-    root-hints: /work/hints
+    root-hints: /dns/hints
     module-config: iterator
     local-zone: invalid. nodefault
     use-caps-for-id: yes
@@ -42,7 +42,7 @@ $(printf '    interface: %s\n' "$prefix.2" "$@")
     chroot: ""
 END
 cat >named.conf <<END
-options { directory "/work"; listen-on { $prefix.3; }; allow-recursion { any; }; dnssec-validation no; empty-zones-enable no; };
+options { directory "/dns"; listen-on { $prefix.3; }; allow-recursion { any; }; dnssec-validation no; empty-zones-enable no; };
 controls { };
 zone "." { type hint; file "hints"; };
 END
@@ -51,6 +51,6 @@ cat >pebble.json <<END
     "privateKey": "key.pem", "httpPort": 80, "tlsPort": 443}}
 END
 nsd -d -c nsd.conf &
-unbound -d -c /work/unbound.conf &
-named -4 -g -c /work/named.conf &
+unbound -d -c /dns/unbound.conf &
+named -4 -g -c /dns/named.conf &
 PEBBLE_VA_NOSLEEP=1 exec pebble -config pebble.json -dnsserver "$prefix.2:53"
