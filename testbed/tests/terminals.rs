@@ -133,6 +133,16 @@ fn commands_in_servos_have_our_terminal_and_our_pipes() -> Result<()> {
     shell.shows("yes-after")?;
     cluster.controllers[0].restart()?;
 
+    // A signal that does not reach the host ends the client.
+    let mut stopped = OnTerminal::start(&cluster, &["exec", "--app", APP, "echo begun; sleep 20"])?;
+    stopped.shows("begun")?;
+    cluster.controllers.iter().try_for_each(|controller| controller.pause())?;
+    stopped.signal(Signal::SIGTERM)?;
+    let ended = stopped.shows("asked the command to stop");
+    cluster.controllers.iter().try_for_each(|controller| controller.resume())?;
+    ended?;
+    ensure!(stopped.exit_code()? == Some(130));
+
     shell.press("setsid sleep 2222 &\r")?;
     until("sleep to run", PATIENCE, || ensure_count(&cluster, "sleep 2222", 1))?;
     shell.signal(Signal::SIGHUP)?;

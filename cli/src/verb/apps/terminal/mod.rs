@@ -30,6 +30,8 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 const GOODBYE: Duration = Duration::from_secs(2);
 /// Nobody types into a pipe, and its connection also breaks when the servo ends.
 const UNREPORTED_BREAK: Duration = Duration::from_secs(2);
+/// For the host to confirm a signal. A host without power would otherwise keep us until the connection times out.
+const SIGNAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// What Ctrl-C types on a terminal.
 const CTRL_C: u8 = 3;
 
@@ -75,6 +77,7 @@ pub(crate) async fn run(client: &Client, entry: &Entry, streams: Streams) -> any
         input_under_way: 0,
         has_begun: false,
         stops: 0,
+        unconfirmed_stop: None,
     };
     let ended = running.run(socket, streams, &mut events).await;
     drop(raw);
@@ -97,6 +100,8 @@ struct Session<'a> {
     has_begun: bool,
     /// How often the user has asked to stop.
     stops: u32,
+    /// When the user did, until the host has confirmed it.
+    unconfirmed_stop: Option<Instant>,
 }
 
 /// What ended a session.
@@ -156,7 +161,10 @@ impl Session<'_> {
                 None => (None, None),
             };
             let mut lost = None;
+            self.unconfirmed_stop.take_if(|_| self.link.is_settled());
+            let waited = self.unconfirmed_stop.map(|at| at.elapsed());
             tokio::select! {
+                () = sleep(SIGNAL_TIMEOUT.saturating_sub(waited.unwrap_or_default())), if waited.is_some() => return Ok(End::GivenUp),
                 received = receive(received) => match received {
                     Ok(received) => self.take(received)?,
                     Err(error) => lost = Some(error),
@@ -243,6 +251,7 @@ impl Session<'_> {
                 if is_lost || self.stops > 2 {
                     return Ok(true);
                 }
+                self.unconfirmed_stop.get_or_insert_with(Instant::now);
                 Frame::Signal(number)
             }
             Event::HangUp => return Ok(true),
