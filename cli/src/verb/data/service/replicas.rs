@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::Args;
 use pontoon_api::call;
 use pontoon_api::data::replication::{ForceFailover, Member, Replication, SetReplicas};
@@ -130,68 +130,70 @@ pub(crate) async fn until_joined(session: &Session, apps: &[AppName]) -> anyhow:
     Ok(())
 }
 
+/// Asks for the service until `is_done` says so or fails. It must fail in the end.
+async fn until(
+    session: &Session,
+    name: &AppName,
+    is_done: &mut dyn FnMut(&Service) -> anyhow::Result<bool>,
+) -> anyhow::Result<Service> {
+    loop {
+        let service = find(session, name).await?;
+        if is_done(&service)? {
+            return Ok(service);
+        }
+        tokio::time::sleep(wait::POLL * 3).await;
+    }
+}
+
 /// Returns when the service has all its members, and could fail over.
 pub(super) async fn until_replicated(session: &Session, name: &AppName) -> anyhow::Result<Service> {
     let (progress, began, mut last_fine) = (Progress::start(), Instant::now(), Instant::now());
-    let waiting = async {
-        loop {
-            let service = find(session, name).await?;
-            let replication = service.replication.as_ref().context("somebody has made it a single server again")?;
-            if replication.settled {
-                return Ok(service);
-            }
-            if replication.members.len() >= replication.replicas as usize && !replication.members.iter().any(is_stuck) {
-                last_fine = Instant::now();
-            }
-            let states: Vec<String> =
-                replication.members.iter().map(|member| format!("{} {}", member.host, state(member))).collect();
-            if last_fine.elapsed() > PATIENCE || began.elapsed() > COPY_TIMEOUT {
-                bail!("its members are: {}. See `pontoon status` and `pontoon logs --app {name}`", states.join(", "));
-            }
-            progress.now(&format!("changing its members: {}", states.join(", ")));
-            tokio::time::sleep(wait::POLL * 3).await;
+    let mut is_settled = |service: &Service| {
+        let replication = service.replication.as_ref().context("somebody has made it a single server again")?;
+        let members = &replication.members;
+        if replication.settled {
+            return Ok(true);
         }
+        if members.len() >= replication.replicas as usize && !members.iter().any(is_stuck) {
+            last_fine = Instant::now();
+        }
+        let states = Vec::from_iter(members.iter().map(|member| format!("{} {}", member.host, state(member))));
+        let states = if states.is_empty() { "none yet".to_owned() } else { states.join(", ") };
+        let is_in_time = last_fine.elapsed() < PATIENCE && began.elapsed() < COPY_TIMEOUT;
+        ensure!(is_in_time, "its members are: {states}. See `pontoon status` and `pontoon logs --app {name}`");
+        progress.now(&format!("changing its members: {states}"));
+        Ok(false)
     };
-    wait::unless_interrupted(async { waiting.await.with_context(|| stays_single(name)) }, &continues(name)).await
+    let waiting = async { until(session, name, &mut is_settled).await.with_context(|| stays_single(name)) };
+    wait::unless_interrupted(waiting, &continues(name)).await
 }
 
 /// After strict mode was turned off while a member is away, which may be for long.
 async fn until_serving(session: &Session, name: &AppName) -> anyhow::Result<String> {
-    let began = Instant::now();
-    while began.elapsed() < PATIENCE {
-        let mut members =
-            find(session, name).await?.replication.into_iter().flat_map(|replication| replication.members);
-        if let Some(primary) = members.find(|member| member.state == MemberState::Serving) {
-            return Ok(format!(
-                "{name} takes writes on {}. Until its standby is back, they have one copy",
-                primary.host
-            ));
-        }
-        tokio::time::sleep(wait::POLL * 3).await;
-    }
-    bail!("strict mode is off, but {name} takes no writes yet; see `pontoon db show {name}`")
+    let (began, mut host) = (Instant::now(), None);
+    let mut is_serving = |service: &Service| {
+        let mut members = service.replication.iter().flat_map(|replication| &replication.members);
+        host = members.find(|member| member.state == MemberState::Serving).map(|member| member.host.clone());
+        let is_in_time = host.is_some() || began.elapsed() < PATIENCE;
+        ensure!(is_in_time, "strict mode is off, but {name} takes no writes yet; see `pontoon db show {name}`");
+        Ok(host.is_some())
+    };
+    until(session, name, &mut is_serving).await?;
+    Ok(format!("{name} takes writes on {}. Until its standby is back, they have one copy", or_none(host)))
 }
 
 /// Returns when a single server runs.
 async fn until_single(session: &Session, name: &AppName) -> anyhow::Result<Service> {
     let (progress, began) = (Progress::start(), Instant::now());
     progress.now(&format!("restarting {name}"));
-    let waiting = async {
-        loop {
-            let service = find(session, name).await?;
-            if matches!(service.state, ServiceState::Ready | ServiceState::Stopped) {
-                return Ok(service);
-            }
-            if began.elapsed() > START_TIMEOUT {
-                bail!(
-                    "{name} has given up its other members, but is {}; see `pontoon logs --app {name}`",
-                    service.state
-                );
-            }
-            tokio::time::sleep(wait::POLL * 3).await;
-        }
+    let mut has_started = |Service { state, .. }: &Service| {
+        let has_started = matches!(state, ServiceState::Ready | ServiceState::Stopped);
+        let is_in_time = has_started || began.elapsed() < START_TIMEOUT;
+        ensure!(is_in_time, "{name} has given up its other members, but is {state}; see `pontoon logs --app {name}`");
+        Ok(has_started)
     };
-    wait::unless_interrupted(waiting, &format!("{name} is still restarting; see `pontoon db show {name}`")).await
+    let continues = format!("{name} is still restarting; see `pontoon db show {name}`");
+    wait::unless_interrupted(until(session, name, &mut has_started), &continues).await
 }
 
 pub(super) async fn force(session: &Session, service: &Service, yes: &YesArg) -> anyhow::Result<()> {
