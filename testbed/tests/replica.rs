@@ -148,3 +148,15 @@ fn full_disks_and_a_blackout_leave_a_usable_replica() -> Result<()> {
         journal.check().map(drop)
     })
 }
+
+#[test]
+fn protect_makes_the_failover_automatic_and_waits_until_it_is() -> Result<()> {
+    in_lab(Options::default(), |journal| {
+        let lab = &journal.lab;
+        lab.ok(&["volume", "replicas", "2", "--failover", "manual", "--app", Journal::NAME])?;
+        let protected = lab.run(&["protect", Journal::NAME, "--yes"])?;
+        ensure!(protected.stderr.contains("gets automatic failover to its replica"), "{protected:?}");
+        ensure!(protected.stdout.contains("journal fails over to"), "{protected:?}");
+        Ok(())
+    })
+}

@@ -428,3 +428,19 @@ fn a_stale_standby_is_not_promoted_and_the_members_change_under_load() -> Result
         database.check()
     })
 }
+
+#[test]
+fn protect_gives_a_single_server_a_standby_that_takes_over() -> Result<()> {
+    in_lab(Options::default(), 1, |database| {
+        let report = database.lab.run(&["protect", "ledger", "--yes", "-o", "json"])?;
+        let report: serde_json::Value = serde_json::from_str(&report.stdout).with_context(|| format!("{report:?}"))?;
+        let gaps = report["gaps"].as_array().context("no gaps")?;
+        let mut of_data = gaps.iter().filter(|gap| gap["subject"] == Database::NAME).peekable();
+        ensure!(
+            of_data.peek().is_some() && of_data.all(|gap| gap["severity"] == "warning" && gap["site"].is_string()),
+            "{report}"
+        );
+        ensure!(database.replication()?.is_healthy(), "it returned before the standby was ready");
+        fail_over(database, &[Fault::PowerOff(Primary, Elsewhere)])
+    })
+}

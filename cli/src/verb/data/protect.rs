@@ -8,7 +8,8 @@ use clap::Args;
 use pontoon_api::call;
 use pontoon_api::observability::outages::{Gap, Outages, Remedy, RemedyChange};
 use pontoon_api::problems::Severity;
-use pontoon_model::{AppName, ProcessName};
+use pontoon_model::{AppName, ProcessName, SiteName};
+use serde::Serialize;
 use serde_json::json;
 
 use super::service::replicas;
@@ -30,6 +31,13 @@ pub struct ProtectArgs {
     yes: YesArg,
 }
 
+#[derive(Serialize)]
+struct SiteGap<'a> {
+    site: &'a SiteName,
+    #[serde(flatten)]
+    gap: &'a Gap,
+}
+
 pub(super) async fn run(session: &Session, ProtectArgs { app, yes }: ProtectArgs) -> anyhow::Result<()> {
     let client = &session.client;
     let row = client.send(call::show_app(&app)).await?;
@@ -38,13 +46,15 @@ pub(super) async fn run(session: &Session, ProtectArgs { app, yes }: ProtectArgs
     concerned.push(app.clone());
     replicas::until_joined(session, &concerned).await?;
     let before = client.send(call::show_outages()).await?;
-    let mut remedies = Vec::from_iter(gaps(&before, &concerned).filter_map(|(_, gap)| gap.remedy.clone()));
+    let mut remedies = Vec::from_iter(gaps(&before, &concerned).filter_map(|one| one.gap.remedy.clone()));
     // Databases first: an app's second servo needs less.
     remedies.sort_by_key(|remedy| (remedy.app == app, remedy.app.clone()));
     remedies.dedup_by_key(|remedy| remedy.app.clone());
     if !remedies.is_empty() {
         remedies.iter().for_each(|remedy| output::note(&format!("{remedy}.")));
-        output::note("A database or an app with volumes restarts once for this.");
+        if remedies.iter().any(|remedy| matches!(remedy.change, RemedyChange::Replicas(_))) {
+            output::note("A database or an app with volumes restarts once for this.");
+        }
         let no_terminal = Usage("add --yes to confirm without a terminal".into());
         ensure!(yes.yes || io::stdin().is_terminal(), no_terminal);
         ensure!(yes.yes || confirm::agrees("Go on?")?, "nothing was changed");
@@ -55,14 +65,13 @@ pub(super) async fn run(session: &Session, ProtectArgs { app, yes }: ProtectArgs
     }
     let after = until_in_effect(session, &remedies).await?;
     let left = Vec::from_iter(gaps(&after, &concerned));
-    let line = |(site, gap): &(String, &Gap)| {
+    let line = |SiteGap { site, gap }: &SiteGap<'_>| {
         let step = gap.next_step.as_ref().map(|step| format!("; {step}")).unwrap_or_default();
         format!("\n  if {site} fails: {}", output::one_line(&format!("{}{step}", gap.message)))
     };
-    let survives = left.iter().all(|(_, gap)| gap.severity != Severity::Critical);
+    let survives = left.iter().all(|one| one.gap.severity != Severity::Critical);
     let verdict = if survives { "survives the loss of any site" } else { "does not survive the loss of every site" };
-    let report =
-        json!({ "made": remedies, "survives": survives, "gaps": Vec::from_iter(left.iter().map(|(_, gap)| gap)) });
+    let report = json!({ "made": remedies, "survives": survives, "gaps": left });
     output::print(session.format, &report, |_| format!("{app} {verdict}{}", String::from_iter(left.iter().map(line))))?;
     ensure!(survives, "some gaps need more than this command; see `pontoon status --sites`");
     Ok(())
@@ -75,7 +84,7 @@ async fn until_in_effect(session: &Session, made: &[Remedy]) -> anyhow::Result<O
     let began = Instant::now();
     loop {
         let report = session.client.send(call::show_outages()).await?;
-        let is_open = |(_, gap): (_, &Gap)| !gap.is_of_cluster() && gap.severity == Severity::Critical;
+        let is_open = |SiteGap { gap, .. }| !gap.is_of_cluster() && gap.severity == Severity::Critical;
         if !gaps(&report, &apps).any(is_open) || began.elapsed() > NEXT_UPDATE {
             return Ok(report);
         }
@@ -83,11 +92,11 @@ async fn until_in_effect(session: &Session, made: &[Remedy]) -> anyhow::Result<O
     }
 }
 
-/// Those of these apps and of the whole cluster, each with its site.
-fn gaps<'a>(all: &'a Outages, apps: &[AppName]) -> impl Iterator<Item = (String, &'a Gap)> {
+/// Those of these apps and of the whole cluster.
+fn gaps<'a>(all: &'a Outages, apps: &[AppName]) -> impl Iterator<Item = SiteGap<'a>> {
     let of_sites = all.outages.iter().filter(|outage| outage.host.is_none());
-    let gaps = of_sites.flat_map(|outage| outage.gaps.iter().map(|gap| (outage.site.to_string(), gap)));
-    gaps.filter(|(_, gap)| gap.is_of_cluster() || apps.iter().any(|app| gap.subject == app.as_str()))
+    let gaps = of_sites.flat_map(|outage| outage.gaps.iter().map(|gap| SiteGap { site: &outage.site, gap }));
+    gaps.filter(|SiteGap { gap, .. }| gap.is_of_cluster() || apps.iter().any(|app| gap.subject == app.as_str()))
 }
 
 async fn apply(session: &Session, Remedy { app, change, .. }: &Remedy) -> anyhow::Result<()> {

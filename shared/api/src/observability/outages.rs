@@ -92,11 +92,15 @@ pub enum RemedyChange {
 
 impl fmt::Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { app, what, memory, .. } = self;
-        let disk = self.disk.map_or("as much disk space as its data".to_owned(), |disk| {
-            format!("{} MB of disk space", disk.0.div_ceil(1_000_000).max(1))
-        });
-        let memory = if memory.0 == 0 { String::new() } else { format!("{memory} of memory, and ") };
-        write!(f, "{app} gets {what}. That takes {memory}{disk}")
+        let Self { app, what, memory, disk, .. } = self;
+        let rounded = |size: &MemoryBytes| MemoryBytes(size.0.next_multiple_of(1 << 20));
+        write!(f, "{app} gets {what}")?;
+        match (memory.0, disk.as_ref().map(rounded)) {
+            (0, Some(MemoryBytes(0))) => Ok(()),
+            (0, Some(disk)) => write!(f, ". That takes {disk} of disk space"),
+            (0, None) => write!(f, ". That takes as much disk space as its data"),
+            (_, Some(disk)) => write!(f, ". That takes {memory} of memory and {disk} of disk space"),
+            (_, None) => write!(f, ". That takes {memory} of memory, and as much disk space as its data"),
+        }
     }
 }

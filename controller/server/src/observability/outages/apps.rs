@@ -131,6 +131,9 @@ fn protection(state: &State, app: &AppName, failure: &Failure<'_>) -> String {
         _ if volume_replica::wanted(state, app) == Some(Failover::Auto) => {
             format!("see `pontoon volume show --app {app}`")
         }
+        Some(_) if state.replication_of(app).is_some() => {
+            format!("its standby is not ready yet; see `pontoon db show {app}`")
+        }
         Some(service) if service.kind == ServiceSettings::POSTGRES => {
             format!("replicate it: `pontoon db replicas {app} 2`")
         }

@@ -29,7 +29,8 @@ pub(super) fn of(state: &State, app: &AppName, effect: &Effect, measured: &[Volu
             let change = RemedyChange::Replicas(SetReplicas { replicas: 2, strict: false, failover });
             // A replica runs nothing until it takes over.
             let memory = if failover.is_some() { MemoryBytes(0) } else { volumes::total_memory(state, app) };
-            (what, memory, data, change)
+            let has_replica = volume_replica::wanted(state, app).is_some();
+            (what, memory, if has_replica && failover.is_some() { Some(MemoryBytes(0)) } else { data }, change)
         }
         _ => return None,
     };
@@ -39,6 +40,7 @@ pub(super) fn of(state: &State, app: &AppName, effect: &Effect, measured: &[Volu
 /// With the failover of a replica; PostgreSQL's members need none.
 fn copy_for(state: &State, app: &AppName) -> Option<(&'static str, Option<Failover>)> {
     const REPLICA: &str = "a replica of its volumes, which takes over by itself and may lack the last minute of writes";
+    const FAILOVER: &str = "automatic failover to its replica, which may lack the last minute of writes";
     let has_copy = state.replication_of(app).is_some() || state.standby_of(app).is_some();
     (!has_copy && volume_replica::wanted(state, app) != Some(Failover::Auto)).then_some(())?;
     let row = state.volumes_of(app)?;
@@ -47,5 +49,6 @@ fn copy_for(state: &State, app: &AppName) -> Option<(&'static str, Option<Failov
         return Some(("a standby, which takes over by itself and loses no commit", None));
     }
     volume_replica::setting::changeable_release(state, app, Some(Failover::Auto)).ok()?;
-    volume_replica::new_host(state, row).ok().map(|_| (REPLICA, Some(Failover::Auto)))
+    let what = if volume_replica::wanted(state, app).is_some() { FAILOVER } else { REPLICA };
+    volume_replica::new_host(state, row).ok().map(|_| (what, Some(Failover::Auto)))
 }
