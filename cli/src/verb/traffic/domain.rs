@@ -111,6 +111,12 @@ async fn add(session: &Session, args: &DomainArgs) -> anyhow::Result<()> {
     match &added.records {
         Some(records) if session.format == Format::Table && !records.is_empty() => {
             output::note(&format!("create these DNS records:\n\n{}", base_domain::records(records)));
+            // An alias is a single record.
+            if records.len() > 1 {
+                output::note(
+                    "These records keep leading to a site that is lost. docs/traffic/name-servers.md shows how they can follow the healthy ones.",
+                );
+            }
         }
         Some(_) => {}
         None => note_records(session, domain.host()).await,

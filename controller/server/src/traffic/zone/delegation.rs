@@ -134,7 +134,9 @@ async fn parent_servers(zone: &Name) -> io::Result<Vec<Name>> {
         }
         parent = parent.base_name();
     }
-    Err(io::Error::other("no domain above it exists"))
+    Err(io::Error::other(
+        "this controller's resolver knows no name servers for any domain above it; check its spelling",
+    ))
 }
 
 async fn resolve(name: &Name) -> io::Result<Message> {
