@@ -70,7 +70,8 @@ const BENCHES: [Bench; 24] = [
 ];
 
 /// Each runs alone. `autoscale` needs a file with real requests, `soak` takes an hour, and the others need root and take up to hours.
-const ONLY_BY_NAME: [Bench; 11] = [
+const ONLY_BY_NAME: [Bench; 12] = [
+    ("names", traffic::names::run),
     ("idle", idle::run),
     ("autoscale", autoscale::run),
     ("soak", soak::run),

@@ -5,6 +5,7 @@ pub(crate) mod clients;
 pub(crate) mod handover;
 pub(crate) mod killed;
 pub(crate) mod members;
+pub(crate) mod names;
 pub(crate) mod p99;
 mod paced;
 mod proxies;

@@ -16,7 +16,7 @@ use pontoon_model::{
     ServoId, Timestamp,
 };
 
-use super::{clients, scheduled, table};
+use super::{clients, names, scheduled, table};
 use crate::ports;
 
 /// Size of the body of the small answers.
@@ -28,7 +28,7 @@ pub(super) struct Proxy {
     pub(super) name: &'static str,
     pub(super) plain: SocketAddr,
     pub(super) tls: SocketAddr,
-    child: Child,
+    pub(super) child: Child,
 }
 
 impl Proxy {
@@ -38,16 +38,19 @@ impl Proxy {
     }
 
     pub(super) fn processes(&self) -> Result<Vec<u32>> {
-        processes(&self.child)
+        processes(self.child.id())
     }
 }
 
-/// The ids of a process's children, followed by its own.
-fn processes(child: &Child) -> Result<Vec<u32>> {
-    let pid = child.id();
+/// The ids of a process's descendants, followed by its own.
+fn processes(pid: u32) -> Result<Vec<u32>> {
     let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
-    let children = children.split_whitespace().map(|pid| Ok(pid.parse()?));
-    children.chain([Ok(pid)]).collect()
+    let mut all = Vec::new();
+    for child in children.split_whitespace() {
+        all.extend(processes(child.parse()?)?);
+    }
+    all.push(pid);
+    Ok(all)
 }
 
 impl Drop for Proxy {
@@ -69,7 +72,7 @@ impl Upstream {
     /// Kills it and its worker with SIGKILL; first the master process, as it would start another worker.
     pub(super) fn kill(&mut self) -> Result<()> {
         let Some(mut child) = self.0.take() else { return Ok(()) };
-        let pids = processes(&child)?.into_iter().rev().map(|pid| pid.to_string());
+        let pids = processes(child.id())?.into_iter().rev().map(|pid| pid.to_string());
         Command::new("kill").arg("-9").args(pids).status()?;
         child.wait()?;
         Ok(())
@@ -104,11 +107,7 @@ impl Proxies {
     ) -> Result<Self> {
         let at = ports::free(6 + upstreams)?;
         let (at, upstreams_at) = at.split_at(6);
-        let made = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
-        let (chain, key) = (made.cert.pem(), made.signing_key.serialize_pem());
-        fs::write(folder.join("cert.pem"), &chain)?;
-        fs::write(folder.join("key.pem"), &key)?;
-        fs::write(folder.join("both.pem"), [chain.as_str(), key.as_str()].concat())?;
+        write_certificate(folder)?;
         fs::create_dir_all(folder.join("www"))?;
         fs::File::create(folder.join("www/large"))?.set_len(LARGE)?;
 
@@ -134,6 +133,15 @@ impl Proxies {
     }
 }
 
+pub(super) fn write_certificate(folder: &Path) -> Result<()> {
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
+    let (chain, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+    fs::create_dir_all(folder)?;
+    fs::write(folder.join("cert.pem"), &chain)?;
+    fs::write(folder.join("key.pem"), &key)?;
+    Ok(fs::write(folder.join("both.pem"), chain + &key)?)
+}
+
 fn until(what: &str, at: SocketAddr, mut done: impl FnMut() -> bool) -> Result<()> {
     let begun = Instant::now();
     while !done() {
@@ -143,7 +151,7 @@ fn until(what: &str, at: SocketAddr, mut done: impl FnMut() -> bool) -> Result<(
     Ok(())
 }
 
-fn pinned(core: usize, program: &Path) -> Command {
+pub(super) fn pinned(core: usize, program: &Path) -> Command {
     let mut command = Command::new("taskset");
     command.args(["-c", &core.to_string()]).arg(program).stdin(Stdio::null()).stdout(Stdio::null());
     command
@@ -208,7 +216,7 @@ fn haproxy(
     Ok(Proxy { name: "haproxy", plain, tls, child })
 }
 
-fn balancer(
+pub(super) fn balancer(
     folder: &Path,
     core: usize,
     (plain, tls): (SocketAddr, SocketAddr),
@@ -270,7 +278,8 @@ workers = 1
         origin: CertificateOrigin::Uploaded,
     };
     let edge = [EdgeEntry::Certificate(certificate), EdgeEntry::Keys(vec![Secret("bench".to_owned())])];
-    let edge = EdgeTable { version: RouteVersion(1), entries: edge.into_iter().map(Arc::new).collect() };
+    let zone = std::env::var_os(names::ZONE).map(|_| names::zone(config.listen.port()));
+    let edge = EdgeTable { version: RouteVersion(1), entries: edge.into_iter().chain(zone).map(Arc::new).collect() };
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let balancer = Balancer::start(config).await?;
         let route = Arc::new(route);
