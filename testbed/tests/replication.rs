@@ -441,6 +441,8 @@ fn protect_gives_a_single_server_a_standby_that_takes_over() -> Result<()> {
             "{report}"
         );
         ensure!(database.replication()?.is_healthy(), "it returned before the standby was ready");
-        fail_over(database, &[Fault::PowerOff(Primary, Elsewhere)])
+        let (outcome, loss) = (Fault::PowerOff(Primary, Elsewhere).run(database, 0)?, database.ledger.loss()?);
+        ensure!(outcome.has_new_primary && loss.is_empty(), "{outcome:?} {loss:?}");
+        Ok(())
     })
 }
