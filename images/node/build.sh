@@ -120,7 +120,7 @@ install_packages() {
             else
                 command+=(${lock:+--immutable})
             fi ;;
-        pnpm) command=(pnpm install --prod=false ${lock:+--frozen-lockfile})
+        pnpm) command=(pnpm install --no-prod ${lock:+--frozen-lockfile})
             # Version 10 builds no package that the project does not name. One that names none was made with an older version.
             [ "$version" != 10 ] || grep -qsE 'BuiltDependencies|allowBuilds' package.json pnpm-workspace.yaml ||
                 command+=(--dangerously-allow-all-builds) ;;
@@ -187,11 +187,16 @@ remove_development_packages() {
         note "keeping the development packages, since a start command runs one of them"
         return
     fi
+    if [ -f next.config.ts ] && [ -d node_modules/typescript ]; then
+        note "keeping the development packages, since Next.js needs TypeScript to read next.config.ts"
+        return
+    fi
     case $manager in
         npm) command=(npm prune --omit=dev) ;;
         yarn) [[ $(yarn --version) != 1.* ]] || command=(yarn install --production --ignore-scripts --non-interactive) ;;
-        # It cannot do this for several packages at a time, and asks before it removes much unless it is in a CI job.
-        pnpm) grep -qs '^packages:' pnpm-workspace.yaml || command=(env CI=true pnpm prune --prod) ;;
+        # It cannot do this for several packages at a time, and asks before it removes much unless it is in a CI job. It would run
+        # `prepare`, whose program is gone by then.
+        pnpm) grep -qs '^packages:' pnpm-workspace.yaml || command=(env CI=true npm_config_ignore_scripts=true pnpm_config_ignore_scripts=true pnpm prune --prod) ;;
     esac
     [ ${#command[@]} -eq 0 ] || "${command[@]}" 2>&1 | indent || fail "$manager could not remove the development packages"
 }

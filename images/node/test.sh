@@ -112,9 +112,9 @@ test_packages() {
 yarn.lock|# yarn lockfile v1\n\ngreet@1:\n  version "1.22.22"||yarn 1 does: install --non-interactive --production=false --frozen-lockfile
 yarn.lock|__metadata:\n  version: 8\n||yarnpkg/cli-dist 4 does: install --immutable
 yarn.lock|__metadata:\n  version: 8\n|, "packageManager": "yarn@3.8.7+sha224.953c"|yarnpkg/cli-dist 3 does: install --immutable
-pnpm-lock.yaml|lockfileVersion: '9.0'||pnpm 10 does: install --prod=false --frozen-lockfile --dangerously-allow-all-builds
-pnpm-lock.yaml|lockfileVersion: '6.0'||pnpm 8 does: install --prod=false --frozen-lockfile
-README|none|, "devEngines": {"packageManager": {"name": "pnpm", "version": "^8.0.0"}}|pnpm 8 does: install --prod=false
+pnpm-lock.yaml|lockfileVersion: '9.0'||pnpm 10 does: install --no-prod --frozen-lockfile --dangerously-allow-all-builds
+pnpm-lock.yaml|lockfileVersion: '6.0'||pnpm 8 does: install --no-prod --frozen-lockfile
+README|none|, "devEngines": {"packageManager": {"name": "pnpm", "version": "^8.0.0"}}|pnpm 8 does: install --no-prod
 bun.lock|{}||bun 1 does: install --frozen-lockfile
 CASES
     "$docker" run --rm "${confined[@]}" -v "$tree:/app" pontoon/run-node-24:1 /bin/sh -c 'bun --version' >/dev/null ||
