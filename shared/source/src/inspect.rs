@@ -269,6 +269,7 @@ fn is_read(path: &str) -> bool {
         || is_requirements(path)
         || MODULES.contains(&path)
         || java::GRADLE.contains(&path)
+        || java::SETTINGS.contains(&path)
         || path.ends_with(".go")
         || own_image::may_be_config(path)
         // Those of a workspace's members, too.

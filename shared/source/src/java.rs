@@ -18,17 +18,35 @@ pub(super) const RULES: Rules = Rules {
 
 /// Build files of Gradle that say the version. `gradle init` puts the program into `app`.
 pub(super) const GRADLE: [&str; 4] = ["build.gradle", "build.gradle.kts", "app/build.gradle", "app/build.gradle.kts"];
+pub(super) const SETTINGS: [&str; 2] = ["settings.gradle", "settings.gradle.kts"];
 /// What precedes the version in pom.xml …
 const IN_POM: [&str; 4] = ["<java.version>", "<maven.compiler.release>", "<maven.compiler.target>", "<release>"];
-/// … and in Gradle's files.
+/// … and in Gradle's files. The first two name a toolchain.
 const IN_GRADLE: [&str; 4] = ["JavaLanguageVersion.of", "jvmToolchain", "sourceCompatibility", "options.release"];
 
 /// The version that the source names, or the next one that there is: a newer Java runs what was written for an older one.
 fn version(files: &Inspection) -> Option<Wanted> {
+    if let Some((exact, from)) = toolchain(files) {
+        return Some(Wanted::new(exact.to_string(), from));
+    }
     let (wanted, from) = named(files)?;
     let known = runtimes::all().filter(|known| known.language == "java");
     let next = known.filter_map(|known| known.version.parse().ok()).filter(|version| *version >= wanted).min();
     Some(Wanted::new(next.unwrap_or(wanted).to_string(), from))
+}
+
+/// Gradle takes no other version than that of its toolchain, unless a resolver lets it download one.
+fn toolchain(files: &Inspection) -> Option<(u32, &'static str)> {
+    let has_resolver = SETTINGS.iter().any(|file| files.text(file).is_some_and(|text| text.contains("foojay")));
+    let in_file = |file| after(files, file, &IN_GRADLE[..2]);
+    GRADLE.into_iter().find_map(in_file).filter(|_| !has_resolver && !files.has_file("pom.xml"))
+}
+
+/// The version that follows one of `names` in a file, outside of comments.
+fn after(files: &Inspection, file: &'static str, names: &[&str]) -> Option<(u32, &'static str)> {
+    let lines = files.text(file)?.lines().filter(|line| !line.trim_start().starts_with("//"));
+    let mut rests = names.iter().flat_map(|name| lines.clone().filter_map(move |line| Some(line.split_once(name)?.1)));
+    rests.find_map(major).map(|version| (version, file))
 }
 
 fn named(files: &Inspection) -> Option<(u32, &'static str)> {
@@ -36,16 +54,11 @@ fn named(files: &Inspection) -> Option<(u32, &'static str)> {
         let line = files.text(file)?.lines().find_map(|line| line.trim_start().strip_prefix(name))?;
         Some((major(line.trim_start_matches([' ', '=', ':']))?, file))
     };
-    let after = |file: &'static str, names: &[&str]| {
-        let text = files.text(file)?;
-        let rests = names.iter().flat_map(|name| text.split(name).skip(1));
-        rests.filter_map(|rest| major(rest.lines().next()?)).next().map(|version| (version, file))
-    };
     property("system.properties", "java.runtime.version")
         .or_else(|| property(".sdkmanrc", "java"))
         .or_else(|| Some((major(&versions::from_asdf(files, "java")?.text)?, ".tool-versions")))
-        .or_else(|| after("pom.xml", &IN_POM))
-        .or_else(|| GRADLE.into_iter().find_map(|file| after(file, &IN_GRADLE)))
+        .or_else(|| after(files, "pom.xml", &IN_POM))
+        .or_else(|| GRADLE.into_iter().find_map(|file| after(files, file, &IN_GRADLE)))
 }
 
 /// 21 of `21.0.2-tem`, `temurin-21.0.2+13`, `(21)` and ` = JavaVersion.VERSION_21`; 8 of `1.8` and `VERSION_1_8`.
@@ -125,7 +138,8 @@ mod tests {
 
     #[test]
     fn what_cannot_be_built_is_refused() {
-        let cases: [(Files, &str); 3] = [
+        let cases: [(Files, &str); 4] = [
+            (&[("build.gradle", "JavaLanguageVersion.of(11)")], "build.gradle asks for java 11"),
             (&[("pom.xml", "<java.version>99</java.version>")], "pom.xml asks for java 99"),
             (&[("build.gradle", "")], "gradlew of the Gradle wrapper is missing"),
             (&[("build.gradle", ""), ("gradlew", "")], "gradle/wrapper/gradle-wrapper.jar of the Gradle"),
