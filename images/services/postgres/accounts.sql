@@ -1,4 +1,4 @@
--- Brings roles and passwords up to date. It can run any number of times, and leaves the privileges of an existing `app` as they are.
+-- Brings roles and passwords up to date. It can run any number of times, and takes no privilege from an existing `app`.
 
 -- These could write a password to the log, or to the statistics.
 SET log_statement = none;
@@ -19,6 +19,9 @@ SET statement_timeout = '1min';
 
 BEGIN;
 SELECT 'CREATE ROLE app' WHERE to_regrole('app') IS NULL \gexec
+
+-- Rails creates its databases for the cache, the queue and the cable.
+ALTER ROLE app CREATEDB;
 
 -- A role has one password, so rotations alternate between `app` and `app_alt`, whose sessions act as `app`.
 SELECT 'CREATE ROLE app_alt IN ROLE app' WHERE to_regrole('app_alt') IS NULL AND :'user' = 'app_alt' \gexec
