@@ -109,6 +109,12 @@ pub const FRESH_INVITATIONS: u32 = 6;
 /// From this level on a new app gets volumes for its data folders, and a volume that was renamed is refused.
 pub const DATA_FOLDERS: u32 = 6;
 
+/// From this level on frameworks get their own variables for an attached database.
+pub const DATABASE_VARIABLES: u32 = 6;
+
+/// From this level on a commit can be skipped or wait for CI, and previews can have an empty database.
+pub const DEPLOY_RULES: u32 = 6;
+
 /// From this level on there are stored operations.
 pub const OPERATIONS: u32 = 6;
 

@@ -1180,7 +1180,34 @@ fn golden_bytes_of_every_row() {
     row_at(&mut text, "Release", &release, 1);
     row(&mut text, "Release", &Release { settings: settings(), ..release.clone() });
     let with_overrides = ReleaseSettings { overrides: Some("{}".into()), ..settings() };
-    row(&mut text, "Release of level 6", &Release { settings: with_overrides, ..release });
+    row(&mut text, "Release of level 6", &Release { settings: with_overrides, ..release.clone() });
+    let database_variables = [
+        DatabaseVariables::Libpq,
+        DatabaseVariables::Laravel,
+        DatabaseVariables::Spring,
+        DatabaseVariables::Rails("queue".into()),
+    ]
+    .into();
+    row(
+        &mut text,
+        "Release with a database",
+        &Release { settings: ReleaseSettings { database_variables, ..settings() }, ..release },
+    );
+    let mut git = git_row();
+    git.source = git::GitSource {
+        manifest: Some("a.toml".into()),
+        watch: Some(vec!["a".into()]),
+        tags: Some("v*".into()),
+        wait_for_ci: Some(true),
+        ..git.source
+    };
+    git.previews.iter_mut().for_each(|rules| rules.is_fork_empty = true);
+    git.head.iter_mut().for_each(|head| head.outcome = git::Outcome::AwaitsCi);
+    git.pulls
+        .values_mut()
+        .flat_map(|pull| &mut pull.attempt)
+        .for_each(|attempt| attempt.outcome = git::Outcome::Skipped);
+    row(&mut text, "GitRow of level 6", &git);
     let servo = Servo {
         id: ServoId(3),
         app: app.clone(),

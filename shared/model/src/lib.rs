@@ -56,6 +56,7 @@ pub use data::archive::{
 pub use data::backups::{
     BackupProgress, BackupTarget, BackupWriter, BackupsRow, StoredBackup, TargetCheck, TargetFindings,
 };
+pub use data::database_variables::DatabaseVariables;
 pub use data::dump::{Database, Dump, DumpState};
 pub use data::replica::{Failover, Replica, Takeover};
 pub use data::replication::{

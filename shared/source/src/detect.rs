@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pontoon_api::builds::runtimes::{self, Chosen, Known};
 use pontoon_api::manifest::{Manifest, check_packages};
-use pontoon_model::{HealthCheck, Language, MemoryBytes, Process, ProcessName, ReleaseSettings, Runtime};
+use pontoon_model::{
+    DatabaseVariables, HealthCheck, Language, MemoryBytes, Process, ProcessName, ReleaseSettings, Runtime,
+};
 
 use super::inspect::Inspection;
 use super::languages::{self, Rules};
 use super::platforms::{self, Import};
 use super::schedule::Schedule;
-use super::{Note, SourceError, locks, own_image, procfile, ruby, steps, versions, web};
+use super::{Note, SourceError, database, locks, own_image, pitfalls, procfile, ruby, steps, versions, web};
 
 /// What was detected in a source.
 #[derive(Debug, Clone, PartialEq)]
@@ -30,6 +32,8 @@ pub struct Detected {
     pub settings: ReleaseSettings,
     /// As [`ReleaseSettings::data_folders`], without those of its image.
     pub data_folders: Option<BTreeSet<String>>,
+    /// As [`ReleaseSettings::database_variables`].
+    pub database_variables: BTreeSet<DatabaseVariables>,
     /// The files that decided it, e.g. `requirements.txt, Procfile`.
     pub because: String,
 }
@@ -139,6 +143,7 @@ fn with_manifest(
     let storage = folder.zip(ruby::sqlite_folder(files)).map(|(folder, storage)| format!("{folder}/{storage}"));
     Ok(Detected {
         data_folders: (manifest.container.image_volumes != Some(false)).then(|| storage.into_iter().collect()),
+        database_variables: database::variables(files, &manifest),
         language,
         builder,
         processes: commands.into_iter().map(|(name, command)| (name, Process { command })).collect(),

@@ -7,6 +7,7 @@
 mod archive;
 pub mod commit;
 pub mod compose;
+mod database;
 mod detect;
 pub mod dotenv;
 mod go;

@@ -96,15 +96,38 @@ fn web(files: &Inspection, _: &Manifest) -> Result<Web, SourceError> {
     })
 }
 
-/// The folder in which a Rails app has its SQLite databases in production, unless it has code there, too. The file is a template, so
-/// it is not read as YAML.
-pub(super) fn sqlite_folder(files: &Inspection) -> Option<&'static str> {
-    let mut production = (files.text("config/database.yml")?.lines())
+/// The lines of `config/database.yml` for production. The file is a template, so it is not read as YAML.
+fn production(files: &Inspection) -> impl Iterator<Item = &str> {
+    (files.text("config/database.yml").unwrap_or_default().lines())
         .skip_while(|line| !line.starts_with("production:"))
         .skip(1)
-        .take_while(|line| !line.starts_with(|first: char| first.is_ascii_alphabetic()));
+        .take_while(|line| !line.starts_with(|first: char| first.is_ascii_alphabetic()))
+        .filter(|line| !line.trim_start().starts_with('#'))
+}
+
+/// The folder in which a Rails app has its SQLite databases in production, unless it has code there, too.
+pub(super) fn sqlite_folder(files: &Inspection) -> Option<&'static str> {
     let is_in_storage = |value: &str| value.split([' ', '"', '\'']).any(|word| word.starts_with("storage/"));
-    production.any(|line| line.trim().strip_prefix("database:").is_some_and(is_in_storage)).then_some("storage")
+    production(files).any(|line| line.trim().strip_prefix("database:").is_some_and(is_in_storage)).then_some("storage")
+}
+
+/// The names of a Rails app's databases besides its first, unless they are elsewhere or copies.
+pub(super) fn further_databases(files: &Inspection) -> Vec<String> {
+    const MOST: usize = 16;
+    let lines = Vec::from_iter(production(files).filter(|line| !line.trim().is_empty()));
+    let mut names = Vec::new();
+    for block in lines.chunk_by(|_, next| next.starts_with("   ")) {
+        let (name, value) = block[0].trim().split_once(':').unwrap_or_default();
+        // With a value, it is a setting of the only database.
+        if !value.trim().is_empty() && !value.trim().starts_with('&') {
+            return Vec::new();
+        }
+        let is_elsewhere = |line: &&str| ["url:", "host:", "replica:", "sqlite"].iter().any(|word| line.contains(word));
+        let is_plain = name.len() <= 32
+            && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_');
+        names.push(Some(name).filter(|name| is_plain && *name != "primary" && !block.iter().any(is_elsewhere)));
+    }
+    names.into_iter().skip(1).flatten().take(MOST).map(str::to_owned).collect()
 }
 
 /// The Debian packages that the app's gems need.

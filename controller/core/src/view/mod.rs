@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_model::{
-    App, AppName, Assignment, Build, BuildSpec, Commit, CpuMillis, Digest, EdgeEntry, EdgeKey, EdgeTable, HealthCheck,
-    Host, HostName, HostState, Location, MemoryBytes, Overrides, Phase, PortRow, ProcessName, Release, ReleaseSettings,
-    ReplicationRow, Route, RouteServo, RouteTable, Runtime, Secret, SecretPlace, ServiceSettings, Servo, ServoId,
-    ServoSpec, SideRelease, Size, VolumeMount, VolumesRow,
+    App, AppName, Assignment, Build, BuildSpec, Commit, CpuMillis, DatabaseVariables, Digest, EdgeEntry, EdgeKey,
+    EdgeTable, HealthCheck, Host, HostName, HostState, Location, MemoryBytes, Overrides, Phase, PortRow, ProcessName,
+    Release, ReleaseSettings, ReplicationRow, Route, RouteServo, RouteTable, Runtime, Secret, SecretPlace,
+    ServiceSettings, Servo, ServoId, ServoSpec, SideRelease, Size, VolumeMount, VolumesRow,
 };
 
 use crate::data::postgres_replication;
@@ -122,6 +122,7 @@ fn servo_spec<E>(
         }
     }
     env.extend(overrides.env);
+    DatabaseVariables::add(&release.settings.database_variables, &mut env);
     for (key, value) in [
         ("PONTOON_APP", servo.app.to_string()),
         ("PONTOON_RELEASE", servo.release.to_string()),
@@ -259,6 +260,7 @@ fn build_spec<E>(
     let by_id = move_to_files(&mut env, secrets);
     // What is kept out of the environment of servos must not end up in an image either.
     env.retain(|name, _| !build.settings.files.values().any(|secret| secret == name));
+    DatabaseVariables::add(&build.settings.database_variables, &mut env);
     env.extend(by_id.into_iter().chain(build.settings.build_env.clone()));
     let dockerfile = env.remove(Runtime::DOCKERFILE);
     Ok(BuildSpec {

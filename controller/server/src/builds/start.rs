@@ -132,6 +132,9 @@ fn fit_to_cluster(state: &State, detected: &mut Detected) -> ApiResult<()> {
     if level >= level::DATA_FOLDERS {
         detected.settings.data_folders = detected.data_folders.take();
     }
+    if level >= level::DATABASE_VARIABLES {
+        detected.settings.database_variables = std::mem::take(&mut detected.database_variables);
+    }
     if let Some(service) = &mut detected.settings.service
         && level < level::SERVICE_CAPABILITIES
     {

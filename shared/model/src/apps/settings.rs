@@ -149,6 +149,9 @@ pub struct ReleaseSettings {
     /// Of a compose service: its sealed [`crate::Overrides`].
     #[since(6)]
     pub overrides: Option<Secret>,
+    /// What is derived from `DATABASE_URL` for its builds and servos.
+    #[since(6)]
+    pub database_variables: BTreeSet<crate::DatabaseVariables>,
 }
 
 /// A canary that gets a larger share of the requests in steps, and goes live after the last one, as long as it does no worse than the

@@ -2,6 +2,7 @@
 
 pub mod archive;
 pub mod backups;
+pub mod database_variables;
 pub mod dump;
 pub mod replica;
 pub mod replication;

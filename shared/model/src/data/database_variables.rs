@@ -1,0 +1,144 @@
+//! The variables under which frameworks look for the database that `DATABASE_URL` names. They are derived whenever a servo or a build
+//! starts, so they follow each new password, fork and failover.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::Link;
+
+/// A set of variables that belong together. An app that sets one of them itself gets none of the others.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum DatabaseVariables {
+    /// `PGHOST` and its siblings.
+    Libpq,
+    Laravel,
+    Spring,
+    /// A further database of a Rails app, such as `cache`. It is on the same server, and Rails creates it.
+    Rails(String),
+}
+
+/// The URL of an attached service.
+struct Url<'a> {
+    whole: &'a str,
+    is_postgres: bool,
+    user: &'a str,
+    password: &'a str,
+    host: &'a str,
+    port: &'a str,
+    database: &'a str,
+}
+
+impl<'a> Url<'a> {
+    /// `None` for any other. Its options could not be passed on.
+    fn parse(whole: &'a str) -> Option<Self> {
+        let (scheme, rest) = whole.split_once("://").filter(|_| !whole.contains(['?', '%', '#']))?;
+        let ((login, rest), is_postgres) = (rest.split_once('@')?, ["postgresql", "postgres"].contains(&scheme));
+        let ((user, password), (server, database)) = (login.split_once(':')?, rest.split_once('/')?);
+        let (host, port) = server.split_once(':').filter(|(host, _)| host.ends_with(Link::SUFFIX))?;
+        (is_postgres || scheme == "mysql").then_some(Self { whole, is_postgres, user, password, host, port, database })
+    }
+}
+
+impl DatabaseVariables {
+    pub const URL: &str = "DATABASE_URL";
+
+    pub fn add(all: &BTreeSet<Self>, env: &mut BTreeMap<String, String>) {
+        let Some(text) = env.get(Self::URL).cloned() else { return };
+        let Some(url) = Url::parse(&text) else { return };
+        for wanted in all {
+            let variables = wanted.of(&url);
+            // Laravel's own example says which kind of database it is, and nothing else.
+            let is_other = |(name, value): &(String, String)| {
+                env.get(name).is_some_and(|own| name != "DB_CONNECTION" || own != value)
+            };
+            let is_in_parts =
+                *wanted == Self::Laravel && ["DB_HOST", "DB_DATABASE"].iter().any(|name| env.contains_key(*name));
+            if !is_in_parts && !variables.iter().any(is_other) {
+                env.extend(variables);
+            }
+        }
+    }
+
+    fn of(&self, &Url { whole, is_postgres, user, password, host, port, database }: &Url<'_>) -> Vec<(String, String)> {
+        let named =
+            |pairs: &[(&str, &str)]| pairs.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
+        match self {
+            Self::Libpq if !is_postgres => Vec::new(),
+            Self::Libpq => named(&[
+                ("PGHOST", host),
+                ("PGPORT", port),
+                ("PGUSER", user),
+                ("PGPASSWORD", password),
+                ("PGDATABASE", database),
+            ]),
+            Self::Laravel => {
+                named(&[("DB_URL", whole), ("DB_CONNECTION", if is_postgres { "pgsql" } else { "mysql" })])
+            }
+            Self::Spring => {
+                let url =
+                    format!("jdbc:{}://{host}:{port}/{database}", if is_postgres { "postgresql" } else { "mysql" });
+                named(&[
+                    ("SPRING_DATASOURCE_URL", &url),
+                    ("SPRING_DATASOURCE_USERNAME", user),
+                    ("SPRING_DATASOURCE_PASSWORD", password),
+                ])
+            }
+            Self::Rails(_) if !is_postgres => Vec::new(),
+            Self::Rails(name) => {
+                named(&[(&format!("{}_{}", name.to_ascii_uppercase(), Self::URL), &format!("{whole}_{name}"))])
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::DatabaseVariables::{Laravel, Libpq, Rails, Spring};
+    use super::*;
+
+    const POSTGRES: &str = "postgresql://app_alt:0f@db.internal:5432/app";
+
+    fn added(wanted: DatabaseVariables, url: &str, own: &[(&str, &str)]) -> String {
+        let own = own
+            .iter()
+            .chain(&[("DATABASE_URL", url)])
+            .map(|&(name, value)| (name.into(), value.into()))
+            .collect::<BTreeMap<_, _>>();
+        let mut env = own.clone();
+        DatabaseVariables::add(&[wanted].into(), &mut env);
+        assert!(own.iter().all(|(name, value)| env[name] == *value), "it has changed a variable of the app");
+        let new = env.iter().filter(|(name, _)| !own.contains_key(*name));
+        Vec::from_iter(new.map(|(name, value)| format!("{name}={value}"))).join(" ")
+    }
+
+    #[test]
+    fn each_framework_gets_its_own_form() {
+        assert_eq!(
+            added(Libpq, POSTGRES, &[]),
+            "PGDATABASE=app PGHOST=db.internal PGPASSWORD=0f PGPORT=5432 PGUSER=app_alt"
+        );
+        assert_eq!(added(Laravel, POSTGRES, &[]), format!("DB_CONNECTION=pgsql DB_URL={POSTGRES}"));
+        assert_eq!(added(Laravel, POSTGRES, &[("DB_CONNECTION", "pgsql")]), format!("DB_URL={POSTGRES}"));
+        assert_eq!(added(Rails("queue".into()), POSTGRES, &[]), format!("QUEUE_DATABASE_URL={POSTGRES}_queue"));
+        assert_eq!(
+            added(Spring, "mysql://app:0f@db.internal:3306/app", &[]),
+            "SPRING_DATASOURCE_PASSWORD=0f SPRING_DATASOURCE_URL=jdbc:mysql://db.internal:3306/app SPRING_DATASOURCE_USERNAME=app"
+        );
+    }
+
+    #[test]
+    fn nothing_is_mixed_into_the_apps_own_settings_or_taken_from_other_urls() {
+        assert_eq!(added(Libpq, POSTGRES, &[("PGHOST", "elsewhere")]), "");
+        assert_eq!(added(Laravel, POSTGRES, &[("DB_CONNECTION", "sqlite")]), "");
+        assert_eq!(added(Laravel, POSTGRES, &[("DB_DATABASE", "/data/app.sqlite")]), "");
+        for url in [
+            "postgres://a:b@example.org:5432/c",
+            &format!("{POSTGRES}?sslmode=require"),
+            "redis://:a@db.internal:6379/0",
+            "",
+        ] {
+            assert_eq!(added(Spring, url, &[]), "", "{url}");
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Detects under which variables an app looks for its database.
+
+use std::collections::BTreeSet;
+
+use pontoon_api::manifest::Manifest;
+use pontoon_model::{DatabaseVariables, Runtime};
+
+use crate::{Inspection, java, ruby};
+
+pub(crate) fn variables(files: &Inspection, manifest: &Manifest) -> BTreeSet<DatabaseVariables> {
+    // A compose file says what its services get, and a database server would take `PGHOST` for its own address.
+    if manifest.service.is_some() || files.has_file(Runtime::COMPOSE_DOCKERFILE) {
+        return BTreeSet::new();
+    }
+    let mentions = |file: &str, text: &str| files.text(file).is_some_and(|all| all.contains(text));
+    let is_spring = java::GRADLE.into_iter().chain(["pom.xml"]).any(|file| mentions(file, "org.springframework.boot"));
+    let mut all = BTreeSet::from([DatabaseVariables::Libpq]);
+    all.extend(files.has_file("artisan").then_some(DatabaseVariables::Laravel));
+    all.extend(is_spring.then_some(DatabaseVariables::Spring));
+    all.extend(ruby::further_databases(files).into_iter().map(DatabaseVariables::Rails));
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::inspect::Files;
+
+    fn found(files: Files) -> String {
+        format!("{:?}", variables(&Inspection::from_files(files), &Manifest::default()))
+    }
+
+    #[test]
+    fn frameworks_are_known_by_their_files() {
+        assert_eq!(found(&[("artisan", "")]), "{Libpq, Laravel}");
+        assert_eq!(found(&[("build.gradle", "id 'org.springframework.boot'")]), "{Libpq, Spring}");
+        assert_eq!(found(&[(Runtime::COMPOSE_DOCKERFILE, "FROM postgres")]), "{}");
+    }
+
+    #[test]
+    fn rails_gets_the_databases_of_production_that_have_no_server_of_their_own() {
+        let config = "test:\n  other:\n    database: x\nproduction:\n  main: &main\n    <<: *default\n  # old:\n  cache:\n    <<: *main\n    \
+            database: shop_cache\n  queue: &queue\n    database: shop_queue\n  copy:\n    replica: true\n  far:\n    host: example.org\n  \
+            local:\n    adapter: sqlite3\n  file:\n    database: storage/a.sqlite3\nlast:\n  more:\n    database: y";
+        assert_eq!(found(&[("config/database.yml", config)]), r#"{Libpq, Rails("cache"), Rails("queue")}"#);
+        assert_eq!(
+            found(&[("config/database.yml", "production:\n  database: shop\n  variables:\n    a: 1")]),
+            "{Libpq}"
+        );
+    }
+}
