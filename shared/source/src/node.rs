@@ -3,21 +3,27 @@
 mod frameworks;
 mod package;
 
+use std::collections::BTreeMap;
+
 use pontoon_api::manifest::Manifest;
 
 use self::frameworks::{Framework, Makes};
 use self::package::Package;
-use super::SourceError;
 use super::inspect::Inspection;
 use super::languages::{Rules, Web};
 use super::site;
 use super::versions::{self, Wanted};
+use super::{SourceError, listed};
 
 pub(super) const RULES: Rules =
     Rules { language: "node", manifests: &["package.json"], files: &["server.js"], version, web };
 
 /// What a start command of a Node app begins with.
 pub(super) const PROGRAMS: [&str; 6] = ["node", "npm", "npx", "yarn", "pnpm", "bun"];
+
+/// What runs the scripts of package.json by their names.
+pub(super) const SCRIPT_RUNNERS: [&str; 8] =
+    ["npm", "yarn", "pnpm", "bun", "run-s", "run-p", "npm-run-all", "concurrently"];
 
 /// Files that mark the top of a monorepo, besides `workspaces` in package.json.
 const MONOREPO: [&str; 4] = ["turbo.json", "nx.json", "lerna.json", "pnpm-workspace.yaml"];
@@ -39,6 +45,11 @@ pub(super) fn has_build(files: &Inspection) -> bool {
 /// Whether package.json has a script that builds something.
 pub(super) fn has_build_script(files: &Inspection) -> bool {
     Package::of(files).is_ok_and(|package| package.builds())
+}
+
+/// The scripts of package.json by their names.
+pub(super) fn scripts(files: &Inspection) -> BTreeMap<String, String> {
+    Package::of(files).map(|package| package.scripts()).unwrap_or_default()
 }
 
 fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
@@ -74,7 +85,7 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
         let start = if package.has("@astrojs/node") && !start.contains("HOST=") {
             frameworks::on_all_addresses(&start)
         } else {
-            start
+            frameworks::in_build_folder(start, &package, files)
         };
         return Ok(server(&start, "scripts.start of package.json".into()));
     }
@@ -87,6 +98,7 @@ fn web(files: &Inspection, manifest: &Manifest) -> Result<Web, SourceError> {
         found => (found, None),
     };
     if let Some(framework) = framework {
+        frameworks::check_adapter(&package, files)?;
         if framework.package == "@tanstack/react-start" && !frameworks::has_nitro(&package) {
             return Err(SourceError::Bad(
                 "TanStack Start builds no server that can be started, unless it has Nitro: add the package nitro and its Vite plugin, or a \
@@ -144,19 +156,26 @@ fn is_monorepo(files: &Inspection, package: &Package) -> bool {
 }
 
 fn monorepo(files: &Inspection, package: &Package) -> SourceError {
-    let folder_of = |file: &str| {
-        files.paths().filter(|path| !path.contains("node_modules/")).find_map(|path| path.strip_suffix(file))
+    let folders = |file: &'static str| {
+        files.paths().filter(|path| !path.contains("node_modules/")).filter_map(move |path| path.strip_suffix(file))
     };
-    let choice = match (folder_of("/package.json"), folder_of("/project.json")) {
-        (Some(folder), _) => format!(
-            "under [processes], web = \"cd {folder} && npm start\"; or, if it is a static site, under [static], root = \"{folder}/dist\""
+    let has = |folder: &str, script| {
+        Package::at(files, &format!("{folder}/package.json")).is_ok_and(|one| one.script(script).is_some())
+    };
+    let servers = Vec::from_iter(folders("/package.json").filter(|folder| has(folder, "start")));
+    let all = Vec::from_iter(folders("/package.json").chain(folders("/project.json")));
+    let choice = match (&servers[..], &all[..]) {
+        ([first, ..], _) => format!(
+            "under [processes], web = \"cd {first} && npm start\"; or, if it is a static site, under [static], root = \"{first}/dist\". \
+             These have a start script: {}",
+            listed(&servers)
         ),
-        (None, Some(folder)) => {
-            format!(
-                "the command that starts {folder} under [processes], as web; or, if it is a static site, its folder under [static], as root"
-            )
-        }
-        (None, None) => "its command under [processes], as web".to_owned(),
+        ([], []) => "its command under [processes], as web".to_owned(),
+        ([], _) => format!(
+            "none of {} has a start script, so write the command that starts one under [processes], as web; or, if it is a static \
+             site, its folder under [static], as root",
+            listed(&all)
+        ),
     };
     let build = match package.builds() {
         true => "The script `build` at the top builds it",

@@ -13,7 +13,8 @@ pub(super) fn choose(programs: &[String], package: Option<&str>, manifest: &Mani
         [only] => Some(only),
         _ => named(package).or_else(|| named(app)),
     };
-    match (chosen, programs.first()) {
+    let likeliest = ["web", "server", "api", "app"].into_iter().find_map(|name| named(Some(name)));
+    match (chosen, likeliest.or(programs.first())) {
         (Some(name), _) => Ok(Web {
             command: format!("bin/{name}"),
             because: format!("program {name}"),

@@ -1,5 +1,7 @@
 //! Reads package.json.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
 use super::super::SourceError;
@@ -13,9 +15,18 @@ pub(super) struct Package(Value);
 impl Package {
     /// That of the source; an empty one if it has none.
     pub(super) fn of(files: &Inspection) -> Result<Self, SourceError> {
-        serde_json::from_str(files.text("package.json").unwrap_or("{}"))
+        Self::at(files, "package.json")
+    }
+
+    pub(super) fn at(files: &Inspection, path: &str) -> Result<Self, SourceError> {
+        serde_json::from_str(files.text(path).unwrap_or("{}"))
             .map(Self)
-            .map_err(|error| SourceError::Bad(format!("package.json is not valid: {error}")))
+            .map_err(|error| SourceError::Bad(format!("{path} is not valid: {error}")))
+    }
+
+    pub(super) fn scripts(&self) -> BTreeMap<String, String> {
+        let all = self.0["scripts"].as_object().into_iter().flatten();
+        all.filter_map(|(name, line)| Some((name.clone(), line.as_str()?.to_owned()))).collect()
     }
 
     pub(super) fn main(&self) -> Option<&str> {

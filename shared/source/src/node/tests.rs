@@ -144,12 +144,40 @@ fn the_build_learns_what_to_run_and_what_to_keep() {
 #[test]
 fn a_monorepo_without_a_start_is_refused_with_what_to_write() {
     let turbo = r#"{"scripts": {"build": "turbo run build", "start": "turbo run dev"}}"#;
-    let error = refused(turbo, &[("turbo.json", ""), ("apps/shop/package.json", ""), ("packages/ui/package.json", "")]);
+    let starts = r#"{"scripts": {"start": "node ."}}"#;
+    let packages = [("turbo.json", ""), ("apps/shop/package.json", starts), ("packages/ui/package.json", "")];
+    let error = refused(turbo, &packages);
     assert!(error.contains("monorepo") && error.contains("cd apps/shop && npm start"), "{error}");
-    let error = refused(r#"{"workspaces": ["api"], "scripts": {"build": "x"}}"#, &[("api/package.json", "")]);
+    let error = refused(r#"{"workspaces": ["api"], "scripts": {"build": "x"}}"#, &[("api/package.json", starts)]);
     assert!(error.contains("cd api && npm start"), "{error}");
     let start = r#"{"workspaces": ["api"], "scripts": {"start": "node api/server.js"}}"#;
     assert_eq!(detected(start, &[("api/package.json", "")]).0, "node api/server.js");
     let app = r#"{"workspaces": ["packages/*"], "dependencies": {"next": "16"}}"#;
     assert_eq!(detected(app, &[("app/page.tsx", "")]).0, "next start");
+}
+
+#[test]
+fn adonis_and_medusa_start_in_the_folder_of_their_build() {
+    let adonis = r#"{"scripts": {"start": "node bin/server.js"}, "dependencies": {"@adonisjs/core": "6"}}"#;
+    assert_eq!(detected(adonis, &[("bin/server.ts", "")]).0, "cd build && HOST=0.0.0.0 node bin/server.js");
+    assert_eq!(detected(adonis, &[("bin/server.js", "")]).0, "node bin/server.js");
+    let medusa = r#"{"scripts": {"start": "medusa start"}, "dependencies": {"@medusajs/framework": "2"}}"#;
+    assert_eq!(detected(medusa, &[]).0, "cd .medusa/server && medusa start");
+}
+
+#[test]
+fn an_adapter_for_another_platform_is_refused() {
+    let astro = r#"{"dependencies": {"astro": "5", "@astrojs/vercel": "8"}}"#;
+    let config =
+        |output: &str| format!("import vercel from '@astrojs/vercel';\nexport default {{ output: '{output}' }}");
+    assert!(refused(astro, &[("astro.config.mjs", &config("server"))]).contains("Install @astrojs/node"));
+    assert!(detected(astro, &[("astro.config.mjs", &config("static"))]).0.starts_with("files: "));
+}
+
+#[test]
+fn a_monorepo_is_told_which_packages_can_start() {
+    let (top, starts) = (r#"{"workspaces": ["apps/*"]}"#, r#"{"scripts": {"start": "next start"}}"#);
+    let advice = refused(top, &[("apps/expo/package.json", "{}"), ("apps/next/package.json", starts)]);
+    assert!(advice.contains("cd apps/next && npm start") && !advice.contains("expo"), "{advice}");
+    assert!(refused(top, &[("apps/a/package.json", "{}")]).contains("none of apps/a has a start script"));
 }

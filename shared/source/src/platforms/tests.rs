@@ -481,7 +481,7 @@ fn a_plan_that_would_be_wrong_is_refused() {
         (&[("composer.json", "{}"), ("index.php", ""), ("composer.lock", lock)], "composer.lock needs php >=8.1 <8.2"),
         (&[PYTHON, (".python-version", "3.13"), ("uv.lock", "requires-python = \"==3.11.*\"")], "uv.lock needs python"),
         (&[("package.json", tanstack)], "unless it has Nitro"),
-        (&nx, "the command that starts apps/shop under [processes], as web; or"),
+        (&nx, "none of apps/shop has a start script, so write the command that starts one"),
     ];
     for (files, part) in cases {
         let refusal = plan_with(files, &History::default()).unwrap_err();
