@@ -120,6 +120,7 @@ fn with_manifest(
     let build_script = (rules.language == "procfile" && manifest.build.command.is_none()).then_some("bin/build");
     check_line_ends(files, commands.values().map(String::as_str).chain(build_script).chain(steps.commands))?;
     notes.extend(steps.notes.into_iter().chain(platforms::unread::notes(files, rules.language, is_site)));
+    notes.extend(pitfalls::notes(files, &manifest, rules.language, &commands));
     notes.sort();
 
     let runtime = if is_site { Language::Static.into() } else { builder.clone() };

@@ -183,6 +183,8 @@ impl Inspection {
                 Some(architecture) => architecture,
                 None => return,
             },
+            // It may be a large program.
+            false if may_be_build_script(path) && !text.starts_with("#!") && !path.ends_with(".sh") => return,
             false => text,
         };
         if is_read(path) && self.kept + text.len() as u64 <= MAX_KEPT.0 {
@@ -223,7 +225,17 @@ fn is_requirements(path: &str) -> bool {
 
 /// Files that are read because they may tell the app's language, its version or how it starts. Of long ones the beginning is
 /// enough.
-const READ: [&str; 31] = [
+const READ: [&str; 41] = [
+    "astro.config.mjs",
+    "astro.config.ts",
+    "config/environments/production.rb",
+    "config/prod.exs",
+    "config/runtime.exs",
+    "index.js",
+    "index.php",
+    "server.js",
+    "settings.py",
+    "svelte.config.js",
     ".node-version",
     ".nvmrc",
     ".python-version",
@@ -273,9 +285,22 @@ fn is_read(path: &str) -> bool {
         || path.ends_with(".go")
         || own_image::may_be_config(path)
         // Those of a workspace's members, too.
+        || (path.ends_with("/package.json") && path.matches('/').count() < 3 && !path.contains("node_modules/"))
         || ["go.mod", "Cargo.toml"].contains(&path.rsplit('/').next().unwrap_or(path))
         // Django has them one folder down.
         || path.split_once('/').is_some_and(|(_, name)| ["wsgi.py", "asgi.py", "settings.py"].contains(&name))
+        || (path.ends_with(".py") && path.contains("settings/") && path.matches('/').count() < 3)
+        || may_be_build_script(path)
+}
+
+/// As in `build.sh` and `bin/post_compile`.
+fn may_be_build_script(path: &str) -> bool {
+    let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
+    match folder {
+        "" => name.ends_with(".sh"),
+        "bin" | "script" | "scripts" => name.ends_with(".sh") || !name.contains('.'),
+        _ => false,
+    }
 }
 
 /// Reads the archive to its end.

@@ -22,6 +22,7 @@ mod own_image;
 pub mod packed;
 mod path;
 mod php;
+mod pitfalls;
 pub mod platforms;
 mod procfile;
 mod program;

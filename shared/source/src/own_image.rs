@@ -23,7 +23,7 @@ pub(super) const SAVED: Rules =
 /// Programs that run their arguments.
 const WRAPPERS: [&str; 7] = ["--", "-c", "exec", "tini", "dumb-init", "env", "docker-entrypoint.sh"];
 
-fn path_of<'a>(files: &'a Inspection, manifest: &'a Manifest) -> &'a str {
+pub(super) fn path_of<'a>(files: &'a Inspection, manifest: &'a Manifest) -> &'a str {
     manifest.build.dockerfile.as_deref().map(normalized).or_else(|| files.dockerfile()).unwrap_or("Dockerfile")
 }
 

@@ -58,6 +58,31 @@ impl Dockerfile {
         words.iter().any(|word| !word.is_empty()).then_some(Entrypoint { words, has_command })
     }
 
+    /// The image that the last stage comes from, if neither it nor a stage below it has a `CMD` or an `ENTRYPOINT`.
+    pub fn base_without_command(&self) -> Option<&str> {
+        let mut base: Option<&str> = None;
+        for stage in self.instructions.chunk_by(|_, next| next.name != "FROM").rev() {
+            let is_named = |base: &str| stage[0].stage().is_some_and(|name| name.eq_ignore_ascii_case(base));
+            if base.is_none_or(is_named) {
+                stage.iter().all(|one| one.name != "CMD" && one.name != "ENTRYPOINT").then_some(())?;
+                base = stage[0].rest.split_whitespace().next();
+            }
+        }
+        base
+    }
+
+    /// The paths that the last stage copies from the context, with their lines. Without patterns, variables and the JSON form.
+    pub fn copied_paths(&self) -> Vec<(usize, &str)> {
+        let mut paths = Vec::new();
+        for copy in self.instructions.iter().rev().take_while(|one| one.name != "FROM") {
+            let is_plain = !copy.rest.contains(['*', '?', '[', '$', '"', '\'', '<', '\\']);
+            if copy.name == "COPY" && is_plain && copy.flags().all(|(flag, _)| flag != "--from") {
+                paths.extend(copy.rest.split_whitespace().rev().skip(1).map(|path| (copy.line, path)));
+            }
+        }
+        paths
+    }
+
     /// The last `WORKDIR`, of any stage, if it is an absolute path without variables.
     pub fn working_folder(&self) -> Option<&str> {
         let last = self.instructions.iter().rfind(|instruction| instruction.name == "WORKDIR")?;

@@ -8,22 +8,6 @@ type Row = (&'static str, &'static str, &'static str);
 
 const ACCESS: &str = "see `pontoon http auth` and `pontoon http`";
 
-/// What other platforms set for every app.
-const VARIABLES: [(&str, &str, &str); 4] = [
-    (
-        "DYNO",
-        "Heroku",
-        "may use its settings for development unless you set that: `pontoon env set DYNO=web.1`. It may then insist on HTTPS",
-    ),
-    (
-        "FLY_APP_NAME",
-        "Fly",
-        "may answer only at fly.dev; if it answers 400, add its new domain to the allowed hosts in that file",
-    ),
-    ("RENDER_EXTERNAL_HOSTNAME", "Render", SET_DOMAIN),
-    ("RAILWAY_PUBLIC_DOMAIN", "Railway", SET_DOMAIN),
-];
-const SET_DOMAIN: &str = "may answer 400 unless you set that to the app's domain with `pontoon env set`";
 const MANIFEST: &str = "write its settings to pontoon.toml";
 const IGNORE: &str = "copy its rules to .pontoonignore";
 
@@ -71,6 +55,9 @@ pub(crate) fn notes(files: &Inspection, language: &str, is_site: bool) -> Vec<No
         rows.map(|(path, owner, next)| kind(format!("{path} is for {owner}, and is not read; {next}"))).collect()
     };
     let mut notes = of(&OTHERS, Note::info);
+    // It is a program, which describes a whole project.
+    let next = "write its build and start commands, health check and volumes to pontoon.toml, and create its databases";
+    notes.extend(of(&[(".railway", "Railway", next)], Note::startup));
     for (file, _) in super::FORMATS.iter().filter(|(file, _)| files.has_file(file) && files.text(file).is_none()) {
         if files.text("pontoon.toml").is_none() {
             let most = pontoon_api::builds::source::MAX_TEXT;
@@ -92,12 +79,6 @@ pub(crate) fn notes(files: &Inspection, language: &str, is_site: bool) -> Vec<No
             notes.push(Note::protection(format!(
                 "the rules and passwords of {apache} are for Apache, and do not apply; {ACCESS}"
             )));
-        }
-    }
-    for (variable, platform, advice) in VARIABLES {
-        let is_named = |text: &str| ['"', '\''].iter().any(|quote| text.contains(&format!("{quote}{variable}{quote}")));
-        if let Some((path, _)) = files.texts().find(|(path, text)| path.ends_with(".py") && is_named(text)) {
-            notes.push(Note::warning(format!("{path} looks for {platform}'s variable {variable}, and {advice}")));
         }
     }
     for script in [".profile", ".profile.d"].into_iter().filter(|path| is_there(path)) {

@@ -1,0 +1,95 @@
+//! Sources made small after public repositories whose plans were wrong without a word, and similar ones that need no warning.
+
+use crate::inspect::Files;
+use crate::{History, Inspection, detect};
+
+const PYTHON: (&str, &str) = ("main.py", "print()");
+const SERVES: (&str, &str) = ("Dockerfile", "FROM python:3.13\nCMD [\"serve\"]");
+const BUILDS: (&str, &str) = ("pontoon.toml", "[build]\ncommand = \"./build.sh\"");
+
+/// An empty text means that there is no note.
+#[track_caller]
+fn check(cases: &[(Files, &str)]) {
+    for (files, expected) in cases {
+        let detected = detect(&Inspection::from_files(files), &History::default()).unwrap();
+        let notes = String::from_iter(detected.notes.iter().map(ToString::to_string));
+        assert!(notes.contains(expected) && notes.is_empty() == expected.is_empty(), "{files:?}: {notes}");
+    }
+}
+
+#[test]
+fn a_build_that_needs_the_database_is_told_where_to_move_that() {
+    let package = |scripts: &str| format!(r#"{{"scripts": {{"start": "node a.js", {scripts}}}}}"#);
+    let sqlx = (
+        "Cargo.toml",
+        "[package]\nname = \"a\"\n[dependencies]\nsqlx = { version = \"0.8\", features = [\"postgres\"] }",
+    );
+    check(&[
+        (
+            &[PYTHON, BUILDS, ("build.sh", "pip install .\npython manage.py migrate\n")],
+            "`release: python manage.py migrate`",
+        ),
+        (
+            &[PYTHON, BUILDS, ("build.sh", "bash bin/more\n"), ("bin/more", "#!/bin/sh\nx && rake db:migrate")],
+            "bin/more runs `rake db:migrate`",
+        ),
+        (&[PYTHON, BUILDS, ("build.sh", "# python manage.py migrate\necho run db:migrate\n./build.sh")], ""),
+        (&[PYTHON, ("build.sh", "python manage.py migrate")], ""),
+        (
+            &[("package.json", &package(r#""build": "run-s db:migrate next", "db:migrate": "x""#))],
+            "`release: npm run db:migrate`",
+        ),
+        (
+            &[("package.json", &package(r#""build": "npm run db && tsc", "db": "prisma db push""#))],
+            "the script db of package.json",
+        ),
+        (&[("package.json", &package(r#""build": "tsc db", "db": "prisma db push""#))], ""),
+        (&[sqlx, ("src/main.rs", "")], "cargo sqlx prepare"),
+        (&[sqlx, ("src/main.rs", ""), (".sqlx/query-1.json", "")], ""),
+    ]);
+}
+
+#[test]
+fn settings_for_the_old_platform_are_named_also_with_a_dockerfile() {
+    check(&[
+        (&[SERVES, ("site/settings.py", "NAME = os.environ.get('FLY_APP_NAME')")], "Fly's variable FLY_APP_NAME"),
+        (&[SERVES, ("config/runtime.exs", "System.get_env(\"FLY_APP_NAME\")")], "config/runtime.exs looks for"),
+        (&[PYTHON, ("site/settings/live.py", "DEBUG = 'RENDER' not in os.environ")], "env set RENDER=true"),
+        (&[PYTHON, ("site/settings.py", "'RENDER' in os.environ"), ("pontoon.toml", "[env]\nRENDER = \"true\"")], ""),
+        (&[SERVES, ("pontoon.toml", "[env]\nPHX_HOST = \"chat.fly.dev\"")], "PHX_HOST names a host at fly.dev"),
+        (&[PYTHON, ("site/settings.py", "ALLOWED_HOSTS = ['a.herokuapp.com']")], "allows requests for herokuapp.com"),
+        (&[PYTHON, (".railway/railway.ts", "")], ".railway is for Railway, and is not read"),
+    ]);
+}
+
+#[test]
+fn a_profile_for_development_and_a_source_that_is_served_whole_are_named() {
+    check(&[
+        (&[("pom.xml", ""), (".yo-rc.json", "{}")], "./mvnw -Pprod"),
+        (&[("index.php", "<?php header('Location: p/', true, 301);"), ("p/index.html", "")], "serve-php p"),
+        (&[("index.php", "<?php header('Location: login.php');")], ""),
+    ]);
+}
+
+#[test]
+fn a_dockerfile_that_cannot_serve_is_named() {
+    let procfile = ("Procfile", "web: serve\nredis: redis-server");
+    check(&[
+        (&[("Dockerfile", "FROM docker.io/node:alpine\nCOPY . .")], "has no CMD"),
+        (&[("Dockerfile", "ARG A\nFROM node AS tools\nCMD x\nFROM python:3 AS Base\nFROM base")], "has no CMD"),
+        (&[("Dockerfile", "FROM node AS base\nCMD x\nFROM base")], ""),
+        (&[("Dockerfile", "FROM nginx")], ""),
+        (&[("Dockerfile", "FROM node"), procfile], ""),
+        (&[("Dockerfile", "FROM nginx\nCOPY --chown=1 dist/api api")], "line 2, copies dist/api"),
+        (
+            &[
+                ("Dockerfile", "FROM nginx\nCOPY ./a/ /b a/*.x . /\nCOPY --from=x y z\nCOPY ./a/ /b . /"),
+                ("a/x", ""),
+                ("b", ""),
+            ],
+            "",
+        ),
+        (&[SERVES, procfile], "only its web runs, not redis"),
+        (&[SERVES, procfile, ("pontoon.toml", "[processes]\nweb = \"serve\"")], ""),
+    ]);
+}
