@@ -1,6 +1,6 @@
 //! Recognizes builds that have failed because of DNS. Package managers report that as a package that does not exist.
 
-use pontoon_model::HostName;
+use pontoon_model::{HostName, Link};
 
 /// How the C library, apt, Node and Go say that they got no answer. A name that does not exist has other messages.
 const NO_ANSWER: [&str; 5] = [
@@ -15,11 +15,29 @@ const REFUSED: &str = ":53: read: connection refused";
 /// curl, git, Cargo and Composer do not tell the two apart.
 const UNRESOLVED: [&str; 2] = ["Could not resolve host", "Couldn't resolve host"];
 
+/// How database drivers say that a name does not exist.
+const UNKNOWN: [&str; 6] = [
+    "could not translate host",
+    "failed to resolve host",
+    "not known",
+    "ENOTFOUND",
+    "Can't reach database",
+    "Unknown server host",
+];
+
 /// Adds the cause to the `reason` of a failed build, if it or the end of the `output` shows one.
 pub(crate) fn explain(reason: String, output: &[&str], host: &HostName) -> String {
     let shows = |sign: &&str| reason.contains(sign) || output.iter().any(|line| line.contains(sign));
     let check = "check /etc/resolv.conf there, and that its firewall lets containers reach that DNS server";
-    if NO_ANSWER.iter().chain([&REFUSED]).any(shows) {
+    if output
+        .iter()
+        .any(|line| line.contains(Link::SUFFIX) && UNKNOWN.iter().chain(&NO_ANSWER).any(|sign| line.contains(sign)))
+    {
+        format!(
+            "builds cannot reach databases and other apps. Move the step that needs one, such as a migration, to a line `release: COMMAND` \
+             in a file named Procfile ({reason})"
+        )
+    } else if NO_ANSWER.iter().chain([&REFUSED]).any(shows) {
         format!("host {host} cannot resolve names, as its DNS server does not answer; {check} ({reason})")
     } else if UNRESOLVED.iter().any(shows) {
         format!(
@@ -45,6 +63,7 @@ mod tests {
             ("fatal: unable to access 'https://git.example/': Could not resolve host: git.example", unclear),
             ("Failed to establish a new connection: [Errno -2] Name or service not known')", "exit code 1"),
             ("dial tcp: lookup go.example on 127.0.0.11:53: no such host", "exit code 1"),
+            ("could not translate host name \"db.internal\" to address", "builds cannot reach databases"),
         ] {
             let reason = explain("exit code 1".into(), &[line, "no matching version"], &host);
             assert!(reason.starts_with(beginning) && reason.contains("exit code 1"), "{line}: {reason}");
