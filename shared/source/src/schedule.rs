@@ -30,6 +30,7 @@ impl Schedule {
         let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build();
         let cron = parser.parse(text).map_err(|error| {
             let why = match error {
+                _ if text.split_whitespace().count() != 5 => "it needs five fields.".to_owned(),
                 CronError::InvalidPattern(why) | CronError::IllegalCharacters(why) | CronError::ComponentError(why) => why,
                 other => other.to_string(),
             };

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use pontoon_api::builds::runtimes;
+use pontoon_api::manifest::{Variable, initial_scale};
 use pontoon_api::{Release, call};
-use pontoon_model::{AppName, ProcessName, Runtime};
+use pontoon_model::{AppName, ProcessName, Runtime, Scale};
 use pontoon_source::{Detected, History};
 use serde_json::json;
 use tokio::time::timeout;
@@ -28,7 +29,7 @@ use crate::{output, wait};
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn run(global: &GlobalArgs, args: &DeployArgs) -> anyhow::Result<()> {
-    let manifest = manifest_of(&args.path)?;
+    let manifest = manifest_of(args)?;
     note_compose_file(&args.path);
     let app = args.app.app.clone().or(manifest.name).or_else(|| which_app::name_from_folder(&args.path)).context(
         "the name of this folder is not a valid app name: use --app NAME, or write name = \"...\" to pontoon.toml",
@@ -91,21 +92,72 @@ fn runtime_of(release: &Release) -> Runtime {
     Runtime::new(known.map_or(label, |known| known.name), &[])
 }
 
+/// What a new app takes, besides its build.
+struct Needs {
+    servos: BTreeMap<String, u32>,
+    /// Their kinds, by variable.
+    databases: BTreeMap<String, String>,
+    variables: Vec<String>,
+    /// Their paths.
+    volumes: Vec<String>,
+}
+
+impl Needs {
+    fn of(Detected { manifest, processes, settings, data_folders, .. }: &Detected) -> anyhow::Result<Self> {
+        let (scale, mut servos) = (initial_scale(&manifest.scale).map_err(anyhow::Error::msg)?, BTreeMap::new());
+        for process in processes.keys().filter(|name| **name != ProcessName::release()) {
+            let own = scale.iter().find(|scale| scale.process.as_ref() == Some(process));
+            let in_sites: u32 = own.iter().flat_map(|scale| &scale.sites).flat_map(|sites| sites.values()).sum();
+            let by_default = if settings.service.is_some() { 1 } else { Scale::default_of(process).count.total() };
+            let count = own.and_then(|scale| scale.count).unwrap_or(by_default) + in_sites;
+            servos.insert(process.to_string(), count);
+        }
+        let (mut databases, mut variables) = (BTreeMap::new(), Vec::new());
+        for (name, variable) in &manifest.env {
+            match variable {
+                Variable::Service(kind) => drop(databases.insert(name.clone(), kind.clone())),
+                Variable::Required => variables.push(name.clone()),
+                Variable::Value(_) | Variable::Generate(_) => {}
+            }
+        }
+        variables.extend(manifest.files.values().filter(|name| !manifest.env.contains_key(*name)).cloned());
+        let mut volumes = Vec::from_iter(settings.volumes.values().map(|volume| volume.path.clone()));
+        if volumes.is_empty() {
+            volumes.extend(data_folders.iter().flatten().cloned());
+        }
+        Ok(Self { servos, databases, variables, volumes })
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let servos = Vec::from_iter(self.servos.iter().map(|(process, count)| format!("{process}={count}")));
+        let databases = Vec::from_iter(self.databases.iter().map(|(variable, kind)| format!("{kind} as {variable}")));
+        let all = [
+            ("servos of a new app", &servos),
+            ("databases", &databases),
+            ("required variables", &self.variables),
+            ("volumes", &self.volumes),
+        ];
+        let given = all.into_iter().filter(|(_, items)| !items.is_empty());
+        given.map(|(what, items)| format!("{what}: {}", output::escaped(&items.join(", ")))).collect()
+    }
+}
+
 fn print(format: Format, packed: &Packed, detected: Detected) -> anyhow::Result<()> {
-    let (runtime, because) = (detected.label(), detected.because);
+    let (runtime, because) = (detected.label(), detected.because.clone());
     let notes = packed.warnings.iter().cloned().chain(detected.notes.iter().map(ToString::to_string));
     let notes: Vec<_> = notes.chain(packed.docker_note(&runtime)).collect();
-    let build = &detected.manifest.build.command;
+    let (build, needs) = (&detected.manifest.build.command, Needs::of(&detected)?);
     let commands: BTreeMap<_, _> =
         detected.processes.into_iter().map(|(name, process)| (name, process.command)).collect();
     let value = json!({
         "runtime": runtime, "because": because, "processes": commands, "build": build, "notes": notes,
+        "servos": needs.servos, "databases": needs.databases, "required_variables": needs.variables, "volumes": needs.volumes,
         "files": packed.files, "ignored": packed.ignored, "size": packed.size,
     });
     Ok(output::print(format, &value, |_| {
         let mut lines = vec![format!("{runtime}, detected by {because}")];
         lines.extend(build.iter().map(|command| format!("built with: {command}")));
-        lines.extend(processes(&commands).chain(notes.iter().cloned()));
+        lines.extend(processes(&commands).chain(needs.lines()).chain(notes.iter().cloned()));
         lines.push(format!("\n{} files to upload ({}):", packed.files.len(), size(packed.size)));
         lines.extend(packed.files.iter().map(|path| format!("  {}", path.display())));
         if !packed.ignored.is_empty() {
