@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http_body_util::Empty;
-use hyper::Request;
 use hyper::client::conn::http1;
+use hyper::header::{LOCATION, SEC_WEBSOCKET_VERSION, UPGRADE};
+use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use pontoon_model::{ServoId, ServoStatus};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -30,6 +31,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// For `/`, which may be a slow page, most of all at the first request.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// From `/` to the first page, such as a login.
+const MOST_REDIRECTS: usize = 3;
+
 /// A health command starts a process each time, so it runs less often.
 const COMMAND_INTERVAL: Duration = Duration::from_secs(1);
 /// As in Docker.
@@ -44,8 +48,8 @@ pub struct Check {
     pub address: SocketAddr,
     /// A GET of this path must return a status from 200 to 399.
     pub path: Option<String>,
-    /// The `Host` header. With a host but no path, `/` must return a status below 500. With neither, an accepted
-    /// connection is enough.
+    /// The `Host` header. With a host but no path, `/` or the page that it redirects to must return neither 400 nor 5xx. With neither,
+    /// an accepted connection is enough.
     pub host: Option<String>,
     /// Replaces the other checks.
     pub command: Option<HealthCommand>,
@@ -85,7 +89,7 @@ impl HealthCommand {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Health {
     Good,
-    /// `/` returns a server error, and no path is configured. That alone is no failure: the controllers compare it with
+    /// The first page returns 400 or a server error, and no path is configured. That alone is no failure: the controllers compare it with
     /// the previous release.
     ServerError(u16),
     /// The reason, and the HTTP status if there was a response.
@@ -108,7 +112,8 @@ impl Check {
             };
             let waited = started.elapsed();
             match health {
-                Health::Good => return Health::Good,
+                // An app that refuses its host name is not still starting.
+                Health::Good | Health::ServerError(400) => return health,
                 Health::Bad(why, status) if waited >= timeout => {
                     return Health::Bad(format!("not ready within {} s: {why}", timeout.as_secs()), status);
                 }
@@ -142,14 +147,22 @@ impl Check {
             (path, host) => (path.as_deref().unwrap_or("/"), host.as_deref().unwrap_or("localhost")),
         };
         let timeout = if self.path.is_some() { ANSWER_TIMEOUT } else { page_timeout };
+        let began = Instant::now();
         let answer = match tokio::time::timeout(timeout, get(stream, path, host)).await {
-            Ok(answer) => answer,
+            Ok(Ok(answer)) if self.path.is_some() => Ok(answer.status().as_u16()),
+            Ok(Ok(answer)) => {
+                let first = answer.status().as_u16();
+                let following =
+                    tokio::time::timeout(timeout.saturating_sub(began.elapsed()), self.first_page(answer, host));
+                Ok(following.await.unwrap_or(first))
+            }
+            Ok(Err(none)) => Err(none),
             Err(_) => Err(NoAnswer::Nothing(format!("had no answer within {} s", timeout.as_secs()))),
         };
         // A query may hold a token, and viewers read this.
         let path = path.split_once('?').map_or(path, |(path, _)| path);
         match (answer, self.path.is_some()) {
-            (Ok(200..=399), _) | (Ok(400..=499) | Err(NoAnswer::NotHttp), false) => Health::Good,
+            (Ok(200..=399), _) | (Ok(401..=499) | Err(NoAnswer::NotHttp), false) => Health::Good,
             (Ok(status), false) => Health::ServerError(status),
             (Ok(status), true) => Health::Bad(format!("GET {path} answered {status}"), Some(status)),
             (Err(NoAnswer::NotHttp), true) => Health::Bad(format!("the response to GET {path} is not HTTP"), None),
@@ -164,6 +177,21 @@ impl Check {
                 Health::Bad(format!("GET {path} {why}{next}"), None)
             }
         }
+    }
+
+    /// The status that a visitor of `/` ends at, as far as redirects stay within the app and it answers.
+    async fn first_page(&self, mut answer: Response<()>, host: &str) -> u16 {
+        for _ in 0..MOST_REDIRECTS {
+            let location = answer.headers().get(LOCATION).filter(|_| answer.status().is_redirection());
+            let Some(path) = location.and_then(|location| own_path(location.to_str().ok()?, host)) else { break };
+            let Some(stream) = self.connect().await else { break };
+            let Ok(next) = get(stream, path, host).await else { break };
+            answer = next;
+        }
+        // Servers for nothing but WebSockets often answer 400.
+        let wants_upgrade =
+            answer.headers().contains_key(SEC_WEBSOCKET_VERSION) || answer.headers().contains_key(UPGRADE);
+        if answer.status() == 400 && wants_upgrade { 426 } else { answer.status().as_u16() }
     }
 
     async fn connect(&self) -> Option<TcpStream> {
@@ -227,7 +255,13 @@ enum NoAnswer {
     Nothing(String),
 }
 
-async fn get(stream: TcpStream, path: &str, host: &str) -> Result<u16, NoAnswer> {
+/// The path in a `Location` header, unless that leads to another host or to HTTPS.
+fn own_path<'a>(location: &'a str, host: &str) -> Option<&'a str> {
+    let path = location.strip_prefix("http://").map_or(Some(location), |rest| rest.strip_prefix(host))?;
+    Some(path).filter(|path| path.starts_with('/') && !path.starts_with("//"))
+}
+
+async fn get(stream: TcpStream, path: &str, host: &str) -> Result<Response<()>, NoAnswer> {
     let failed = |error: hyper::Error| match error.is_parse() {
         true => NoAnswer::NotHttp,
         false => NoAnswer::Nothing(format!("failed: {error}")),
@@ -243,7 +277,7 @@ async fn get(stream: TcpStream, path: &str, host: &str) -> Result<u16, NoAnswer>
     let driver = pontoon_kit::spawn(connection);
     let response = sender.send_request(request).await;
     driver.abort();
-    response.map(|response| response.status().as_u16()).map_err(failed)
+    response.map(|response| response.map(drop)).map_err(failed)
 }
 
 #[cfg(test)]
@@ -298,6 +332,34 @@ mod tests {
             assert_eq!(connect_only(address).once().await, Health::Good);
             assert_eq!(root(address).once().await, without_path, "{}", String::from_utf8_lossy(answer));
             assert_eq!(at_path(address).once().await, with_path, "{}", String::from_utf8_lossy(answer));
+        }
+    }
+
+    #[tokio::test]
+    async fn the_first_page_counts_if_it_is_in_the_app() {
+        let failing = Health::ServerError(500);
+        let cases = [
+            ("302 Found\r\nlocation: /login?next=/", failing.clone()),
+            ("301 Moved\r\nlocation: http://shop.localhost/login", failing),
+            ("302 Found\r\nlocation: /", Health::Good),
+            ("302 Found\r\nlocation: https://shop.localhost/login", Health::Good),
+            ("302 Found\r\nlocation: http://shop.localhost.example.org/login", Health::Good),
+            ("302 Found\r\nlocation: //example.org/login", Health::Good),
+            ("400 Bad", Health::ServerError(400)),
+            ("400 Bad\r\nsec-websocket-version: 13", Health::Good),
+        ];
+        for (first, expected) in cases {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = listener.local_addr().unwrap();
+            pontoon_kit::spawn(async move {
+                while let Ok((mut stream, _)) = listener.accept().await {
+                    let mut request = [0; 1024];
+                    let _ = stream.read(&mut request).await;
+                    let head = if request.starts_with(b"GET / ") { first } else { "500 Oh" };
+                    let _ = stream.write_all(format!("HTTP/1.1 {head}\r\ncontent-length: 0\r\n\r\n").as_bytes()).await;
+                }
+            });
+            assert_eq!(root(address).once().await, expected, "{first}");
         }
     }
 

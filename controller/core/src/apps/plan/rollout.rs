@@ -128,13 +128,25 @@ fn describe_exit(servo: &Servo, exit: &Exit) -> String {
 /// Why a deployment is worse than the live release: its servos fail their health check and those of the live release do not.
 /// `None` if there is no live release.
 fn answers_with_errors(state: &State, app: &App, deployment: &Deployment) -> Option<String> {
-    let first = |deployment| servos_of_deployment(state, app, deployment).find_map(|servo| unhealthy(state, &servo));
+    // An API may well answer that to `/`, so it only gets a warning.
+    let is_refusal = |servo: &Servo| {
+        servo.status == ServoStatus::Unhealthy { http_status: Some(400) } && !has_health_path(state, servo)
+    };
+    let first = |deployment| {
+        servos_of_deployment(state, app, deployment)
+            .filter(|servo| !is_refusal(servo))
+            .find_map(|servo| unhealthy(state, &servo))
+    };
     let live = app.live.filter(|live| live.deployment != deployment.id)?;
     let wrong = first(deployment.id).filter(|_| first(live.deployment).is_none())?;
     Some(format!(
         "{wrong}, and {} is healthier; if that is intended, set [health] path in pontoon.toml to one that answers 200",
         live.release
     ))
+}
+
+fn has_health_path(state: &State, servo: &Servo) -> bool {
+    state.release(&servo.app, servo.release).is_some_and(|release| release.health.path.is_some())
 }
 
 /// How the health check of a servo fails, if it takes requests all the same.
@@ -148,7 +160,12 @@ pub fn unhealthy(state: &State, servo: &Servo) -> Option<String> {
     // A query may hold a token, and viewers read this.
     let path = path.split_once('?').map_or(path, |(path, _)| path);
     let answers = http_status.map_or_else(|| "does not answer".to_owned(), |status| format!("answers {status} to"));
-    Some(format!("servo {} on {} {answers} GET {path}", servo.id, servo.host))
+    let hint = match http_status.filter(|_| !has_health_path(state, servo)) {
+        Some(400) => " (does the app allow its new host name? If 400 is right, set [health] path in pontoon.toml)",
+        Some(_) => ", or to the page that this redirects to",
+        None => "",
+    };
+    Some(format!("servo {} on {} {answers} GET {path}{hint}", servo.id, servo.host))
 }
 
 /// Keeps side releases at their wanted number of servos. No live servo makes room for them: without room they fail.
