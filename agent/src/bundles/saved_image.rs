@@ -1,4 +1,4 @@
-//! Images as `docker save` writes them, in parts: each large file of the archive, which mostly is a layer, is a blob of its own. So images
+//! Images as `docker save` writes them, in parts: each large file of the archive, which mostly is a layer, is a blob of its own, or several. So images
 //! share the blobs of their common layers. The bundle is the rest of the archive, with a list of the parts.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,17 +24,33 @@ const CHUNK: u64 = 256 * 1024;
 struct Part {
     /// Its file in the archive.
     path: String,
-    /// The size of that file.
+    /// Of its content. The parts of one file follow each other.
     size: u64,
     /// Its content, compressed.
     blob: BlobRef,
 }
 
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limits {
+    /// Of a bundle with its parts, compressed.
+    pub(crate) whole: MemoryBytes,
+    /// Of the content of a part. A larger file has several.
+    pub(crate) part: MemoryBytes,
+}
+
+impl Limits {
+    /// A part fits into a blob even if it cannot be compressed.
+    pub(crate) const NOW: Self =
+        Self { whole: MemoryBytes::mib(32 * 1024), part: MemoryBytes(BlobRef::MAX_SIZE.0 / 2) };
+    /// For agents before feature level 6, which take each part for a file.
+    pub(crate) const RELEASED: Self = Self { whole: BlobRef::MAX_SIZE, part: MemoryBytes(u64::MAX) };
+}
+
 /// Writes the bundle of a saved image, and its parts to files in `folder`. Returns the digest of the bundle, or `None` if all of it together
-/// is larger than `limit`.
-pub(crate) fn split(image: impl Read, bundle: &Path, folder: &Path, limit: MemoryBytes) -> io::Result<Option<Digest>> {
+/// is too large.
+pub(crate) fn split(image: impl Read, bundle: &Path, folder: &Path, limits: Limits) -> io::Result<Option<Digest>> {
     let mut rest = Builder::new(zstd::Encoder::new(Hashing::new(File::create(bundle)?), ZSTD_LEVEL)?);
-    let (mut parts, mut left, mut paths, mut manifest) = (Vec::new(), limit.0, BTreeSet::new(), Vec::new());
+    let (mut parts, mut left, mut paths, mut manifest) = (Vec::new(), limits.whole.0, BTreeSet::new(), Vec::new());
     for entry in Archive::new(image).entries()? {
         let mut entry = entry?;
         let (path, mut header) = (clean(&entry.path()?), entry.header().clone());
@@ -46,10 +62,13 @@ pub(crate) fn split(image: impl Read, bundle: &Path, folder: &Path, limit: Memor
                 rest.append_data(&mut header, path, &manifest[..])?;
             }
             None if entry.size() >= PART_MIN => {
-                let size = entry.size();
-                let Some(blob) = compress(&mut entry, folder, left)? else { return Ok(None) };
-                left -= blob.size.0;
-                parts.push(Part { path: path.to_string_lossy().into_owned(), size, blob });
+                let mut unread = entry.size();
+                while unread > 0 {
+                    let size = unread.min(limits.part.0);
+                    let Some(blob) = compress(&mut entry.by_ref().take(size), folder, left)? else { return Ok(None) };
+                    (unread, left) = (unread - size, left - blob.size.0);
+                    parts.push(Part { path: path.to_string_lossy().into_owned(), size, blob });
+                }
             }
             None => rest.append_data(&mut header, path, &mut entry)?,
         }
@@ -136,22 +155,23 @@ impl SavedImage {
         self.parts.iter().filter(|part| !is_known(part)).map(|part| part.blob).collect()
     }
 
-    /// Writes the archive. Parts that are not among `files` are left empty.
+    /// Writes the archive. Files whose parts are not among `files` are left empty.
     pub(crate) fn write(&self, to: impl Write, files: &BTreeMap<Digest, PathBuf>) -> io::Result<()> {
         let mut builder = Builder::new(to);
-        for part in &self.parts {
-            let mut header = Header::new_gnu();
-            header.set_mode(0o644);
-            match files.get(&part.blob.digest) {
-                Some(file) => {
-                    header.set_size(part.size);
-                    builder.append_data(&mut header, &part.path, zstd::Decoder::new(File::open(file)?)?)?;
+        for parts in self.parts.chunk_by(|one, next| one.path == next.path) {
+            let (mut header, mut size, mut content) = (Header::new_gnu(), 0, Box::new(io::empty()) as Box<dyn Read>);
+            // Another layer may have the same part.
+            if parts.iter().all(|part| files.contains_key(&part.blob.digest)) {
+                for part in parts {
+                    size += part.size;
+                    content = Box::new(content.chain(File::open(&files[&part.blob.digest])?));
                 }
-                None => {
-                    header.set_size(0);
-                    builder.append_data(&mut header, &part.path, io::empty())?;
-                }
+                // Compressed parts in a row are one compressed stream.
+                content = Box::new(zstd::Decoder::new(content)?);
             }
+            header.set_mode(0o644);
+            header.set_size(size);
+            builder.append_data(&mut header, &parts[0].path, content)?;
         }
         // The small files come last, as they end the archive.
         builder.get_mut().write_all(&self.rest)?;
@@ -235,7 +255,7 @@ mod tests {
             let (bundle, parts) = (folder.path().join(name), folder.path().join(format!("{name}-parts")));
             fs::create_dir(&parts).unwrap();
             let image = saved(&[&base, top, &small]);
-            let digest = split(&image[..], &bundle, &parts, MemoryBytes::mib(4)).unwrap().unwrap();
+            let digest = split(&image[..], &bundle, &parts, Limits::NOW).unwrap().unwrap();
             assert_eq!(digest, Digest::of(&fs::read(&bundle).unwrap()));
             let there = parts_in(&parts).unwrap().into_iter();
             let there = there.map(|path| (path.file_name().unwrap().to_str().unwrap().parse().unwrap(), path));
@@ -263,11 +283,30 @@ mod tests {
     }
 
     #[test]
+    fn a_large_layer_is_stored_in_pieces_and_written_whole() {
+        let (folder, parts) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (bundle, image) = (folder.path().join("bundle"), saved(&[&noise(1, 62_501), &vec![0; 200_000]]));
+        split(&image[..], &bundle, parts.path(), Limits { part: MemoryBytes(100_000), ..Limits::NOW })
+            .unwrap()
+            .unwrap();
+        let read = SavedImage::read(&bundle).unwrap();
+        assert_eq!(
+            Vec::from_iter(read.parts.iter().map(|part| part.size)),
+            [100_000, 100_000, 50_004, 100_000, 100_000]
+        );
+        let there =
+            read.parts_above(0).into_iter().map(|part| (part.digest, parts.path().join(part.digest.to_string())));
+        let mut whole = Vec::new();
+        read.write(&mut whole, &there.collect()).unwrap();
+        assert!(files(&image).iter().all(|(name, bytes)| files(&whole)[name] == *bytes));
+    }
+
+    #[test]
     fn an_image_that_lacks_a_layer_is_refused() {
         let folder = tempfile::tempdir().unwrap();
         // Without the header and the one block of the first layer.
         let image = &saved(&[b"lost", b"kept"])[1024..];
-        let error = split(image, &folder.path().join("bundle"), folder.path(), MemoryBytes::mib(1)).unwrap_err();
+        let error = split(image, &folder.path().join("bundle"), folder.path(), Limits::NOW).unwrap_err();
         assert!(error.to_string().contains("left out its layer 0/layer.tar"), "{error}");
     }
 
@@ -275,7 +314,9 @@ mod tests {
     fn an_image_beyond_the_limit_is_not_split() {
         let folder = tempfile::tempdir().unwrap();
         let image = saved(&[&noise(1, 50_000), &noise(2, 50_000)]);
-        let split = |limit| split(&image[..], &folder.path().join("bundle"), folder.path(), limit).unwrap();
+        let split = |whole| {
+            split(&image[..], &folder.path().join("bundle"), folder.path(), Limits { whole, ..Limits::NOW }).unwrap()
+        };
         for limit in [0, 150_000, 300_000] {
             assert_eq!(split(MemoryBytes(limit)), None);
         }

@@ -12,7 +12,7 @@ use bollard::query_parameters::{ImportImageOptions, ListImagesOptions, TagImageO
 use bollard::{Docker, body_try_stream};
 use flate2::read::GzDecoder;
 use futures_util::{StreamExt, TryStreamExt};
-use pontoon_model::{BlobRef, Digest, ImageFacts, MemoryBytes, ServoSpec, VolumeSettings};
+use pontoon_model::{Digest, ImageFacts, MemoryBytes, NOT_HTTP, ServoSpec, VolumeSettings};
 use serde_json::Value;
 use tar::{Archive, Builder};
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
@@ -21,11 +21,11 @@ use super::build::failed;
 use super::image::REPOSITORY;
 use super::servo::Program;
 use super::{DockerRuntime, INSIDE_PORT, describe, status, unreachable};
-use crate::bundles::saved_image::{self, SavedImage};
+use crate::bundles::saved_image::{self, Limits, SavedImage};
 use crate::runtime::{BuildJob, Launch, RuntimeError, shell};
 
 /// Docker answers only after it has written or read an image, which takes minutes for gigabytes on a small machine.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 const CHUNK: usize = 256 * 1024;
 
 impl DockerRuntime {
@@ -37,17 +37,17 @@ impl DockerRuntime {
         let saved = engine.export_image(id).map_err(|error| io::Error::other(describe(&error))).boxed();
         let reader = SyncIoBridge::new(StreamReader::new(saved));
         let (bundle, parts) = (job.bundle.clone(), job.parts.clone());
-        let packed =
-            pontoon_kit::spawn_blocking(move || saved_image::split(reader, &bundle, &parts, BlobRef::MAX_SIZE))
-                .await
-                .map_err(|error| failed(error.to_string()))?
-                .map_err(|error| failed(format!("cannot save the image: {error}")))?;
+        let limits = if job.spec.splits_layers { Limits::NOW } else { Limits::RELEASED };
+        let packed = pontoon_kit::spawn_blocking(move || saved_image::split(reader, &bundle, &parts, limits))
+            .await
+            .map_err(|error| failed(error.to_string()))?
+            .map_err(|error| failed(format!("cannot save the image: {error}")))?;
         let Some(digest) = packed else {
             let size = MemoryBytes(image.size.and_then(|size| size.try_into().ok()).unwrap_or_default());
             return Err(failed(format!(
                 "the image is {size}, which is more than {} compressed, the limit for a release. Use a smaller base \
                  image, as in `FROM python:3.13-slim`, or copy only what the app needs into a final build stage",
-                BlobRef::MAX_SIZE
+                limits.whole
             )));
         };
         // So that it need not be loaded here.

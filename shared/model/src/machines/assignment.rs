@@ -231,6 +231,9 @@ pub struct BuildSpec {
     /// Builds share cached steps only if they have the same. `None` for the project `default`.
     #[since(6)]
     pub cache_owner: Option<String>,
+    /// Whether all hosts can run an image whose large layers are stored in pieces.
+    #[since(6)]
+    pub splits_layers: bool,
 }
 
 impl BuildSpec {
@@ -253,6 +256,7 @@ impl BuildSpec {
             cache_id: None,
             layered: false,
             cache_owner: None,
+            splits_layers: false,
             wall: None,
         }
     }
