@@ -103,7 +103,7 @@ pub use traffic::domain::{Domain, DomainRow, InvalidDomain};
 pub use traffic::edge::{EdgeEntry, EdgeKey, EdgeKeys, EdgeStamp, EdgeTable};
 pub use traffic::link::{InternalRoutes, InternalTable, InternalTarget, Link, LinksRow, MemberUse};
 pub use traffic::peer::{PeerRow, Reach};
-pub use traffic::port::{PortRow, PortSettings, ProxyHeader};
+pub use traffic::port::{NOT_HTTP, PortRow, PortSettings, ProxyHeader};
 pub use traffic::route::{Route, RouteServo, RouteTable};
 pub use traffic::settings::{Traffic, TrafficRow};
 pub use traffic::zone::{Zone, ZoneBalancer};

@@ -255,7 +255,11 @@ fn port(image: &ImageConfig) -> u16 {
     match (&exposed[..], own.filter(|own| *own > 0 && (exposed.is_empty() || exposed.contains(own)))) {
         (&[port], _) | (_, Some(port)) => port,
         _ if exposed.contains(&80) && !exposed.contains(&INSIDE_PORT) => 80,
-        _ => INSIDE_PORT,
+        _ if exposed.contains(&INSIDE_PORT) => INSIDE_PORT,
+        _ => match Vec::from_iter(exposed.iter().filter(|port| !NOT_HTTP.contains(port)))[..] {
+            [only] => *only,
+            _ => INSIDE_PORT,
+        },
     }
 }
 
@@ -290,9 +294,13 @@ mod tests {
 
     #[test]
     fn the_port_is_the_exposed_one() {
-        for (exposed, expected) in
-            [(&["3000/tcp"][..], 3000), (&[], 8080), (&["80/tcp", "443/tcp"], 80), (&["80/tcp", "8080/tcp"], 8080)]
-        {
+        for (exposed, expected) in [
+            (&["3000/tcp"][..], 3000),
+            (&[], 8080),
+            (&["80/tcp", "443/tcp"], 80),
+            (&["80/tcp", "8080/tcp"], 8080),
+            (&["22/tcp", "3000/tcp"], 3000),
+        ] {
             let exposed_ports = Some(exposed.iter().map(|port| (*port).to_owned()).collect());
             assert_eq!(port(&ImageConfig { exposed_ports, ..Default::default() }), expected, "{exposed:?}");
         }

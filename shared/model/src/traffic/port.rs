@@ -9,6 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::{AppName, ProcessName, Timestamp, Traffic, wire};
 
+/// The usual ports of SSH, mail, DNS, LDAP, TLS, databases, brokers, debuggers and games.
+pub const NOT_HTTP: [u16; 27] = [
+    22, 25, 53, 110, 143, 389, 443, 465, 587, 636, 993, 1025, 1433, 1883, 2181, 2222, 3306, 4222, 5432, 5672, 6379,
+    8443, 9092, 9229, 11211, 25565, 27017,
+];
+
 /// A port on every balancer whose connections go to one process type of an app. A process type has at most one port.
 #[wire(kind = 58, level = 3)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,13 +3,9 @@
 use anyhow::Context;
 use pontoon_model::{ProcessName, UdpPorts};
 
-use super::{Node, Service, Shared};
+use pontoon_model::NOT_HTTP;
 
-/// The usual ports of SSH, mail, DNS, LDAP, TLS, databases, brokers, debuggers and games.
-const NOT_HTTP: [u16; 27] = [
-    22, 25, 53, 110, 143, 389, 443, 465, 587, 636, 993, 1025, 1433, 1883, 2181, 2222, 3306, 4222, 5432, 5672, 6379,
-    8443, 9092, 9229, 11211, 25565, 27017,
-];
+use super::{Node, Service, Shared};
 
 /// One item of `ports`.
 struct Port {
