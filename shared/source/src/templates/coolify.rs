@@ -17,10 +17,8 @@ pub(super) fn render(text: &str, port: Option<u16>, setting: &Setting, out: &mut
     let (mut declared, mut used) = (Vec::new(), Vec::new());
     for (name, service) in services.iter_mut().filter(|(_, service)| service.is_object()) {
         take_contents(service, out)?;
-        if service.as_object_mut().and_then(|keys| keys.remove("exclude_from_hc")).is_some_and(|is_job| is_job == true)
-        {
-            service["restart"] = service.get("restart").cloned().unwrap_or("no".into());
-        }
+        // It marks jobs, but also workers that Coolify restarts. Without `restart`, a job that ends well is not restarted here either.
+        service.as_object_mut().map(|keys| keys.remove("exclude_from_hc"));
         let mut environment = json!({});
         for (key, value) in
             (Node { path: format!("services.{name}.environment"), value: service["environment"].take() }).entries()?
