@@ -80,7 +80,7 @@ impl DockerRuntime {
             ("buildargs", serde_json::json!(recipe.arguments).to_string()),
             ("networkmode", network),
             ("forcerm", true.to_string()),
-            ("pull", spec.runtime().refresh().is_some().to_string()),
+            ("pull", recipe.pulls.to_string()),
             ("memory", memory.to_string()),
             // With swap; see `servo::limits`.
             ("memswap", memory.to_string()),

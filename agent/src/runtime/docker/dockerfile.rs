@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Seek};
 use std::path::Path;
+use std::time::Duration;
 
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use bollard::{ClientVersion, body_full};
@@ -13,7 +14,7 @@ use flate2::read::GzDecoder;
 use futures_util::TryStreamExt;
 use pontoon_kit::dockerfile::Dockerfile;
 use pontoon_kit::{clock, text};
-use pontoon_model::{BuildSpec, MemoryBytes, Timestamp};
+use pontoon_model::{BuildSpec, MemoryBytes, Runtime, Timestamp};
 use pontoon_proto::LogLine;
 use tar::{Archive, Builder, Header};
 use tempfile::NamedTempFile;
@@ -21,6 +22,7 @@ use tempfile::NamedTempFile;
 use super::build::{PROXY_VARIABLES, failed, with_causes};
 use super::downloads::{Downloader, Relay};
 use super::image::REPOSITORY;
+use super::image_rights::was_pulled;
 use super::logins::Logins;
 use super::socket::Failure;
 use super::{DockerRuntime, describe, own_image};
@@ -31,6 +33,9 @@ use crate::runtime::{BuildJob, RuntimeError};
 /// That of Docker 23, whose BuildKit knows heredocs and `cgroup-parent`.
 const RECENT_API: ClientVersion = ClientVersion { major_version: 1, minor_version: 42 };
 
+const RATE_LIMITED: &str = "a registry limits the rate of pulls";
+const RATE_LIMIT_PAUSES: [Duration; 2] = [Duration::from_secs(15), Duration::from_secs(45)];
+
 /// What a builder gets.
 pub(super) struct Recipe<'a> {
     /// Of the Dockerfile in the context.
@@ -39,6 +44,8 @@ pub(super) struct Recipe<'a> {
     pub(super) context: NamedTempFile,
     pub(super) arguments: BTreeMap<String, String>,
     pub(super) logins: Logins,
+    /// Whether images are pulled again, even if this host has them.
+    pub(super) pulls: bool,
 }
 
 impl DockerRuntime {
@@ -46,7 +53,7 @@ impl DockerRuntime {
     pub(super) async fn build_image(&self, job: &BuildJob) -> Result<(), RuntimeError> {
         let making = async {
             match &job.spec.dockerfile {
-                Some(path) => self.build_dockerfile(path, job).await.map_err(|error| failed(with_causes(&*error))),
+                Some(path) => self.build_patiently(path, job).await.map_err(failed),
                 None => own_image::load_upload(&self.engine, job.source.clone()).await.map_err(failed),
             }
         };
@@ -63,6 +70,29 @@ impl DockerRuntime {
         self.engine.client_version() >= RECENT_API
     }
 
+    /// Docker does not tell how long a registry has asked it to wait. A limit for each minute is over after these pauses.
+    async fn build_patiently(&self, path: &str, job: &BuildJob) -> Result<String, String> {
+        let mut pauses = RATE_LIMIT_PAUSES.into_iter();
+        loop {
+            let built = self.build_dockerfile(path, job).await.map_err(|error| with_causes(&*error));
+            let is_limited = built.as_ref().is_err_and(|why| why.starts_with(RATE_LIMITED));
+            let Some(pause) = pauses.next().filter(|_| is_limited) else { return built };
+            say(job, &format!("-----> A registry limits the rate of pulls; trying again in {} s", pause.as_secs()))
+                .await;
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Whether it is the Dockerfile of `deploy --image`, with a tag that may have moved since this host has pulled it.
+    async fn is_only_pulled_tag(&self, path: &str, text: &str) -> bool {
+        let ["FROM", name] = Vec::from_iter(text.split_whitespace().take(3))[..] else { return false };
+        // A compose file has `--pull` for that, as in Docker Compose.
+        if name.contains('@') || path == Runtime::COMPOSE_DOCKERFILE {
+            return false;
+        }
+        self.engine.inspect_image(name).await.is_ok_and(|image| was_pulled(&image, name))
+    }
+
     /// Returns the id of the image. Docker stops the build if this future is dropped.
     async fn build_dockerfile(&self, path: &str, job: &BuildJob) -> Result<String, Failure> {
         let (source, folder, name) = (job.source.clone(), self.settings.temporary.clone(), path.to_owned());
@@ -71,7 +101,8 @@ impl DockerRuntime {
             .map_err(|error| format!("cannot read the source: {}", with_causes(&*error)))?;
         let mut parsed = Dockerfile::parse(&text).map_err(|why| format!("{path}, {why}"))?;
         let logins = Logins::parse(job.spec.env.get(BuildSpec::REGISTRY_LOGINS).map(String::as_str))?;
-        let recipe = Recipe { path, context, arguments: arguments(&parsed, &job.spec), logins };
+        let pulls = job.spec.runtime().refresh().is_some() || self.is_only_pulled_tag(path, &text).await;
+        let recipe = Recipe { path, context, arguments: arguments(&parsed, &job.spec), logins, pulls };
         let in_file = |why| format!("{path}, {why}");
         let known = BTreeMap::from_iter(super::classic::platform_arguments().chain(recipe.arguments.clone()));
         self.check_images(parsed.pin_images(&known).map_err(in_file)?, &recipe.logins, job.spec.wall.is_none()).await?;
@@ -177,7 +208,15 @@ impl Cause {
         // Docker quotes the command of a failed step. It may hold a secret, and viewers read the reason.
         let code = error.rsplit_once(" code: ").and_then(|(_, code)| code.trim().parse::<i32>().ok());
         let error = code.map_or_else(|| error.to_owned(), |code| format!("a RUN step ended with exit code: {code}"));
+        let has = |parts: &[&str]| parts.iter().any(|part| error.contains(part));
         match cause {
+            _ if has(&["invalid tar header", "tar+zstd"]) => format!(
+                "Docker cannot unpack an image: {error}. Its layers are probably compressed with zstd, which needs Docker 23; upgrade Docker \
+                 on this host, or choose another tag"
+            ),
+            _ if has(&["toomanyrequests", "429 Too Many Requests"]) => format!(
+                "{RATE_LIMITED}: {error}. Deploy again later, or get a higher limit with `pontoon registry login`"
+            ),
             Some(Self::BaseImage) => format!(
                 "Docker cannot pull a base image: {error}. Check its name and tag, and that this host reaches its registry; a private \
                  one needs `pontoon registry login`"

@@ -95,6 +95,13 @@ fn has_name(image: &ImageInspect, name: &str) -> bool {
     image.repo_tags.iter().chain(&image.repo_digests).flatten().any(|own| repository(own) == repository(name))
 }
 
+/// Unlike an image that somebody has built or loaded on this host. With containerd's image store, those have a digest, too; they are
+/// known only by a name without a registry.
+pub(super) fn was_pulled(image: &ImageInspect, name: &str) -> bool {
+    let has_digest = image.repo_digests.iter().flatten().any(|own| repository(own) == repository(name));
+    has_digest && (image.descriptor.is_none() || registry(name) != HUB)
+}
+
 /// Without tag and digest, and as short as Docker shows it.
 fn repository(name: &str) -> &str {
     let name = name.split('@').next().unwrap_or(name);

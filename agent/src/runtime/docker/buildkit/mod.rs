@@ -14,8 +14,9 @@ use futures_util::{Stream, stream};
 use http_body_util::Empty;
 use hyper::client::conn::http2;
 use hyper::{Uri, header};
-use hyper_util::rt::TokioExecutor;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use pontoon_model::BuildSpec;
+use tokio::net::UnixStream;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Streaming};
 use tonic_prost::ProstCodec;
@@ -96,7 +97,7 @@ impl DockerRuntime {
         let own = [
             ("context", session::context_url(id)),
             ("filename", recipe.path.to_owned()),
-            ("image-resolve-mode", if spec.runtime().refresh().is_some() { "pull" } else { "default" }.to_owned()),
+            ("image-resolve-mode", if recipe.pulls { "pull" } else { "default" }.to_owned()),
             // Otherwise all apps of this host would share the cache of a path.
             ("build-arg:BUILDKIT_CACHE_MOUNT_NS", caches::mount_namespace(&self.settings, spec)?),
         ];
@@ -152,14 +153,21 @@ struct Control {
     _connection: AbortOnDropHandle<hyper::Result<()>>,
 }
 
+trait Socket: hyper::rt::Read + hyper::rt::Write + Send + Unpin {}
+
+impl<T: hyper::rt::Read + hyper::rt::Write + Send + Unpin> Socket for T {}
+
 impl Control {
     async fn connect() -> Result<Self, Failure> {
         let upgrade = hyper::Request::post("/grpc")
             .header(header::HOST, "docker")
             .header(header::CONNECTION, "Upgrade")
             .header(header::UPGRADE, "h2c");
-        let (response, _upgrading) = socket::send(upgrade.body(Empty::<Bytes>::new())?).await?;
-        let socket = hyper::upgrade::on(response).await?;
+        let socket: Box<dyn Socket> = match socket::send(upgrade.body(Empty::<Bytes>::new())?).await {
+            Ok((response, _upgrading)) => Box::new(hyper::upgrade::on(response).await?),
+            // Docker has announced the end of that path. Versions without it take HTTP/2 on their socket.
+            Err(_) => Box::new(TokioIo::new(UnixStream::connect(super::address()?).await?)),
+        };
         // The trailers of a failed build have its steps and stack traces.
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .max_header_list_size(MAX_MESSAGE as u32)
