@@ -14,7 +14,7 @@ cd "$(dirname "$0")/.."
 
 # Each job is a function below and has a slice of its own. The slices of short jobs share the long tests between them.
 other_languages=$(images/test.sh --list-others)
-short_jobs=(rustdoc second_engine rented_machine client_alone package images)
+short_jobs=(rustdoc second_engine registry rented_machine client_alone package images)
 for language in $other_languages; do short_jobs+=("images $language"); done
 long_jobs=(upgrades ansible_role install_machines rescue released)
 # The tests in the lab take minutes each, so a slice has only about two of them.
@@ -46,6 +46,8 @@ slow_tests() { # FILTER [ARGUMENT]…
 rustdoc() { make rustdoc; }
 
 second_engine() { hack/test-engines.sh; }
+
+registry() { hack/test-registry.py "${CARGO_TARGET_DIR:-target}/debug/pontoon"; }
 
 rented_machine() { hack/test-pool.sh; }
 
