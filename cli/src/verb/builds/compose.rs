@@ -37,15 +37,38 @@ struct Local {
 
 impl Local {
     fn open(args: &DeployArgs) -> anyhow::Result<Self> {
-        if args.image.is_some() || args.preview || args.canary.is_some() || args.version.is_some() || args.watch {
-            return Err(
-                Usage("a compose file supports only --app (the project name), --pull and --dry-run".into()).into()
-            );
+        if args.image.is_some()
+            || args.preview
+            || args.canary.is_some()
+            || args.version.is_some()
+            || args.watch
+            || args.manifest.is_some()
+        {
+            return Err(Usage(
+                "a compose file supports only --app (the project name), --file, --pull and --dry-run".into(),
+            )
+            .into());
         }
-        let shell: Values = std::env::vars_os()
+        let mut shell: Values = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
             .collect();
         let (disk, path) = (Disk::default(), std::path::absolute(&args.path)?);
+        if !args.file.is_empty() {
+            let relative = |file: &PathBuf| {
+                let whole = std::path::absolute(file)?;
+                anyhow::Ok(
+                    path.parent()
+                        .and_then(|folder| whole.strip_prefix(folder).ok())
+                        .unwrap_or(&whole)
+                        .display()
+                        .to_string(),
+                )
+            };
+            let files = args.file.iter().map(relative).collect::<anyhow::Result<Vec<_>>>()?;
+            // So a controller finds the same ones. Paths on Windows have the usual separator.
+            shell.insert(compose::FILE_LIST.into(), files.join("\n"));
+            shell.insert(compose::FILE_SEPARATOR.into(), "\n".into());
+        }
         let name =
             args.app.app.as_ref().map_or_else(|| compose::name_of(&disk, &path, shell.clone()), |app| Ok(app.into()));
         Ok(Self { name: name.with_context(|| refused(&args.path))?, disk, path, shell })

@@ -45,6 +45,12 @@ pub struct DeployArgs {
     pub path: PathBuf,
     #[command(flatten)]
     pub app: AppArg,
+    /// Deploy this compose file without its override file; later ones are merged into the first, as in Docker Compose
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["path", "archive_url"])]
+    pub file: Vec<PathBuf>,
+    /// Use this file as the source's pontoon.toml, for one of several apps that are built from the same folder
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["archive_url", "image"])]
+    pub manifest: Option<PathBuf>,
     /// Deploy the archive at this URL, which a controller downloads
     #[arg(long, value_name = "URL", conflicts_with_all = ["path", "image", "dry_run"])]
     pub archive_url: Option<String>,
@@ -103,6 +109,8 @@ impl DeployArgs {
         Self {
             path,
             app: AppArg::default(),
+            file: Vec::new(),
+            manifest: None,
             archive_url: None,
             image: None,
             preview: false,
@@ -119,6 +127,16 @@ impl DeployArgs {
             packed: None,
             commit: None,
         }
+    }
+
+    /// Whether it deploys a compose file, which is then its `path`.
+    pub(super) fn take_compose_file(&mut self) -> bool {
+        self.file.first().into_iter().for_each(|first| self.path.clone_from(first));
+        !self.file.is_empty() || crate::compose::is_compose_file(&self.path)
+    }
+
+    pub(super) fn manifest_file(&self) -> PathBuf {
+        self.manifest.clone().unwrap_or_else(|| self.path.join(crate::manifest::FILE))
     }
 
     /// Whether the source comes in an archive, into which only the controllers look.

@@ -78,7 +78,7 @@ pub enum Command {
 /// Returns the exit code.
 pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
     match command {
-        Command::Deploy(args) => match (crate::compose::is_compose_file(&args.path), args.dry_run) {
+        Command::Deploy(mut args) => match (args.take_compose_file(), args.dry_run) {
             (true, true) => compose::dry_run(global.output, *args),
             (true, false) => Session::run(global, async |session| compose::run(session, *args).await),
             (false, true) => dry_run::run(global, &args),

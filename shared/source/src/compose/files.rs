@@ -6,8 +6,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use serde_json::Value;
 
-use super::{FILES, Node, Tree, Values, Variables, env_file, merge, shown};
+use super::{FILES, Node, Tree, Values, Variables, env_file, merge, shown, tags};
 
+/// The variables of Docker Compose that list the files of a project.
+pub const LIST: &str = "COMPOSE_FILE";
+pub const SEPARATOR: &str = "COMPOSE_PATH_SEPARATOR";
 /// Of all files that are read. It also ends a cycle of `include`.
 const MOST_FILES: usize = 50;
 /// Of services that extend each other.
@@ -15,9 +18,19 @@ const MOST_EXTENDED: usize = 16;
 /// What an included file adds to the project.
 const RESOURCES: [&str; 5] = ["services", "volumes", "networks", "secrets", "configs"];
 
-/// As `docker compose up`, only a file with a usual name has an override file.
-pub(super) fn with_override(tree: &dyn Tree, path: &Path) -> Vec<PathBuf> {
+/// The files of the project, as `docker compose up` finds them: those of `COMPOSE_FILE`, or `path` and its override file. Neither applies to a
+/// file with an unusual name, unless the variable begins with it.
+pub(super) fn of_project(tree: &dyn Tree, path: &Path, variables: &Variables) -> Vec<PathBuf> {
     let is_usual = FILES.iter().any(|name| path.file_name() == Some(name.as_ref()));
+    if let Some(list) = variables.get(LIST) {
+        let separator = variables.get(SEPARATOR).filter(|one| !one.is_empty()).unwrap_or(":".into());
+        let folder = path.parent().unwrap_or(path);
+        let named =
+            Vec::from_iter(list.split(&separator).filter(|name| !name.is_empty()).map(|name| folder.join(name)));
+        if named.first().is_some_and(|first| is_usual || tree.resolve(first) == tree.resolve(path)) {
+            return named;
+        }
+    }
     let overrides = ["override.yml", "override.yaml"].map(|end| path.with_extension(end));
     [path.to_owned()].into_iter().chain(overrides.into_iter().find(|path| is_usual && tree.is_file(path))).collect()
 }
@@ -36,10 +49,15 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn project(&mut self, path: &Path, variables: &Variables) -> anyhow::Result<Node> {
-        let overrides = with_override(self.tree, path).split_off(1);
-        self.notes.extend(overrides.iter().map(|path| format!("{} is merged into it", shown(path))));
-        let first = self.whole(path, self.folder, variables)?;
-        Ok(Node { path: String::new(), value: self.merged(first, &overrides, self.folder, variables)? })
+        let all = of_project(self.tree, path, variables);
+        let (first, others) = all.split_first().context("it has no file")?;
+        self.notes.extend((first != path).then(|| format!("{} is read, as {LIST} says", shown(first))));
+        self.notes.extend(others.iter().map(|path| format!("{} is merged into it", shown(path))));
+        let folder = self.tree.resolve(first.parent().unwrap_or(self.folder));
+        let first = self.whole(first, &folder, variables)?;
+        let mut value = self.merged(first, others, &folder, variables)?;
+        tags::forget(&mut value);
+        Ok(Node { path: String::new(), value })
     }
 
     /// Relative paths in all of them begin at `folder`.
@@ -72,7 +90,9 @@ impl<'a> Reader<'a> {
     fn parsed(&mut self, path: &Path, folder: &Path, variables: &Variables) -> anyhow::Result<Node> {
         self.files_read += 1;
         ensure!(self.files_read <= MOST_FILES, "it needs more than {MOST_FILES} files; do they include each other?");
-        let mut top = Node::parse(&self.tree.read(path)?, variables)?;
+        let text = self.tree.read(path)?;
+        let mut top = Node::parse(&text, variables)?;
+        tags::mark(&mut top.value, &text)?;
         // An override file may have only comments.
         ensure!(top.value.is_object() || !top.is_set(), "it has no services; list them under `services:`");
         if folder != self.folder {
@@ -93,6 +113,7 @@ impl<'a> Reader<'a> {
         let defaults =
             env_files.iter().try_fold(Values::new(), |all, path| env_file::expanded(self.tree, path, outer, all))?;
         let mut included = self.merged(Value::Null, &paths, &own, &outer.with_defaults(defaults))?;
+        tags::forget(&mut included);
         for kind in RESOURCES {
             let Value::Object(resources) = included[kind].take() else { continue };
             for (name, definition) in resources {

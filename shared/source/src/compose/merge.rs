@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::node;
+use super::{node, tags};
 
 /// Keys whose later list replaces the earlier one.
 const REPLACED: [&str; 3] = ["command", "entrypoint", "test"];
@@ -14,7 +14,11 @@ const LISTS: [&str; 4] = ["env_file", "tmpfs", "dns", "dns_search"];
 const BY_TARGET: [&str; 3] = ["volumes", "secrets", "configs"];
 
 pub(super) fn files(base: &mut Value, mut later: Value) {
+    // First, since the services leave `later` here, and its marker must not remove them afterwards.
+    later.as_object().into_iter().for_each(|top| tags::apply(base, top));
+    later.as_object_mut().into_iter().for_each(|top| top.retain(|key, _| !tags::is_marker(key)));
     if let Some(Value::Object(services)) = later.as_object_mut().and_then(|top| top.remove("services")) {
+        tags::apply(entry(base, "services"), &services);
         for (name, definition) in services {
             service(entry(entry(base, "services"), &name), definition);
         }
@@ -39,6 +43,7 @@ fn merge(key: &str, base: &mut Value, later: Value, in_service: bool) {
     match (long_form(key, base.take()), long_form(key, later)) {
         (known @ Value::Object(_), Value::Object(more)) => {
             *base = known;
+            tags::apply(base, &more);
             for (name, value) in more {
                 match key {
                     // A name without a value takes that of the variable.

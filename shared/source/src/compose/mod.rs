@@ -17,6 +17,7 @@ mod pack;
 mod ports;
 mod postgres;
 mod service;
+mod tags;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -30,6 +31,7 @@ use pontoon_api::manifest::Manifest;
 use pontoon_model::{CopySettings, Failover, Link, Privilege, ProjectName, slug};
 use serde_json::json;
 
+pub use files::{LIST as FILE_LIST, SEPARATOR as FILE_SEPARATOR};
 pub use image::{Repository, is_image_name};
 pub use interpolate::Values;
 pub(crate) use interpolate::{Variables, closing_brace};
@@ -93,7 +95,7 @@ struct Shared<'a> {
 pub fn name_of(tree: &dyn Tree, path: &Path, environment: Values) -> anyhow::Result<ProjectName> {
     let folder = folder_of(tree, path)?;
     let (variables, mut name) = (variables_of(tree, &folder, environment)?, None);
-    for path in files::with_override(tree, path) {
+    for path in files::of_project(tree, path, &variables) {
         name = Node::parse_plain(&tree.read(&path)?).ok().and_then(|mut top| top.take("name").text().ok()?).or(name);
     }
     let name = name.map(|name| variables.expand(&name, &Values::new())).transpose()?;

@@ -27,13 +27,6 @@ impl Node {
     pub(crate) fn parse_plain(text: &str) -> anyhow::Result<Self> {
         // `no` and `022` stay text. Errors do not quote lines, which may contain passwords.
         let options = serde_saphyr::options! { strict_booleans: true, leading_zero_numbers_as_strings: true, with_snippet: false };
-        let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
-        let mut values = lines.filter_map(|line| line.split_once(": ")?.1.split_whitespace().next());
-        if let Some(tag) = values.find(|word| ["!reset", "!override"].contains(word)) {
-            bail!(
-                "the tag {tag} is not supported; write the merged file with `docker compose config`, and deploy that"
-            );
-        }
         let value = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
             let why = error.render_with_formatter(&serde_saphyr::UserMessageFormatter);
             let advice = if error.to_string().contains("out of range") { "; put the number in quotes" } else { "" };

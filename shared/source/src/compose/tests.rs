@@ -280,7 +280,7 @@ fn what_cannot_work_is_refused_with_its_reason() {
         ("extends: a", "services.a.extends: it is part of a cycle"),
         ("extends: b", "has no service b"),
         ("user: a }\ninclude: [compose.yaml]\nx: {", "include each other"),
-        ("user: a }\n  b:\n    ports: !reset []\nx: {", "!reset is not supported"),
+        ("ports: [!reset 80]", "!reset must follow a key"),
         ("profiles: [web]", "set COMPOSE_PROFILES=web"),
         ("build: 'git@git.invalid:a.git'", "needs its https:// URL"),
         ("build: 'https://git.invalid/a.git#--upload-pack=x'", "is no branch"),
@@ -399,4 +399,45 @@ fn only_a_plain_postgres_can_be_replaced() {
     );
     assert!(project("image: postgis/postgis", url).replaceable_postgres().is_none());
     assert!(project("image: postgres", "command: run u:secret@db").replaceable_postgres().is_none());
+}
+
+fn names(project: &Project) -> Vec<&str> {
+    project.services.iter().map(|service| service.name.as_str()).collect()
+}
+
+#[test]
+fn compose_file_names_the_files_and_leaves_the_override_out() {
+    let base = "services: { app: { image: a } }";
+    let mut files = vec![
+        ("compose.override.yaml", "services: { adminer: { image: b } }"),
+        ("live.yaml", "services: { backup: { image: c } }"),
+    ];
+    assert_eq!(names(&with_files(base, &files).unwrap()), ["adminer", "app"]);
+    for (list, expected) in [
+        ("COMPOSE_FILE=compose.yaml:live.yaml", &["app", "backup"][..]),
+        ("COMPOSE_FILE=./live.yaml,compose.yaml\r\nCOMPOSE_PATH_SEPARATOR=,", &["app", "backup"]),
+        ("COMPOSE_FILE=live.yaml", &["backup"]),
+        ("COMPOSE_FILE=", &["adminer", "app"]),
+    ] {
+        files.push((".env", list));
+        assert_eq!(names(&with_files(base, &files).unwrap()), expected, "{list}");
+    }
+    files.push((".env", "COMPOSE_FILE=compose.yaml:gone.yaml"));
+    assert!(with_files(base, &files).err().unwrap().contains("gone.yaml"));
+}
+
+#[test]
+fn reset_and_override_drop_what_earlier_files_say() {
+    let base = "services:\n  tool: { image: b }\n  app:\n    image: a\n    environment: [A=1, B=2]\n    ports: ['80:80']\n    volumes: ['old:/old']";
+    let later = "services:\n  tool: !reset null\n  app:\n    x-any: [[a], { b: c }]\n    environment:\n      A: !reset\n      C: '!reset'\n    \
+        ports: !reset []\n    volumes: !override\n      - new:/new";
+    let project = with_files(base, &[("compose.override.yaml", later)]).unwrap();
+    let [app] = &project.services[..] else { panic!("{:?}", names(&project)) };
+    assert_eq!(Vec::from_iter(app.variables().keys()), ["B", "C"]);
+    assert_eq!((Vec::from_iter(app.volumes.values().map(|volume| &*volume.path)), app.is_web()), (vec!["/new"], false));
+
+    let extending = format!("{base}\n  copy:\n    extends: app\n    environment: !override {{ D: 4 }}");
+    let project = with_files(extending, &[]).unwrap();
+    let copy = project.services.iter().find(|service| service.name == "copy").unwrap();
+    assert_eq!(Vec::from_iter(copy.variables().keys()), ["D"]);
 }
