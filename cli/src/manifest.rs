@@ -62,13 +62,13 @@ struct Raw {
 impl Manifest {
     /// Reads `pontoon.toml` in `folder`; `None` if there is no such file.
     pub fn load(folder: &Path) -> Result<Option<Self>, ManifestError> {
-        read(folder)?.map(|(path, text)| Self::parse(&text, &path)).transpose()
+        read(&folder.join(FILE))?.map(|(path, text)| Self::parse(&text, &path)).transpose()
     }
 
-    /// Like [`Self::load`], but checks the whole file, so that errors are found before an app is created and its source
+    /// Like [`Self::load`], but takes the file itself and checks all of it, so that errors are found before an app is created and its source
     /// uploaded.
-    pub fn load_whole(folder: &Path) -> Result<Option<Self>, ManifestError> {
-        read(folder)?.map(|(path, text)| Self::parse_whole(&text, &path)).transpose()
+    pub fn load_whole(file: &Path) -> Result<Option<Self>, ManifestError> {
+        read(file)?.map(|(path, text)| Self::parse_whole(&text, &path)).transpose()
     }
 
     fn parse_whole(text: &str, path: &Path) -> Result<Self, ManifestError> {
@@ -90,8 +90,8 @@ impl Manifest {
 }
 
 /// Path and text of the file in `folder`; `None` if there is no such file.
-fn read(folder: &Path) -> Result<Option<(PathBuf, String)>, ManifestError> {
-    let path = folder.join(FILE);
+fn read(file: &Path) -> Result<Option<(PathBuf, String)>, ManifestError> {
+    let path = file.to_owned();
     match small_file::read(&path, source::MAX_TEXT.0) {
         Ok(text) => Ok(Some((path, text))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -73,6 +73,11 @@ impl Default for Limits {
 }
 
 pub fn pack(folder: &Path, limits: Limits) -> Result<Packed, PackError> {
+    pack_with(folder, None, limits)
+}
+
+/// `manifest` takes the place of the folder's pontoon.toml.
+pub fn pack_with(folder: &Path, manifest: Option<&Path>, limits: Limits) -> Result<Packed, PackError> {
     if !folder.is_dir() {
         return Err(PackError::NotADirectory { path: folder.to_owned() });
     }
@@ -85,7 +90,7 @@ pub fn pack(folder: &Path, limits: Limits) -> Result<Packed, PackError> {
     let file = tempfile::Builder::new().prefix("pontoon-source-").suffix(".tar.gz").tempfile().map_err(write)?;
     let written = Rc::new(Cell::new(0));
     let limited = Limited { inner: BufWriter::new(file.as_file()), written: written.clone(), most: limits.packed };
-    let packed = append_all(GzEncoder::new(limited, Compression::default()), folder, &entries);
+    let packed = append_all(GzEncoder::new(limited, Compression::default()), folder, &entries, manifest);
     let size = written.get();
     if size > limits.packed {
         let problem = format!("the archive exceeds the limit of {} bytes", limits.packed);
@@ -109,14 +114,23 @@ fn append_all<W: Write>(
     gzip: GzEncoder<W>,
     folder: &Path,
     entries: &[PathBuf],
+    manifest: Option<&Path>,
 ) -> Result<(Vec<PathBuf>, Vec<PathBuf>), PackError> {
     let mut archive = tar::Builder::new(gzip);
     let (mut files, mut left_out) = (Vec::new(), Vec::new());
-    for entry in entries {
-        match append(&mut archive, folder, entry)? {
+    let top = Path::new(crate::manifest::FILE);
+    let followed = manifest
+        .map(|path| path.canonicalize().map_err(|source| PackError::Read { path: path.into(), source }))
+        .transpose()?;
+    let own = entries
+        .iter()
+        .map(|entry| (entry, below(folder, entry)))
+        .filter(|(_, name)| manifest.is_none() || *name != top);
+    for (path, name) in own.chain(followed.iter().map(|path| (path, top))) {
+        match append(&mut archive, path, name)? {
             Appended::Folder => {}
-            Appended::File => files.push(below(folder, entry).to_owned()),
-            Appended::LeftOut => left_out.push(below(folder, entry).to_owned()),
+            Appended::File => files.push(name.to_owned()),
+            Appended::LeftOut => left_out.push(name.to_owned()),
         }
     }
     let finished = archive.into_inner().and_then(GzEncoder::finish).and_then(|mut out| out.flush());
@@ -199,8 +213,7 @@ enum Appended {
 }
 
 /// Adds one entry, without owner and time: the same tree must give the same digest.
-fn append<W: Write>(archive: &mut tar::Builder<W>, folder: &Path, entry: &Path) -> Result<Appended, PackError> {
-    let (path, name) = (entry, below(folder, entry));
+fn append<W: Write>(archive: &mut tar::Builder<W>, path: &Path, name: &Path) -> Result<Appended, PackError> {
     let read = |source| PackError::Read { path: path.to_owned(), source };
     let write = |source| PackError::Write { path: std::env::temp_dir(), source };
     let metadata = fs::symlink_metadata(path).map_err(read)?;

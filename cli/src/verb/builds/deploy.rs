@@ -204,7 +204,10 @@ async fn deploy(session: &Session, mut args: DeployArgs, on_interrupt: &RefCell<
     if is_archive && args.app.app.is_none() {
         return Err(Usage("deploying an archive needs an app name: add --app NAME".into()).into());
     }
-    let manifest = if is_archive { Manifest::default() } else { manifest_of(&args.path)? };
+    if is_archive && args.manifest.is_some() {
+        return Err(Usage("--manifest is for a folder; an archive needs its pontoon.toml at the top".into()).into());
+    }
+    let manifest = if is_archive { Manifest::default() } else { manifest_of(&args)? };
     note_compose_file(&args.path);
     let chosen = which_app::choose(client, &args, &manifest).await?;
     let app = chosen.name.clone();
@@ -350,23 +353,26 @@ fn idle_hints(app: &App, scaled: &BTreeSet<&ProcessName>) -> Vec<String> {
 /// Checks that the directory exists and its pontoon.toml is valid, before `pontoon dev` starts a cluster to deploy it.
 #[cfg(feature = "server")]
 pub(crate) fn check(path: &Path) -> anyhow::Result<()> {
-    manifest_of(path).map(|_| ())
+    manifest_of(&DeployArgs::for_dev(path.to_owned())).map(drop)
 }
 
-pub(super) fn manifest_of(path: &Path) -> anyhow::Result<Manifest> {
+pub(super) fn manifest_of(args: &DeployArgs) -> anyhow::Result<Manifest> {
     // First, so that a missing directory is not reported as a missing pontoon.toml.
-    if !path.is_dir() {
-        return Err(PackError::NotADirectory { path: path.to_owned() }.into());
+    if !args.path.is_dir() {
+        return Err(PackError::NotADirectory { path: args.path.clone() }.into());
     }
-    Ok(Manifest::load_whole(path)?.unwrap_or_default())
+    match (Manifest::load_whole(&args.manifest_file())?, &args.manifest) {
+        (None, Some(named)) => Err(Usage(format!("there is no file {}; check --manifest", named.display())).into()),
+        (found, _) => Ok(found.unwrap_or_default()),
+    }
 }
 
 /// Packs on another thread, so that Ctrl-C works meanwhile.
 pub(super) async fn pack_on_thread(args: &DeployArgs) -> anyhow::Result<Packed> {
-    let (path, image) = (args.path.clone(), args.image.clone());
+    let (path, image, manifest) = (args.path.clone(), args.image.clone(), args.manifest.clone());
     let packed = pontoon_kit::spawn_blocking(move || match image {
         Some(image) => pack::pack_image(&path, &image),
-        None => pack::pack(&path, Limits::default()),
+        None => pack::pack_with(&path, manifest.as_deref(), Limits::default()),
     })
     .await;
     Ok(packed.context("packing failed unexpectedly")??)

@@ -12,7 +12,7 @@ use pontoon_model::AppName;
 use super::deploy::DeployArgs;
 use crate::client::Client;
 use crate::error::Usage;
-use crate::manifest::{self, Manifest};
+use crate::manifest::Manifest;
 use crate::{output, small_file};
 
 #[derive(Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub(super) async fn choose(client: &Client, args: &DeployArgs, manifest: &Manife
     if let Some(name) = &manifest.name {
         return Ok(Chosen::new(name.clone(), true));
     }
-    let file = args.path.join(manifest::FILE);
+    let file = args.manifest_file();
     let Some(name) = name_from_folder(&args.path) else { return Err(unnamed(&file, "...")) };
     if args.take_folder_name {
         return Ok(Chosen::new(name, true));
@@ -149,7 +149,7 @@ mod tests {
     #[test]
     fn the_written_name_can_be_read_again() {
         let place = tempfile::tempdir().unwrap();
-        let path = place.path().join(manifest::FILE);
+        let path = place.path().join(crate::manifest::FILE);
         let chosen = Chosen { remember: Some(path.clone()), ..Chosen::new("shop".parse().unwrap(), true) };
         for before in [None, Some("[health]\npath = \"/up\"\n"), Some("\u{feff}[health]\r\npath = \"/up\"\r\n")] {
             match before {
