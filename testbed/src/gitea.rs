@@ -37,8 +37,9 @@ impl Gitea {
         for user in ["owner", "outsider"] {
             gitea.run(&format!("admin user create --username {user} --email {user}@example.org --password {PASSWORD} --must-change-password=false"))?;
         }
-        let printed = gitea
-            .run("admin user generate-access-token --raw --username owner --scopes write:repository,write:issue")?;
+        let printed = gitea.run(
+            "admin user generate-access-token --raw --username owner --scopes write:repository,write:issue,read:user",
+        )?;
         // On a busy machine, it also prints lines of its log.
         gitea.token = printed.lines().filter(|line| !line.contains(' ')).collect();
         gitea.restart()?;

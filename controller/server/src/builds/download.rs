@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use pontoon_api::ErrorCode;
 use pontoon_kit::{Network, network};
@@ -123,6 +124,14 @@ impl Downloads {
 
     /// Begins to download the archive at `url`.
     pub async fn open(&self, url: &str) -> Result<Download, DownloadError> {
+        let download = self.open_any(url, HeaderMap::new()).await?;
+        let kind =
+            download.response.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+        if kind.starts_with("text/html") { Err(DownloadError::Page { host: download.host }) } else { Ok(download) }
+    }
+
+    /// Begins to download a file of any kind.
+    pub async fn open_any(&self, url: &str, headers: HeaderMap) -> Result<Download, DownloadError> {
         let url = Url::parse(url).map_err(|_| DownloadError::Url)?;
         let host = self.check_url(&url)?;
         let broken = |why: String| DownloadError::Failed { host: host.clone(), why };
@@ -137,14 +146,10 @@ impl Downloads {
             }))
             .build()
             .map_err(|error| broken(with_causes(&error)))?;
-        let response = client.get(url).send().await.map_err(|error| failure(&host, error))?;
+        let response = client.get(url).headers(headers).send().await.map_err(|error| failure(&host, error))?;
         let status = response.status();
         if !status.is_success() {
             return Err(DownloadError::Refused { host, status: status.as_u16() });
-        }
-        let kind = response.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-        if kind.starts_with("text/html") {
-            return Err(DownloadError::Page { host });
         }
         Ok(Download { host, response })
     }

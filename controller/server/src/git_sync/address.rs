@@ -52,6 +52,37 @@ impl Address {
         host_of(&self.url)
     }
 
+    /// The address of a submodule of this repository. One on the same server is reached in the same way as this, and any other over HTTPS.
+    pub(super) fn of_submodule(&self, given: &str) -> ApiResult<Self> {
+        let below = |path: &str| match self.text.split_once(':').filter(|_| !self.text.contains("://")) {
+            Some((server, _)) => format!("{server}:{}", path.trim_start_matches('/')),
+            None => format!("{}://{}{path}", self.url.scheme(), self.url.authority()),
+        };
+        if given.starts_with("../") || given.starts_with("./") {
+            let joined = Url::parse(&format!("http://host{}/", self.url.path())).and_then(|own| own.join(given));
+            return Self::parse(&joined.map(|url| below(url.path())).unwrap_or_default());
+        }
+        let other = Self::parse(given)?;
+        match other.is_ssh() {
+            true if other.host() == self.host() => Self::parse(&below(other.url.path())),
+            true => other.over_https(),
+            false => Ok(other),
+        }
+    }
+
+    pub(super) fn over_https(&self) -> ApiResult<Self> {
+        match self.is_ssh() {
+            true => Self::parse(&format!("https://{}{}", self.url.host_str().unwrap_or_default(), self.url.path())),
+            false => Ok(self.clone()),
+        }
+    }
+
+    /// Whether what lets us in here may be shown to `other`.
+    pub(super) fn shares_server(&self, other: &Self) -> bool {
+        let place = |one: &Self| (one.url.scheme().to_owned(), one.host().to_owned(), one.url.port());
+        place(self) == place(other) || self.over_https().is_ok_and(|own| place(&own) == place(other))
+    }
+
     /// The start page of its forge, unless the user names another.
     pub(super) fn forge_url(&self, given: Option<&str>) -> ApiResult<Url> {
         let guessed = match self.is_ssh() {
@@ -61,24 +92,26 @@ impl Address {
         web_url(given.unwrap_or(&guessed), "--forge-url")
     }
 
-    /// The APIs that the forge at `start` may have.
+    /// Where it may be in the API of the forge at `start`.
     pub(super) fn forges(&self, start: &Url) -> Vec<Forge> {
         let below = format!("{}/", start.path().trim_end_matches('/'));
         let path = self.url.path().strip_prefix(&below).filter(|_| !self.is_ssh()).unwrap_or(self.url.path());
-        let (path, base) = (path.trim_matches('/').trim_end_matches(".git"), start.as_str().trim_end_matches('/'));
-        let gitlab =
-            Forge { kind: ForgeKind::GitLab, api: format!("{base}/api/v4/projects/{}", path.replace('/', "%2F")) };
-        match host_of(start) {
-            "github.com" => {
-                vec![Forge { kind: ForgeKind::GitHub, api: format!("https://api.github.com/repos/{path}") }]
-            }
-            "gitlab.com" => vec![gitlab],
-            _ => vec![
-                Forge { kind: ForgeKind::Gitea, api: format!("{base}/api/v1/repos/{path}") },
-                gitlab,
-                Forge { kind: ForgeKind::GitHub, api: format!("{base}/api/v3/repos/{path}") },
-            ],
-        }
+        let path = path.trim_matches('/').trim_end_matches(".git");
+        let of_repository = |Forge { kind, api }| match kind {
+            ForgeKind::GitLab => Forge { kind, api: format!("{api}/projects/{}", path.replace('/', "%2F")) },
+            ForgeKind::GitHub | ForgeKind::Gitea => Forge { kind, api: format!("{api}/repos/{path}") },
+        };
+        apis(start).into_iter().map(of_repository).collect()
+    }
+}
+
+/// The APIs that the forge at `start` may have, each with its top.
+pub(super) fn apis(start: &Url) -> Vec<Forge> {
+    let at = |kind, path| Forge { kind, api: format!("{}/api/{path}", start.as_str().trim_end_matches('/')) };
+    match host_of(start) {
+        "github.com" => vec![Forge { kind: ForgeKind::GitHub, api: "https://api.github.com".to_owned() }],
+        "gitlab.com" => vec![at(ForgeKind::GitLab, "v4")],
+        _ => vec![at(ForgeKind::Gitea, "v1"), at(ForgeKind::GitLab, "v4"), at(ForgeKind::GitHub, "v3")],
     }
 }
 
@@ -98,6 +131,28 @@ pub(super) fn host_of(url: &Url) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn submodules_get_credentials_only_on_the_same_server() {
+        let (web, ssh) = ("https://a.example:8443/me/shop.git", "git@a.example:me/shop.git");
+        for (own, given, expected, is_shared) in [
+            (web, "../theme.git", "https://a.example:8443/me/theme.git", true),
+            (web, "../../../../x/y", "https://a.example:8443/x/y", true),
+            (web, "git@a.example:you/theme", "https://a.example:8443/you/theme", true),
+            (web, "https://a.example/you/theme", "https://a.example/you/theme", false),
+            (web, "http://a.example:8443/you/theme", "http://a.example:8443/you/theme", false),
+            (ssh, "../theme", "git@a.example:me/theme", true),
+            (ssh, "https://a.example/you/theme", "https://a.example/you/theme", true),
+            (ssh, "git@b.example:you/theme", "https://b.example/you/theme", false),
+        ] {
+            let own = Address::parse(own).unwrap();
+            let found = own.of_submodule(given).unwrap();
+            assert_eq!((found.text.as_str(), own.shares_server(&found)), (expected, is_shared), "{given}");
+        }
+        for wrong in ["/etc", "file:///etc", "ext::sh", "-u", "https://me:secret@b.example/a"] {
+            assert!(Address::parse(web).unwrap().of_submodule(wrong).is_err(), "{wrong}");
+        }
+    }
 
     #[test]
     fn a_url_leads_to_the_api_of_its_repository() {

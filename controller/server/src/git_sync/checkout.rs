@@ -9,7 +9,7 @@ use pontoon_api::ErrorCode;
 use pontoon_api::builds::source::DOWNLOAD_TIMEOUT;
 use pontoon_kit::program::{self, ProgramError};
 use pontoon_model::AppName;
-use pontoon_model::git::GitRemote;
+use pontoon_model::git::{GitRemote, GitSource};
 use pontoon_source::commit::Repository;
 use tempfile::{NamedTempFile, TempDir};
 
@@ -46,11 +46,13 @@ impl Credentials {
     }
 }
 
+pub(super) type Remote<'a> = (&'a Address, &'a Credentials);
+
 pub(super) struct Checkout {
-    sync: GitSync,
-    address: Address,
-    credentials: Credentials,
-    folder: TempDir,
+    pub(super) sync: GitSync,
+    pub(super) address: Address,
+    pub(super) credentials: Credentials,
+    pub(super) folder: TempDir,
 }
 
 impl Checkout {
@@ -85,16 +87,46 @@ impl Checkout {
         Ok(found.map(|(id, branch)| (branch.to_owned(), id.to_owned())).collect())
     }
 
+    /// The reference and the commit of the highest version among the tags that match.
+    pub(super) async fn highest_tag(&self, pattern: &str) -> ApiResult<Option<(String, String)>> {
+        let patterns = [format!("refs/tags/{pattern}"), format!("refs/tags/{pattern}^{{}}")];
+        let list = ["-c", "versionsort.suffix=-", "ls-remote", "--tags", "--sort=-version:refname"];
+        let listed = self.git(&list, &patterns, LIST_TIMEOUT).await?;
+        let tags = || listed.lines().filter_map(|line| line.split_once('\t'));
+        let Some((id, highest)) = tags().find(|(_, name)| GitSource::is_branch(name)) else { return Ok(None) };
+        // An annotated tag has an id of its own.
+        let commit =
+            tags().find(|(_, name)| name.strip_suffix("^{}") == Some(highest)).map_or(id, |(commit, _)| commit);
+        Ok(Some((highest.to_owned(), commit.to_owned())))
+    }
+
     /// Fetches the last `depth` commits of each reference, and keeps it by the name beside it.
     pub(super) async fn fetch(&mut self, references: &[(&str, &str)], depth: u32) -> ApiResult<()> {
         if self.sync.repositories.is_too_large(self.folder.path()).await? {
             *self = Self::new(&self.sync, self.address.clone(), self.credentials.clone()).await?;
         }
+        self.fetch_from((&self.address, &self.credentials), references, depth).await
+    }
+
+    pub(super) async fn fetch_from(
+        &self,
+        remote: Remote<'_>,
+        references: &[(&str, &str)],
+        depth: u32,
+    ) -> ApiResult<()> {
         let _permit = self.sync.api.limits.fetches.acquire().await.map_err(|error| ApiError::internal(&error))?;
         let wanted: Vec<_> = references.iter().map(|(theirs, ours)| format!("+{theirs}:{ours}")).collect();
         // As one pack, to which the limit of a file applies.
-        let fetch = ["fetch", "--quiet", "--no-tags", "--no-auto-gc", "--keep", &format!("--depth={depth}")];
-        self.git(&fetch, &wanted, DOWNLOAD_TIMEOUT).await.map(drop)
+        let fetch = [
+            "fetch",
+            "--quiet",
+            "--no-tags",
+            "--no-auto-gc",
+            "--no-recurse-submodules",
+            "--keep",
+            &format!("--depth={depth}"),
+        ];
+        self.git_with(remote, &fetch, &wanted, DOWNLOAD_TIMEOUT).await.map(drop)
     }
 
     /// Reads what was fetched. `work` also gets a folder for temporary files.
@@ -112,20 +144,30 @@ impl Checkout {
     }
 
     async fn git(&self, arguments: &[&str], references: &[String], limit: Duration) -> ApiResult<String> {
-        let (GitSync { downloads, repositories, .. }, url) = (&self.sync, &self.address.text);
+        self.git_with((&self.address, &self.credentials), arguments, references, limit).await
+    }
+
+    async fn git_with(
+        &self,
+        (address, credentials): Remote<'_>,
+        arguments: &[&str],
+        references: &[String],
+        limit: Duration,
+    ) -> ApiResult<String> {
+        let (GitSync { downloads, repositories, .. }, url) = (&self.sync, &address.text);
         let mut settings = Vec::new();
-        let addresses = downloads.addresses(self.address.host(), 0).await?;
-        if !self.address.is_ssh() {
+        let addresses = downloads.addresses(address.host(), 0).await?;
+        if !address.is_ssh() {
             settings = remote_settings(downloads, url).await?;
-            settings.extend(self.credentials.token.as_deref().map(login_setting));
+            settings.extend(credentials.token.as_deref().map(login_setting));
         }
         let mut command = repositories.command("sh", self.folder.path(), &settings);
         command.args(["-c", GIT, "sh"]).args(arguments).args(["--", url]).args(references);
-        let key = self.credentials.deploy_key.as_deref().map(|key| self.key_file(key)).transpose().map_err(disk)?;
+        let key = credentials.deploy_key.as_deref().map(|key| self.key_file(key)).transpose().map_err(disk)?;
         if let Some((key, address)) = key.as_ref().zip(addresses.first()) {
             command.env("GIT_ALLOW_PROTOCOL", "ssh").env("GIT_SSH_COMMAND", SSH).env("GIT_SSH_VARIANT", "ssh");
             command.env("KEY", key.path()).env("IP", address.ip().to_string());
-            command.env("STRICT", if self.credentials.host_key.is_some() { "yes" } else { "accept-new" });
+            command.env("STRICT", if credentials.host_key.is_some() { "yes" } else { "accept-new" });
         }
         let why = match program::run(&mut command.into(), limit).await {
             Ok(()) => return self.read("stdout"),
@@ -148,7 +190,7 @@ impl Checkout {
     }
 }
 
-fn disk(error: io::Error) -> ApiError {
+pub(super) fn disk(error: io::Error) -> ApiError {
     ApiError::internal(&error)
 }
 

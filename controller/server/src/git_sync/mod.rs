@@ -11,6 +11,7 @@ mod forge;
 pub(crate) mod handlers;
 mod previews;
 pub(crate) mod problems;
+mod referred;
 mod task;
 
 use pontoon_model::{AppName, Secret, SecretPlace};

@@ -198,8 +198,12 @@ async fn settings(
 
 /// Git's setting for a token, or for `USER:PASSWORD`.
 pub(crate) fn login_setting(given: &str) -> (&'static str, String) {
+    ("http.extraHeader", format!("Authorization: {}", basic_login(given)))
+}
+
+pub(crate) fn basic_login(given: &str) -> String {
     let login = if given.contains(':') { given.to_owned() } else { format!("{USER}:{given}") };
-    ("http.extraHeader", format!("Authorization: Basic {}", BASE64.encode(login.as_bytes())))
+    format!("Basic {}", BASE64.encode(login.as_bytes()))
 }
 
 #[cfg(test)]
