@@ -22,6 +22,9 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_ANSWER: usize = 16 * 1024 * 1024;
 /// Gitea's largest page is 50 items.
 const PAGE: &str = "per_page=50&limit=50";
+/// Of the checks of one commit.
+const MOST_PAGES: u32 = 20;
+const REPOSITORY_PAGES: u32 = 4;
 /// In seconds, after a rate limit: if the forge does not say how long, and at most.
 const PAUSE: (u64, u64) = (60, 3_600);
 
@@ -65,16 +68,16 @@ pub(super) struct Pull {
     pub(super) branch: Option<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// From best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Verdict {
-    Pending,
     Success,
+    Pending,
     Failure,
 }
 
 pub(super) struct Status<'a> {
     pub(super) commit: &'a str,
-    pub(super) reference: &'a str,
     pub(super) context: &'a str,
     pub(super) verdict: Verdict,
     pub(super) description: &'a str,
@@ -157,11 +160,13 @@ impl ForgeClient {
         })
     }
 
+    /// GitLab gets none: there it would become a job of the commit's pipeline, and block or allow a merge.
     pub(super) async fn set_status(&mut self, status: &Status<'_>) -> Result<(), ForgeError> {
         let state = match status.verdict {
+            _ if self.forge.kind == ForgeKind::GitLab => return Ok(()),
             Verdict::Pending => "pending",
             Verdict::Success => "success",
-            Verdict::Failure => self.or_gitlab("failure", "failed"),
+            Verdict::Failure => "failure",
         };
         // GitHub refuses a longer description.
         let mut body =
@@ -169,14 +174,68 @@ impl ForgeClient {
         if let Some(url) = status.url {
             body["target_url"] = url.into();
         }
+        self.send(Method::POST, &format!("/statuses/{}", status.commit), Some(body)).await.map(drop)
+    }
+
+    /// The worst of a commit's checks, without our own statuses. `None` if it has none.
+    pub(super) async fn checks(&mut self, commit: &str) -> Result<Option<Verdict>, ForgeError> {
+        let verdict = |state: &Value| match state.as_str().unwrap_or_default() {
+            "success" | "neutral" | "skipped" | "warning" => Verdict::Success,
+            "failure" | "failed" | "error" | "cancelled" | "canceled" | "timed_out" | "startup_failure" => {
+                Verdict::Failure
+            }
+            _ => Verdict::Pending,
+        };
         if self.forge.kind == ForgeKind::GitLab {
-            body["ref"] = status.reference.into();
+            // The newest comes first, and replaces the others. One that was skipped has tested nothing.
+            let pipelines = self.list(&format!("/pipelines?sha={commit}&"), "").await?;
+            let newest =
+                pipelines.iter().find(|pipeline| pipeline["source"] != "external" && pipeline["status"] != "skipped");
+            return Ok(newest.map(|pipeline| verdict(&pipeline["status"])));
         }
-        match self.send(Method::POST, &format!("/statuses/{}", status.commit), Some(body)).await {
-            // GitLab's answer to the state that a status has already.
-            Err(ForgeError::Refused { message, .. }) if message.contains("Cannot transition status") => Ok(()),
-            sent => sent.map(drop),
+        let statuses = self.list(&format!("/commits/{commit}/status?"), "/statuses").await?;
+        let others = statuses
+            .iter()
+            .filter(|status| !status["context"].as_str().is_some_and(|name| name.starts_with("pontoon/")));
+        // Gitea calls it `status`.
+        let mut worst = others.map(|status| verdict(status.get("state").unwrap_or(&status["status"]))).max();
+        if self.forge.kind == ForgeKind::GitHub {
+            // Every installed app has a suite, which stays queued if it runs nothing. That of a workflow is also empty until its jobs begin.
+            let suites = self.list(&format!("/commits/{commit}/check-suites?"), "/check_suites").await?;
+            let running = suites
+                .iter()
+                .filter(|suite| suite["latest_check_runs_count"] != 0 || suite["app"]["slug"] == "github-actions");
+            worst = worst.max(running.map(|suite| verdict(&suite["conclusion"])).max());
         }
+        Ok(worst)
+    }
+
+    /// For a client of the API's top: the URLs of the repositories that the token's owner works on.
+    pub(super) async fn repositories(&mut self) -> Result<Vec<String>, ForgeError> {
+        let path = self
+            .or_gitlab("/user/repos?sort=pushed&", "/projects?membership=true&simple=true&order_by=last_activity_at&");
+        let (listed, key) =
+            (self.pages(path, "", REPOSITORY_PAGES).await?.0, self.or_gitlab("clone_url", "http_url_to_repo"));
+        Ok(listed.iter().filter_map(|repository| Some(shortened(repository[key].as_str()?, 1_000))).collect())
+    }
+
+    async fn list(&mut self, path: &str, place: &str) -> Result<Vec<Value>, ForgeError> {
+        let (items, is_whole) = self.pages(path, place, MOST_PAGES).await?;
+        is_whole.then_some(items).ok_or(ForgeError::Unknown)
+    }
+
+    /// The items at `place` in each page, and whether that is all.
+    async fn pages(&mut self, path: &str, place: &str, most: u32) -> Result<(Vec<Value>, bool), ForgeError> {
+        let mut all = Vec::new();
+        for page in 1..=most {
+            let mut answer = self.send(Method::GET, &format!("{path}{PAGE}&page={page}"), None).await?;
+            match answer.pointer_mut(place).map(Value::take) {
+                Some(Value::Array(items)) if !items.is_empty() => all.extend(items),
+                Some(Value::Array(_) | Value::Null) => return Ok((all, true)),
+                _ => return Err(ForgeError::Unknown),
+            }
+        }
+        Ok((all, false))
     }
 
     /// Rewrites the comment `known`, or adds one. Returns its id.

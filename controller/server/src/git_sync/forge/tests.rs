@@ -31,7 +31,6 @@ async fn forge(kind: ForgeKind, answers: Vec<(u16, Value)>) -> (ForgeClient, Req
 fn failure() -> Status<'static> {
     Status {
         commit: SHA,
-        reference: "topic",
         context: "pontoon/shop",
         verdict: Verdict::Failure,
         description: "Failed",
@@ -42,8 +41,12 @@ fn failure() -> Status<'static> {
 /// `pulls` are one of the repository, one of a fork, and one of a deleted fork.
 async fn requests(kind: ForgeKind, pulls: [Value; 3], hooks: Value) -> String {
     let made = || (201, json!({ "id": 9 }));
-    let answers =
-        vec![(200, json!(pulls)), (404, json!({})), made(), made(), made(), (200, hooks), (204, Value::Null), made()];
+    let mut answers = vec![(200, json!(pulls)), (404, json!({})), made(), made()];
+    answers.extend((kind != ForgeKind::GitLab).then(made).into_iter().chain([
+        (200, hooks),
+        (204, Value::Null),
+        made(),
+    ]));
     let (mut forge, requests) = forge(kind, answers).await;
     let pull = |branch: Option<&str>| Pull {
         number: 7,
@@ -90,7 +93,6 @@ async fn requests_to_gitlab() {
     expect![[r#"
         GET /repo/merge_requests?state=opened&order_by=updated_at&target_branch=a%26b&per_page=50&limit=50
         GET /repo/merge_requests/8
-        POST /repo/statuses/6dcb09b5b57875f334f61aebed695e2e4193db5e {"context":"pontoon/shop","description":"Failed","ref":"topic","state":"failed","target_url":"http://shop/"}
         POST /repo/merge_requests/7/notes {"body":"one"}
         PUT /repo/merge_requests/7/notes/9 {"body":"two"}
         GET /repo/hooks?per_page=50&limit=50
@@ -143,4 +145,41 @@ async fn the_pull_requests_of_bots_count_as_those_of_outsiders() {
     let (mut forge, _) = forge(ForgeKind::GitHub, vec![(200, json!(pulls.map(pull)))]).await;
     let trusted = Vec::from_iter(forge.open_pulls("main").await.unwrap().iter().map(|pull| pull.branch.is_some()));
     assert_eq!(trusted, [true, false, false, false, false]);
+}
+
+#[tokio::test]
+async fn on_github_all_statuses_and_workflows_of_all_pages_must_pass() {
+    let suite = |slug: &str, runs: u32, conclusion: Value| json!({ "app": { "slug": slug }, "latest_check_runs_count": runs, "conclusion": conclusion });
+    let (ours, idle) = (json!({ "context": "pontoon/shop", "state": "pending" }), suite("netlify", 0, Value::Null));
+    let passed = suite("github-actions", 2, json!("success"));
+    for (status, second_page, expected) in [
+        (ours.clone(), passed.clone(), Some(Verdict::Success)),
+        (ours.clone(), idle.clone(), None),
+        (ours.clone(), suite("github-actions", 0, Value::Null), Some(Verdict::Pending)),
+        (ours, suite("circleci", 1, json!("timed_out")), Some(Verdict::Failure)),
+        (json!({ "context": "ci/jenkins", "state": "pending" }), passed, Some(Verdict::Pending)),
+    ] {
+        let statuses = [json!([status]), json!([])].map(|page| json!({ "statuses": page }));
+        let suites = [json!([idle]), json!([second_page]), json!([])].map(|page| json!({ "check_suites": page }));
+        let (mut forge, requests) =
+            forge(ForgeKind::GitHub, statuses.into_iter().chain(suites).map(|page| (200, page)).collect()).await;
+        assert_eq!(forge.checks(SHA).await.unwrap(), expected, "{status} {second_page}");
+        assert_eq!(
+            requests.lock().unwrap()[3],
+            format!("GET /repo/commits/{SHA}/check-suites?per_page=50&limit=50&page=2")
+        );
+    }
+}
+
+#[tokio::test]
+async fn on_gitlab_the_newest_pipeline_of_its_own_ci_decides() {
+    let pipeline = |source: &str, status: &str| json!({ "source": source, "status": status });
+    for (pipelines, expected) in [
+        (json!([pipeline("web", "success"), pipeline("push", "failed")]), Some(Verdict::Success)),
+        (json!([pipeline("external", "success"), pipeline("push", "manual")]), Some(Verdict::Pending)),
+        (json!([pipeline("push", "skipped")]), None),
+    ] {
+        let (mut forge, _) = forge(ForgeKind::GitLab, vec![(200, pipelines), (200, json!([]))]).await;
+        assert_eq!(forge.checks(SHA).await.unwrap(), expected);
+    }
 }
