@@ -35,6 +35,7 @@ pub fn rules() -> PreviewRules {
         login: None,
         fork: None,
         members: false,
+        is_fork_empty: false,
     }
 }
 

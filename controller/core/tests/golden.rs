@@ -701,7 +701,7 @@ fn git_row() -> git::GitRow {
         Some(git::Attempt { commit, at, asked: 2, tree, build: Some(BuildId(3)), outcome, notes, reported: true })
     };
     git::GitRow {
-        source: git::GitSource { branch: Some("main".into()), dir: Some("web".into()) },
+        source: git::GitSource { branch: Some("main".into()), dir: Some("web".into()), ..Default::default() },
         remote: Some(crate::git::remote("https://forge/me/shop")),
         previews: Some(crate::git::rules()),
         deliveries: vec![(at, Digest([1; 32]))],

@@ -29,6 +29,21 @@ pub struct ConnectGit {
     pub poll_seconds: Option<u32>,
 }
 
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FindRepositories {
+    /// The forge's start page, as in `https://github.com`.
+    pub forge_url: String,
+    /// It is not stored.
+    pub token: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Repositories {
+    /// Their HTTPS URLs, of at most 200. GitHub and GitLab name the most recently changed ones.
+    pub urls: Vec<String>,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GitChanged {
     /// The change has been acted on when `checked` of the status has reached this.
@@ -52,6 +67,9 @@ pub struct SetPreviews {
     pub login: Option<String>,
     /// An attached service of which each preview gets a copy. Needs `login`. Not for pull requests of outsiders.
     pub fork: Option<AppName>,
+    /// The copy of `fork` has none of its data. Then previews may be public, and outsiders get one, too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub empty: bool,
     /// Anybody may visit them. Without this and `login`, only the project's members can.
     #[serde(default)]
     pub public: bool,
@@ -67,6 +85,7 @@ impl Default for SetPreviews {
             processes: BTreeMap::new(),
             login: None,
             fork: None,
+            empty: false,
         }
     }
 }
@@ -114,6 +133,9 @@ pub struct Previews {
     /// For basic auth.
     pub user: Option<String>,
     pub fork: Option<AppName>,
+    /// The copy of `fork` has none of its data.
+    #[serde(default)]
+    pub empty: bool,
     /// The index of the last change after which the pull requests were checked.
     pub checked: u64,
     /// What went wrong in the last check.

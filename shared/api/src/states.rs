@@ -69,6 +69,10 @@ open_enums! {
         Failed = "failed",
         /// Its preview was removed.
         Removed = "removed",
+        /// Its message asks for that.
+        Skipped = "skipped",
+        /// Its checks have not all passed.
+        AwaitsCi = "awaits_ci",
     }
 
     /// How one machine reaches another. All but `plain` are encrypted from end to end.

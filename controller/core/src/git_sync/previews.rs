@@ -76,7 +76,7 @@ impl State {
         if rules.members {
             self.check_has_dashboard("without --public or --user, previews are only for the project's members, which")?;
         }
-        match (&rules.fork, rules.members || rules.login.is_some()) {
+        match (&rules.fork, rules.members || rules.login.is_some() || rules.is_fork_empty) {
             (Some(service), false) => {
                 invalid(format!("a fork of {service} would show its data to anybody; do not make the previews public"))
             }
@@ -101,7 +101,7 @@ impl State {
             self.close_preview(&row.app, number);
         }
         let [has_app, has_database] = self.preview_apps(&row.app, number).map(|app| app.is_some());
-        if trusted && rules.fork.is_some() && !has_database {
+        if rules.database(trusted).is_some() && !has_database {
             self.add_preview_app(&database, &of, BTreeMap::new())?;
         }
         if has_app {

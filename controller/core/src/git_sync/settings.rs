@@ -48,6 +48,13 @@ impl State {
                     "{app} is connected to a repository; change its branch and folder with `pontoon git connect`"
                 )));
             }
+            GitChange::Source(source)
+                if source.watch.is_some() || source.tags.is_some() || source.wait_for_ci.is_some() =>
+            {
+                return Err(Rejected::invalid(
+                    "watched paths, tags and waiting for CI need a repository; use `pontoon git connect`",
+                ));
+            }
             GitChange::Source(source) => row.source = source.clone(),
             GitChange::Connect(source, remote) => {
                 remote.secrets().try_for_each(|secret| self.check_secret(secret))?;

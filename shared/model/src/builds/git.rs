@@ -33,6 +33,7 @@ pub struct GitRow {
 }
 
 /// What is deployed of a repository.
+#[wire]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct GitSource {
@@ -40,6 +41,19 @@ pub struct GitSource {
     pub branch: Option<String>,
     /// The app's folder, from the top of the repository.
     pub dir: Option<String>,
+    /// The file that is used as its pontoon.toml, from the top of the repository.
+    #[since(6)]
+    pub manifest: Option<String>,
+    /// Only with a connection: files and folders, from the top of the repository. Commits that change neither them nor the manifest are
+    /// not deployed.
+    #[since(6)]
+    pub watch: Option<Vec<String>>,
+    /// Only with a connection: of the tags that match this pattern, the highest version is deployed instead of the branch.
+    #[since(6)]
+    pub tags: Option<String>,
+    /// Only with a connection: a commit is deployed once the forge says that its checks have passed.
+    #[since(6)]
+    pub wait_for_ci: Option<bool>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +87,7 @@ pub enum ForgeKind {
     Gitea,
 }
 
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreviewRules {
     pub limit: u32,
@@ -87,6 +102,16 @@ pub struct PreviewRules {
     /// As [`crate::Access::members`].
     #[serde(default)]
     pub members: bool,
+    /// The copy of `fork` has none of its data, so outsiders get one, too.
+    #[since(6)]
+    pub is_fork_empty: bool,
+}
+
+impl PreviewRules {
+    /// The service of which a preview gets a copy.
+    pub fn database(&self, trusted: bool) -> Option<&AppName> {
+        self.fork.as_ref().filter(|_| trusted || self.is_fork_empty)
+    }
 }
 
 /// The leader follows these separately, so that previews never delay the app.
@@ -111,7 +136,7 @@ pub struct Attempt {
     pub at: Timestamp,
     /// [`GitRow::asked`] when it began.
     pub asked: u64,
-    /// Git's id of the files in the app's folder.
+    /// It changes with the files that count: git's id of the app's folder, or a digest of the watched paths.
     pub tree: Option<String>,
     pub build: Option<BuildId>,
     pub outcome: Outcome,
@@ -132,6 +157,10 @@ pub enum Outcome {
     Unchanged,
     Failed(String),
     Closed,
+    /// Its message asks for that. From feature level 6 on, as is the next.
+    Skipped,
+    /// Its checks have not all passed. One that has failed may be run again.
+    AwaitsCi,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -184,8 +213,8 @@ impl GitRow {
     pub fn has_tried(&self, attempt: &Attempt, id: &str) -> bool {
         attempt.commit.id == id
             && match attempt.outcome {
-                Outcome::NeedsApproval | Outcome::Waiting | Outcome::Closed => false,
-                Outcome::Failed(_) => attempt.asked >= self.retry,
+                Outcome::NeedsApproval | Outcome::Waiting | Outcome::Closed | Outcome::AwaitsCi => false,
+                Outcome::Failed(_) | Outcome::Skipped => attempt.asked >= self.retry,
                 Outcome::Deploying | Outcome::Live(_) | Outcome::Unchanged => true,
             }
     }
@@ -213,17 +242,66 @@ impl GitSource {
     /// In bytes, of a branch and of a folder.
     const LONGEST: usize = 255;
 
-    /// Checks both, and writes the folder as git does.
+    const MOST_WATCHED: usize = 50;
+
+    /// Checks it, and writes paths as git does. An empty value becomes none.
     pub fn checked(self) -> Result<Self, String> {
         if let Some(branch) = self.branch.as_ref().filter(|branch| !Self::is_branch(branch)) {
             return Err(format!("{branch:?} is not the name of a branch; write one such as main"));
         }
-        let given = self.dir.unwrap_or_default();
+        let tags = self.tags.filter(|pattern| !pattern.is_empty());
+        if let Some(pattern) = tags.as_ref().filter(|pattern| !Self::is_branch(&pattern.replace('*', "x"))) {
+            return Err(format!("{pattern:?} is not a pattern for tags; write one such as 'v*'"));
+        }
+        let mut watch = Vec::new();
+        for given in self.watch.unwrap_or_default() {
+            if given.contains(['*', '?', '[']) || given.starts_with([':', '!']) || watch.len() == Self::MOST_WATCHED {
+                return Err(format!(
+                    "at most {} files and folders can be watched, and no patterns; leave out {given:?}",
+                    Self::MOST_WATCHED
+                ));
+            }
+            // The top folder has everything.
+            watch.push(Self::path(Some(given))?);
+        }
+        let watch = Option::<Vec<_>>::from_iter(watch).filter(|paths| !paths.is_empty());
+        let (dir, manifest) = (Self::path(self.dir)?, Self::path(self.manifest)?);
+        Ok(Self {
+            branch: self.branch,
+            dir,
+            manifest,
+            watch,
+            tags,
+            wait_for_ci: self.wait_for_ci.filter(|waits| *waits),
+        })
+    }
+
+    fn path(given: Option<String>) -> Result<Option<String>, String> {
+        let given = given.unwrap_or_default();
         let parts: Vec<_> = given.split(['/', '\\']).filter(|part| !["", "."].contains(part)).collect();
         if parts.contains(&"..") || given.len() > Self::LONGEST || given.contains(char::is_control) {
-            return Err(format!("{given:?} is not a folder within the repository; write a path such as apps/web"));
+            return Err(format!("{given:?} is not a path within the repository; write one such as apps/web"));
         }
-        Ok(Self { branch: self.branch, dir: (!parts.is_empty()).then(|| parts.join("/")) })
+        Ok((!parts.is_empty()).then(|| parts.join("/")))
+    }
+
+    /// Takes what it leaves out from `other`.
+    pub fn or(self, other: Self) -> Self {
+        Self {
+            branch: self.branch.or(other.branch),
+            dir: self.dir.or(other.dir),
+            manifest: self.manifest.or(other.manifest),
+            watch: self.watch.or(other.watch),
+            tags: self.tags.or(other.tags),
+            wait_for_ci: self.wait_for_ci.or(other.wait_for_ci),
+        }
+    }
+
+    /// The paths whose changes count; none if every commit does.
+    pub fn watched(&self) -> Vec<String> {
+        let mut paths = self.watch.clone().unwrap_or_else(|| self.dir.iter().cloned().collect());
+        paths.extend(self.manifest.clone().filter(|_| !paths.is_empty()));
+        paths
     }
 
     /// By the rules of `git check-ref-format`.
@@ -242,7 +320,9 @@ mod tests {
 
     #[test]
     fn folders_are_read_as_people_type_them_and_branches_are_never_options_or_patterns() {
-        let dir = |text: &str| GitSource { branch: None, dir: Some(text.into()) }.checked().map(|source| source.dir);
+        let dir = |text: &str| {
+            GitSource { dir: Some(text.into()), ..GitSource::default() }.checked().map(|source| source.dir)
+        };
         for typed in ["apps/web", "./apps/web/", "/apps//web", ".\\apps\\web"] {
             assert_eq!(dir(typed), Ok(Some("apps/web".into())), "{typed}");
         }
