@@ -15,11 +15,12 @@ use crate::rest::params::find_app;
 /// The app's other previews wait meanwhile. The operation goes on after that, and the next check waits for it again.
 const TIMEOUT: Duration = Duration::from_secs(3_600);
 
-/// Makes `copy` a fork of `service`, and attaches it to `preview` as that is to `app`.
+/// Makes `copy` a fork of `service`, or an empty one of its kind, and attaches it to `preview` as that is to `app`.
 pub(crate) async fn attach(
     cluster: &Cluster,
     (app, service): (&AppName, &AppName),
     (preview, copy): (&AppName, &AppName),
+    is_empty: bool,
 ) -> ApiResult<()> {
     let state = cluster.newest_state().await?;
     if state.attachments(preview, copy).is_ok() {
@@ -35,7 +36,7 @@ pub(crate) async fn attach(
     let links = state.attachments(app, service)?.into_iter().map(to_copy).collect();
     let new = NewService {
         like: Some(service.clone()),
-        data: Some((service.clone(), None)),
+        data: (!is_empty).then(|| (service.clone(), None)),
         attach: Some(Step::Link { app: preview.clone(), links, replace: true, stage: true }),
         ..NewService::default()
     };

@@ -69,6 +69,7 @@ fn previews(state: &State, row: &GitRow, rules: &PreviewRules) -> Previews {
         processes: rules.processes.clone(),
         user: rules.login.as_ref().map(|login| login.user.clone()),
         fork: rules.fork.clone(),
+        empty: rules.is_fork_empty,
         checked,
         error,
         pull_requests: pull_requests.collect(),
@@ -84,6 +85,8 @@ fn deploy(attempt: &Attempt) -> CommitDeploy {
         Outcome::Unchanged => (CommitState::Unchanged, None, None),
         Outcome::Failed(reason) => (CommitState::Failed, None, Some(reason.clone())),
         Outcome::Closed => (CommitState::Removed, None, None),
+        Outcome::Skipped => (CommitState::Skipped, None, None),
+        Outcome::AwaitsCi => (CommitState::AwaitsCi, None, None),
     };
     CommitDeploy {
         commit: attempt.commit.clone(),
@@ -131,6 +134,9 @@ pub(crate) async fn set_previews(
     Json(body): Json<SetPreviews>,
 ) -> Answer {
     body.fork.iter().try_for_each(|service| caller.check_app(service, Role::Admin))?;
+    if body.empty && body.fork.is_none() {
+        return Err(ApiError::invalid("an empty database needs an attached one as its model; name that"));
+    }
     let (api, login) = (&sync.api, body.login.as_deref().map(hashed).transpose()?);
     body.env.iter().try_for_each(|(name, value)| check_env_value(name, value))?;
     if let Some(row) = api.cluster.newest_state().await?.git_of(&app)
@@ -148,6 +154,7 @@ pub(crate) async fn set_previews(
             members: !body.public && login.is_none(),
             login: login.clone(),
             fork: body.fork.clone(),
+            is_fork_empty: body.empty,
         };
         Ok(ChangeGit { app: app.clone(), change: GitChange::Previews(Some(rules.into())) })
     };

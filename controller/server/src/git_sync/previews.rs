@@ -78,12 +78,12 @@ impl Watcher {
         if let Some(attempt) = self.known(number)?.attempt.filter(|attempt| attempt.outcome != Outcome::Closed) {
             self.note_attempt(number, Attempt { outcome: Outcome::Closed, reported: false, ..attempt }).await?;
         }
-        self.report(number, None).await?;
+        self.report(number).await?;
         self.connection.note(GitNote::Forget(number)).await
     }
 
     async fn update(&mut self, pull: &Pull) -> ApiResult<()> {
-        let reported = self.report(pull.number, pull.branch.as_deref()).await;
+        let reported = self.report(pull.number).await;
         let before = self.known(pull.number)?.attempt;
         let is_news = |next: &Attempt| {
             let waits = matches!(next.outcome, Outcome::NeedsApproval | Outcome::Waiting);
@@ -96,7 +96,7 @@ impl Watcher {
             self.note_attempt(pull.number, next).await?;
         }
         reported?;
-        self.report(pull.number, pull.branch.as_deref()).await
+        self.report(pull.number).await
     }
 
     async fn next_attempt(&mut self, pull: &Pull, before: Option<&Attempt>) -> ApiResult<Option<Attempt>> {
@@ -129,6 +129,8 @@ impl Watcher {
             attempt.outcome = Outcome::Unchanged;
         } else if let Some(before) = before.filter(|before| has_app && is_unchanged(&row, &attempt, before)) {
             attempt = Attempt { commit: attempt.commit, reported: false, ..before.clone() };
+        } else if self.is_skipped(&attempt, before).await? {
+            attempt.outcome = Outcome::Skipped;
         } else if !has_room {
             attempt.outcome = Outcome::Waiting;
         } else if attempt.outcome == Outcome::Deploying {
@@ -138,18 +140,21 @@ impl Watcher {
         Ok(Some(attempt))
     }
 
-    /// Returns false if it needs no preview, because it leaves the app's folder as it was.
+    /// Returns false if it needs no preview, because it changes no path that is watched.
     async fn fetch_pull(&mut self, row: &GitRow, pull: &Pull, has_app: bool) -> ApiResult<bool> {
         let reference =
             pull.branch.as_ref().map_or_else(|| self.reference(pull.number), |branch| format!("refs/heads/{branch}"));
-        let Some(dir) = row.source.dir.clone().filter(|_| !has_app) else {
+        if has_app || row.source.watched().is_empty() {
             return self.checkout.fetch(&[(&reference, FETCHED)], 1).await.map(|()| true);
-        };
+        }
         self.checkout.fetch(&[(&reference, FETCHED), (&format!("refs/heads/{}", row.branch()), BASE)], HISTORY).await?;
+        let watched = row.source.watched();
         self.checkout
             .inspect(move |repository, _| {
-                let tree = |commit: &str| repository.tree(commit, Some(&dir)).ok();
-                Ok::<_, String>(repository.merge_base(FETCHED, BASE).is_none_or(|start| tree(&start) != tree(FETCHED)))
+                let files = |commit: &str| repository.fingerprint(commit, &watched).ok();
+                Ok::<_, String>(
+                    repository.merge_base(FETCHED, BASE).is_none_or(|start| files(&start) != files(FETCHED)),
+                )
             })
             .await
     }
@@ -187,16 +192,17 @@ impl Watcher {
             }))
         };
         state_at(&api.cluster.feed, api.cluster.propose_sealed(Key::none(), command).await?.1).await?;
-        if let Some(service) = rules.and_then(|rules| rules.fork.as_ref()) {
-            fork::attach(&api.cluster, (&row.app, service), (&app, &database))
+        if let Some((rules, service)) = row.previews.as_ref().and_then(|rules| Some((rules, rules.database(trusted)?)))
+        {
+            fork::attach(&api.cluster, (&row.app, service), (&app, &database), rules.is_fork_empty)
                 .await
                 .map_err(|error| error.within(&format!("cannot fork {service}")))?;
         }
-        self.build(&app, attempt, before).await
+        self.build(&app, attempt, before, trusted).await
     }
 
     /// A pull request gets a comment only once it has a preview.
-    async fn report(&mut self, number: u32, branch: Option<&str>) -> ApiResult<()> {
+    async fn report(&mut self, number: u32) -> ApiResult<()> {
         let PullRequest { attempt, mut comment } = self.known(number)?;
         let Some(attempt) = attempt.filter(|attempt| !attempt.reported) else { return Ok(()) };
         let (app, state) = (self.connection.app.clone(), self.connection.api.cluster.feed.snapshot());
@@ -214,8 +220,7 @@ impl Watcher {
             }
         }
         if attempt.outcome != Outcome::Closed {
-            let reference = branch.map_or_else(|| self.reference(number), str::to_owned);
-            self.set_status(&attempt, &format!("pontoon/{app}/preview"), &reference, url.as_deref()).await?;
+            self.set_status(&attempt, &format!("pontoon/{app}/preview"), url.as_deref()).await?;
         }
         self.note_attempt(number, Attempt { reported: true, ..attempt }).await
     }

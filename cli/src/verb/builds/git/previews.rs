@@ -52,6 +52,9 @@ pub struct OnArgs {
     /// Give each preview a copy of this attached database; not with --public
     #[arg(long, value_name = "SERVICE")]
     fork: Option<AppName>,
+    /// Give each preview an empty database like this attached one
+    #[arg(long, value_name = "SERVICE", conflicts_with = "fork")]
+    empty: Option<AppName>,
     #[command(flatten)]
     app: AppArg,
 }
@@ -83,7 +86,8 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         env,
         processes: args.with.into_iter().collect(),
         login: args.user.as_deref().map(read_login).transpose()?,
-        fork: args.fork,
+        empty: args.empty.is_some(),
+        fork: args.fork.or(args.empty),
         public: args.public,
     };
     let changed = session.client.send(call::set_previews(&app, &wanted)).await?;

@@ -39,13 +39,14 @@ fn settings(app: &AppName, now: Option<&Previews>) -> Markup {
     let sleep = now.map_or(defaults.sleep_after_seconds, |now| now.sleep_after_seconds);
     let is_public = now.is_some_and(|now| !now.members && now.user.is_none());
     let form = Form::new(Endpoint::SetPreviews, format!("/apps/{app}/git/previews"), verb).fields([
-        Field::number("limit", "Most at a time").value(now.map_or(defaults.limit, |now| now.limit)).required(),
+        Field::number("limit", "Preview limit").value(now.map_or(defaults.limit, |now| now.limit)).required(),
         Field::text("sleep", "Sleep without requests after").value(text::seconds(sleep)).required(),
         Field::switch("public", "Anybody may visit them", is_public)
             .hint("Otherwise only the project's members, or with basic auth those who know it."),
     ]);
     let form = form.more([
         Field::text("fork", "Database to copy for each").maybe(now.and_then(|now| now.fork.as_ref())),
+        Field::switch("empty", "Copy it without its data", now.is_some_and(|now| now.empty)),
         Field::secret("password", "Basic auth").hint("As `USER:PASSWORD`. Enter it each time you save."),
         Field::area("processes", "Processes besides web", 2)
             .example("worker = 1")
@@ -98,6 +99,7 @@ async fn set_previews(form: Submitted, Path(app): Path<AppName>) -> Answer<Done>
         processes: form.lines("processes")?,
         login: form.text("password"),
         fork: form.optional("fork")?,
+        empty: form.is_on("empty"),
         public: form.is_on("public"),
     };
     if let Some(now) = form.send(call::show_git(&app)).await?.previews {
