@@ -204,6 +204,83 @@ fn the_newest_commit_of_a_connected_branch_is_deployed() -> Result<()> {
 }
 
 #[test]
+fn rules_choose_the_commits_by_path_message_ci_and_tag() -> Result<()> {
+    if !skip::gitea_or_skip("rules for commits") {
+        return Ok(());
+    }
+    let scene = Scene::new(Options::process())?;
+    let manifest =
+        "[build]\nruntime = \"procfile\"\n[processes]\nweb = \"cd web && perl server.pl\"\n[scale]\nmemory = \"32M\"\n";
+    scene.push("main", "web/top.toml", manifest)?;
+    refused(scene.connect("--token-stdin --manifest web/top.toml --watch wbe"), "has no wbe")?;
+    refused(scene.connect("--token-stdin --watch web/*"), "no patterns")?;
+    scene.connect("--token-stdin --manifest web/top.toml --watch web/page")?;
+    scene.until_status(&scene.push("main", "web/other", "not watched")?, "success", "No changes")?;
+
+    scene.commit("web/page", "skipped")?;
+    scene.git(&["commit", "--amend", "--message", "Text [skip ci]"])?;
+    scene.git(&["push", "origin", "HEAD:main"])?;
+    scene.until_status(&scene.git(&["rev-parse", "HEAD"])?, "success", "as its message asks")?;
+    ensure!(scene.releases()? == 1);
+    scene.pontoon("git sync", "")?;
+    scene.cluster.until_serves("shop.localhost", "skipped")?;
+
+    ensure!(scene.pontoon("git connect --wait-for-ci", "")?.contains("no checks yet"));
+    let tested = scene.push("main", "web/page", "tested")?;
+    for (state, printed) in [("pending", "are running"), ("failure", "has failed"), ("success", "v3 is live")] {
+        scene.gitea.send(
+            "owner",
+            "POST",
+            &format!("{REPOSITORY}/statuses/{tested}"),
+            &json!({ "context": "tests", "state": state }),
+        )?;
+        let synced = scene.pontoon("git sync", "")?;
+        ensure!(synced.contains(printed), "{state}: {synced}");
+    }
+
+    ensure!(scene.pontoon("git connect --wait-for-ci=false --tags v*", "")?.contains("no tag matches"));
+    for tag in ["v1.9.0", "v1.10.0", "v1.10.0-rc1", "w2"] {
+        scene.commit("web/page", &format!("{tag};"))?;
+        scene.git(&["tag", "--message", "Release", tag])?;
+    }
+    scene.git(&["push", "--atomic", "--tags", "origin", "HEAD:main"])?;
+    scene.pontoon("git sync", "")?;
+    scene.cluster.until_serves("shop.localhost", "v1.10.0;")?;
+    scene.pontoon("git sync", "")?;
+    ensure!(scene.releases()? == 4);
+    Ok(())
+}
+
+#[test]
+fn private_submodules_and_large_files_are_fetched_or_named() -> Result<()> {
+    if !skip::gitea_or_skip("submodules and Git LFS") {
+        return Ok(());
+    }
+    let scene = Scene::new(Options::process())?;
+    let (gitea, content) = (&scene.gitea, "from a large file");
+    let digest = pontoon_model::Digest::of(content.as_bytes());
+    let pointer = format!("version https://git-lfs.github.com/spec/v1\noid sha256:{digest}\nsize {}\n", content.len());
+    scene.connect("--token-stdin --dir web")?;
+    let theme = scene.commit("large", &pointer)?;
+    scene.git(&["reset", "--hard", "HEAD~"])?;
+    std::fs::create_dir(scene.checkout().join("web/theme"))?;
+    scene.git(&["update-index", "--add", "--cacheinfo", &format!("160000,{theme},web/theme")])?;
+    scene.commit("web/Procfile", "web: cp theme/large page && perl server.pl\n")?;
+    scene.push("main", ".gitmodules", "[submodule \"theme\"]\n path = web/theme\n url = ../theme.git\n")?;
+    refused(scene.pontoon("git sync", ""), "cannot fetch the submodule theme")?;
+
+    gitea.send("owner", "POST", "/user/repos", &json!({ "name": "theme", "private": true }))?;
+    scene.git(&["push", &gitea.push_url("owner", "owner/theme"), &format!("{theme}:refs/heads/main")])?;
+    refused(scene.pontoon("git sync", ""), "does not have theme/large")?;
+    scene.cluster.until_serves("shop.localhost", "first")?;
+
+    let url = format!("{}/info/lfs/objects/{digest}/{}", gitea.push_url("owner", "owner/theme"), content.len());
+    ensure!(http::send(|client| client.put(url).body(content))?.0 == 200);
+    scene.pontoon("git sync", "")?;
+    scene.cluster.until_serves("shop.localhost", content)
+}
+
+#[test]
 fn a_deploy_key_and_polling_outlast_the_leader_the_branch_and_the_forge() -> Result<()> {
     if !skip::gitea_or_skip("a deploy key") {
         return Ok(());
@@ -317,6 +394,9 @@ fn a_preview_gets_a_fork_of_a_service_behind_a_password() -> Result<()> {
         sql("shop-pr-1-db", "DELETE FROM orders")?.contains("1000")
             && sql("db", "SELECT count(*) FROM orders")?.contains("1000")
     );
+    scene.pontoon("git previews on --empty db --public", "")?;
+    scene.cluster.until_serves("shop-pr-1.localhost", "one")?;
+    ensure!(sql("shop-pr-1-db", "SELECT to_regclass('orders') IS NULL")?.trim() == "t");
     scene.close(1)?;
     until("the copy to be deleted", PATIENCE, || {
         let found = Command::new("find")

@@ -2,9 +2,9 @@
 
 use pontoon_api::StartBuild;
 use pontoon_api::builds::source::MAX_PACKED;
-use pontoon_core::State;
 use pontoon_core::apps::data_folders;
 use pontoon_core::state::host_names::default_host;
+use pontoon_core::{State, level};
 use pontoon_model::git::{Attempt, GitRow, Outcome};
 use pontoon_model::{AppName, Build, BuildOutcome, BuildState, Commit, Phase};
 use pontoon_source::packed::secret_warning;
@@ -80,10 +80,10 @@ pub(super) fn conclude(mut attempt: Attempt, result: ApiResult<()>) -> ApiResult
     Ok(attempt)
 }
 
-/// Whether `attempt` has the same files as the one before it, which has not failed. Without a folder every commit counts, as people
+/// Whether `attempt` has the same files as the one before it, which has not failed. Without watched paths every commit counts, as people
 /// push empty ones to deploy again.
 pub(super) fn is_unchanged(row: &GitRow, attempt: &Attempt, before: &Attempt) -> bool {
-    row.source.dir.is_some()
+    !row.source.watched().is_empty()
         && attempt.tree == before.tree
         && matches!(before.outcome, Outcome::Live(_) | Outcome::Unchanged)
 }
@@ -98,6 +98,8 @@ pub(super) fn summary(app: &AppName, outcome: &Outcome) -> (Verdict, String) {
         Outcome::Unchanged => (Verdict::Success, "No changes in the app's folder".into()),
         Outcome::Failed(_) => (Verdict::Failure, format!("Failed; `pontoon git show --app {app}` says why")),
         Outcome::Closed => (Verdict::Success, "The preview was removed".into()),
+        Outcome::Skipped => (Verdict::Success, "Not deployed, as its message asks".into()),
+        Outcome::AwaitsCi => (Verdict::Pending, "Waiting for the other checks to pass".into()),
     }
 }
 
@@ -110,16 +112,39 @@ impl Watcher {
     /// A new attempt for the fetched commit. It has failed already if the commit lacks the app's folder.
     pub(super) async fn fetched(&self, row: &GitRow) -> ApiResult<Attempt> {
         let commit = self.checkout.inspect(|repository, _| repository.describe(FETCHED)).await?;
-        let (id, dir) = (commit.id.clone(), row.source.dir.clone());
-        let tree = self.checkout.inspect(move |repository, _| repository.tree(&id, dir.as_deref())).await;
+        let (id, source) = (commit.id.clone(), row.source.clone());
+        let tree = self.checkout.inspect(move |repository, _| {
+            let folder = repository.tree(&id, source.dir.as_deref())?;
+            if source.watch.is_none() && source.manifest.is_none() {
+                Ok(folder)
+            } else {
+                repository.fingerprint(&id, &source.watched())
+            }
+        });
+        let tree = tree.await;
         let attempt = Attempt { tree: tree.as_ref().ok().cloned(), ..self.attempt(row, commit, Outcome::Deploying) };
         conclude(attempt, tree.map(drop))
     }
 
-    /// Starts the build of `attempt` as `app`, as `pontoon deploy` would.
-    pub(super) async fn build(&self, app: &AppName, attempt: &mut Attempt, before: Option<&Attempt>) -> ApiResult<()> {
-        let (api, tree) = (&self.connection.api, attempt.tree.clone().unwrap_or_default());
-        let packed = self.checkout.inspect(move |repository, folder| repository.pack(&tree, false, folder)).await?;
+    /// Whether the message of its commit asks for that. The first commit is deployed all the same, and so is one that somebody retries.
+    pub(super) async fn is_skipped(&self, attempt: &Attempt, before: Option<&Attempt>) -> ApiResult<bool> {
+        let is_pushed = before.is_some_and(|before| before.commit.id != attempt.commit.id);
+        if !is_pushed || self.connection.api.cluster.feed.look(State::feature_level) < level::DEPLOY_RULES {
+            return Ok(false);
+        }
+        self.checkout.inspect(|repository, _| repository.asks_to_skip(FETCHED)).await
+    }
+
+    /// Starts the build of `attempt` as `app`, as `pontoon deploy` would. Only code that is `trusted` gets private submodules.
+    pub(super) async fn build(
+        &self,
+        app: &AppName,
+        attempt: &mut Attempt,
+        before: Option<&Attempt>,
+        trusted: bool,
+    ) -> ApiResult<()> {
+        let api = &self.connection.api;
+        let packed = self.checkout.pack(&attempt.commit.id, &self.connection.row()?.source, trusted).await?;
         let source =
             source::accept(api, Some(app), false, api.store.copy(packed.file.path(), MAX_PACKED).await?).await?;
         let secrets = packed.secrets.iter().map(|path| secret_warning(path));
@@ -155,16 +180,10 @@ impl Watcher {
         Ok(())
     }
 
-    pub(super) async fn set_status(
-        &mut self,
-        attempt: &Attempt,
-        context: &str,
-        reference: &str,
-        url: Option<&str>,
-    ) -> ApiResult<()> {
+    pub(super) async fn set_status(&mut self, attempt: &Attempt, context: &str, url: Option<&str>) -> ApiResult<()> {
         let Some(forge) = &mut self.forge else { return Ok(()) };
         let (verdict, description) = summary(&self.connection.app, &attempt.outcome);
-        let status = Status { commit: &attempt.commit.id, reference, context, verdict, description: &description, url };
+        let status = Status { commit: &attempt.commit.id, context, verdict, description: &description, url };
         forge.set_status(&status).await.map_err(|error| error.failed_to("set a commit status"))
     }
 }

@@ -13,10 +13,11 @@ use pontoon_model::AppName;
 use pontoon_model::git::{Forge, ForgeKind, GitRemote, GitRow, GitSource};
 use reqwest::Url;
 
-use super::address::{Address, host_of, web_url};
+use super::address::{Address, apis, host_of, web_url};
 use super::attempt::FETCHED;
+use super::branch::NEEDS_FORGE;
 use super::checkout::{Checkout, Credentials};
-use super::forge::ForgeClient;
+use super::forge::{ForgeClient, ForgeError};
 use super::{GitSync, open, seal};
 use crate::builds::source;
 use crate::rest::change::Applied;
@@ -49,13 +50,15 @@ pub(crate) async fn connect(
     let known = same.map(|remote| Credentials::of(api, &app, remote)).transpose()?;
     let credentials = credentials(&body, &address, known.unwrap_or_default()).await?;
     let kept = if same.is_some() || before.remote.is_none() { before.source.clone() } else { GitSource::default() };
-    let source =
-        GitSource { branch: body.source.branch.clone().or(kept.branch), dir: body.source.dir.clone().or(kept.dir) };
+    let source = body.source.clone().or(kept);
 
     let mut checkout = Checkout::new(&sync, address.clone(), credentials.clone()).await?;
     let source = tried(&mut checkout, source.checked().map_err(ApiError::invalid)?).await?;
     let mut notes = Vec::new();
     let forge = find_forge(&sync, &address, &body, same.and_then(|remote| remote.forge.clone()), &mut notes).await?;
+    if source.wait_for_ci.is_some() && forge.is_none() {
+        return Err(ApiError::invalid(NEEDS_FORGE));
+    }
     if before.previews.is_some() && (same.is_none() || forge.is_none()) {
         notes.push("previews are off, since they were set up for the previous connection".to_owned());
     }
@@ -106,16 +109,30 @@ pub(crate) async fn inspect(Context(sync): Context<GitSync>, Json(body): Json<Co
     let _permit = source::permit(api)?;
     let credentials = credentials(&body, &address, Credentials::default()).await?;
     let mut checkout = Checkout::new(&sync, address, credentials).await?;
-    let GitSource { branch, dir } = body.source.checked().map_err(ApiError::invalid)?;
-    let branch = tried(&mut checkout, GitSource { branch, dir: None }).await?.branch.unwrap_or_default();
+    let source = body.source.checked().map_err(ApiError::invalid)?;
+    let branch = GitSource { branch: source.branch.clone(), ..GitSource::default() };
+    let branch = tried(&mut checkout, branch).await?.branch.unwrap_or_default();
     checkout.fetch(&[(&format!("refs/heads/{branch}"), FETCHED)], 1).await?;
-    let packed = checkout.inspect(move |repository, folder| {
-        repository.pack(&repository.tree(&repository.describe(FETCHED)?.id, dir.as_deref())?, false, folder)
-    });
-    let packed = packed.await?;
+    let commit = checkout.inspect(|repository, _| repository.describe(FETCHED)).await?;
+    let packed = checkout.pack(&commit.id, &source, true).await?;
     let mut found = source::accept(api, None, true, api.store.copy(packed.file.path(), MAX_PACKED).await?).await?;
     found.notes.extend(packed.warnings);
     Ok(Json(found))
+}
+
+pub(crate) async fn find_repositories(
+    Context(sync): Context<GitSync>,
+    Json(body): Json<FindRepositories>,
+) -> ApiResult<Json<Repositories>> {
+    let (start, _permit) = (web_url(&body.forge_url, "the forge")?, source::permit(&sync.api)?);
+    let (token, mut refusals) = (checked_token(&body.token, std::slice::from_ref(&start)).await?, Vec::new());
+    for forge in apis(&start) {
+        match ForgeClient::new(&sync.downloads, forge, token.clone())?.repositories().await {
+            Ok(urls) => return Ok(Json(Repositories { urls })),
+            Err(error) => refusals.push(error),
+        }
+    }
+    Err(ApiError::invalid(no_api(&refusals)))
 }
 
 pub(crate) async fn disconnect(
@@ -133,16 +150,10 @@ pub(crate) async fn disconnect(
 }
 
 async fn credentials(body: &ConnectGit, address: &Address, mut known: Credentials) -> ApiResult<Credentials> {
-    if let Some(token) = body.token.as_deref().map(str::trim) {
-        if token.is_empty() || token.len() > LONGEST_SECRET || token.contains(char::is_control) {
-            return Err(ApiError::invalid("the token is empty, too long, or has several lines"));
-        }
-        for url in [address.forge_url(None)?, address.forge_url(body.forge_url.as_deref())?] {
-            if url.scheme() == "http" && is_on_internet(host_of(&url)).await {
-                return Err(ApiError::invalid("the token would cross the internet unencrypted; use an https:// URL"));
-            }
-        }
-        known.token = Some(token.to_owned());
+    if let Some(token) = &body.token {
+        known.token = Some(
+            checked_token(token, &[address.forge_url(None)?, address.forge_url(body.forge_url.as_deref())?]).await?,
+        );
     } else if body.forge_url.is_some() {
         return Err(ApiError::invalid("--forge-url needs a token; add --token-stdin"));
     }
@@ -168,10 +179,24 @@ async fn credentials(body: &ConnectGit, address: &Address, mut known: Credential
     }
 }
 
-/// Checks that the branch and the folder exist, and fills in the default branch.
-async fn tried(checkout: &mut Checkout, GitSource { branch, dir }: GitSource) -> ApiResult<GitSource> {
+/// For the servers at `urls`.
+async fn checked_token(given: &str, urls: &[Url]) -> ApiResult<String> {
+    let token = given.trim();
+    if token.is_empty() || token.len() > LONGEST_SECRET || token.contains(char::is_control) {
+        return Err(ApiError::invalid("the token is empty, too long, or has several lines"));
+    }
+    for url in urls {
+        if url.scheme() == "http" && is_on_internet(host_of(url)).await {
+            return Err(ApiError::invalid("the token would cross the internet unencrypted; use an https:// URL"));
+        }
+    }
+    Ok(token.to_owned())
+}
+
+/// Checks that the branch and the paths exist, and fills in the default branch.
+async fn tried(checkout: &mut Checkout, source: GitSource) -> ApiResult<GitSource> {
     let default = checkout.default_branch().await?.filter(|name| GitSource::is_branch(name));
-    let branch = branch.or_else(|| default.clone());
+    let branch = source.branch.clone().or_else(|| default.clone());
     let branch = branch.ok_or_else(|| {
         ApiError::invalid("the repository has no default branch; push a commit, or name one with --branch")
     })?;
@@ -179,11 +204,23 @@ async fn tried(checkout: &mut Checkout, GitSource { branch, dir }: GitSource) ->
         let hint = default.map(|name| format!("; its default branch is {name}")).unwrap_or_default();
         return Err(ApiError::invalid(format!("the repository has no branch {branch}{hint}")));
     }
-    if let Some(dir) = dir.clone() {
+    let (dir, paths) =
+        (source.dir.clone(), Vec::from_iter(source.watch.iter().flatten().chain(&source.manifest).cloned()));
+    if dir.is_some() || !paths.is_empty() {
         checkout.fetch(&[(&format!("refs/heads/{branch}"), FETCHED)], 1).await?;
-        checkout.inspect(move |repository, _| repository.tree(&repository.describe(FETCHED)?.id, Some(&dir))).await?;
+        let looking = checkout.inspect(move |repository, _| {
+            let commit = repository.describe(FETCHED)?.id;
+            repository
+                .tree(&commit, dir.as_deref())
+                .map(|_| paths.into_iter().find(|path| !repository.has_path(&commit, path)))
+        });
+        if let Some(path) = looking.await? {
+            return Err(ApiError::invalid(format!(
+                "the branch {branch} has no {path}; write a path from the top of the repository"
+            )));
+        }
     }
-    Ok(GitSource { branch: Some(branch), dir })
+    Ok(GitSource { branch: Some(branch), ..source })
 }
 
 async fn find_forge(

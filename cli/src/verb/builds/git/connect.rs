@@ -26,13 +26,21 @@ pub struct SourceArgs {
     /// Folder of the app, from the top of the repository, e.g. apps/web
     #[arg(long, value_name = "FOLDER")]
     dir: Option<String>,
+    /// Use this file as the app's pontoon.toml, from the top of the repository, e.g. apps/web/pontoon.toml
+    #[arg(long, value_name = "FILE")]
+    manifest: Option<String>,
     #[command(flatten)]
     app: AppArg,
 }
 
 impl SourceArgs {
     fn source(&self) -> GitSource {
-        GitSource { branch: self.branch.clone(), dir: self.dir.clone() }
+        GitSource {
+            branch: self.branch.clone(),
+            dir: self.dir.clone(),
+            manifest: self.manifest.clone(),
+            ..GitSource::default()
+        }
     }
 }
 
@@ -43,6 +51,15 @@ pub struct ConnectArgs {
     repository: Option<String>,
     #[command(flatten)]
     source: SourceArgs,
+    /// Deploy only commits that change this file or folder, or the manifest; can be repeated [default: the app's folder]
+    #[arg(long, value_name = "PATH")]
+    watch: Option<Vec<String>>,
+    /// Deploy the highest version among the tags that match, e.g. 'v*', instead of the branch; '' turns that off
+    #[arg(long, value_name = "PATTERN")]
+    tags: Option<String>,
+    /// Deploy a commit only after its checks have passed; needs a token
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    wait_for_ci: Option<bool>,
     /// Read an access token from standard input: for a private repository, commit statuses and previews. USER:TOKEN only fetches
     #[arg(long)]
     token_stdin: bool,
@@ -73,7 +90,7 @@ pub(super) async fn connect(session: &Session, args: ConnectArgs) -> anyhow::Res
     };
     let wanted = ConnectGit {
         url: url.ok_or_else(|| Usage(format!("{app} has no repository yet: give its URL")))?,
-        source: args.source.source(),
+        source: GitSource { watch: args.watch, tags: args.tags, wait_for_ci: args.wait_for_ci, ..args.source.source() },
         deploy_key: args.deploy_key.map(read).transpose()?,
         token: args.token_stdin.then(|| read_secret("token", true)).transpose()?,
         forge_url: args.forge_url,
@@ -107,6 +124,9 @@ async fn follow_branch(session: &Session, app: &AppName, index: u64) -> anyhow::
         status.connection.as_ref().is_none_or(|connection| connection.checked >= index)
     });
     let connection = status.await?.connection.with_context(|| format!("{app} was disconnected meanwhile"))?;
+    if connection.head.is_none() && connection.error.is_none() {
+        output::note("no tag matches yet, so nothing was deployed");
+    }
     if let Some(head) =
         connection.head.filter(|head| connection.error.is_none() || head.state == CommitState::Deploying)
     {

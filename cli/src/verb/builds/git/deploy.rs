@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use anyhow::Context as _;
 use pontoon_api::call;
 use pontoon_model::{AppName, Digest};
-use pontoon_source::commit::Repository;
+use pontoon_source::commit::{PackedCommit, Repository, Wanted};
 
 use crate::args::AppArg;
 use crate::output;
@@ -36,9 +36,10 @@ pub(super) fn lock_file() -> anyhow::Result<File> {
 }
 
 pub(super) fn packed(id: &str) -> anyhow::Result<Packed> {
-    let folder = std::env::var("PONTOON_GIT_DIR").ok();
-    let mut packed = HERE.pack(&HERE.tree(id, folder.as_deref())?, is_project(), &std::env::temp_dir())?;
-    packed.warnings.drain(..).for_each(|warning| output::note(&warning));
+    let [folder, manifest] = ["PONTOON_GIT_DIR", "PONTOON_GIT_MANIFEST"].map(|name| std::env::var(name).ok());
+    let wanted = Wanted { commit: id.to_owned(), folder, manifest, with_ignored: is_project() };
+    let PackedCommit { mut packed, missing } = HERE.pack(&wanted, &std::env::temp_dir())?;
+    packed.warnings.drain(..).chain(missing.iter().map(ToString::to_string)).for_each(|warning| output::note(&warning));
     Ok(packed)
 }
 

@@ -83,6 +83,8 @@ fn state(head: &CommitDeploy) -> String {
         CommitState::NeedsApproval => "needs approval".into(),
         CommitState::Waiting => "waiting: limit of previews reached".into(),
         CommitState::Unchanged => "no changes in the app's folder".into(),
+        CommitState::Skipped => "skipped, as its message asks; `pontoon git sync` deploys it".into(),
+        CommitState::AwaitsCi => "not deployed yet: waiting for CI".into(),
         ref other => other.to_string(),
     }
 }
@@ -93,6 +95,10 @@ fn text(app: &AppName, GitStatus { source, connection, previews }: &GitStatus) -
         ("branch", source.branch.clone().unwrap_or("main or master".into())),
         ("folder", source.dir.clone().unwrap_or(".".into())),
     ];
+    rows.extend(source.manifest.clone().map(|path| ("manifest", path)));
+    rows.extend(source.watch.as_ref().map(|paths| ("watched", paths.join(", "))));
+    rows.extend(source.tags.clone().map(|pattern| ("deployed tags", pattern)));
+    rows.extend(source.wait_for_ci.map(|_| ("waits for CI", "yes".into())));
     let Some(connection) = connection else { return pairs(rows) };
     let webhook = connection
         .last_webhook_at
@@ -122,7 +128,11 @@ fn rules(previews: &Previews) -> String {
     parts.extend(previews.processes.iter().map(|(process, count)| format!("{process}={count}")));
     parts.extend(previews.members.then(|| "only for members".to_owned()));
     parts.extend(previews.user.iter().map(|user| format!("basic auth as {user}")));
-    parts.extend(previews.fork.iter().map(|service| format!("a fork of {service}")));
+    parts.extend(
+        previews.fork.iter().map(|service| {
+            format!("{} {service}", if previews.empty { "an empty database like" } else { "a fork of" })
+        }),
+    );
     parts.extend((!previews.variables.is_empty()).then(|| format!("variables {}", previews.variables.join(", "))));
     parts.join("; ")
 }

@@ -29,15 +29,15 @@ pub(crate) fn with_fields(form: Form, status: Option<&GitStatus>) -> Form {
             .example("https://git.example.org/team/shop.git")
             .maybe(connection.map(|one| &one.url))
             .main(),
-        Field::text("branch", "Branch").maybe(source.branch).hint(if connection.is_some() {
+        Field::text("branch", "Branch").maybe(source.branch.as_ref()).hint(if connection.is_some() {
             ""
         } else {
             "Empty: its default branch."
         }),
         Field::secret("token", "Access token").hint(token),
     ])
+    .more(source_fields(source))
     .more([
-        Field::text("folder", "Folder of the app").example("services/web").maybe(source.dir),
         Field::text("poll", "Check for commits every")
             .example("1m")
             .maybe(connection.map(|one| text::seconds(one.poll_seconds))),
@@ -48,11 +48,41 @@ pub(crate) fn with_fields(form: Form, status: Option<&GitStatus>) -> Form {
     ])
 }
 
+/// Besides the branch.
+pub(crate) fn source_fields(source: GitSource) -> [Field; 5] {
+    [
+        Field::text("folder", "Folder of the app").example("services/web").maybe(source.dir),
+        Field::text("manifest", "Its pontoon.toml, if it is elsewhere")
+            .example("apps/web/pontoon.toml")
+            .maybe(source.manifest),
+        Field::area("watch", "Deploy only for changes in", 2)
+            .hint("A file or folder on each line.")
+            .maybe(source.watch.map(|paths| paths.join("\n"))),
+        Field::text("tags", "Deploy tags instead of the branch").example("v*").maybe(source.tags),
+        Field::switch("ci", "Wait until CI has passed", source.wait_for_ci.is_some()),
+    ]
+}
+
 pub(crate) fn wanted(form: &Submitted) -> Answer<ConnectGit> {
     Ok(ConnectGit {
         url: form.get("url")?,
-        // Left out, the folder would stay as it is.
-        source: GitSource { branch: form.text("branch"), dir: form.text("folder").or(Some(".".to_owned())) },
+        // What is left out would stay as it is.
+        source: GitSource {
+            branch: form.text("branch"),
+            dir: Some(form.text("folder").unwrap_or_default()),
+            manifest: Some(form.text("manifest").unwrap_or_default()),
+            watch: Some(
+                form.text("watch")
+                    .unwrap_or_default()
+                    .lines()
+                    .map(str::trim)
+                    .filter(|line| !line.is_empty())
+                    .map(str::to_owned)
+                    .collect(),
+            ),
+            tags: Some(form.text("tags").unwrap_or_default()),
+            wait_for_ci: Some(form.is_on("ci")),
+        },
         token: form.text("token"),
         deploy_key: form.text("key"),
         forge_url: form.text("forge"),
@@ -75,7 +105,8 @@ fn notes(app: &AppName, title: &str, changed: &GitChanged) -> Markup {
 
 pub(super) fn is_busy(status: &GitStatus) -> bool {
     status.connection.as_ref().is_some_and(|one| {
-        one.error.is_none() && one.head.as_ref().is_none_or(|head| head.state == CommitState::Deploying)
+        one.error.is_none()
+            && one.head.as_ref().map_or(status.source.tags.is_none(), |head| head.state == CommitState::Deploying)
     })
 }
 
@@ -98,11 +129,12 @@ pub(super) fn cards(app: &AppName, status: &GitStatus) -> Markup {
             (fact("URL", &connection.url))
             (fact("Branch", or_dash(status.source.branch.as_ref())))
             @if let Some(folder) = &status.source.dir { (fact("Folder", folder)) }
+            @if let Some(pattern) = &status.source.tags { (fact("Deployed tags", pattern)) }
             (fact("Checked every", text::seconds(connection.poll_seconds)))
             (fact("Last webhook", time_or(connection.last_webhook_at, "never")))
         }
         (notices(Tone::Bad, &connection.error))
-        (commit(app, connection.head.as_ref()))
+        @if connection.head.is_some() || status.source.tags.is_none() { (commit(app, connection.head.as_ref())) }
     };
     html! {
         (card("Repository").action(form(Endpoint::SyncGit, "/sync", "Check now")).action(connect("Edit")).action(disconnect).show(content))

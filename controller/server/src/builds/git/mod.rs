@@ -21,7 +21,7 @@ use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio::sync::OwnedSemaphorePermit;
 
-pub(crate) use pull::{login_setting, remote_settings};
+pub(crate) use pull::{basic_login, login_setting, remote_settings};
 pub use repositories::{Repositories, remove_unused};
 
 use crate::rest::caller::Caller;
@@ -154,8 +154,9 @@ async fn deploy_with(
     if git.api.cluster.feed.look(|state| pushed_project(state, app).is_some()) {
         command.env("PONTOON_PUSHED_PROJECT", app.as_str());
     }
-    let GitSource { branch, dir } = git.api.cluster.feed.look(|state| source_of(state, app));
+    let GitSource { branch, dir, manifest, .. } = git.api.cluster.feed.look(|state| source_of(state, app));
     command.envs(branch.map(|branch| ("PONTOON_GIT_BRANCH", branch))).envs(dir.map(|dir| ("PONTOON_GIT_DIR", dir)));
+    command.envs(manifest.map(|path| ("PONTOON_GIT_MANIFEST", path)));
     let stop = git.api.shutdown.child_token();
     running.keep((folder, stop.clone().drop_guard()));
     pontoon_kit::spawn(serve(listener, git.rest.clone(), None, (Default::default(), stop)));
