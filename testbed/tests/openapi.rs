@@ -9,7 +9,7 @@ use pontoon_testbed::s3::python_tools;
 use pontoon_testbed::{Cluster, Options, api, app, skip};
 
 /// These answer with streams that do not end, reach other machines, or take away what the test itself needs.
-const LEFT_OUT: [&str; 28] = [
+const LEFT_OUT: [&str; 29] = [
     "CreateService",
     "FollowEvents",
     "TailRequests",
@@ -36,6 +36,7 @@ const LEFT_OUT: [&str; 28] = [
     "DownloadSource",
     "ConnectGit",
     "InspectGit",
+    "FindRepositories",
     "ConnectProvider",
     "CheckDns",
 ];

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use axum::extract::State as Context;
 use pontoon_api::Source;
 use pontoon_api::builds::source::MAX_PACKED;
-use pontoon_api::git_sync::{ConnectGit, GitChanged};
+use pontoon_api::git_sync::{ConnectGit, FindRepositories, GitChanged, Repositories};
 use pontoon_core::command::{ChangeGit, GitChange};
 use pontoon_core::{State, level};
 use pontoon_kit::network::is_public;
@@ -248,14 +248,18 @@ async fn find_forge(
             Err(error) => refusals.push(error),
         }
     }
-    // The APIs that it does not have answer 404.
-    let why = refusals.iter().min_by_key(|error| error.is_gone()).map(ToString::to_string).unwrap_or_default();
-    let message = format!("no API of GitHub, GitLab, Gitea or Forgejo accepts the token: {why}");
+    let message = no_api(&refusals);
     if is_expected {
         return Err(ApiError::invalid(format!("{message}. If the forge is not at {start}, add --forge-url")));
     }
     notes.push(format!("warning: there are no commit statuses and no previews, since {message}"));
     Ok(None)
+}
+
+fn no_api(refusals: &[ForgeError]) -> String {
+    // The APIs that it does not have answer 404.
+    let why = refusals.iter().min_by_key(|error| error.is_gone()).map(ToString::to_string).unwrap_or_default();
+    format!("no API of GitHub, GitLab, Gitea or Forgejo accepts the token: {why}")
 }
 
 async fn is_on_internet(host: &str) -> bool {

@@ -89,6 +89,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Shared>> {
         Endpoint::Pull => route(endpoint, builds::git::pull::pull),
         Endpoint::ShowGit => route(endpoint, git_sync::handlers::show),
         Endpoint::SetGitSource => route(endpoint, git_sync::handlers::set_source),
+        Endpoint::FindRepositories => route(endpoint, git_sync::connect::find_repositories),
         Endpoint::InspectGit => route(endpoint, git_sync::connect::inspect),
         Endpoint::InspectSource => route(endpoint, builds::source::inspect),
         Endpoint::ConnectGit => route(endpoint, git_sync::connect::connect),

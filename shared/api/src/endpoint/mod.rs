@@ -200,6 +200,9 @@ generate::endpoints! {
         /// Says what a new app would be built as from a repository. Nothing is stored.
         InspectGit: POST "/v1/inspections/git", ProjectAdmin,
             inspect_git(), body git_sync::ConnectGit => Source;
+        /// The repositories that a token of a forge can see.
+        FindRepositories: POST "/v1/inspections/forge", ProjectAdmin,
+            find_repositories(), body git_sync::FindRepositories => git_sync::Repositories;
         /// Says what a new app would be built as from an archive. Nothing is stored.
         InspectSource: POST "/v1/inspections/source", ProjectAdmin,
             inspect_source(), upload Archive => Source;
@@ -830,6 +833,7 @@ impl Endpoint {
             self,
             UploadSource
                 | Self::InspectGit
+                | Self::FindRepositories
                 | Self::InspectSource
                 | Self::ShowRecoveryKit
                 | Self::InviteUser

@@ -6,18 +6,23 @@ mod templates;
 
 use axum::extract::Request;
 use pontoon_api::CreateApp;
+use pontoon_api::git_sync::FindRepositories;
 use pontoon_model::ProjectName;
 use pontoon_model::accounts::Role;
+use pontoon_model::git::GitSource;
 
 use super::app::deploy::{self, Setup};
 use super::app::{git, variables};
 use crate::pages::prelude::*;
 use crate::upload::Archive;
 
+const FROM_REPOSITORY: &str = "New app from a repository";
+
 pub(super) fn routes() -> Routes {
     let own = vec![
         ("/new", get(choose)),
         ("/new/repository", get(ask_repository).post(of_repository)),
+        ("/new/repository/choose", post(choose_repository)),
         ("/new/folder", get(ask_folder).post(of_folder)),
         ("/new/image", get(ask_image).post(of_image)),
         ("/new/empty", get(ask_name).post(empty)),
@@ -49,6 +54,10 @@ async fn choose() -> Answer<Markup> {
 
 /// The name, and the projects in which the visitor may create apps.
 async fn name_fields(api: &Api) -> Answer<Vec<Field>> {
+    name_fields_in(api, visit::query().raw("project")).await
+}
+
+async fn name_fields_in(api: &Api, project: &str) -> Answer<Vec<Field>> {
     visit::require(Endpoint::CreateApp)?;
     let (projects, account) = try_join!(api.send(call::list_projects()), api.send(call::show_account()))?;
     let is_own = |name: &ProjectName| {
@@ -58,7 +67,7 @@ async fn name_fields(api: &Api) -> Answer<Vec<Field>> {
     let own = [ProjectName::of_other_apps()].into_iter().chain(others).filter(is_own);
     Ok(vec![
         Field::text("name", "Name").hint("Lower-case letters, digits and hyphens.").required(),
-        Field::one_of("project", "Project", own).value(visit::query().raw("project")),
+        Field::one_of("project", "Project", own).value(project),
     ])
 }
 
@@ -72,7 +81,37 @@ async fn new_app(api: &Api) -> Answer<Form> {
 }
 
 async fn ask_repository(api: Api) -> Answer<Markup> {
-    form_page(Section::Apps, "New app from a repository", git::with_fields(new_app(&api).await?, None))
+    let list = Form::new(Endpoint::FindRepositories, "/new/repository/choose", "List them")
+        .hidden("project", visit::query().raw("project"));
+    let list = list.fields([
+        Field::text("forge", "Start page of the forge").value("https://github.com").required().wide(),
+        Field::secret("token", "Access token").required().wide(),
+    ]);
+    let list = list.dialog_behind("Choose from your repositories", "At GitHub, GitLab, Gitea or Forgejo.");
+    let form = git::with_fields(new_app(&api).await?, None);
+    Ok(Page::new(Section::Apps, FROM_REPOSITORY)
+        .action(list)
+        .without_updates()
+        .show(html! { div.card.narrow { (form) } }))
+}
+
+async fn choose_repository(form: Submitted) -> Answer<Markup> {
+    let wanted = FindRepositories { forge_url: form.get("forge")?, token: form.get("token")? };
+    let urls = form.send(call::find_repositories(&wanted)).await?.urls;
+    if urls.is_empty() {
+        return Err(Failure::of_field("token", "This token sees no repository. Give it access to some."));
+    }
+    let names = name_fields_in(&form.api, form.raw("project")).await?;
+    let new = Form::new(Endpoint::CreateApp, "/new/repository", "Create and deploy").reviewed();
+    let new = new.hidden("forge", wanted.forge_url).hidden("token", wanted.token);
+    let new = new.fields([Field::one_of("url", "Repository", urls).wide()]).fields(names);
+    form_page(
+        Section::Apps,
+        FROM_REPOSITORY,
+        new.more([Field::text("branch", "Branch").hint("Empty: its default branch.")])
+            .more(git::source_fields(GitSource::default()))
+            .more([variables::field("Variables", 3)]),
+    )
 }
 
 async fn ask_folder(api: Api) -> Answer<Markup> {
