@@ -129,7 +129,10 @@ fn place(draft: &mut Draft<'_>, build: &Build, busy: &BTreeSet<HostName>) -> Opt
         Err(no_fit) => no_fit,
     };
     draft.memory_is_short |= no_fit.is_for_memory();
-    draft.explain_wait(&build.app, format!("build {} waits for a host: {no_fit}", build.id));
+    // Waiting for its turn is no problem.
+    if !no_fit.is_for_other_builds() {
+        draft.explain_wait(&build.app, format!("build {} waits for a host: {no_fit}", build.id));
+    }
     let can_ever_fit = draft.state.hosts_that_belong().any(|host| placement::could_fit(host, &want));
     let patience = if can_ever_fit { QUEUE_PATIENCE } else { PATIENCE };
     let patience = patience.max(draft.ask_pools(&build.app, &no_fit));

@@ -231,6 +231,11 @@ impl NoFit {
         self.awaits.is_some()
     }
 
+    /// Whether a host is only busy with the build of another app.
+    pub fn is_for_other_builds(&self) -> bool {
+        self.building > 0
+    }
+
     /// Whether a host would fit if it had more free memory.
     pub fn is_for_memory(&self) -> bool {
         self.full > 0
