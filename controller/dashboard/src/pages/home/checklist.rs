@@ -14,11 +14,11 @@ pub(super) async fn draw(api: &Api, status: &Status) -> Answer<Markup> {
     if !may(Endpoint::SetBackups) {
         return Ok(html! {});
     }
-    let (controllers, hosts, domains, certificates, backups, webhooks, apps, services) = try_join!(
+    let (controllers, hosts, domains, acme, backups, webhooks, apps, services) = try_join!(
         api.send(call::list_controllers()),
         api.send(call::list_hosts()),
         api.send(call::list_domains(&AppQuery::ALL)),
-        api.send(call::list_certificates()),
+        api.send(call::show_acme()),
         api.send(call::show_backups()),
         api.send(call::list_webhooks()),
         api.send(call::list_apps()),
@@ -31,12 +31,7 @@ pub(super) async fn draw(api: &Api, status: &Status) -> Answer<Markup> {
     let steps = [
         (is_spread, "Add machines", "Three sites survive the loss of one.", "/hosts#add-a-machine"),
         (has_domain, "Use your domain", "Each app gets a name below it.", "/https#base-domain"),
-        (
-            !certificates.is_empty(),
-            "Turn on HTTPS",
-            "Certificates renew by themselves.",
-            "/https#automatic-certificates",
-        ),
+        (acme.on, "Turn on HTTPS", "Certificates renew by themselves.", "/https#automatic-certificates"),
         (
             backups.is_some_and(|backups| backups.last.is_some()),
             "Set up backups",

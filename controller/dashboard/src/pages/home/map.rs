@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pontoon_api::data::services::Service;
 use pontoon_api::machines::network::Network;
 use pontoon_api::observability::outages::Outage;
-use pontoon_api::problems::Problem;
+use pontoon_api::problems::{Problem, Severity};
 use pontoon_api::states::{ControllerRole, HostState, NetworkWay};
 use pontoon_api::{Balancer, Controller, Host, Servo};
 use pontoon_model::SiteName;
@@ -105,7 +105,7 @@ impl Map {
             li.card.site.down[is_down] data-key=(site) {
                 div.heading {
                     h2 { (site) }
-                    @if is_down { (badge(Tone::Bad, "down")) } @else if leads { span.badge.busy { (Icon::Star) "leads" } }
+                    @if is_down { (badge(Tone::Bad, "down")) } @else if leads { span.badge.busy { (Icon::Star) "leader" } }
                 }
                 (self.machines(site))
                 (self.residents(site, false))
@@ -189,10 +189,20 @@ fn verdict(outage: &Outage) -> Markup {
     let content = html! {
         strong { @if outage.is_down { "It has failed: " } @else { "If this fails: " } }
         @if outage.gaps.is_empty() { (outages::SURVIVES) }
-        @for gap in outage.gaps.iter().take(MOST_GAPS) { p { (message(&gap.message)) } }
-        @if outage.gaps.len() > MOST_GAPS || outage.gaps.iter().any(|gap| gap.next_step.is_some()) {
-            p { a href={ "/sites/" (outage.site) } { @if outage.gaps.len() > MOST_GAPS { (outage.gaps.len() - MOST_GAPS) " more, and what to do" } @else { "What to do" } } }
-        }
+        @else { (affected(outage)) " " a.button href={ "/sites/" (outage.site) } { "What to do" span.hidden { " about " (outage.site) } } }
     };
-    ui::notice(outage.gaps.iter().map(|gap| gap.severity.tone()).max().unwrap_or(Tone::Good), content)
+    // What may happen is no problem yet.
+    let worst = outage.gaps.iter().map(|gap| gap.severity.tone()).max().unwrap_or(Tone::Good);
+    ui::notice(if outage.is_down || worst == Tone::Good { worst } else { Tone::Warning }, content)
+}
+
+/// The site's page has the details, and their buttons.
+fn affected(outage: &Outage) -> String {
+    let (lasting, passing): (Vec<_>, Vec<_>) = outage.gaps.iter().partition(|gap| gap.severity == Severity::Critical);
+    let gaps = if lasting.is_empty() { &passing } else { &lasting };
+    let subjects =
+        BTreeSet::from_iter(gaps.iter().map(|gap| if gap.subject == "cluster" { "the cluster" } else { &gap.subject }));
+    let more = subjects.len().checked_sub(MOST_GAPS).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
+    let effect = if lasting.is_empty() { "a short or partial effect on" } else { "lasting trouble for" };
+    format!("{effect} {}{}.", joined(subjects.iter().take(MOST_GAPS)), more.unwrap_or_default())
 }

@@ -4,9 +4,14 @@ mod checklist;
 mod map;
 pub(crate) mod problems;
 
-use pontoon_api::Status;
+use pontoon_api::list::ListQuery;
+use pontoon_api::query::AppQuery;
+use pontoon_api::{Build, Status};
 
 use crate::pages::prelude::*;
+
+/// How many deploys it shows.
+const RECENT: u32 = 5;
 
 pub(super) fn routes() -> Routes {
     vec![("/", get(show))]
@@ -18,6 +23,7 @@ async fn show(api: Api) -> Answer<Markup> {
         true => try_join!(checklist::draw(&api, &status), map::draw(&api, &status.problem_details))?,
         false => (html! {}, card("Your apps").show(super::app::list(&api.send(call::list_apps()).await?))),
     };
+    let builds = api.send(call::list_builds(&AppQuery::ALL).page(&ListQuery::first(RECENT))).await?;
     let problems = &status.problem_details;
     let page = match problems.len() {
         0 => Page::of(Section::Overview).action(badge(Tone::Good, "No problems")),
@@ -25,8 +31,22 @@ async fn show(api: Api) -> Answer<Markup> {
     };
     let page = page.action(ui::offer(Endpoint::CreateApp, "/new", "New app"));
     Ok(page.show(
-        html! { (problems::draw(problems)) (steps) (content) @if may(Endpoint::ShowOutages) { (totals(&status)) } },
+        html! { (problems::draw(problems)) (steps) (content) (recent(&builds)) @if may(Endpoint::ShowOutages) { (totals(&status)) } },
     ))
+}
+
+fn recent(builds: &[Build]) -> Markup {
+    let rows = html! {
+        @for build in builds {
+            tr data-key=(build.id) {
+                th scope="row" { (ui::app_link(&build.app)) }
+                td { a href={ "/apps/" (build.app) "/builds/" (build.id.0) } { (time(build.created_at)) } }
+                td { (build.state.badge()) }
+                td { (or_dash(build.release)) }
+            }
+        }
+    };
+    html! { @if !builds.is_empty() { (card("Recent deploys").show(ui::table("recent deploys", &["App", "Started", "Build", "Release"], rows))) } }
 }
 
 fn totals(status: &Status) -> Markup {
@@ -34,7 +54,7 @@ fn totals(status: &Status) -> Markup {
     html! {
         dl.tiles {
             (fact("Apps and databases", status.apps))
-            (fact("Servos ready", part(status.servos_ready, status.servos)))
+            (fact("Servos ready", html! { (part(status.servos_ready, status.servos)) p.hint { "A servo is a running container of an app." } }))
             (fact("Hosts up", part(status.hosts_up, status.hosts)))
             (fact("Controllers", status.controllers_text()))
             (fact("Balancers", status.balancers_text()))
