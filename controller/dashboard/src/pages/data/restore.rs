@@ -34,7 +34,7 @@ pub(super) fn draw(data: &AppData, service: Option<&Service>, hosts: &[pontoon_a
     let (app, effect) = (&data.app, effect(service));
     let list =
         List::new("snapshots", data.snapshots.iter().rev(), |one| format!("{} {}", one.number, text::utc(one.at.0)));
-    let list = list.or(Icon::Archive, "There are no snapshots yet.").table(&["Number", "Taken", "Size", "Where", "Content", ""], |one| {
+    let list = list.or(Icon::Archive, "There are no snapshots yet.").table(&["Number", "Taken", "Size", "Location", "Content", ""], |one| {
         let restore = action(Endpoint::StartVolumeTask, app, "restore", "Restore").hidden("item", one.number).subject(format!("snapshot {}", one.number));
         html! {
             th scope="row" { (one.number) }
@@ -88,7 +88,10 @@ fn in_words(spans: &[(u64, u64)]) -> String {
 fn timeline(data: &AppData, service: &Service) -> Markup {
     let spans = spans(data, service);
     let whole = spans.first().map_or(0, |span| span.0)..unix_millis();
-    let into = Field::text("name", "Into a new database").hint("Its name. Empty: this one is replaced.");
+    let into = Field::text("name", "Into a new database");
+    let into = into
+        .value(format!("{:.31}-restored", data.app.as_str()))
+        .hint("Clear this name to replace the data of this database instead.");
     let form = action(Endpoint::StartVolumeTask, &data.app, "rewind", "Restore").reviewed();
     let form = form
         .fields([Field::moment("at", "Time (UTC)").required()])
