@@ -52,16 +52,16 @@ def server() -> Iterator[tuple[str, list[bytes]]]:
 
 
 def settings(visitor: Visitor, folder: str, controllers: list[int]) -> None:
-    visitor.sees("1 of 6 done", "If this fails:", "leads")
+    visitor.sees("1 of 6 done", "If this fails:", "leader")
     create(visitor, folder, "shop")
     visitor.press("link", "Settings")
     visitor.in_dialog("Change labels", {"Add or change": f"team = {MARKUP}"})
     visitor.sees(f"team {MARKUP}")
     Path("backups").mkdir()
     visitor.press("link", "Backups")
-    visitor.send("Check and save", {"Where": str(Path("backups").resolve()), "Every": "1m"})
-    visitor.is_refused("Every", "1m", "15 minutes")
-    visitor.send("Check and save", {"Every": "1h"})
+    visitor.send("Check and save", {"Destination": str(Path("backups").resolve()), "Interval": "1m"})
+    visitor.is_refused("Interval", "1m", "15 minutes")
+    visitor.send("Check and save", {"Interval": "1h"})
     visitor.press("link", "Continue")
     visitor.until("State stored")
     visitor.press("link", "Log drains")
@@ -83,7 +83,7 @@ def team(visitor: Visitor) -> None:
     visitor.open("/projects")
     visitor.in_dialog("Create a project", {"Name": "team"})
     visitor.in_dialog("Add a member", {"E-mail address": "dev@example.org", "Role in the project": "viewer"})
-    visitor.in_dialog("Change the quota", {"Most apps": "2"})
+    visitor.in_dialog("Change the quota", {"App limit": "2"})
     visitor.sees("dev@example.org viewer", "Apps 0 of 2")
 
 

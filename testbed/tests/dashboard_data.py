@@ -35,7 +35,7 @@ def first_day(visitor: Visitor, folder: str) -> None:
     visitor.press("link", "Domains")
     visitor.send("Add the domain", {"Domain": "www.store.localhost"})
     visitor.press("link", "Scaling")
-    visitor.send("Autoscale web", {"At least": "2", "At most": "3"})
+    visitor.send("Autoscale web", {"Minimum servos": "2", "Maximum servos": "3"})
     visitor.until("2 of 2 ready")
     visitor.check()
     visitor.press("link", "Overview")

@@ -16,7 +16,7 @@ document.createElement = (name, options) => {
 const INPUT = 1, RESIZE = 3, OUTPUT = 5, ERRORS = 6, TAKEN = 7, EXIT = 8;
 const MAX_CONTENT = 32 * 1024;
 
-const terminal = new Terminal({ screenReaderMode: true, fontSize: 14 });
+const terminal = new Terminal({ screenReaderMode: true, fontSize: 14, lineHeight: 1.2 });
 const fit = new FitAddon();
 terminal.loadAddon(fit);
 terminal.open(element);

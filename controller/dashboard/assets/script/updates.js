@@ -124,6 +124,6 @@ if (main.dataset.every) keepCurrent();
 
 document.getElementById("pause")?.addEventListener("click", ({ target }) => {
     isPaused = !isPaused;
-    target.textContent = isPaused ? "Resume updates" : "Pause updates";
+    target.textContent = isPaused ? "Refresh again" : "Stop refreshing";
 });
 

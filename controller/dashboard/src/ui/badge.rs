@@ -78,7 +78,7 @@ macro_rules! tones {
 
 tones! {
     BuildState: Good [Succeeded], Bad [Failed];
-    CommitState: Good [Deployed], Bad [Failed], Warning [NeedsApproval], Neutral [Unchanged Removed];
+    CommitState: Good [Deployed], Bad [Failed], Warning [NeedsApproval], Neutral [Unchanged Removed Skipped];
     DeploymentState: Good [Done], Bad [Failed];
     HostState: Good [Up], Bad [Suspect Lost LowDisk DockerSilent FirewallFlushed Revoked], Neutral [Drained];
     MemberState: Good [Serving Streaming], Bad [Isolated Down Broken Lost], Warning [Behind Stopped];

@@ -111,8 +111,8 @@ impl Form {
         }
         let (id, is_open) = (format!("{}-dialog", self.id()), self.returned().is_some());
         let cancel = html! {
-            @if is_open { a.button.close href=(visit::path()) { "Close" } }
-            @else { button.close type="button" popovertarget=(id) popovertargetaction="hide" autofocus[self.fields.is_empty()] { "Close" } }
+            @if is_open { a.button.close href=(visit::path()) { "Cancel" } }
+            @else { button.close type="button" popovertarget=(id) popovertargetaction="hide" autofocus[self.fields.is_empty()] { "Cancel" } }
         };
         html! {
             button.danger[self.is_destructive] #{ (id) "-opener" } type="button" popovertarget=(id) { (opener) span.hidden { (self.subject) } }

@@ -157,7 +157,7 @@ fn top_bar(has_updates: bool) -> Markup {
             button.menu type="button" popovertarget="sidebar" { (Icon::Lines) span.hidden { "Menu" } }
             (brand())
             a.button #open-search href="/search" { (Icon::Search) span { "Search" } kbd.scripted aria-hidden="true" { "Ctrl K" } }
-            @if has_updates { button.quiet.scripted #pause type="button" { "Pause updates" } }
+            @if has_updates { button.quiet.scripted #pause type="button" { "Stop refreshing" } }
         }
     }
 }

@@ -64,8 +64,8 @@ fn rules_card(app: &AppName, process: &ProcessName, autoscale: &Autoscale) -> Ma
     let saved = autoscale.rules.get(process);
     let rules = saved.cloned().unwrap_or(AutoscaleRules { min: 1, max: 4, cpu: Some(70), ..Default::default() });
     let form = Form::new(Endpoint::SetAutoscale, format!("/apps/{app}/autoscale"), "Autoscale").item(process).fields([
-        Field::number("minimum", "At least").value(rules.min).required(),
-        Field::number("maximum", "At most").value(rules.max).required(),
+        Field::number("minimum", "Minimum servos").value(rules.min).required(),
+        Field::number("maximum", "Maximum servos").value(rules.max).required(),
         Field::number("cpu", "Target CPU, in percent").maybe(rules.cpu),
         Field::number("requests", "Target requests in flight").maybe(rules.requests),
     ]);

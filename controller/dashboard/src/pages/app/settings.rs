@@ -26,8 +26,8 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         api.send(call::list_services()),
     )?;
     let limit = Form::new(Endpoint::SetLimits, format!("/apps/{app}/limits"), "Save the limits").fields([
-        Field::number("servos", "Most servos").maybe(limits.servos),
-        Field::text("memory", "Most memory").example("4G").maybe(limits.memory.map(text::exact_size)),
+        Field::number("servos", "Servo limit").maybe(limits.servos),
+        Field::text("memory", "Memory limit").example("4G").maybe(limits.memory.map(text::exact_size)),
     ]);
     let names = std::collections::BTreeSet::from_iter(
         projects.into_iter().map(|one| one.name).chain([pontoon_model::ProjectName::of_other_apps()]),

@@ -113,7 +113,7 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
 }
 
 fn access_card(app: &AppName, access: &Access) -> Markup {
-    let form = Form::new(Endpoint::ChangeAccess, format!("/apps/{app}/access"), "Save the access")
+    let form = Form::new(Endpoint::ChangeAccess, format!("/apps/{app}/access"), "Save access rules")
         .version(access.version)
         .fields([
             Field::switch("members", "Only members of its project get in", access.members)

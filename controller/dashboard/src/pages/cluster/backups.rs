@@ -21,7 +21,7 @@ pub(super) fn routes() -> Routes {
 async fn show(api: Api) -> Answer<Markup> {
     let backups = api.send(call::show_backups()).await?;
     let backups = backups.as_ref();
-    let url = Field::text("url", "Where")
+    let url = Field::text("url", "Destination")
         .example("s3://bucket/pontoon")
         .hint("A bucket, sftp://USER@HOST/FOLDER, or a folder that every controller has.");
     let form = Form::new(Endpoint::SetBackups, "/backups", "Check and save").fields([
@@ -32,7 +32,7 @@ async fn show(api: Api) -> Answer<Markup> {
         Field::secret("secret_key", "Secret key").hint("Enter it each time you save."),
         Field::area("private_key", "Private key for SFTP", 3)
             .hint("Without a passphrase. Enter it each time you save."),
-        Field::text("interval", "Every")
+        Field::text("interval", "Interval")
             .value(text::seconds(backups.map_or(86_400, |now| now.every_s)))
             .hint("From 15m to 31d.")
             .required(),
@@ -71,7 +71,7 @@ fn state(backups: &Backups) -> Markup {
             (fact("State", state))
             (fact("Last success", time_or(backups.last.as_ref().map(|last| last.at.0), "never")))
             (fact("Size", or_dash(backups.last.as_ref().map(|last| MemoryBytes(last.size)))))
-            (fact("Where", &backups.url))
+            (fact("Destination", &backups.url))
             (fact("Files checked", time_or(backups.checked_at, "not yet")))
         }
         (notices(Tone::Bad, backups.error.iter().chain(&backups.latest_error).chain(&backups.findings)))

@@ -28,7 +28,7 @@ pub(crate) fn caveats(checked: Option<&Checked>, most: usize) -> Markup {
     };
     html! {
         div.hint {
-            p { "What would survive was checked " (time(*at)) "." }
+            p { "The effects of a failure were last worked out " (time(*at)) "." }
             @for why in found.unchecked.iter().take(most) { p { "Not checked: " (message(why)) } }
             @if found.unchecked.len() > most { p { code { "pontoon status --sites" } " lists " (found.unchecked.len() - most) " more." } }
         }

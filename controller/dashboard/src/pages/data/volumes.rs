@@ -120,10 +120,10 @@ fn replica(replica: &Replica, failover: &Markup) -> Markup {
 }
 
 fn leftovers(data: &AppData) -> Markup {
-    let list = List::new("unused files", &data.leftovers, |one| one.location.path.clone()).table(&["Folder", "Where", "Why", "Deleted"], |one| {
+    let list = List::new("unused files", &data.leftovers, |one| one.location.path.clone()).table(&["Folder", "Location", "Why", "Deleted"], |one| {
         html! { th.prose scope="row" { (one.location.path) } td { (one.location.place) } td.prose { (one.why) } td { (time_or(one.delete_at.map(|at| at.0), "only on request")) } }
     });
-    card("Set aside")
+    card("Unused files")
         .action(
             action(Endpoint::PruneVolumes, &data.app, "prune", "Delete these files")
                 .ask("All listed folders are deleted, after 48 hours in the trash. After a failover or a restore, they may be the only copy of the writes that it left out. Snapshots are kept."),

@@ -31,10 +31,10 @@ pub(super) async fn draw(api: &Api, Project { name, quota, used, services, netwo
     let editor = variables::editor(action(Endpoint::ChangeProject, name, "variables", "Apply the changes"))
         .dialog_behind("Change variables", "Nothing changes until you have reviewed it.");
     let limits = action(Endpoint::SetQuota, name, "quota", "Change the quota").fields([
-        Field::number("apps", "Most apps").maybe(quota.apps),
-        Field::number("servos", "Most servos").maybe(quota.servos),
-        Field::text("memory", "Most memory").example("8G").maybe(quota.memory.map(text::exact_size)),
-        Field::text("disk", "Most disk space").example("50G").maybe(quota.disk.map(text::exact_size)),
+        Field::number("apps", "App limit").maybe(quota.apps),
+        Field::number("servos", "Servo limit").maybe(quota.servos),
+        Field::text("memory", "Memory limit").example("8G").maybe(quota.memory.map(text::exact_size)),
+        Field::text("disk", "Disk limit").example("50G").maybe(quota.disk.map(text::exact_size)),
     ]);
     let usage = html! {
         dl.facts {

@@ -56,7 +56,7 @@ async fn status(api: &Api, statuses: &ScalingStatuses, app: &App, row: &Autoscal
     let of_process = |process: &ProcessName| {
         let why = match evaluated.as_ref().map(|all| all.get(process)) {
             Ok(Some(status)) => return status.clone(),
-            Ok(None) => "the leader has not evaluated the rules yet; it does so every 10 s",
+            Ok(None) => "the load has not been measured yet; that happens every 10 s",
             Err(why) => why,
         };
         let servos = app.scale_of(process).count.total();
