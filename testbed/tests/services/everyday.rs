@@ -146,6 +146,13 @@ fn a_rotation_breaks_neither_the_app_nor_the_standby() -> Result<()> {
     let (writes, first) = (Writes::start(&cluster), url(&cluster, "db")?);
     let refused = cluster.run(&["env", "set", "SERVICE_PASSWORD=other", "--app", "db"])?.failed(1)?;
     ensure!(refused.contains("rotate-password db"), "{refused}");
+    // As Rails does for its cache. Only `PGHOST` and its siblings lead to the server.
+    let with_libpq = |database: &str, query: &str| {
+        let connect = format!("import psycopg2; c = psycopg2.connect('{database}'); c.autocommit = True");
+        let script = format!("{connect}; c.cursor().execute('{query}')");
+        cluster.run(&["run", "--app", "ledger", "--", "python3", "-c", &script])?.ok()
+    };
+    with_libpq("", "CREATE DATABASE app_cache")?;
 
     writes.survive(&cluster, &["service", "rotate-password", "db", "--keep-old"])?;
     let second = url(&cluster, "db")?;
@@ -157,6 +164,7 @@ fn a_rotation_breaks_neither_the_app_nor_the_standby() -> Result<()> {
     // Each of the two restarts can cut the one connection that is open.
     let failed = writes.failed.load(Ordering::Relaxed);
     ensure!(failed <= 2, "{failed} writes failed");
+    with_libpq("dbname=app_cache", "CREATE TABLE entries (key text)")?;
 
     writes.survive(&cluster, &["service", "promote", "second", "--yes"])?;
     writes.survive(&cluster, &["service", "rotate-password", "second"])?;
