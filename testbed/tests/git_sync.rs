@@ -5,8 +5,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use pontoon_api::call;
+use pontoon_api::git_sync::FindRepositories;
 use pontoon_testbed::gitea::Gitea;
-use pontoon_testbed::{Cluster, Options, app, http, skip, until};
+use pontoon_testbed::{Cluster, Options, api, app, http, skip, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -248,6 +250,23 @@ fn rules_choose_the_commits_by_path_message_ci_and_tag() -> Result<()> {
     scene.cluster.until_serves("shop.localhost", "v1.10.0;")?;
     scene.pontoon("git sync", "")?;
     ensure!(scene.releases()? == 4);
+    Ok(())
+}
+
+#[test]
+fn a_token_lists_its_repositories() -> Result<()> {
+    if !skip::gitea_or_skip("a list of repositories") {
+        return Ok(());
+    }
+    let Scene { cluster, gitea, .. } = &Scene::new(Options::process())?;
+    let find = |token: &str| {
+        let wanted = FindRepositories { forge_url: format!("http://{}", gitea.web), token: token.into() };
+        api::send(cluster.rest(0), cluster.token(), call::find_repositories(&wanted))
+    };
+    let (status, found) = find(&gitea.token)?;
+    ensure!(status == 200 && found.contains(&format!("{}/owner/shop", gitea.web)), "{found}");
+    let (status, refusal) = find("wrong")?;
+    ensure!((400..500).contains(&status) && refusal.contains("token"), "{status} {refusal}");
     Ok(())
 }
 
