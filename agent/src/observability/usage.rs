@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nix::sys::statvfs::statvfs;
-use pontoon_model::{CpuMillis, MemoryBytes, Pressure, ServoId};
+use pontoon_model::{CollectMap, CpuMillis, MemoryBytes, Pressure, ServoId};
 use pontoon_proto::{HostUsage, ServoUsage, USAGE_EVERY};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -68,7 +68,7 @@ impl Meter {
     async fn read(&self) -> Counters {
         // What the machine uses is known even if the runtime does not answer.
         let servos = tokio::time::timeout(USAGE_EVERY, self.runtime.usage()).await;
-        let servos = servos.unwrap_or_default().into_iter().map(|used| (used.servo, used)).collect();
+        let servos = servos.unwrap_or_default().into_iter().map(|used| (used.servo, used)).collect_map();
         Counters { at: Instant::now(), cpu: busy_time(), servos }
     }
 }

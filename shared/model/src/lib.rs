@@ -35,6 +35,7 @@ pub use apps::settings::{CanaryPlan, OtherArchitecture, PlacementRules, PreviewP
 pub use apps::side_release::{SideRelease, SideReleaseOrigin, SideReleasesRow};
 pub use apps::undo::{Previous, Undo, UndoRow};
 pub use base::architecture::Architecture;
+pub use base::collect::CollectMap;
 pub use base::digest::{BlobRef, Digest};
 pub use base::ids::{
     BuildId, ControllerId, DeletionId, DeploymentId, IdempotencyKey, Incarnation, MemberId, OperationId, ReleaseNumber,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::TcpListener;
 
-use pontoon_model::{Assignment, Exit, ServoId, ServoSpec, ServoStatus};
+use pontoon_model::{Assignment, CollectMap, Exit, ServoId, ServoSpec, ServoStatus};
 
 use super::track::{self, Phase, Track};
 use super::{Reconciler, now, spent_exit};
@@ -71,7 +71,7 @@ impl Reconciler {
     }
 
     fn act(&mut self, assignment: &Assignment, actions: Vec<Action>) {
-        let specs: BTreeMap<ServoId, &ServoSpec> = assignment.servos.iter().map(|spec| (spec.id, spec)).collect();
+        let specs: BTreeMap<ServoId, &ServoSpec> = assignment.servos.iter().map(|spec| (spec.id, spec)).collect_map();
         let ready = self.lease_ports(&specs, &actions);
         for action in actions {
             match action {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
-use pontoon_model::{MemberId, MemberState, Protection, ServiceSettings, Stage};
+use pontoon_model::{CollectMap, MemberId, MemberState, Protection, ServiceSettings, Stage};
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
@@ -220,7 +220,7 @@ impl Step<'_> {
         let lag = |(id, standby): (&MemberId, &Option<Standby>)| {
             Some((*id, status.flushed.saturating_sub(standby.as_ref()?.replayed?)))
         };
-        self.outputs.set_lag(status.slots.iter().filter_map(lag).collect());
+        self.outputs.set_lag(status.slots.iter().filter_map(lag).collect_map());
         Ok(())
     }
 

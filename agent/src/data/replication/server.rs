@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use pontoon_kit::clock;
-use pontoon_model::{MemberId, MemberOrders, ReplicationRow, ServiceSettings, ServoId, Timestamp, WalPosition};
+use pontoon_model::{
+    CollectMap, MemberId, MemberOrders, ReplicationRow, ServiceSettings, ServoId, Timestamp, WalPosition,
+};
 use serde::de::DeserializeOwned;
 
 use super::dialog::Dialog;
@@ -241,7 +243,7 @@ impl Server {
         let words = Vec::from_iter(["start", role].into_iter().chain((!may_commit_alone).then_some(pinned.as_str())));
         let printed = self.call_within(&words, START_TIMEOUT).await?;
         let ignored = printed.lines().map(|line| line.split_once(' ').unwrap_or((line, "")));
-        Ok(ignored.map(|(name, why)| (name.to_owned(), why.to_owned())).collect())
+        Ok(ignored.map(|(name, why)| (name.to_owned(), why.to_owned())).collect_map())
     }
 
     pub(super) async fn stop(&mut self, how: Shutdown) -> io::Result<()> {

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use pontoon_model::{Location, MemoryBytes};
+use pontoon_model::{CollectMap, Location, MemoryBytes};
 use pontoon_proto::USAGE_EVERY;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -47,5 +47,5 @@ fn of_all(root: &Path) -> Sizes {
     // There are thousands of these, and the sizes are reported.
     let is_chunk = |folder: &PathBuf| folder.file_prefix().is_some_and(|prefix| prefix == Location::WAL);
     let is_wanted = |folder: &PathBuf| !is_chunk(folder) && folder.extension().is_none_or(|ending| ending != STATE);
-    children(root.to_owned()).flat_map(children).filter(is_wanted).filter_map(size).collect()
+    children(root.to_owned()).flat_map(children).filter(is_wanted).filter_map(size).collect_map()
 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use pontoon_model::{AppName, HostName, Location, ServoId, wire};
+use pontoon_model::{AppName, CollectMap, HostName, Location, ServoId, wire};
 use pontoon_proto::blobs::PART_BYTES;
 use pontoon_proto::volumes::{CopyState, Folders, Reading, Update};
 use pontoon_proto::{Transfer, Tunnel, TunnelPart};
@@ -131,7 +131,7 @@ impl Volumes {
     }
 
     pub(super) fn paths(&self, folders: &Folders) -> io::Result<Roots> {
-        folders.iter().map(|(name, folder)| Ok((name.clone(), self.path(folder)?))).collect()
+        folders.iter().map(|(name, folder)| Ok((name.clone(), self.path(folder)?))).try_collect_map()
     }
 
     pub(super) fn scratch(&self) -> io::Result<PathBuf> {

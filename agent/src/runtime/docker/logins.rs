@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use data_encoding::BASE64;
-use pontoon_model::BuildSpec;
+use pontoon_model::{BuildSpec, CollectMap};
 use serde::{Deserialize, Serialize};
 
 /// By the names of the registries in Docker's configuration.
@@ -36,7 +36,7 @@ impl Logins {
             let (username, password) = login.split_once(':')?;
             Some((registry, Login { username: username.into(), password: password.into() }))
         };
-        config.auths.into_iter().map(|given| login(given).ok_or_else(wrong)).collect::<Result<_, _>>().map(Self)
+        config.auths.into_iter().map(|given| login(given).ok_or_else(wrong)).try_collect_map().map(Self)
     }
 
     /// A name in the configuration may be a URL.

@@ -9,7 +9,7 @@ use bollard::exec::{CreateExecOptions, StartExecOptions, StartExecResults};
 use bollard::models::ContainerInspectResponse;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use pontoon_model::Runtime;
+use pontoon_model::{CollectMap, Runtime};
 
 use super::servo::INIT_INSIDE;
 use super::{DockerRuntime, describe, unreachable};
@@ -69,8 +69,10 @@ impl DockerRuntime {
     async fn words_in(&self, container: &ContainerInspectResponse, entry: &Entry) -> Result<Vec<String>, RuntimeError> {
         let config = container.config.as_ref();
         let variables = config.and_then(|config| config.env.as_deref()).unwrap_or_default().iter();
-        let env: BTreeMap<String, String> =
-            variables.filter_map(|one| one.split_once('=')).map(|(name, value)| (name.into(), value.into())).collect();
+        let env: BTreeMap<String, String> = variables
+            .filter_map(|one| one.split_once('='))
+            .map(|(name, value)| (name.into(), value.into()))
+            .collect_map();
         // Only the variable counts: the languages without one are not images.
         if !env.get(super::servo::RUNTIME_VARIABLE).is_some_and(|name| Runtime::from(name.clone()).is_image()) {
             return Ok(["/bin/bash", "-c", &shell::script(&entry.command)].map(str::to_owned).to_vec());

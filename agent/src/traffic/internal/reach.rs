@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use pontoon_kit::{Role, rpc, tls};
-use pontoon_model::{AppName, HostName, InternalRoutes, InternalTarget, MachineRole};
+use pontoon_model::{AppName, CollectMap, HostName, InternalRoutes, InternalTarget, MachineRole};
 use pontoon_proto::network::{Callee, Path};
 use pontoon_proto::services::NeighboursClient;
 use pontoon_proto::{Tunnel, TunnelPart};
@@ -176,7 +176,7 @@ impl Internal {
     ) -> BTreeMap<HostName, Option<SocketAddr>> {
         let targets = routes.into_iter().flat_map(|routes| routes.names.values().flatten());
         let others = targets.filter(|target| target.host != self.host && is_wanted(target));
-        others.map(|target| (target.host.clone(), target.agent)).collect()
+        others.map(|target| (target.host.clone(), target.agent)).collect_map()
     }
 
     /// Checks the name, too: hosts in different sites may have the same private address.

@@ -8,6 +8,7 @@ use pontoon_api::accounts::{self, Account, ChangeUser, Invitation, InviteUser, L
 use pontoon_api::query::RemoveUserQuery;
 use pontoon_api::{Call, call};
 use pontoon_kit::clock;
+use pontoon_model::CollectMap;
 use pontoon_model::accounts::{Email, Role, Roles};
 use pontoon_model::{ProjectName, TokenId};
 
@@ -86,7 +87,7 @@ pub struct RolesArgs {
 
 impl From<RolesArgs> for Roles {
     fn from(args: RolesArgs) -> Self {
-        Self { admin: args.admin, projects: args.roles.into_iter().collect() }
+        Self { admin: args.admin, projects: args.roles.into_iter().collect_map() }
     }
 }
 

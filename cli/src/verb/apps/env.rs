@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use pontoon_api::{ChangeEnv, call};
+use pontoon_model::CollectMap;
 use pontoon_source::dotenv;
 
 use crate::args::{AppArg, Format, WaitArg};
@@ -203,7 +204,7 @@ pub(crate) fn list(env: &BTreeMap<String, String>, show: bool, format: Format) -
         output::print(format, env, shown)?;
     } else {
         // In JSON hidden values are null, so that no program mistakes a placeholder for the value.
-        let hidden: BTreeMap<&String, Option<String>> = env.keys().map(|name| (name, None)).collect();
+        let hidden: BTreeMap<&String, Option<String>> = env.keys().map(|name| (name, None)).collect_map();
         output::print(format, &hidden, |_| {
             table(["NAME", "VALUE"], env.keys().map(|name| [name.clone(), "(hidden)".into()]))
         })?;

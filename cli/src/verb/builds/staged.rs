@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pontoon_api::{ChangeEnv, call};
-use pontoon_model::AppName;
+use pontoon_model::{AppName, CollectMap};
 
 use crate::client::{Client, ClientError};
 
@@ -25,7 +25,7 @@ impl<'a> Staged<'a> {
         set: BTreeMap<String, String>,
         now: &BTreeMap<String, String>,
     ) -> Result<(), ClientError> {
-        self.stage(set.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect()).await?;
+        self.stage(set.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect_map()).await?;
         self.env.extend(set.into_keys().map(|name| (name.clone(), now.get(&name).cloned())));
         Ok(())
     }

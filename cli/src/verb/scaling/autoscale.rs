@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use pontoon_api::call;
 use pontoon_api::scaling::autoscale::{Autoscale, Forecast};
-use pontoon_model::{AutoscaleRules, ForecastMode, ProcessName};
+use pontoon_model::{AutoscaleRules, CollectMap, ForecastMode, ProcessName};
 
 use crate::args::{AppArg, parse_duration};
 use crate::error::Usage;
@@ -162,7 +162,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
             })?;
         }
         Verb::Report(ReportArgs { app, values }) => {
-            let values: BTreeMap<String, u64> = values.into_iter().collect();
+            let values: BTreeMap<String, u64> = values.into_iter().collect_map();
             let changed = client.send(call::report_metrics(&app_of(&app)?, &values)).await?;
             output::print(format, &changed, |_| {
                 format!("reported {}", output::counted(values.len() as u64, "metric"))

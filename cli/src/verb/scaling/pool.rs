@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand, ValueEnum};
 use pontoon_api::call;
 use pontoon_api::scaling::pools::{Pool, PutPool};
-use pontoon_model::{MachineStage, MachineTemplate, Provider, SiteName};
+use pontoon_model::{CollectMap, MachineStage, MachineTemplate, Provider, SiteName};
 
 use crate::aws;
 use crate::error::Usage;
@@ -104,7 +104,7 @@ impl CreateArgs {
             let (name, value) = text.split_once('=').ok_or_else(|| Usage(format!("{text:?} is not NAME=VALUE")))?;
             Ok((name.to_owned(), value.to_owned()))
         };
-        let options = self.options.iter().map(pair).collect::<Result<_, Usage>>()?;
+        let options = self.options.iter().map(pair).try_collect_map::<_, _, Usage>()?;
         let (account, secret) = match provider {
             Provider::Ec2 => {
                 let variable = |name: &str| {

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand, ValueEnum};
 use pontoon_api::call;
 use pontoon_api::traffic::edge::{ChangeTraffic, Traffic};
-use pontoon_model::{AppName, MemoryBytes};
+use pontoon_model::{AppName, CollectMap, MemoryBytes};
 use serde_json::{Value, json};
 
 use super::{access, routes};
@@ -113,7 +113,7 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Set(SetArgs { app, settings }) => {
             Usage::unless_once(settings.iter().map(|text| text.split('=').next().unwrap_or_default()))?;
-            let change = settings.iter().map(|text| parse(text)).collect::<anyhow::Result<ChangeTraffic>>()?;
+            let change = settings.iter().map(|text| parse(text)).try_collect_map()?;
             let changed = session.client.send(call::change_traffic(&app, &change)).await?;
             output::print(session.format, &changed, |_| format!("changed the traffic settings of {app}"))?;
             if session.format == Format::Table && change.get("https_only") == Some(&json!(true)) {

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pontoon_model::{App, AppName, Exit, HostState, Job, JobRun, JobsRow, ProcessName, Servo, ServoStatus, Timestamp};
+use pontoon_model::{
+    App, AppName, CollectMap, Exit, HostState, Job, JobRun, JobsRow, ProcessName, Servo, ServoStatus, Timestamp,
+};
 
 use super::commands::{RunJob, SetJob};
 use crate::level::FACTS;
@@ -20,7 +22,7 @@ impl State {
         let live = self.live_release(&app.name).into_iter();
         let deployed =
             live.flat_map(|live| live.settings.jobs.iter().map(|(name, job)| (name, (job, live.created_at))));
-        deployed.chain(app.jobs.iter().map(|(name, (job, since))| (name, (job, *since)))).collect()
+        deployed.chain(app.jobs.iter().map(|(name, (job, since))| (name, (job, *since)))).collect_map()
     }
 
     pub(crate) fn set_job(&mut self, SetJob { app, name, job }: &SetJob) -> Outcome {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use pontoon_model::{
-    App, AppName, MemoryBytes, Phase, ProcessName, ProjectName, ReleaseNumber, ReleaseReason, Scale, Secret, SiteName,
-    Size, Undo,
+    App, AppName, CollectMap, MemoryBytes, Phase, ProcessName, ProjectName, ReleaseNumber, ReleaseReason, Scale,
+    Secret, SiteName, Size, Undo,
 };
 
 use super::commands::{ChangeEnv, CreateApp, DestroyApp, SetScale, StageEnv};
@@ -31,7 +31,7 @@ impl SetScale {
             scale.count.anywhere = count;
         }
         if let Some(in_site) = &self.in_site {
-            scale.count.in_site = in_site.iter().filter(|(_, n)| **n > 0).map(|(s, n)| (s.clone(), *n)).collect();
+            scale.count.in_site = in_site.iter().filter(|(_, n)| **n > 0).map(|(s, n)| (s.clone(), *n)).collect_map();
         }
         scale.size = Size { memory: self.memory.unwrap_or(scale.size.memory), cpu: self.cpu.unwrap_or(scale.size.cpu) };
         scale
@@ -260,7 +260,7 @@ impl State {
         self.check_overrides(app, set.keys().chain(unset))?;
         self.set_env(app, set, unset)?;
         self.stop_sharing(app, set.keys().chain(unset));
-        let env = set.keys().chain(unset).map(|key| (key.clone(), None)).collect();
+        let env = set.keys().chain(unset).map(|key| (key.clone(), None)).collect_map();
         self.make_final(app, &Undo { env, ..Undo::default() });
         Ok(Reply::Done)
     }

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use pontoon_model::{
-    App, AppName, AutoscaleRules, Count, Deployment, DeploymentId, Link, Previous, ProcessName, ReleaseReason, Scale,
-    Secret, Size, Undo, UndoRow,
+    App, AppName, AutoscaleRules, CollectMap, Count, Deployment, DeploymentId, Link, Previous, ProcessName,
+    ReleaseReason, Scale, Secret, Size, Undo, UndoRow,
 };
 
 use crate::level::UNDO;
@@ -44,7 +44,7 @@ pub(crate) fn difference<K: Ord + Clone, V: PartialEq + Clone>(
     other: &BTreeMap<K, V>,
 ) -> Previous<K, V> {
     let differing = wanted.keys().chain(other.keys()).filter(|key| wanted.get(key) != other.get(key));
-    differing.map(|key| (key.clone(), wanted.get(key).cloned())).collect()
+    differing.map(|key| (key.clone(), wanted.get(key).cloned())).collect_map()
 }
 
 /// Applies a [`difference`].

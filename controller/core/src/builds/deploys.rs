@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pontoon_model::{
-    App, AppName, BlobRef, Build, BuildId, BuildOutcome, BuildState, Deployment, DeploymentId, Digest,
+    App, AppName, BlobRef, Build, BuildId, BuildOutcome, BuildState, CollectMap, Deployment, DeploymentId, Digest,
     OtherArchitecture, Phase, Previous, ProcessName, Release, ReleaseNumber, ReleaseReason, ReleaseSettings, Scale,
     Secret, SideReleaseOrigin,
 };
@@ -183,7 +183,7 @@ impl State {
             reason: ReleaseReason::Deploy { build: build.id },
             settings: ReleaseSettings {
                 architecture: architecture.filter(|_| !command.facts.portable),
-                parts: parts_of(bundle, &command.facts.parts).into_iter().collect(),
+                parts: parts_of(bundle, &command.facts.parts).into_iter().collect_map(),
                 preview,
                 initial_scale: BTreeMap::new(),
                 ..build.settings.clone()

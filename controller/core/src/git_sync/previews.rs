@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use pontoon_model::CollectMap;
 use pontoon_model::git::{GitRow, PreviewOf, PreviewRules, preview_names};
 use pontoon_model::{Access, App, AppName, AutoscaleRules, Count, Link, ProcessName, Scale, Secret};
 
@@ -35,7 +36,7 @@ impl State {
     pub fn attachments(&self, app: &AppName, service: &AppName) -> Result<BTreeMap<String, Link>, Rejected> {
         let found = self.links_of(app).filter(|(_, link)| link.app == *service && link.variable.is_some());
         let found = found.filter(|_| self.paused_for(app, Work::Link(service)).is_none());
-        let found: BTreeMap<_, _> = found.map(|(name, link)| (name.clone(), link.clone())).collect();
+        let found: BTreeMap<_, _> = found.map(|(name, link)| (name.clone(), link.clone())).collect_map();
         if found.is_empty() {
             return Err(Rejected::invalid(format!(
                 "{service} is not attached to {app}, so previews cannot get a fork of it; see `pontoon db list`"
@@ -113,7 +114,7 @@ impl State {
                 rules.processes.get(process).map_or(Scale::default_of(process).count, |count| Count::anywhere(*count));
             (process.clone(), Scale { count, size: parent.scale_of(process).size })
         };
-        self.add_preview_app(&name, &of, parent.scale.keys().chain(rules.processes.keys()).map(scale).collect())?;
+        self.add_preview_app(&name, &of, parent.scale.keys().chain(rules.processes.keys()).map(scale).collect_map())?;
         if trusted {
             self.set_env(&name, env, &[])?;
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pontoon_model::{
-    AppName, BuildId, BuildOutcome, BuildState, Deployment, Host, HostState, Notice, Webhook, WebhooksRow,
+    AppName, BuildId, BuildOutcome, BuildState, CollectMap, Deployment, Host, HostState, Notice, Webhook, WebhooksRow,
 };
 
 use super::commands::{Announce, NoteDelivery, PutWebhook, RemoveWebhook};
@@ -111,7 +111,7 @@ impl State {
             event: event.to_owned(),
             app: app.cloned(),
             text,
-            details: details.into_iter().map(|(name, value)| (name.into(), value)).collect(),
+            details: details.into_iter().map(|(name, value)| (name.into(), value)).collect_map(),
         };
         if let Some(row) = &mut self.webhooks {
             let notices = &mut Arc::make_mut(row).notices;

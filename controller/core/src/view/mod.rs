@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_model::{
-    App, AppName, Assignment, Build, BuildSpec, Commit, CpuMillis, DatabaseVariables, Digest, EdgeEntry, EdgeKey,
-    EdgeTable, HealthCheck, Host, HostName, HostState, Location, MemoryBytes, Overrides, Phase, PortRow, ProcessName,
-    Release, ReleaseSettings, ReplicationRow, Route, RouteServo, RouteTable, Runtime, Secret, SecretPlace,
+    App, AppName, Assignment, Build, BuildSpec, CollectMap, Commit, CpuMillis, DatabaseVariables, Digest, EdgeEntry,
+    EdgeKey, EdgeTable, HealthCheck, Host, HostName, HostState, Location, MemoryBytes, Overrides, Phase, PortRow,
+    ProcessName, Release, ReleaseSettings, ReplicationRow, Route, RouteServo, RouteTable, Runtime, Secret, SecretPlace,
     ServiceSettings, Servo, ServoId, ServoSpec, SideRelease, Size, VolumeMount, VolumesRow,
 };
 
@@ -86,14 +86,14 @@ fn opened<E>(
     mut open: impl FnMut(&SecretPlace, &Secret) -> Result<String, E>,
 ) -> Result<BTreeMap<String, String>, E> {
     let place = |name: &String| SecretPlace::Env { app: app.clone(), name: name.clone() };
-    env.iter().map(|(name, value)| Ok((name.clone(), open(&place(name), value)?))).collect()
+    env.iter().map(|(name, value)| Ok((name.clone(), open(&place(name), value)?))).try_collect_map()
 }
 
 /// The variables that come with the source. Those of the app take precedence.
 fn variables_of(settings: &ReleaseSettings) -> BTreeMap<String, String> {
     let commit =
         settings.commit.iter().flat_map(|commit| Commit::VARIABLES.map(|name| (name.to_owned(), commit.id.clone())));
-    commit.chain(settings.env.clone()).collect()
+    commit.chain(settings.env.clone()).collect_map()
 }
 
 fn servo_spec<E>(
@@ -198,7 +198,7 @@ fn servo_spec<E>(
 
 /// Takes variables out of an environment, and returns their values by path; `files` has the variable for each path.
 fn move_to_files(env: &mut BTreeMap<String, String>, files: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let contents = files.iter().filter_map(|(path, name)| Some((path.clone(), env.get(name)?.clone()))).collect();
+    let contents = files.iter().filter_map(|(path, name)| Some((path.clone(), env.get(name)?.clone()))).collect_map();
     env.retain(|name, _| !files.values().any(|moved| moved == name));
     contents
 }
@@ -234,7 +234,7 @@ fn add_volumes(state: &State, release: &Release, servo: &Servo, spec: &mut Servo
     let mount = |name: &str| folder(name).map(|folder| VolumeMount { must_exist: has_files(&folder), folder });
     let first = release.settings.volumes.iter().map(|(name, volume)| (&volume.path, name));
     let further = release.settings.container.volume_mounts.iter().map(|(path, used)| (path, &used.volume));
-    spec.volumes = first.chain(further).filter_map(|(path, name)| Some((path.clone(), mount(name)?))).collect();
+    spec.volumes = first.chain(further).filter_map(|(path, name)| Some((path.clone(), mount(name)?))).collect_map();
     if let Some(dump) = mount(Location::DUMP) {
         spec.volumes.insert(DUMP_INSIDE.to_owned(), dump);
         spec.env.insert(ServiceSettings::DUMP.to_owned(), format!("{DUMP_INSIDE}/{}", Location::FILE));

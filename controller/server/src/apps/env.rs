@@ -6,7 +6,7 @@ use axum::extract::State as Context;
 use axum::response::IntoResponse;
 use pontoon_api::{ChangeEnv, Changed};
 use pontoon_core::{Command, State, check_env_value, command};
-use pontoon_model::{AppName, Secret, SecretPlace, ServiceSettings};
+use pontoon_model::{AppName, CollectMap, Secret, SecretPlace, ServiceSettings};
 
 use crate::rest::Cluster;
 use crate::rest::change::Applied;
@@ -26,7 +26,7 @@ pub(crate) async fn show(
 pub(crate) fn opened(cluster: &Cluster, state: &State, app: &AppName) -> ApiResult<BTreeMap<String, String>> {
     let open =
         |(name, value): (&String, &Secret)| Ok((name.clone(), cluster.sealing.open_one(&place(app, name), value)?));
-    find_app(state, app)?.env.iter().map(open).collect()
+    find_app(state, app)?.env.iter().map(open).try_collect_map()
 }
 
 pub(crate) async fn change(
@@ -76,7 +76,7 @@ pub(crate) fn sealed(
         let known = std::iter::once(&row.env).chain(known).filter_map(|env| env.get(name));
         Ok((name.clone(), cluster.sealing.seal_like(state.trust(), &place(app, name), value, known)?))
     };
-    set.iter().map(seal).collect()
+    set.iter().map(seal).try_collect_map()
 }
 
 pub(crate) fn place(app: &AppName, name: &str) -> SecretPlace {

@@ -11,7 +11,7 @@ use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_core::State;
 use pontoon_core::command::{RenewBaseImage, SetMaintenance};
 use pontoon_kit::next_tick;
-use pontoon_model::{App, Maintenance, Phase, ServoId, Timestamp};
+use pontoon_model::{App, CollectMap, Maintenance, Phase, ServoId, Timestamp};
 use pontoon_proto::{BaseImageAge, ReportedUsage};
 use pontoon_source::Schedule;
 
@@ -29,7 +29,7 @@ const MAX_SCHEDULE: usize = 200;
 pub(crate) type OldBaseImages = BTreeMap<ServoId, BaseImageAge>;
 
 pub(crate) fn old_base_images(usage: Vec<ReportedUsage>) -> OldBaseImages {
-    usage.into_iter().flat_map(|report| report.usage.old_base_images).collect()
+    usage.into_iter().flat_map(|report| report.usage.old_base_images).collect_map()
 }
 
 fn window(Maintenance { schedule, timezone }: &Maintenance, now: Timestamp) -> MaintenanceWindow {

@@ -8,6 +8,7 @@ use pontoon_api::projects::{MoveApp, ProjectChanged};
 use pontoon_core::command::{AddToProject, CreateApp};
 use pontoon_core::state::host_names::default_host_of;
 use pontoon_core::{State, level};
+use pontoon_model::CollectMap;
 use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, ProjectName, Scope, Secret, SecretPlace};
 
@@ -137,7 +138,7 @@ pub(crate) async fn with_restarts(
     let after = state_at(&cluster.feed, index).await?;
     let is_own = |app: &AppName| after.app(app).is_some_and(|row| row.project_name() == *project);
     let started = after.deployments().filter(|row| is_own(&row.app) && before.deployment(row.id).is_none());
-    let restarted = started.map(|row| (row.app.clone(), row.id)).collect();
+    let restarted = started.map(|row| (row.app.clone(), row.id)).collect_map();
     Ok(Applied { index, body: ProjectChanged { changed, restarted, overridden: BTreeMap::new() } })
 }
 
@@ -156,5 +157,5 @@ fn shared_variables(
             cluster.sealing.open_one(&SecretPlace::Project { project: project.clone(), name: name.clone() }, value)?;
         Ok((name.clone(), cluster.sealing.seal(state.trust(), &env::place(app, name), &value)?))
     };
-    shared.map(copy).collect()
+    shared.map(copy).try_collect_map()
 }

@@ -14,8 +14,8 @@ use pontoon_api::query::UploadQuery;
 use pontoon_api::{DownloadSource, ErrorCode, Source};
 use pontoon_core::command::NoteUpload;
 use pontoon_core::{State, level};
-use pontoon_model::Digest;
 use pontoon_model::{AppName, ProcessName};
+use pontoon_model::{CollectMap, Digest};
 use pontoon_source::{Detected, History, Inspection, Prepared};
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
@@ -176,7 +176,7 @@ pub(crate) async fn accept(
         files: inspection.files,
         language: detected.language,
         runtime: detected.label(),
-        processes: detected.processes.into_iter().map(|(name, process)| (name, process.command)).collect(),
+        processes: detected.processes.into_iter().map(|(name, process)| (name, process.command)).collect_map(),
         because: detected.because,
         top_folder,
         notes,

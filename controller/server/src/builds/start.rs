@@ -5,7 +5,9 @@ use pontoon_api::manifest::{default_size, initial_scale};
 use pontoon_api::{PreviewSettings, StartBuild};
 use pontoon_core::command::{self, BuildSource};
 use pontoon_core::{Command, Reply, State, check_env_value, level};
-use pontoon_model::{self as model, AppName, BlobRef, BuildId, CanaryPlan, Digest, PreviewPlan, ReleaseSettings};
+use pontoon_model::{
+    self as model, AppName, BlobRef, BuildId, CanaryPlan, CollectMap, Digest, PreviewPlan, ReleaseSettings,
+};
 use pontoon_source::{Detected, Inspection, fitting};
 
 use super::source::{examine, history};
@@ -223,7 +225,8 @@ fn add_scaling(state: &State, app: &AppName, detected: &mut Detected) -> ApiResu
         autoscale::check(&rules, &detected.processes).map_err(|why| ApiError::invalid(format!("[autoscale] {why}")))?;
     }
     if state.feature_level() >= level::UNDO {
-        detected.settings.initial_scale = wanted_scale(state, app, detected)?.into_iter().map(with_defaults).collect();
+        detected.settings.initial_scale =
+            wanted_scale(state, app, detected)?.into_iter().map(with_defaults).collect_map();
         detected.settings.autoscale = rules;
     }
     Ok(())

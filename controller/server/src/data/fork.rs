@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use pontoon_core::level;
 use pontoon_core::operations::steps::{self, NewService};
+use pontoon_model::CollectMap;
 use pontoon_model::operations::{Author, Step};
 use pontoon_model::{AppName, Link};
 
@@ -33,7 +34,7 @@ pub(crate) async fn attach(
         return cluster.until_succeeded(running.id, TIMEOUT).await;
     }
     let to_copy = |(name, link)| (name, Link { app: copy.clone(), read: false, ..link });
-    let links = state.attachments(app, service)?.into_iter().map(to_copy).collect();
+    let links = state.attachments(app, service)?.into_iter().map(to_copy).collect_map();
     let new = NewService {
         like: Some(service.clone()),
         data: (!is_empty).then(|| (service.clone(), None)),

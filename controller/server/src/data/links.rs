@@ -6,6 +6,7 @@ use axum::extract::State as Context;
 use pontoon_api::Changed;
 use pontoon_api::data::services::ChangeLinks;
 use pontoon_core::{State, command};
+use pontoon_model::CollectMap;
 use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, Link, ReplicationRow};
 
@@ -23,7 +24,7 @@ pub(crate) async fn list(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Json<BTreeMap<String, Link>>> {
     find_app(&state, &app)?;
-    Ok(Json(state.links_of(&app).map(|(name, link)| (name.clone(), link.clone())).collect()))
+    Ok(Json(state.links_of(&app).map(|(name, link)| (name.clone(), link.clone())).collect_map()))
 }
 
 pub(crate) async fn change(

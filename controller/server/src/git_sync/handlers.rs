@@ -6,9 +6,9 @@ use pontoon_api::git_sync::{ApprovePull, CommitDeploy, GitConnection, GitStatus,
 use pontoon_api::states::CommitState;
 use pontoon_core::command::{ChangeGit, GitChange};
 use pontoon_core::{State, check_env_value};
-use pontoon_model::AppName;
 use pontoon_model::accounts::Role;
 use pontoon_model::git::{Attempt, Check, GitRow, GitSource, Outcome, Part, PreviewRules};
+use pontoon_model::{AppName, CollectMap};
 
 use super::attempt::url_of;
 use super::{GitSync, seal};
@@ -149,7 +149,7 @@ pub(crate) async fn set_previews(
         let rules = PreviewRules {
             limit: body.limit,
             sleep_after_secs: body.sleep_after_seconds,
-            env: env.collect::<ApiResult<_>>()?,
+            env: env.try_collect_map::<_, _, ApiError>()?,
             processes: body.processes.clone(),
             members: !body.public && login.is_none(),
             login: login.clone(),

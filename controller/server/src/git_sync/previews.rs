@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use pontoon_core::State;
 use pontoon_core::command::GitNote;
+use pontoon_model::CollectMap;
 use pontoon_model::git::{Attempt, GitRow, Outcome, PullRequest, preview_names};
 
 use super::attempt::{FETCHED, advanced, conclude, is_unchanged, summary, url_of};
@@ -55,7 +56,7 @@ impl Watcher {
     async fn open_pulls(&mut self, row: &GitRow) -> Result<BTreeMap<u32, Pull>, ForgeError> {
         let Some(forge) = self.forge.as_mut().filter(|_| row.previews.is_some()) else { return Ok(BTreeMap::new()) };
         let mut open: BTreeMap<_, _> =
-            forge.open_pulls(row.branch()).await?.into_iter().map(|pull| (pull.number, pull)).collect();
+            forge.open_pulls(row.branch()).await?.into_iter().map(|pull| (pull.number, pull)).collect_map();
         let state = self.connection.api.cluster.feed.snapshot();
         for number in row.pulls.keys() {
             // It may only have dropped off the page.
@@ -188,7 +189,7 @@ impl Watcher {
             Ok(self.connection.command(GitNote::OpenPreview {
                 number,
                 trusted,
-                env: sealed.collect::<ApiResult<_>>()?,
+                env: sealed.try_collect_map::<_, _, ApiError>()?,
             }))
         };
         state_at(&api.cluster.feed, api.cluster.propose_sealed(Key::none(), command).await?.1).await?;

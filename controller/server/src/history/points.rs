@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pontoon_model::{AppName, CpuMillis, HostName, MemoryBytes};
+use pontoon_model::{AppName, CollectMap, CpuMillis, HostName, MemoryBytes};
 use pontoon_proto::RequestCounts;
 use serde::{Deserialize, Serialize};
 
@@ -85,7 +85,7 @@ impl Slot {
             for (key, point) in maps.flatten() {
                 points.entry(key.clone()).or_default().push(*point);
             }
-            points.into_iter().map(|(key, points)| (key, P::sum_up(&points))).collect()
+            points.into_iter().map(|(key, points)| (key, P::sum_up(&points))).collect_map()
         }
         Self {
             at,

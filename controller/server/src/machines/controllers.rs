@@ -11,7 +11,7 @@ use pontoon_api::states::ControllerRole;
 use pontoon_api::{Controller, ControllerTiming, ErrorCode, MembershipChanged, TransferLeader};
 use pontoon_core::State;
 use pontoon_core::command::RevokeMachine;
-use pontoon_model::{ControllerId, ControllerName, MachineRole, MemoryBytes, SiteName};
+use pontoon_model::{CollectMap, ControllerId, ControllerName, MachineRole, MemoryBytes, SiteName};
 use pontoon_proto::{MeasuredReply, MembershipRequest};
 use tokio::time::{Instant, sleep};
 
@@ -84,7 +84,7 @@ pub(crate) async fn rows(api: &Api, state: &State) -> Vec<Controller> {
 }
 
 async fn measure_all_others(api: &Api) -> BTreeMap<ControllerId, MeasuredReply> {
-    measure_all(api.consensus.id(), &api.members.peers.others()).await.into_iter().collect()
+    measure_all(api.consensus.id(), &api.members.peers.others()).await.into_iter().collect_map()
 }
 
 /// The timing that a controller reports, and the round trip that the leader has measured to it.
@@ -107,7 +107,7 @@ fn too_short(name: &str, reply: &MeasuredReply) -> Option<String> {
 
 async fn ask_all(api: &Api) -> BTreeMap<ControllerId, PeerStatus> {
     let results = inspect_all(api.consensus.id(), &api.members.peers.others()).await;
-    results.into_iter().filter_map(|result| Some((result.id, result.answer?))).collect()
+    results.into_iter().filter_map(|result| Some((result.id, result.answer?))).collect_map()
 }
 
 /// Warns about voters in the same site, which may fail together.

@@ -6,7 +6,7 @@ use axum::extract::State as Context;
 use pontoon_api::states::{ControllerRole, Role};
 use pontoon_api::{Controller, RunningVersion, Upgrade};
 use pontoon_core::State;
-use pontoon_model::{HostState, MachineRole};
+use pontoon_model::{CollectMap, HostState, MachineRole};
 
 use super::controllers;
 use super::problems::controllers::{MAX_LAG, MIN_FREE_DISK, how_to_fix, is_voter};
@@ -23,7 +23,7 @@ pub(crate) async fn check(Context(api): Context<Api>, Snapshot(state): Snapshot)
     let others = api.members.peers.others();
     let (rows, connected) = tokio::join!(controllers::rows(&api, &state), connected_all(api.consensus.id(), &others));
     let machines = connected.into_iter().chain([api.connected.list()]).flat_map(|reply| reply.machines);
-    let connected: Versions = machines.map(|machine| ((machine.role, machine.name), machine.version)).collect();
+    let connected: Versions = machines.map(|machine| ((machine.role, machine.name), machine.version)).collect_map();
     Json(upgrade(&state, rows, &connected))
 }
 

@@ -14,6 +14,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use pontoon_api::ErrorCode;
 use pontoon_api::query::EventQuery;
 use pontoon_core::{Change, Row, State};
+use pontoon_model::CollectMap;
 use pontoon_model::accounts::Role;
 use pontoon_model::{AppName, Timestamp};
 use serde_json::{Value, json};
@@ -146,7 +147,7 @@ struct Filter {
 impl Filter {
     fn new(caller: Caller, state: &State) -> Self {
         let own = state.apps().filter(|app| caller.can_read(&app.name)).map(|app| (app.name.clone(), app.created_at));
-        let apps = (!caller.can_read_all()).then(|| own.collect());
+        let apps = (!caller.can_read_all()).then(|| own.collect_map());
         Self { caller, apps }
     }
 

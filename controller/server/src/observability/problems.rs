@@ -10,7 +10,7 @@ use pontoon_api::Controller;
 use pontoon_api::data::volumes::Volume;
 use pontoon_api::problems::{Problem, ProblemKind};
 use pontoon_core::State;
-use pontoon_model::{App, AppName, Timestamp};
+use pontoon_model::{App, AppName, CollectMap, Timestamp};
 use pontoon_proto::RequestCounts;
 
 use super::{log_drain, webhook};
@@ -99,7 +99,7 @@ impl ProblemTimes {
             let at = known.get(&id).copied().unwrap_or(now);
             (id, at)
         });
-        *known = times.collect();
+        *known = times.collect_map();
     }
 
     /// `now` for a new problem.

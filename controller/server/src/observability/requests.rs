@@ -1,6 +1,5 @@
 //! Request statistics of an app, and a live tail of its requests.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -10,7 +9,7 @@ use futures_util::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
 use pontoon_api::observability::requests::{AppRequests, BalancerRequests, TailLine, Window};
 use pontoon_api::query::TailQuery;
-use pontoon_model::AppName;
+use pontoon_model::{AppName, CollectMap};
 use pontoon_proto::{RequestCounts, RequestLine, RequestsRow, TailChunk, TailRequest};
 
 use crate::rest::Api;
@@ -57,7 +56,7 @@ fn window(length: Duration, counts: &RequestCounts) -> Window {
         seconds: length.as_secs() as u32,
         requests: counts.requests,
         rate: rate(length, counts),
-        statuses: statuses.collect::<BTreeMap<_, _>>(),
+        statuses: statuses.collect_map(),
         p50_ms: millis(0.5),
         p90_ms: millis(0.9),
         p99_ms: millis(0.99),

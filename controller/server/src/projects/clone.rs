@@ -8,7 +8,7 @@ use pontoon_api::projects::{CloneProject, ClonedProject};
 use pontoon_core::State;
 use pontoon_core::command::{CreateProject, ProjectCopy};
 use pontoon_core::operations::steps::{self, Clones};
-use pontoon_model::{AppName, ProjectName, Secret};
+use pontoon_model::{AppName, CollectMap, ProjectName, Secret};
 
 use super::variables::{sealed, variables};
 use crate::apps::env::place;
@@ -126,5 +126,5 @@ fn variables_for(
             )?,
         ))
     };
-    find_app(state, old)?.env.iter().filter(|(name, _)| !is_attachment(name)).map(copy).collect()
+    find_app(state, old)?.env.iter().filter(|(name, _)| !is_attachment(name)).map(copy).try_collect_map()
 }

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use pontoon_core::command::{BuildSource, ServiceAction, ServicePlan};
 use pontoon_core::{State, check_env_value, level};
 use pontoon_model::{
-    App, Completion, Deployed, Digest, Grant, Overrides, ProjectName, Scale, Secret, ServiceChange, VolumeSettings,
+    App, CollectMap, Completion, Deployed, Digest, Grant, Overrides, ProjectName, Scale, Secret, ServiceChange,
+    VolumeSettings,
 };
 use pontoon_source::Detected;
 use pontoon_source::compose::{Project, Service, grant_command};
@@ -83,7 +84,7 @@ impl Plan {
                 ServicePlan { app, aliases, domains: Vec::new(), action: ServiceAction::Managed },
             )
         });
-        Ok(Self { services: planned.chain(managed).collect(), changes })
+        Ok(Self { services: planned.chain(managed).collect_map(), changes })
     }
 }
 

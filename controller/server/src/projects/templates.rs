@@ -11,6 +11,7 @@ use pontoon_api::projects::{
 };
 use pontoon_api::query::TemplateQuery;
 use pontoon_core::{State, check_env_value, command, level};
+use pontoon_model::CollectMap;
 use pontoon_model::accounts::Role;
 use pontoon_model::{Domain, ProjectName, TemplateOrigin};
 use pontoon_source::compose::Values;
@@ -140,7 +141,7 @@ pub(crate) async fn deploy(
     }
     let replaceable_postgres =
         wanted.project.replaceable_postgres().filter(|_| is_new).map(|postgres| postgres.service);
-    wanted.variables = rendered.generated.into_iter().chain(body.set).collect();
+    wanted.variables = rendered.generated.into_iter().chain(body.set).collect_map();
     (wanted.domains, wanted.template, wanted.pulls) = (rendered.domains, Some(origin), body.pull);
     let Applied { index, body } = deploy::run(&api, &caller, wanted, body.dry_run).await?;
     Ok(Applied { index, body: ProjectPlan { template_digest: Some(digest), replaceable_postgres, ..body } })

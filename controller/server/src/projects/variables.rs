@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pontoon_core::State;
-use pontoon_model::{ProjectName, Secret, SecretPlace};
+use pontoon_model::{CollectMap, ProjectName, Secret, SecretPlace};
 
 use crate::rest::Cluster;
 use crate::rest::error::ApiResult;
@@ -15,7 +15,8 @@ pub(crate) fn variables(
     project: &ProjectName,
 ) -> ApiResult<BTreeMap<String, String>> {
     let all = state.project(project).into_iter().flat_map(|row| &row.variables);
-    all.map(|(name, value)| Ok((name.clone(), cluster.sealing.open_one(&place(project, name), value)?))).collect()
+    all.map(|(name, value)| Ok((name.clone(), cluster.sealing.open_one(&place(project, name), value)?)))
+        .try_collect_map()
 }
 
 pub(crate) fn sealed(
@@ -27,7 +28,7 @@ pub(crate) fn sealed(
     let seal = |(name, value): (&String, &String)| {
         Ok((name.clone(), cluster.sealing.seal(state.trust(), &place(project, name), value)?))
     };
-    values.iter().map(seal).collect()
+    values.iter().map(seal).try_collect_map()
 }
 
 pub(crate) fn place(project: &ProjectName, name: &str) -> SecretPlace {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use pontoon_kit::CancellationToken;
-use pontoon_model::{BalancerName, ControllerId, HostName, Incarnation, RouteVersion, ServoId};
+use pontoon_model::{BalancerName, CollectMap, ControllerId, HostName, Incarnation, RouteVersion, ServoId};
 use pontoon_proto::{BalancerAck, BusyServos, Heartbeat, PortReport, RelayBatch};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
@@ -110,7 +110,7 @@ impl Heartbeats {
             problem.truncate(problem.floor_char_boundary(MAX_PROBLEM));
             problem
         };
-        let ports = reports.into_iter().map(|report| (report.port, report.problem.map(clipped))).collect();
+        let ports = reports.into_iter().map(|report| (report.port, report.problem.map(clipped))).collect_map();
         self.lock().ports.insert(name.clone(), ports);
     }
 

@@ -12,7 +12,7 @@ use pontoon_api::traffic::edge::{
 use pontoon_core::state::host_names::default_host_of;
 use pontoon_core::{State, command};
 use pontoon_kit::clock;
-use pontoon_model::{self as model, AppName, CertificateOrigin, Digest, SecretPlace, Timestamp};
+use pontoon_model::{self as model, AppName, CertificateOrigin, CollectMap, Digest, SecretPlace, Timestamp};
 use serde_json::Value;
 
 use super::acme::describe::by_host;
@@ -37,7 +37,7 @@ pub(crate) async fn domains(
     Snapshot(state): Snapshot,
 ) -> ApiResult<Paged<Domain>> {
     let is_selected = caller.selector(&query, &state)?;
-    let certificates: BTreeMap<_, _> = by_host(&state, api.acme_by_dns).into_iter().collect();
+    let certificates: BTreeMap<_, _> = by_host(&state, api.acme_by_dns).into_iter().collect_map();
     let shown = state.edge().domains().filter(|row| is_selected(&row.app)).filter_map(|row| {
         Some(Domain {
             domain: row.domain.to_string(),
@@ -164,7 +164,7 @@ pub(crate) async fn certificates(
     paging: Paging<Certificate>,
     Snapshot(state): Snapshot,
 ) -> Paged<Certificate> {
-    let hosts: BTreeMap<_, _> = by_host(&state, api.acme_by_dns).into_iter().collect();
+    let hosts: BTreeMap<_, _> = by_host(&state, api.acme_by_dns).into_iter().collect_map();
     let all = state.edge().certificates().map(|row| {
         let ordered = (row.origin == CertificateOrigin::Ordered).then(|| hosts.get(row.names.first()?)).flatten();
         let (next, error) = ordered.map(|host| (host.next, host.error.clone())).unwrap_or_default();

@@ -7,7 +7,7 @@ use pontoon_api::traffic::dns::{DnsRecord, RecordKind};
 use pontoon_core::State;
 use pontoon_core::state::host_names::default_host_of;
 use pontoon_kit::network::is_public;
-use pontoon_model::{AppName, Balancer, BalancerName, Reach, Zone, ZoneBalancer};
+use pontoon_model::{AppName, Balancer, BalancerName, CollectMap, Reach, Zone, ZoneBalancer};
 
 /// `sources` are the addresses of the machine, and those at which controllers see it: behind NAT, that of the router.
 pub(super) fn reachable_at(
@@ -42,7 +42,7 @@ pub(super) fn balancers(state: &State, dialable: &BTreeMap<String, bool>) -> BTr
         (!addresses.is_empty())
             .then(|| (row.name.clone(), ZoneBalancer { addresses, port: row.listen.port(), is_name_server }))
     };
-    state.balancers().filter_map(|row| of_row(row)).collect()
+    state.balancers().filter_map(|row| of_row(row)).collect_map()
 }
 
 /// Without homes, whose routers may forward nothing.

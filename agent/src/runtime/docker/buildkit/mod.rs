@@ -15,7 +15,7 @@ use http_body_util::Empty;
 use hyper::client::conn::http2;
 use hyper::{Uri, header};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use pontoon_model::BuildSpec;
+use pontoon_model::{BuildSpec, CollectMap};
 use tokio::net::UnixStream;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Streaming};
@@ -106,7 +106,7 @@ impl DockerRuntime {
         let own = own.into_iter().chain(owner);
         let own = own.chain(is_limited.then(|| ("cgroup-parent", self.cgroup_name())));
         let arguments = recipe.arguments.iter().map(|(name, value)| (format!("build-arg:{name}"), value.clone()));
-        Ok(arguments.chain(own.map(|(name, value)| (name.to_owned(), value))).collect())
+        Ok(arguments.chain(own.map(|(name, value)| (name.to_owned(), value))).collect_map())
     }
 
     /// BuildKit cannot use the network of the cluster.

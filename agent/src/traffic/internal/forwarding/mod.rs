@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pontoon_kit::next_tick;
-use pontoon_model::ServoId;
+use pontoon_model::{CollectMap, ServoId};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::in_flight::Forwarded;
@@ -49,7 +49,7 @@ pub(super) struct Rules<'a> {
 
 impl<'a> Rules<'a> {
     pub(super) async fn new(internal: &'a Internal, redirect: Redirect) -> Self {
-        let pairs = redirect.pairs().await.into_iter().map(|pair| (pair, Stage::Adopted)).collect();
+        let pairs = redirect.pairs().await.into_iter().map(|pair| (pair, Stage::Adopted)).collect_map();
         let (endpoints, containers) = (Arc::default(), BTreeMap::new());
         Self { internal, redirect, obstacle: None, endpoints, is_current: false, containers, pairs, applied: None }
     }

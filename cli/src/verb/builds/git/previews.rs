@@ -7,7 +7,7 @@ use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use pontoon_api::call;
 use pontoon_api::git_sync::{ApprovePull, Previews, SetPreviews};
-use pontoon_model::{AppName, ProcessName};
+use pontoon_model::{AppName, CollectMap, ProcessName};
 
 use super::connect::seconds;
 use super::status;
@@ -84,7 +84,7 @@ pub(super) async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
         limit: args.limit,
         sleep_after_seconds: seconds(args.sleep_after),
         env,
-        processes: args.with.into_iter().collect(),
+        processes: args.with.into_iter().collect_map(),
         login: args.user.as_deref().map(read_login).transpose()?,
         empty: args.empty.is_some(),
         fork: args.fork.or(args.empty),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use data_encoding::BASE64;
 use pontoon_kit::clock;
+use pontoon_model::CollectMap;
 use pontoon_model::operations::rescue::Room;
 use pontoon_model::{Capacity, MemoryBytes};
 use pontoon_model::{Digest, HostName, MachineRole, SiteName};
@@ -103,7 +104,7 @@ impl Facts {
             let (role, rest) = line.split_once(' ')?;
             Some((role.parse().ok()?, rest.split_once(' ')?))
         });
-        roles.collect()
+        roles.collect_map()
     }
 
     /// The roles that are set up already.

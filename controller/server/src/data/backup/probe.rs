@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use pontoon_consensus::Peer;
-use pontoon_model::{ControllerId, ControllerName, Secret};
+use pontoon_model::{CollectMap, ControllerId, ControllerName, Secret};
 use pontoon_proto::backups::{ProbeReply, ProbeRequest};
 use tokio::time::timeout;
 
@@ -49,7 +49,7 @@ pub(super) async fn ask(
     };
     let errors = join_all(others.iter().map(ask)).await;
     target.remove(&file).await?;
-    Ok(errors.into_iter().flatten().collect())
+    Ok(errors.into_iter().flatten().collect_map())
 }
 
 pub(crate) async fn answer(request: ProbeRequest) -> ProbeReply {

@@ -11,6 +11,7 @@ use pontoon_core::command::{self, StepCommand};
 use pontoon_core::data::postgres_replication::check_room;
 use pontoon_core::data::{volume_replica, volumes};
 use pontoon_core::operations::steps::{self, NewService};
+use pontoon_model::CollectMap;
 use pontoon_model::accounts::Role;
 use pontoon_model::operations::{Backup, Step};
 use pontoon_model::{AppName, Digest, HostName, Layout, Link, MemoryBytes, ProjectName, ServiceSettings};
@@ -167,7 +168,7 @@ async fn set_up(
     }
     let env = env::sealed(&builder.cluster, &state.after(&commands)?, app, &parts.env)?;
     let to_primary = |primary: &AppName| (primary.to_string(), Link { standby: true, ..Link::to(primary.clone()) });
-    let set = body.standby_of.iter().map(to_primary).collect();
+    let set = body.standby_of.iter().map(to_primary).collect_map();
     commands.push(command::ChangeLinks { app: app.clone(), set, unset: Vec::new(), env, stage: true }.into());
     if let Some(source) = parts.source {
         let configured = state.after(&commands)?;

@@ -7,6 +7,7 @@ use pontoon_api::states::ServiceState;
 use pontoon_core::State;
 use pontoon_core::command::{ChangeEnv, StepCommand};
 use pontoon_core::operations::steps;
+use pontoon_model::CollectMap;
 use pontoon_model::accounts::Role;
 use pontoon_model::operations::Kind;
 use pontoon_model::{AppName, Capability, Link, ReplicationRow, ServiceSettings};
@@ -168,7 +169,7 @@ impl Accounts {
     fn renewed(&self, env: BTreeMap<String, String>, link: &str) -> BTreeMap<String, String> {
         let [old, new] = [&self.old, &self.new].map(|account| format!("{account}{link}{}", Link::SUFFIX));
         let renewed = env.into_iter().map(|(name, value)| (name, value.replace(&old, &new)));
-        renewed.filter(|(_, value)| value.contains(&new)).collect()
+        renewed.filter(|(_, value)| value.contains(&new)).collect_map()
     }
 }
 

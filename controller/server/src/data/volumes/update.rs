@@ -6,7 +6,7 @@ use std::time::Duration;
 use pontoon_core::command::TaskStep;
 use pontoon_core::data::volume_replica;
 use pontoon_core::{State, level};
-use pontoon_model::{HostName, HostState, Replica, Takeover, VolumesRow, wire};
+use pontoon_model::{CollectMap, HostName, HostState, Replica, Takeover, VolumesRow, wire};
 use pontoon_proto::tunnels::STALL_TIMEOUT;
 use pontoon_proto::volumes::{CopyState, Folders, Grantor, Reading, Update};
 use pontoon_proto::{Transfer, Tunnel};
@@ -49,7 +49,7 @@ impl<'a> Copy<'a> {
 
     fn folders(&self) -> Folders {
         let folder = |name: &String| (name.clone(), VolumesRow::folder_of(&self.row.app, name, self.generation));
-        self.row.volumes.keys().map(folder).collect()
+        self.row.volumes.keys().map(folder).collect_map()
     }
 }
 

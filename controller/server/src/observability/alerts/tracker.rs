@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use pontoon_api::problems::{Problem, ProblemKind, Severity};
 use pontoon_core::command::Announce;
-use pontoon_model::{Timestamp, Webhook};
+use pontoon_model::{CollectMap, Timestamp, Webhook};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::Instant;
@@ -62,7 +62,7 @@ fn open_alerts(announced: &Announced) -> BTreeMap<String, Alert> {
         // This version cannot tell whether a problem that only a later one knows is resolved.
         Some((resolved, read(rest).filter(|alert| alert.kind != ProblemKind::Unknown)?))
     };
-    announced.keys().filter_map(read).collect()
+    announced.keys().filter_map(read).collect_map()
 }
 
 /// Times how long changes have lasted. A new leader starts over.

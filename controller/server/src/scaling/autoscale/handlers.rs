@@ -6,7 +6,7 @@ use axum::extract::State as Context;
 use pontoon_api::Changed;
 use pontoon_api::scaling::autoscale::{Autoscale, Forecast, ForecastHour, HoldReason, Load, ScalingStatus};
 use pontoon_core::command;
-use pontoon_model::{App, AppName, AutoscaleRow, AutoscaleRules, ForecastMode, ProcessName};
+use pontoon_model::{App, AppName, AutoscaleRow, AutoscaleRules, CollectMap, ForecastMode, ProcessName};
 
 use super::forecast::hour_of;
 use super::{ByProcess, ScalingStatuses, check, past_of};
@@ -62,7 +62,7 @@ async fn status(api: &Api, statuses: &ScalingStatuses, app: &App, row: &Autoscal
         let servos = app.scale_of(process).count.total();
         ScalingStatus { servos, load: Load::default(), hold: Some(HoldReason::NotEvaluated), why: why.to_owned() }
     };
-    row.rules.keys().map(|process| (process.clone(), of_process(process))).collect()
+    row.rules.keys().map(|process| (process.clone(), of_process(process))).collect_map()
 }
 
 async fn forecast(

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use pontoon_model::{App, AutoscaleRules, Process, ProcessName, Size, Timestamp};
+use pontoon_model::{App, AutoscaleRules, CollectMap, Process, ProcessName, Size, Timestamp};
 
 use crate::history::{History, Query};
 use forecast::{Past, hour_of};
@@ -40,7 +40,7 @@ pub(crate) async fn past_of(
         let cpu = rules.cpu.map(|target| f64::from(point.cpu.0) * 100.0 / (f64::from(size.cpu.0) * f64::from(target)));
         requests.into_iter().chain(cpu).reduce(f64::max)
     };
-    Ok(Past(found.points.iter().filter_map(|(at, point)| Some((hour_of(*at), needed(point)?))).collect()))
+    Ok(Past(found.points.iter().filter_map(|(at, point)| Some((hour_of(*at), needed(point)?))).collect_map()))
 }
 
 /// `processes` is empty if they are not known yet. The error is a sentence.

@@ -9,7 +9,8 @@ use pontoon_consensus::{Peers, Proposer, StateFeed};
 use pontoon_core::State;
 use pontoon_core::command::ScaleByRules;
 use pontoon_model::{
-    App, AppName, AutoscaleRow, AutoscaleRules, ControllerId, ForecastMode, ProcessName, Reported, Servo, Timestamp,
+    App, AppName, AutoscaleRow, AutoscaleRules, CollectMap, ControllerId, ForecastMode, ProcessName, Reported, Servo,
+    Timestamp,
 };
 use pontoon_proto::{ReportedUsage, RequestsRow, ServoUsage};
 use tokio::time::{sleep, timeout};
@@ -275,7 +276,7 @@ fn used(servos: &[&Arc<Servo>], reports: &Reports) -> Load {
 fn metrics(row: &AutoscaleRow, rules: &AutoscaleRules, now: Timestamp) -> BTreeMap<String, u64> {
     let is_valid = |reported: &Reported| now.since(reported.at) <= Reported::VALID;
     let known = row.metrics.iter().filter(|(name, value)| rules.metrics.contains_key(*name) && is_valid(value));
-    known.map(|(name, value)| (name.clone(), value.value)).collect()
+    known.map(|(name, value)| (name.clone(), value.value)).collect_map()
 }
 
 fn floors(rules: &AutoscaleRules, past: Option<&Past>, now: Timestamp) -> Vec<Floor> {

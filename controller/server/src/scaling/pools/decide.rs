@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pontoon_core::placement::Shortage;
-use pontoon_model::{HostName, MachineStage, PoolChange, PoolMachine, PoolRow, Timestamp};
+use pontoon_model::{CollectMap, HostName, MachineStage, PoolChange, PoolMachine, PoolRow, Timestamp};
 
 use super::Listed;
 
@@ -79,7 +79,7 @@ fn track<K: Ord>(times: &mut BTreeMap<K, Timestamp>, now_there: impl Iterator<It
         let since = times.get(&key).copied().unwrap_or(now);
         (key, since)
     };
-    *times = now_there.map(since).collect();
+    *times = now_there.map(since).collect_map();
 }
 
 impl Memory {

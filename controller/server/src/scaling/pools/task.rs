@@ -10,7 +10,7 @@ use pontoon_core::placement::{Shortage, fits_elsewhere};
 use pontoon_core::{Command, State, level};
 use pontoon_kit::pki::{Fingerprint, JoinText, new_api_token};
 use pontoon_model::{
-    Digest, HostName, HostState, MachineRole, PoolChange, PoolRow, PoolSettings, SecretPlace, Timestamp,
+    CollectMap, Digest, HostName, HostState, MachineRole, PoolChange, PoolRow, PoolSettings, SecretPlace, Timestamp,
 };
 use reqwest::Client;
 use tokio::time::sleep;
@@ -245,5 +245,5 @@ fn hosts(state: &State, pool: &PoolRow) -> BTreeMap<HostName, Seen> {
             fits_elsewhere: fits_elsewhere(state, host),
         })
     };
-    pool.machines.iter().filter_map(|machine| Some((machine.name.clone(), seen(&machine.name)?))).collect()
+    pool.machines.iter().filter_map(|machine| Some((machine.name.clone(), seen(&machine.name)?))).collect_map()
 }
