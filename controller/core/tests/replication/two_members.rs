@@ -42,6 +42,18 @@ fn writes_go_on_after_the_loss_of_either_site() {
 }
 
 #[test]
+fn the_standby_is_not_placed_in_a_home_while_a_server_has_room() {
+    for (home, server) in [("b", "c"), ("c", "b")] {
+        let mut cluster = Cluster::with_layout(&THREE_SITES, Layout::Two);
+        let listen = "192.168.1.5:80".parse().unwrap();
+        cluster.world.apply(RegisterBalancer { name: name(home), site: name("attic"), listen }).unwrap();
+        cluster.world.apply(RegisterPeer { name: name(home), reach: Some(Reach::DialsOut) }).unwrap();
+        run_until_settled(&mut cluster);
+        assert_eq!(standbys(&cluster), [server]);
+    }
+}
+
+#[test]
 fn a_standby_that_has_missed_commits_is_only_promoted_by_force() {
     let mut cluster = two(&TWO_SITES, Layout::Two);
     let (first, (standby, _)) = (primary(&cluster), cluster.members().standbys().next().unwrap());

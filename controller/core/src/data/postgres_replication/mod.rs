@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pontoon_model::{
-    AppName, Host, HostName, HostState, Layout, Member, MemberId, MemberNotes, MemberOrders, MemberState, MemoryBytes,
-    Protection, ReplicationRow, Secret, SecretPlace, ServiceSettings, Servo, ServoStatus, SiteName, Stage, Standing,
-    WalPosition,
+    AppName, BalancerName, Host, HostName, HostState, Layout, Member, MemberId, MemberNotes, MemberOrders, MemberState,
+    MemoryBytes, Protection, Reach, ReplicationRow, Secret, SecretPlace, ServiceSettings, Servo, ServoStatus, SiteName,
+    Stage, Standing, WalPosition, Zone,
 };
 
 use super::{recovery, volumes};
@@ -200,7 +200,7 @@ impl<'a> Members<'a> {
         })
     }
 
-    /// The best host for another member: one in none of these sites. It may be that of a member that is given up.
+    /// The best host for another member: one in none of these sites, and then one that can be dialled. It may be that of a member that is given up.
     pub(crate) fn host_for_another(
         self,
         kept: &BTreeSet<&SiteName>,
@@ -212,7 +212,7 @@ impl<'a> Members<'a> {
         let memory = volumes::loader_size(self.state, app).memory;
         let mut hosts = fitting(self.state, app, memory, first, self.row.layout)?;
         hosts.retain(|host| !is_taken(host));
-        let best = hosts.into_iter().min_by_key(|host| kept.contains(&host.site));
+        let best = hosts.into_iter().min_by_key(|host| (kept.contains(&host.site), is_home(self.state, host)));
         best.ok_or_else(|| format!("no host without a member has room for {app}"))
     }
 }
@@ -233,6 +233,17 @@ fn fitting<'a>(
     });
     hosts.sort_by_key(|host| Reverse(placement::free(state, host)));
     Ok(hosts)
+}
+
+/// Whether the balancer on its machine is known to be behind NAT. The state has that if it is configured, or with name servers.
+pub fn is_home(state: &State, host: &Host) -> bool {
+    let Ok(name) = host.name.as_str().parse::<BalancerName>() else { return false };
+    let is_server = |zone: &Arc<Zone>| zone.balancers.get(&name).is_some_and(|balancer| balancer.is_name_server);
+    let is_left_out = |zone: &Arc<Zone>| !zone.balancers.is_empty() && !is_server(zone);
+    state
+        .edge()
+        .peer(&name)
+        .is_some_and(|peer| peer.reach == Reach::DialsOut || state.edge().zone().is_some_and(is_left_out))
 }
 
 /// Whether its agent can run a member.

@@ -6,7 +6,7 @@ use pontoon_api::problems::Severity::{Critical, Warning};
 use pontoon_api::problems::{Problem, ProblemKind as Kind};
 use pontoon_api::states::{MemberRole, MemberState, ServiceState};
 use pontoon_core::State;
-use pontoon_core::data::postgres_replication::{Members, Survives};
+use pontoon_core::data::postgres_replication::{Members, Survives, is_home};
 use pontoon_model::{AppName, HostState, Layout, Stage};
 
 use super::describe;
@@ -108,7 +108,12 @@ fn unreachable(members: Members<'_>) -> Option<Problem> {
             member.report.iter().flat_map(|report| &report.unreachable).filter_map(|name| members.state.host(name));
         for other in others.filter(|host| host.state == HostState::Up) {
             pairs.push(format!("{} cannot reach {}", member.host, other.name));
+            let is_elsewhere = members.host(member).is_some_and(|host| host.site != other.site);
             ports.insert(match other.facts.blobs_at {
+                _ if is_elsewhere && is_home(members.state, other) => format!(
+                    "{0} is behind NAT, so move its member to another host with room: `pontoon host drain {0}`, then `undrain`",
+                    other.name
+                ),
                 Some(address) => format!("open TCP port {0} of {1} ({2}) and keep it with `neighbour_port = {0}` in its agent's configuration", address.port(), other.name, address.ip()),
                 None => format!("let the agent of {} listen for other agents", other.name),
             });
