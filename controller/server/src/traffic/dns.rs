@@ -5,6 +5,7 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use axum::extract::State as Context;
 use pontoon_api::traffic::dns::{DnsCheck, DnsRecord};
 use pontoon_core::State;
 use pontoon_kit::network::is_public;
@@ -13,6 +14,7 @@ use tokio::net::lookup_host;
 use tokio::time::timeout;
 
 use super::records;
+use crate::rest::Api;
 use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Path, Snapshot};
@@ -22,6 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const ANY_NAME: &str = "pontoon-check";
 
 pub(crate) async fn check(
+    Context(api): Context<Api>,
     caller: Caller,
     Path(host): Path<String>,
     Snapshot(state): Snapshot,
@@ -34,7 +37,8 @@ pub(crate) async fn check(
         Err(_) => Err(io::Error::other("the name server did not answer")),
     };
     let app = state.edge().domains().find(|row| row.domain.host() == domain.host()).map(|row| &row.app);
-    let records = records::of_host(&state, domain.host(), app.filter(|app| caller.can_read(app)));
+    let dialable = records::dialable(&api).await;
+    let records = records::of_host(&state, &dialable, domain.host(), app.filter(|app| caller.can_read(app)));
     Ok(Json(judge(domain.host(), found, balancers(&state), &records)))
 }
 

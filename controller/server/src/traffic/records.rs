@@ -9,6 +9,9 @@ use pontoon_core::state::host_names::default_host_of;
 use pontoon_kit::network::is_public;
 use pontoon_model::{AppName, Balancer, BalancerName, CollectMap, Reach, Zone, ZoneBalancer};
 
+use crate::machines::network::Graph;
+use crate::rest::Api;
+
 /// `sources` are the addresses of the machine, and those at which controllers see it: behind NAT, that of the router.
 pub(super) fn reachable_at(
     listen: IpAddr,
@@ -24,9 +27,15 @@ pub(super) fn reachable_at(
     sources.map(|ip| ip.to_canonical()).filter(|ip| listens_to(ip) && is_allowed(*ip)).collect()
 }
 
-/// Those that have an address for users. Private addresses count only in a cluster without a public server. `dialable` is as
-/// [`crate::machines::network::Graph::dialable_balancers`] gives it.
-pub(super) fn balancers(state: &State, dialable: &BTreeMap<String, bool>) -> BTreeMap<BalancerName, ZoneBalancer> {
+/// Whether the others can dial a balancer, by its name. It lacks those that nobody has reached lately.
+pub(super) type Dialable = BTreeMap<String, bool>;
+
+pub(super) async fn dialable(api: &Api) -> Dialable {
+    Graph::gather(api).await.dialable_balancers()
+}
+
+/// Those that have an address for users. Private addresses count only in a cluster without a public server.
+pub(super) fn balancers(state: &State, dialable: &Dialable) -> BTreeMap<BalancerName, ZoneBalancer> {
     let is_server = |row: &Balancer| {
         dialable.get(row.name.as_str()) != Some(&false)
             && state.edge().peer(&row.name).is_none_or(|peer| peer.reach != Reach::DialsOut)
@@ -46,14 +55,14 @@ pub(super) fn balancers(state: &State, dialable: &BTreeMap<String, bool>) -> BTr
 }
 
 /// Without homes, whose routers may forward nothing.
-pub(super) fn addresses(state: &State) -> BTreeSet<IpAddr> {
+pub(super) fn addresses(state: &State, dialable: &Dialable) -> BTreeSet<IpAddr> {
     let all = state.edge().zone().map(|zone| zone.balancers.clone()).filter(|known| !known.is_empty());
-    let all = all.unwrap_or_else(|| balancers(state, &BTreeMap::new()));
+    let all = all.unwrap_or_else(|| balancers(state, dialable));
     all.into_values().filter(|balancer| balancer.is_name_server).flat_map(|balancer| balancer.addresses).collect()
 }
 
 /// The records that lead `host` to the cluster; none if the balancers answer for it themselves.
-pub(super) fn of_host(state: &State, host: &str, app: Option<&AppName>) -> Vec<DnsRecord> {
+pub(super) fn of_host(state: &State, dialable: &Dialable, host: &str, app: Option<&AppName>) -> Vec<DnsRecord> {
     // The name at the top of a zone cannot be an alias.
     let has_parent = host.matches('.').count() > 1;
     match (state.edge().zone(), app) {
@@ -61,7 +70,7 @@ pub(super) fn of_host(state: &State, host: &str, app: Option<&AppName>) -> Vec<D
         (Some(_), Some(app)) if has_parent => {
             vec![DnsRecord { name: host.to_owned(), kind: RecordKind::Cname, value: default_host_of(state, app) }]
         }
-        _ => addresses(state).into_iter().map(|ip| DnsRecord::address(host, ip)).collect(),
+        _ => addresses(state, dialable).into_iter().map(|ip| DnsRecord::address(host, ip)).collect(),
     }
 }
 
@@ -105,7 +114,8 @@ mod tests {
     }
 
     fn records(state: &State, host: &str) -> String {
-        Vec::from_iter(of_host(state, host, Some(&parsed("shop"))).iter().map(ToString::to_string)).join(", ")
+        Vec::from_iter(of_host(state, &[].into(), host, Some(&parsed("shop"))).iter().map(ToString::to_string))
+            .join(", ")
     }
 
     #[test]
@@ -117,6 +127,13 @@ mod tests {
         let candidates =
             balancers(&mixed, &[].into()).into_iter().map(|(name, one)| (name.to_string(), one.is_name_server));
         assert_eq!(Vec::from_iter(candidates), [("cloud".into(), true), ("home".into(), false)]);
+    }
+
+    #[test]
+    fn records_leave_out_a_balancer_that_the_others_cannot_dial() {
+        let state = state(&[("a", "203.0.113.1:80", "203.0.113.1"), ("attic", "10.0.0.5:80", "203.0.113.9")], vec![]);
+        let dialable = [("a".into(), true), ("attic".into(), false)].into();
+        assert_eq!(addresses(&state, &dialable), [parsed("203.0.113.1")].into());
     }
 
     #[test]

@@ -10,15 +10,15 @@ use pontoon_kit::network::is_public;
 use pontoon_model::{Domain, InvalidDomain, SecretPlace};
 
 use super::cloudflare::{self, Cloudflare};
-use crate::rest::Cluster;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path, Snapshot};
+use crate::rest::{Api, Cluster};
 use crate::traffic::records;
 
 /// The token is kept only once it has changed the records. The leader then leaves out the balancers that are down.
 pub(crate) async fn set(
-    Context(cluster): Context<Cluster>,
+    Context(api): Context<Api>,
     key: Key,
     Path(name): Path<String>,
     Snapshot(state): Snapshot,
@@ -30,7 +30,8 @@ pub(crate) async fn set(
             "that is no API token of Cloudflare; create one from the template \"Edit zone DNS\"",
         ));
     }
-    let addresses = BTreeSet::from_iter(records::addresses(&state).into_iter().filter(|ip| is_public(*ip)));
+    let (cluster, dialable) = (&api.cluster, records::dialable(&api).await);
+    let addresses = BTreeSet::from_iter(records::addresses(&state, &dialable).into_iter().filter(|ip| is_public(*ip)));
     if addresses.is_empty() || state.is_rehearsal() {
         return Err(ApiError::conflict("no balancer has a public address for visitors; see `pontoon balancer list`"));
     }

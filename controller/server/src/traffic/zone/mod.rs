@@ -18,7 +18,6 @@ use tokio::time::Instant;
 use super::records;
 use crate::leader::{LeaderTask, Term};
 use crate::machines::balancers;
-use crate::machines::network::Graph;
 use crate::rest::change::Applied;
 use crate::rest::error::ApiResult;
 use crate::rest::extract::{Json, Key, Snapshot};
@@ -32,7 +31,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(5 * 60);
 pub(crate) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<BaseDomain> {
     let (name, cloudflare) = (state.settings().base_domain.clone(), state.cloudflare_tokens().into_keys().collect());
     let Some(mut zone) = state.edge().zone().map(|zone| Zone::clone(zone)) else {
-        let records = records::of_host(&state, &format!("*.{name}"), None);
+        let records = records::of_host(&state, &records::dialable(&api).await, &format!("*.{name}"), None);
         return Json(BaseDomain {
             name,
             name_servers: false,
@@ -44,7 +43,7 @@ pub(crate) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) 
     };
     if zone.balancers.is_empty() {
         // It has just been turned on.
-        zone.balancers = records::balancers(&state, &Graph::gather(&api).await.dialable_balancers());
+        zone.balancers = records::balancers(&state, &records::dialable(&api).await);
     }
     let found = delegation::check(&zone, &balancers::sessions(&api).await).await;
     let homes = zone.balancers.iter().filter(|(_, balancer)| !balancer.is_name_server).map(|(name, balancer)| {
@@ -87,7 +86,7 @@ impl LeaderTask for ZoneKeeper {
             for (name, balancer) in known.balancers.iter().filter(|(_, balancer)| !balancer.is_name_server) {
                 dialable.entry(name.to_string()).or_insert(balancer.is_name_server);
             }
-            dialable.extend(Graph::gather(api).await.dialable_balancers());
+            dialable.extend(records::dialable(api).await);
             let mut zone = Zone { balancers: records::balancers(&state, &dialable), ..Zone::clone(known) };
             let pause = if zone.faults.is_empty() { CHECK_EVERY } else { RECHECK_AFTER };
             // New addresses do not wait for a check.
