@@ -103,7 +103,7 @@ fn a_domain_gets_a_certificate_by_either_proof_keeps_one_and_says_what_is_in_the
     until("the reason why there is no certificate", PATIENCE, || {
         let row = shown(&cluster, DOMAIN)?;
         let error = row["error"].as_str().unwrap_or_default();
-        let parts = ["cannot reach", DOMAIN, "127.0.0.1", "on port 80: ", "on port 443: "];
+        let parts = ["cannot reach", DOMAIN, "pontoon domain check", "on port 80: ", "on port 443: "];
         ensure!(row["certificate"] == "waits" && parts.iter().all(|part| error.contains(part)), "{row}");
         let wait = row["next"].as_u64().unwrap_or_default().saturating_sub(millis());
         ensure!((500_000..=600_000).contains(&wait), "tried again in {wait} ms");

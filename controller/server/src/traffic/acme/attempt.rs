@@ -1,12 +1,9 @@
 //! One attempt to get the certificate of a host name, and the record of its result.
 
-use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use instant_acme::Account;
 use pontoon_consensus::StateFeed;
-use pontoon_core::State;
 use pontoon_core::command::{NoteAcmeAccount, NoteOrder, PutCertificate, SetChallenge};
 use pontoon_core::traffic::edge::MAX_CERTIFICATES;
 use pontoon_model::{Certificate, OrderRow, SecretPlace, Trouble};
@@ -92,7 +89,7 @@ async fn note_failure(
     // Without an order, the host name or the settings were removed, or somebody asked for an immediate retry.
     if let Some(order) = state.acme().order(host) {
         let failures = order.trouble.as_ref().map_or(0, |trouble| trouble.failures).saturating_add(1);
-        let error = failure.explain(host, &addresses(&state));
+        let error = failure.explain(host);
         let wait = failure.wait(failures, retry_after);
         tracing::warn!(host, error, "could not get a certificate; trying again in {wait:?}");
         let trouble = Some(Trouble { failures, error, at: now });
@@ -117,10 +114,4 @@ fn checked(feed: &StateFeed, context: &OrderContext, made: &Issued) -> Result<Ce
     let key = context.sealing.seal(feed.snapshot().trust(), &place, &certificate.key.0);
     let key = key.map_err(|error| Failure::Here { why: error.to_string() })?;
     Ok(Certificate { key, ..certificate })
-}
-
-/// The distinct addresses at which users reach the balancers.
-fn addresses(state: &State) -> Vec<IpAddr> {
-    let all: BTreeSet<IpAddr> = state.balancers().map(|balancer| balancer.listen.ip()).collect();
-    all.into_iter().filter(|address| !address.is_unspecified()).collect()
 }

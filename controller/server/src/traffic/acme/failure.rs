@@ -1,7 +1,6 @@
 //! Explains why there is no certificate, and what to do about it.
 
 use std::fmt;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use instant_acme::{Error as AcmeError, Problem};
@@ -115,12 +114,12 @@ impl Failure {
         matches!(self, Self::Refused(problem) if is(problem, "accountDoesNotExist"))
     }
 
-    /// What went wrong with `host`, and what to do; `balancers` are their addresses.
-    pub(super) fn explain(&self, host: &str, balancers: &[IpAddr]) -> String {
+    /// What went wrong with `host`, and what to do.
+    pub(super) fn explain(&self, host: &str) -> String {
         let text = match self {
             Self::Unproven { tried, no_record } => {
                 let no_record = no_record.iter().map(|why| format!("{}; and ", without_record(host, why)));
-                no_record.collect::<String>() + &unproven(host, tried, balancers)
+                no_record.collect::<String>() + &unproven(host, tried)
             }
             Self::NoRecord { why } => without_record(host, why),
             Self::Refused(problem) => refused(problem),
@@ -164,14 +163,8 @@ fn without_record(host: &str, why: &str) -> String {
     format!("the controllers' `acme_dns_hook` could not add the DNS record that proves ownership of {host}: {why}")
 }
 
-fn unproven(host: &str, tried: &[(ProofMethod, Problem)], balancers: &[IpAddr]) -> String {
-    let addresses = match balancers {
-        [] => "the balancers' addresses".to_owned(),
-        some => {
-            let texts: Vec<String> = some.iter().map(ToString::to_string).collect();
-            format!("the balancers ({}, or their public addresses)", texts.join(", "))
-        }
-    };
+fn unproven(host: &str, tried: &[(ProofMethod, Problem)]) -> String {
+    let addresses = format!("the balancers, as `pontoon domain check {host}` shows");
     let errors: Vec<String> = tried
         .iter()
         .map(|(method, problem)| {
@@ -257,7 +250,7 @@ fn shortened(text: String) -> String {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.explain("the name", &[]))
+        f.write_str(&self.explain("the name"))
     }
 }
 
@@ -284,7 +277,7 @@ mod tests {
         for (failure, parts) in [
             (
                 unproven(&[(http, "dns")]),
-                ["no usable address for a.b", "(192.0.2.1, or their public", "on port 80: its words (dns)"],
+                ["no usable address for a.b", "`pontoon domain check a.b`", "on port 80: its words (dns)"],
             ),
             (
                 unproven(&[(http, "connection"), (tls, "connection")]),
@@ -310,12 +303,12 @@ mod tests {
             (Failure::Authority { why: "refused".into() }, ["cannot be reached", "refused", "pontoon acme show"]),
             (Failure::NoBalancer, ["no balancer is connected", "validates a.b", "`pontoon balancer list`"]),
         ] {
-            let message = failure.explain("a.b", &[[192, 0, 2, 1].into()]);
+            let message = failure.explain("a.b");
             for part in parts {
                 assert!(message.contains(part), "{part}: {message}");
             }
         }
-        let long = Failure::Here { why: "é\n".repeat(1000) }.explain("a.b", &[]);
+        let long = Failure::Here { why: "é\n".repeat(1000) }.explain("a.b");
         assert!(long.chars().count() == MAX_TEXT + 1 && !long.contains('\n'));
     }
 

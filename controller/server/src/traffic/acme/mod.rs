@@ -286,7 +286,7 @@ impl LeaderTerm {
             Err(failure) => {
                 let failures = row.trouble.as_ref().map_or(0, |trouble| trouble.failures).saturating_add(1);
                 let wait = failure.wait(failures, retry_after);
-                let error = failure.explain("the names", &[]);
+                let error = failure.explain("the names");
                 tracing::warn!(
                     directory = row.settings.directory,
                     error,

@@ -157,7 +157,7 @@ async fn a_rate_limit_of_the_account_pauses_orders_for_as_long_as_retry_after_sa
     let (failure, retry_after) = FakeAuthority::start(answer).await.order().await;
     let hours = Some(Duration::from_secs(7200));
     assert_eq!((retry_after, failure.pause(retry_after), Some(failure.wait(1, retry_after))), (hours, hours, hours));
-    let message = failure.explain("a.example", &[]);
+    let message = failure.explain("a.example");
     assert!(message.contains("no more orders for now") && message.contains("too many new orders"), "{message}");
 }
 
@@ -166,7 +166,7 @@ async fn an_endless_response_and_a_directory_with_another_certificate_are_explai
     let endless = format!("HTTP/1.1 200 OK\r\ncontent-length: 100000000\r\n{END}{}", "x".repeat(1024 * 1024));
     let fake = FakeAuthority::start(endless).await;
     let (failure, retry_after) = fake.order().await;
-    let message = failure.explain("a.example", &[]);
+    let message = failure.explain("a.example");
     assert!(
         matches!(failure, Failure::Authority { .. }) && message.contains("sensible length") && retry_after.is_none(),
         "{message}"
@@ -174,11 +174,11 @@ async fn an_endless_response_and_a_directory_with_another_certificate_are_explai
 
     let other = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap().cert.pem();
     let failure = open_or_create(&fake.row(&other)).await.map(drop).unwrap_err();
-    let message = failure.explain("a.example", &[]);
+    let message = failure.explain("a.example");
     assert!(message.contains("certificate") && message.contains("`pontoon acme show`"), "{message}");
     let nobody = AcmeSettings { directory: "https://127.0.0.1:1/dir".into(), ..fake.row(&other).settings };
     let row = AcmeRow { settings: nobody, ..fake.row(&other) };
-    let message = open_or_create(&row).await.map(drop).unwrap_err().explain("a.example", &[]);
+    let message = open_or_create(&row).await.map(drop).unwrap_err().explain("a.example");
     assert!(message.contains("cannot be reached") && message.contains("refused"), "{message}");
 }
 
