@@ -84,7 +84,7 @@ fn show(BaseDomain { name, name_servers, records: all, faults, cloudflare, notes
         (false, _) => {
             "With --name-servers on, these names follow the healthy balancers by themselves, and get HTTPS.".to_owned()
         }
-        (true, true) => format!("{name} is delegated to the balancers, and they answer."),
+        (true, true) => format!("{name} is delegated to the balancers."),
         (true, false) => "`pontoon domain base` checks again.".to_owned(),
     };
     format!(

@@ -24,8 +24,7 @@ async fn show(api: Api) -> Answer<Markup> {
         &["Name", "Type", "Value"],
         |one| html! { th scope="row" { (one.name) } td { (one.kind) } td { code { (one.value) } } },
     );
-    let works =
-        (name_servers && faults.is_empty()).then(|| format!("{name} is delegated to the balancers, and they answer."));
+    let works = (name_servers && faults.is_empty()).then(|| format!("{name} is delegated to the balancers."));
     let content = html! { (notices(Tone::Good, works)) (notices(Tone::Warning, &faults)) (list) (notices(Tone::Neutral, &notes)) };
     Ok(Page::new(Section::Https, format!("DNS records of {name}"))
         .show(card("Records").about("Create these at your DNS provider.").action(switch).show(content)))

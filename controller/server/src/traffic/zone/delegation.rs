@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
-use pontoon_model::Zone;
+use pontoon_model::{BalancerName, Zone};
 use pontoon_proto::ConnectedMachine;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
@@ -36,8 +36,8 @@ pub(super) struct Found {
 pub(super) async fn check(zone: &Zone, sessions: &[ConnectedMachine]) -> Found {
     let Ok(name) = Name::from_ascii(format!("{}.", zone.name)) else { return Found::default() };
     let servers = zone.balancers.iter().filter(|(_, balancer)| balancer.is_name_server);
-    let running =
-        servers.filter_map(|(name, balancer)| Some((sessions.iter().find(|one| one.name == name.as_str())?, balancer)));
+    let session_of = |name: &BalancerName| sessions.iter().find(|one| one.name == name.as_str());
+    let running = servers.clone().filter_map(|(name, balancer)| Some((session_of(name)?, balancer)));
     let asking = running.map(|(session, balancer)| why_silent(session, &balancer.addresses, &name));
     let (delegation, silent) = tokio::join!(timeout(TIMEOUT, delegation_of(&name)), join_all(Vec::from_iter(asking)));
     let mut found = match delegation.unwrap_or_else(|_| Err(io::Error::other("no answer"))) {
@@ -45,6 +45,8 @@ pub(super) async fn check(zone: &Zone, sessions: &[ConnectedMachine]) -> Found {
         Err(why) => Found { faults: vec![format!("the delegation could not be checked: {why}")], ..Found::default() },
     };
     found.faults.extend(silent.into_iter().flatten());
+    let down = servers.filter(|(name, _)| session_of(name).is_none());
+    found.notes.extend(down.map(|(name, _)| format!("{name} is not connected, so it was not asked")));
     found
 }
 
@@ -78,7 +80,7 @@ fn judge(zone: &Zone, delegation: &Delegation) -> Found {
     }
     for (server, addresses) in delegation {
         found.faults.extend(match addresses.iter().find(|ip| !own.contains(ip)) {
-            Some(other) => Some(format!("its name server {server} is at {other}, where no balancer is")),
+            Some(other) => Some(format!("its name server {server} is at {other}, where no balancer can be dialled")),
             None => {
                 addresses.is_empty().then(|| format!("the parent zone has no A record for the name server {server}"))
             }
@@ -88,6 +90,10 @@ fn judge(zone: &Zone, delegation: &Delegation) -> Found {
         found.leads_to = delegation.values().flatten().copied().collect();
         let missing = zone.name_servers().filter(|(_, addresses)| addresses.is_disjoint(&found.leads_to));
         found.notes = missing.map(|(server, _)| format!("the parent zone lacks the records for {server}")).collect();
+        if zone.name_servers().count() - found.notes.len() == 1 {
+            let is_alone = |lack| format!("{lack}, so all names depend on one server");
+            found.faults = found.notes.drain(..).map(is_alone).collect();
+        }
     }
     found
 }
@@ -185,19 +191,20 @@ mod tests {
             let server = |(name, all): &(&str, &[u8])| {
                 (name.to_string(), all.iter().map(|last| [192, 0, 2, *last].into()).collect())
             };
-            let Found { leads_to, faults, notes } = judge(&zone, &servers.iter().map(server).collect());
-            (leads_to.len(), [faults, notes].concat().concat())
+            let Found { leads_to, faults, .. } = judge(&zone, &servers.iter().map(server).collect());
+            (leads_to.len(), faults.concat())
         };
         assert_eq!(judged(&[("a.ns.apps.test", &[1]), ("own-name.test", &[2])]), (2, String::new()));
         assert_eq!(
             judged(&[("a.ns.apps.test", &[1])]),
-            (1, "the parent zone lacks the records for b.ns.apps.test".into())
+            (1, "the parent zone lacks the records for b.ns.apps.test, so all names depend on one server".into())
         );
         assert_eq!(judged(&[]), (0, "the parent zone has no NS records for apps.test".into()));
         assert_eq!(
             judged(&[("a", &[1]), ("b", &[])]),
             (0, "the parent zone has no A record for the name server b".into())
         );
-        assert_eq!(judged(&[("a", &[1, 9])]), (0, "its name server a is at 192.0.2.9, where no balancer is".into()));
+        let elsewhere = "its name server a is at 192.0.2.9, where no balancer can be dialled";
+        assert_eq!(judged(&[("a", &[1, 9])]), (0, elsewhere.into()));
     }
 }

@@ -26,7 +26,7 @@ use crate::rest::{Api, Cluster};
 const ADDRESSES_EVERY: Duration = Duration::from_secs(2);
 /// Between two checks of the delegation: while something is wrong, and otherwise.
 const RECHECK_AFTER: Duration = Duration::from_secs(15);
-const CHECK_EVERY: Duration = Duration::from_secs(5 * 60);
+const CHECK_EVERY: Duration = Duration::from_secs(60);
 
 pub(crate) async fn show(Context(api): Context<Api>, Snapshot(state): Snapshot) -> Json<BaseDomain> {
     let (name, cloudflare) = (state.settings().base_domain.clone(), state.cloudflare_tokens().into_keys().collect());
