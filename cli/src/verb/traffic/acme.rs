@@ -132,7 +132,8 @@ fn show(acme: &Acme) -> String {
         [one.host.clone(), state(&one.certificate), next, or_none(one.certificate.error.as_ref())]
     };
     if acme.names.is_empty() {
-        return format!("{head}\n\nno app has a domain; add one with `pontoon domain create`");
+        let wildcard = "With name servers, the wildcard is ordered once `pontoon domain base` finds the delegation.";
+        return format!("{head}\n\nno app has a domain; add one with `pontoon domain create`\n{wildcard}");
     }
     format!("{head}\n\n{}", table(["HOST", "CERTIFICATE", "NEXT ORDER", "LAST ERROR"], acme.names.iter().map(row)))
 }
