@@ -129,7 +129,7 @@ class Registry:
         # Unpacked and not installed, so that this machine gets no service.
         download = "apt-get download -qq docker-registry zstd"
         output("sh", "-ec", f"{download} || {{ apt-get update -qq; {download}; }}; for one in *.deb; do dpkg -x $one .; done")
-        output(*"openssl req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=127.0.0.1".split())
+        output("sh", "-c", "openssl req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=127.0.0.1")
         self.front, Front.registry_port = ThreadingHTTPServer(("127.0.0.1", 0), Front), free_port()
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain("cert.pem", "key.pem")
