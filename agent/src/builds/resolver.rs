@@ -34,8 +34,8 @@ pub(crate) fn explain(reason: String, output: &[&str], host: &HostName) -> Strin
         .any(|line| line.contains(Link::SUFFIX) && UNKNOWN.iter().chain(&NO_ANSWER).any(|sign| line.contains(sign)))
     {
         format!(
-            "builds cannot reach databases and other apps. Move the step that needs one, such as a migration, to a line `release: COMMAND` \
-             in a file named Procfile ({reason})"
+            "builds cannot reach databases and other apps. Move the step that needs one, such as a migration, to the release command: a line \
+             `release: COMMAND` in a file named Procfile ({reason})"
         )
     } else if NO_ANSWER.iter().chain([&REFUSED]).any(shows) {
         format!("host {host} cannot resolve names, as its DNS server does not answer; {check} ({reason})")

@@ -37,7 +37,7 @@ pub(super) fn note(files: &Inspection, manifest: &Manifest, language: &str) -> O
     let (place, command) = migration(files, manifest, language)?;
     Some(Note::startup(format!(
         "{place} runs `{command}` during the build, and builds cannot reach a database. Take it out there, and add the line \
-         `release: {command}` to a file named Procfile; it then runs before each release"
+         `release: {command}` to a file named Procfile. That is the release command, which runs before each release"
     )))
 }
 
@@ -46,6 +46,13 @@ fn checks_queries_online(files: &Inspection) -> bool {
     files.text("Cargo.toml").is_some_and(|text| text.lines().any(has_server))
         && !files.has_folder(".sqlx")
         && !files.has_file("sqlx-data.json")
+}
+
+/// As in `python migrate.py` and `tsx db/migrate`.
+fn runs_own_migration(words: &[&str]) -> bool {
+    let [program, file, ..] = words else { return false };
+    let name = file.rsplit('/').next().and_then(|name| name.split('.').next());
+    ["python", "python3", "node", "tsx", "ts-node", "bun", "ruby", "php"].contains(program) && name == Some("migrate")
 }
 
 /// The first migration that the build reaches through shell scripts and those of package.json, and where it is written.
@@ -71,7 +78,8 @@ fn migration(files: &Inspection, manifest: &Manifest, language: &str) -> Option<
             lines.flat_map(|line| line.split(['&', ';', '|'])).map(|one| one.trim_matches([' ', '\t', '(', ')']))
         {
             let words = Vec::from_iter(command.split_whitespace());
-            if MIGRATIONS.iter().any(|part| command.contains(part)) && words.first() != Some(&"echo") {
+            let is_known = MIGRATIONS.iter().any(|part| command.contains(part));
+            if (is_known || runs_own_migration(&words)) && words.first() != Some(&"echo") {
                 let script = words.iter().find(|word| scripts.contains_key(**word) && MIGRATIONS.contains(word));
                 return Some((place, script.map_or_else(|| command.to_owned(), |name| format!("npm run {name}"))));
             }

@@ -44,6 +44,8 @@ fn a_build_that_needs_the_database_is_told_where_to_move_that() {
             "the script db of package.json",
         ),
         (&[("package.json", &package(r#""build": "tsc db", "db": "prisma db push""#))], ""),
+        (&[("package.json", &package(r#""build": "tsx db/migrate && tsc""#))], "`release: tsx db/migrate`"),
+        (&[("package.json", &package(r#""build": "cp db/migrate.js dist""#))], ""),
         (&[sqlx, ("src/main.rs", "")], "cargo sqlx prepare"),
         (&[sqlx, ("src/main.rs", ""), (".sqlx/query-1.json", "")], ""),
     ]);
