@@ -199,9 +199,9 @@ def two_forms(visitor: Visitor, name: str) -> None:
     visitor.sees("Saved the traffic settings")
     expect(visitor.field("Requests per second and client")).to_have_value("77")
     visitor.press("link", "Scaling")
-    visitor.fill("At most", "6")
+    visitor.fill("Maximum servos", "6")
     visitor.send("Scale web", {"Memory per servo": "200M"})
-    expect(visitor.field("At most")).to_have_value("6")
+    expect(visitor.field("Maximum servos")).to_have_value("6")
     visitor.press("link", "See the outcome")
     visitor.until("Deployed")
 
