@@ -23,7 +23,7 @@ struct Url<'a> {
     whole: &'a str,
     is_postgres: bool,
     user: &'a str,
-    password: &'a str,
+    password: String,
     host: &'a str,
     port: &'a str,
     database: &'a str,
@@ -32,12 +32,25 @@ struct Url<'a> {
 impl<'a> Url<'a> {
     /// `None` for any other. Its options could not be passed on.
     fn parse(whole: &'a str) -> Option<Self> {
-        let (scheme, rest) = whole.split_once("://").filter(|_| !whole.contains(['?', '%', '#']))?;
+        let (scheme, rest) = whole.split_once("://").filter(|_| !whole.contains(['?', '#']))?;
         let ((login, rest), is_postgres) = (rest.split_once('@')?, ["postgresql", "postgres"].contains(&scheme));
         let ((user, password), (server, database)) = (login.split_once(':')?, rest.split_once('/')?);
         let (host, port) = server.split_once(':').filter(|(host, _)| host.ends_with(Link::SUFFIX))?;
+        let password = unescaped(password).filter(|_| !user.contains('%') && !database.contains('%'))?;
         (is_postgres || scheme == "mysql").then_some(Self { whole, is_postgres, user, password, host, port, database })
     }
+}
+
+/// Undoes the percent-encoding of [`crate::ServiceSettings::url_for`]. `None` if no variable could hold the result.
+fn unescaped(text: &str) -> Option<String> {
+    let mut parts = text.split('%');
+    let mut bytes = parts.next()?.as_bytes().to_vec();
+    for part in parts {
+        let (code, rest) = part.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(code, 16).ok().filter(|byte| *byte != 0)?);
+        bytes.extend(rest.as_bytes());
+    }
+    String::from_utf8(bytes).ok()
 }
 
 impl DatabaseVariables {
@@ -60,7 +73,8 @@ impl DatabaseVariables {
         }
     }
 
-    fn of(&self, &Url { whole, is_postgres, user, password, host, port, database }: &Url<'_>) -> Vec<(String, String)> {
+    fn of(&self, url: &Url<'_>) -> Vec<(String, String)> {
+        let &Url { whole, is_postgres, user, ref password, host, port, database } = url;
         let named =
             |pairs: &[(&str, &str)]| pairs.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
         match self {
@@ -125,6 +139,13 @@ mod tests {
             added(Spring, "mysql://app:0f@db.internal:3306/app", &[]),
             "SPRING_DATASOURCE_PASSWORD=0f SPRING_DATASOURCE_URL=jdbc:mysql://db.internal:3306/app SPRING_DATASOURCE_USERNAME=app"
         );
+    }
+
+    #[test]
+    fn a_password_is_given_without_its_percent_encoding() {
+        let with = |password: &str| added(Libpq, &POSTGRES.replace("0f", password), &[]);
+        assert!(with("a%40%C3%BC%2541").contains("PGPASSWORD=a@ü%41 "));
+        assert_eq!(["%", "%zz", "%00", "%FF"].map(with), [""; 4]);
     }
 
     #[test]
