@@ -49,7 +49,7 @@ fn the_standby_is_not_placed_in_a_home_while_a_server_has_room() {
         cluster.world.apply(RegisterBalancer { name: name(home), site: name("attic"), listen }).unwrap();
         cluster.world.apply(RegisterPeer { name: name(home), reach: Some(Reach::DialsOut) }).unwrap();
         run_until_settled(&mut cluster);
-        assert_eq!(standbys(&cluster), [server]);
+        assert_eq!(Vec::from_iter(cluster.members().all().map(|(_, member)| member.host.as_str())), ["a", server]);
     }
 }
 
