@@ -5,6 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use pontoon_testbed::gitea::Gitea;
 use pontoon_testbed::{Cluster, Options, app, http, skip, until};
 
 /// A link that signs one browser in.
@@ -132,6 +133,22 @@ fn databases_of_a_lost_host_come_back_in_a_browser_with_their_last_writes() -> R
 #[test]
 fn each_kind_of_source_is_deployed_in_a_browser() -> Result<()> {
     visit_as_root("sources")
+}
+
+#[test]
+fn a_private_repository_is_picked_from_a_list_in_a_browser() -> Result<()> {
+    let Some(python) = driver_or_skip("a list of repositories") else { return Ok(()) };
+    if !skip::gitea_or_skip("a list of repositories") {
+        return Ok(());
+    }
+    let (mut cluster, gitea, folder) = (Cluster::start(Options::process())?, Gitea::start()?, tempfile::tempdir()?);
+    cluster.configure_controllers("source_networks = [\"127.0.0.1\"]")?;
+    for name in ["blog", "shop"] {
+        gitea.send("owner", "POST", "/user/repos", &serde_json::json!({ "name": name, "private": true }))?;
+    }
+    let forge = [format!("http://{}", gitea.web), gitea.token.clone(), gitea.push_url("owner", "owner/shop")];
+    std::fs::write(folder.path().join("forge"), forge.join(" "))?;
+    run(&python, &cluster, &app::copy_of("procfile-hello", folder.path())?, "picked")
 }
 
 #[test]

@@ -183,9 +183,30 @@ def template(visitor: Visitor, url: str) -> None:
     project_is_deployed(visitor)
 
 
-def repository(visitor: Visitor, folder: str, url: str) -> None:
-    for command in [["init"], ["add", "."], ["-c", "user.name=Author", "-c", "user.email=a@example.org", "commit", "-m", MARKUP]]:
+def commit(folder: str) -> None:
+    for command in [["init", "--initial-branch=main"], ["add", "."], ["-c", "user.name=Author", "-c", "user.email=a@example.org", "commit", "-m", MARKUP]]:
         subprocess.run(["git", *command], cwd=folder, check=True, capture_output=True)
+
+
+def picked(visitor: Visitor, folder: str) -> None:
+    forge, token, push_url = Path("forge").read_text().split()
+    commit(folder)
+    subprocess.run(["git", "push", push_url, "main"], cwd=folder, check=True, capture_output=True)
+    visitor.open("/new/repository")
+    visitor.press("button", "Choose from your repositories")
+    visitor.send("List them", {"Start page of the forge": forge, "Access token": "wrong"})
+    visitor.is_refused("Access token", "wrong", "accepts the token")
+    visitor.send("List them", {"Access token": token})
+    visitor.check()
+    visitor.send("Review", {"Repository": f"{forge}/owner/shop.git", "Name": "shop"})
+    visitor.send("Create and deploy")
+    visitor.press("link", "Continue")
+    visitor.until("deployed")
+    visitor.sees("owner/shop")
+
+
+def repository(visitor: Visitor, folder: str, url: str) -> None:
+    commit(folder)
     visitor.open("/new/repository")
     visitor.send("Review", {"Name": "shop", "Repository URL": f"{url}/{Path(folder).name}/.git", "Branch": "none"})
     visitor.is_refused("Branch", "none", "no branch none")

@@ -30,6 +30,7 @@ pub(crate) struct Form {
     version: Option<u64>,
     is_destructive: bool,
     is_reviewed: bool,
+    page: Option<&'static str>,
 }
 
 impl Form {
@@ -47,6 +48,7 @@ impl Form {
             version: None,
             is_destructive: false,
             is_reviewed: false,
+            page: None,
         }
     }
 
@@ -83,6 +85,11 @@ impl Form {
     /// For settings that have a version of their own, instead of a revision.
     pub(crate) fn version(self, version: u64) -> Self {
         Self { version: Some(version), ..self }
+    }
+
+    /// For a form in the answer to another form, which cannot be drawn again. That page must have one with the same action and fields.
+    pub(crate) fn returning_to(self, page: &'static str) -> Self {
+        Self { page: Some(page), ..self }
     }
 
     /// Its handler always asks for a review first.
@@ -155,7 +162,7 @@ impl Form {
             .filter(|returned| returned.failure.status.is_server_error())
             .and_then(|returned| returned.typed.text("_key"));
         html! {
-            input type="hidden" name="_page" value=[visit.uri.path_and_query()];
+            input type="hidden" name="_page" value=[self.page.or(visit.uri.path_and_query().map(|page| page.as_str()))];
             input type="hidden" name="_form" value=(self.id());
             input type="hidden" name="_key" value=(key.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>())));
             @if let Some(revision) = self.revision(visit) {

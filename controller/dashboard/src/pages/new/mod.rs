@@ -103,14 +103,19 @@ async fn choose_repository(form: Submitted) -> Answer<Markup> {
     }
     let names = name_fields_in(&form.api, form.raw("project")).await?;
     let new = Form::new(Endpoint::CreateApp, "/new/repository", "Create and deploy").reviewed();
-    let new = new.hidden("forge", wanted.forge_url).hidden("token", wanted.token);
+    let new = new.returning_to("/new/repository");
+    let forge = [
+        Field::text("forge", "Start page of the forge").value(wanted.forge_url).wide(),
+        Field::secret("token", "Access token").value(wanted.token),
+    ];
     let new = new.fields([Field::one_of("url", "Repository", urls).wide()]).fields(names);
     form_page(
         Section::Apps,
         FROM_REPOSITORY,
         new.more([Field::text("branch", "Branch").hint("Empty: its default branch.")])
             .more(git::source_fields(GitSource::default()))
-            .more([variables::field("Variables", 3)]),
+            .more([variables::field("Variables", 3)])
+            .more(forge),
     )
 }
 
