@@ -200,6 +200,7 @@ def picked(visitor: Visitor, folder: str) -> None:
     visitor.check()
     visitor.send("Review", {"Repository": f"{forge}/owner/shop.git", "Name": "shop"})
     visitor.send("Create and deploy")
+    visitor.sees("The repository is connected")
     visitor.press("link", "Continue")
     visitor.until("deployed")
     visitor.sees("owner/shop")

@@ -92,6 +92,14 @@ impl Form {
         Self { page: Some(page), ..self }
     }
 
+    /// Puts `new` in the place of the field of that name.
+    pub(crate) fn replacing(mut self, new: Field) -> Self {
+        if let Some(old) = self.fields.iter_mut().chain(&mut self.more).find(|old| old.name == new.name) {
+            *old = new;
+        }
+        self
+    }
+
     /// Its handler always asks for a review first.
     pub(crate) fn reviewed(self) -> Self {
         Self { is_reviewed: true, ..self }

@@ -49,7 +49,7 @@ pub(crate) fn with_fields(form: Form, status: Option<&GitStatus>) -> Form {
 }
 
 /// Besides the branch.
-pub(crate) fn source_fields(source: GitSource) -> [Field; 5] {
+fn source_fields(source: GitSource) -> [Field; 5] {
     [
         Field::text("folder", "Folder of the app").example("services/web").maybe(source.dir),
         Field::text("manifest", "Its pontoon.toml, if it is elsewhere")

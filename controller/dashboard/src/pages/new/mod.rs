@@ -9,7 +9,6 @@ use pontoon_api::CreateApp;
 use pontoon_api::git_sync::FindRepositories;
 use pontoon_model::ProjectName;
 use pontoon_model::accounts::Role;
-use pontoon_model::git::GitSource;
 
 use super::app::deploy::{self, Setup};
 use super::app::{git, variables};
@@ -76,8 +75,12 @@ fn form_page(section: Section, title: &str, form: Form) -> Answer<Markup> {
 }
 
 async fn new_app(api: &Api) -> Answer<Form> {
-    let form = Form::new(Endpoint::CreateApp, visit::path(), "Create and deploy").reviewed();
-    Ok(form.fields(name_fields(api).await?).more([variables::field("Variables", 3)]))
+    Ok(new_app_at(&visit::path(), name_fields(api).await?))
+}
+
+fn new_app_at(action: &str, names: Vec<Field>) -> Form {
+    let form = Form::new(Endpoint::CreateApp, action, "Create and deploy").reviewed();
+    form.fields(names).more([variables::field("Variables", 3)])
 }
 
 async fn ask_repository(api: Api) -> Answer<Markup> {
@@ -102,21 +105,12 @@ async fn choose_repository(form: Submitted) -> Answer<Markup> {
         return Err(Failure::of_field("token", "This token sees no repository. Give it access to some."));
     }
     let names = name_fields_in(&form.api, form.raw("project")).await?;
-    let new = Form::new(Endpoint::CreateApp, "/new/repository", "Create and deploy").reviewed();
-    let new = new.returning_to("/new/repository");
-    let forge = [
-        Field::text("forge", "Start page of the forge").value(wanted.forge_url).wide(),
-        Field::secret("token", "Access token").value(wanted.token),
-    ];
-    let new = new.fields([Field::one_of("url", "Repository", urls).wide()]).fields(names);
-    form_page(
-        Section::Apps,
-        FROM_REPOSITORY,
-        new.more([Field::text("branch", "Branch").hint("Empty: its default branch.")])
-            .more(git::source_fields(GitSource::default()))
-            .more([variables::field("Variables", 3)])
-            .more(forge),
-    )
+    let new = git::with_fields(new_app_at("/new/repository", names), None)
+        .returning_to("/new/repository")
+        .replacing(Field::one_of("url", "Repository", urls).wide())
+        .replacing(Field::secret("token", "Access token").value(wanted.token))
+        .replacing(Field::text("forge", "Start page of the forge").value(wanted.forge_url).wide());
+    form_page(Section::Apps, FROM_REPOSITORY, new)
 }
 
 async fn ask_folder(api: Api) -> Answer<Markup> {
