@@ -171,7 +171,9 @@ impl Builds {
             blobs: Arc::clone(&self.blobs),
             output: output.clone(),
             cancel: cancel.clone(),
+            tag: Arc::default(),
         };
+        let tag = Arc::clone(&job.tag);
         self.runtime.build(job).await.map_err(|error| error.to_string())?;
         let at = Some(Timestamp(pontoon_kit::clock::unix_millis()));
         // Only fails if nothing reads the log.
@@ -185,6 +187,7 @@ impl Builds {
         let (blob, path) = self.store(bundle.to_path_buf(), &cancel).await?;
         if is_image {
             facts.image = self.runtime.image_facts(blob.digest).await.map_err(|error| error.to_string())?;
+            facts.image.iter_mut().for_each(|image| image.tag = tag.get().cloned());
         }
         let files: Vec<_> =
             [path].into_iter().chain(facts.parts.iter().map(|part| self.blobs.path(part.digest))).collect();

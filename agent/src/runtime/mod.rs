@@ -14,7 +14,7 @@ pub use own_network::{Openings, OwnNetwork};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,7 +22,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use origin::Origin;
 use pontoon_model::{
-    AppName, BlobRef, BuildSpec, Digest, ImageFacts, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp,
+    AppName, BlobRef, BuildSpec, Digest, ImageFacts, ImageTag, MemoryBytes, RuntimeKind, ServoId, ServoSpec, Timestamp,
 };
 use pontoon_proto::{BaseImageAge, ClientTerminal, LogLine};
 use tokio::io::AsyncWrite;
@@ -121,6 +121,8 @@ pub struct BuildJob {
     /// Receives its output, line by line.
     pub output: mpsc::Sender<LogLine>,
     pub cancel: CancellationToken,
+    /// Set by a build whose image comes from a registry.
+    pub(crate) tag: Arc<OnceLock<ImageTag>>,
 }
 
 /// A command to run beside the processes of a servo, for a terminal session.

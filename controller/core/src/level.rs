@@ -136,3 +136,6 @@ pub const MAINTENANCE: u32 = 6;
 
 /// From this level on the balancers can be the name servers of the base domain (decision 0057).
 pub const ZONE: u32 = 6;
+
+/// From this level on a release knows the tag of its image, and can be updated to the tag's newest image (decision 0058).
+pub const IMAGE_UPDATES: u32 = 6;

@@ -40,7 +40,8 @@ fn queue(world: &mut World, settings: &ReleaseSettings, beside: Option<RunSideRe
 fn deploy(world: &mut World, settings: &ReleaseSettings, declared: &[&str]) -> (String, String) {
     let Ok(Reply::Build(build)) = queue(world, settings, None) else { panic!("no build") };
     world.settle();
-    let image = ImageFacts { volumes: declared.iter().map(|path| (*path).to_owned()).collect(), health_command: None };
+    let image =
+        ImageFacts { volumes: declared.iter().map(|path| (*path).to_owned()).collect(), ..ImageFacts::default() };
     let facts = BuildFacts { image: Some(image), portable: true, ..BuildFacts::default() };
     world
         .apply(EndBuild { host: name("a"), build, outcome: BuildOutcome::Succeeded { bundle: blob() }, facts })

@@ -1181,6 +1181,7 @@ fn golden_bytes_of_every_row() {
     row(&mut text, "Release", &Release { settings: settings(), ..release.clone() });
     let with_overrides = ReleaseSettings { overrides: Some("{}".into()), ..settings() };
     row(&mut text, "Release of level 6", &Release { settings: with_overrides, ..release.clone() });
+    let image_tag = Some(pontoon_model::ImageTag { name: "ghost:5".into(), digest: Some("sha256:ab".into()) });
     let database_variables = [
         DatabaseVariables::Libpq,
         DatabaseVariables::Laravel,
@@ -1191,7 +1192,7 @@ fn golden_bytes_of_every_row() {
     row(
         &mut text,
         "Release with a database",
-        &Release { settings: ReleaseSettings { database_variables, ..settings() }, ..release },
+        &Release { settings: ReleaseSettings { database_variables, image_tag, ..settings() }, ..release },
     );
     let mut git = git_row();
     git.source = git::GitSource {

@@ -288,8 +288,13 @@ fn level_5(text: &mut String) {
         allowed: ["host:80".parse().unwrap()].into(),
         is_offline: true,
     });
-    let build =
-        BuildSpec { wall: wall.clone(), cache_owner: Some("team.1".into()), splits_layers: true, ..build_spec() };
+    let build = BuildSpec {
+        wall: wall.clone(),
+        cache_owner: Some("team.1".into()),
+        splits_layers: true,
+        reports_tag: true,
+        ..build_spec()
+    };
     let walled =
         assignment(ServoSpec { wall, base_image_of: Some(pontoon_model::Timestamp(5)), ..self::servo() }, build, 6);
     message(text, "AgentDirective::Assignment with walls", &AgentDirective::Assignment(walled));

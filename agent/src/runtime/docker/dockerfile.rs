@@ -106,6 +106,10 @@ impl DockerRuntime {
         let in_file = |why| format!("{path}, {why}");
         let known = BTreeMap::from_iter(super::classic::platform_arguments().chain(recipe.arguments.clone()));
         self.check_images(parsed.pin_images(&known).map_err(in_file)?, &recipe.logins, job.spec.wall.is_none()).await?;
+        let tag = match parsed.only_tag().filter(|_| job.spec.reports_tag) {
+            Some(name) => self.tag_for_build(name, pulls, &recipe.logins).await,
+            None => None,
+        };
         let mut _downloads = None;
         if let Some(wall) = &job.spec.wall {
             let relay = Relay::bind().await?;
@@ -113,14 +117,28 @@ impl DockerRuntime {
             _downloads =
                 parsed.relay_downloads(&known, &relay.url()?).map_err(in_file)?.then(|| relay.serve(downloader));
         }
-        if self.has_recent_buildkit() {
-            return self.build_with_buildkit(recipe.with_text(&parsed.to_string())?, job).await;
+        let image = match self.has_recent_buildkit() {
+            true => self.build_with_buildkit(recipe.with_text(&parsed.to_string())?, job).await?,
+            false => self.build_on_old_engine(recipe, &parsed, job).await?,
+        };
+        if let Some(tag) = tag {
+            job.tag.get_or_init(|| tag);
         }
+        Ok(image)
+    }
+
+    async fn build_on_old_engine(
+        &self,
+        recipe: Recipe<'_>,
+        parsed: &Dockerfile,
+        job: &BuildJob,
+    ) -> Result<String, Failure> {
+        let path = recipe.path;
         let heredoc_image = format!("{REPOSITORY}:build-{}-{}-heredocs", self.settings.cluster, job.spec.id);
         let too_old = |why| format!("{path}, {why}; upgrade Docker on {}, or change the line", self.settings.host);
         let mut old = parsed.for_old_engine(&heredoc_image).map_err(too_old)?;
         if let Some(owner) = job.spec.cache_owner.as_ref().filter(|_| !old.needs_buildkit) {
-            let mut separate = Dockerfile::parse(&old.text).map_err(in_file)?;
+            let mut separate = Dockerfile::parse(&old.text).map_err(|why| format!("{path}, {why}"))?;
             separate.separate_cache(owner);
             old.text = separate.to_string();
         }
@@ -129,7 +147,7 @@ impl DockerRuntime {
         }
         match old.needs_buildkit {
             true => self.build_with_buildkit(recipe.with_text(&old.text)?, job).await,
-            false => self.build_classic(recipe.with_text(&old.text)?, &parsed, job).await,
+            false => self.build_classic(recipe.with_text(&old.text)?, parsed, job).await,
         }
     }
 

@@ -8,7 +8,6 @@ use std::fs;
 use std::io::Write;
 use std::path::PathBuf;
 
-use bollard::auth::DockerCredentials;
 use bollard::models::ImageInspect;
 use pontoon_kit::dockerfile::sources_of_trigger;
 use pontoon_model::Digest;
@@ -75,15 +74,9 @@ impl DockerRuntime {
         if !is_here || accepted.is_some_and(|lines| String::from_utf8_lossy(&lines).contains(&proof)) {
             return Ok(());
         }
-        let credentials = login.cloned().map(|login| DockerCredentials {
-            username: Some(login.username),
-            password: Some(login.password),
-            ..DockerCredentials::default()
-        });
-        self.engine.inspect_registry_image(name, credentials).await.map_err(|error| {
+        self.digest_in_registry(name, logins).await.map_err(|why| {
             format!(
-                "the registry does not give {name} to this app ({}); a private image needs `pontoon registry login`",
-                describe(&error)
+                "the registry does not give {name} to this app ({why}); a private image needs `pontoon registry login`"
             )
         })?;
         Ok(writeln!(marker, "{proof}")?)
@@ -103,14 +96,14 @@ pub(super) fn was_pulled(image: &ImageInspect, name: &str) -> bool {
 }
 
 /// Without tag and digest, and as short as Docker shows it.
-fn repository(name: &str) -> &str {
+pub(super) fn repository(name: &str) -> &str {
     let name = name.split('@').next().unwrap_or(name);
     let name = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(name, _)| name);
     let name = ["docker.io/", "index.docker.io/"].iter().find_map(|hub| name.strip_prefix(hub)).unwrap_or(name);
     name.strip_prefix("library/").filter(|official| !official.contains('/')).unwrap_or(name)
 }
 
-fn registry(name: &str) -> &str {
+pub(super) fn registry(name: &str) -> &str {
     let first = repository(name).split_once('/').map(|(first, _)| first);
     first.filter(|host| host.contains(['.', ':']) || *host == "localhost").unwrap_or(HUB)
 }

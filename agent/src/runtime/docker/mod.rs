@@ -34,6 +34,7 @@ mod renewal;
 mod servo;
 mod session;
 mod socket;
+mod tags;
 mod trial;
 mod unkept;
 mod usage;

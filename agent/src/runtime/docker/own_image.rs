@@ -89,7 +89,7 @@ fn facts(image: ImageConfig) -> ImageFacts {
     volumes.retain(|path| path.len() < LONGEST);
     volumes.sort();
     volumes.truncate(2 * VolumeSettings::MOST);
-    ImageFacts { volumes, health_command: health_command.filter(|line| line.len() < LONGEST) }
+    ImageFacts { volumes, health_command: health_command.filter(|line| line.len() < LONGEST), tag: None }
 }
 
 fn name_of(bundle: Digest) -> String {

@@ -186,6 +186,7 @@ impl State {
                 parts: parts_of(bundle, &command.facts.parts).into_iter().collect_map(),
                 preview,
                 initial_scale: BTreeMap::new(),
+                image_tag: command.facts.image.as_ref().and_then(|image| image.tag.clone()),
                 ..build.settings.clone()
             },
         };

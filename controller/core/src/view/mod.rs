@@ -276,6 +276,7 @@ fn build_spec<E>(
         cache_id: state.first_id_of(&build.app),
         layered: state.hosts_that_belong().all(|host| host.has_level_5()),
         splits_layers: state.hosts_that_belong().all(|host| host.has_level_6()),
+        reports_tag: state.feature_level() >= level::IMAGE_UPDATES,
         wall: state.wall_of(&build.app),
         cache_owner: state
             .app(&build.app)

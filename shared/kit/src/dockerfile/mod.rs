@@ -71,6 +71,13 @@ impl Dockerfile {
         base
     }
 
+    /// The tag of its only base image, if it runs no command. A newer image of that tag then changes nothing else.
+    pub fn only_tag(&self) -> Option<&str> {
+        let (from, rest) = self.instructions.split_first().filter(|(first, _)| first.name == "FROM")?;
+        let is_plain = rest.iter().all(|one| !["FROM", "RUN", "ADD"].contains(&one.name.as_str()));
+        from.rest.split_whitespace().next().filter(|name| is_plain && !name.contains(['@', '$']) && *name != "scratch")
+    }
+
     /// The paths that the last stage copies from the context, with their lines. Without patterns, variables and the JSON form.
     pub fn copied_paths(&self) -> Vec<(usize, &str)> {
         let mut paths = Vec::new();

@@ -156,3 +156,18 @@ fn no_source_of_an_add_stays_a_url() {
         assert!(relayed(lines).unwrap_err().starts_with("line 2: "), "{lines}");
     }
 }
+
+#[test]
+fn only_a_file_that_adds_no_commands_to_one_tag_has_a_tag_to_follow() {
+    for (text, expected) in [
+        ("FROM ghost:5\n", Some("ghost:5")),
+        ("FROM --platform=linux/arm64 nginx AS web\nCOPY . /srv\nEXPOSE 80\n", Some("nginx")),
+        ("FROM debian\nRUN apt-get update\n", None),
+        ("FROM a\nFROM b\n", None),
+        ("ARG TAG\nFROM a:$TAG\n", None),
+        ("FROM ghost:5@sha256:ab\n", None),
+        ("FROM scratch\nCOPY app /\n", None),
+    ] {
+        assert_eq!(Dockerfile::parse(text).unwrap().only_tag(), expected, "{text}");
+    }
+}

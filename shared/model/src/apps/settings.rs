@@ -152,6 +152,9 @@ pub struct ReleaseSettings {
     /// What is derived from `DATABASE_URL` for its builds and servos.
     #[since(6)]
     pub database_variables: BTreeSet<crate::DatabaseVariables>,
+    /// Only of releases that run an image from a registry.
+    #[since(6)]
+    pub image_tag: Option<crate::ImageTag>,
 }
 
 /// A canary that gets a larger share of the requests in steps, and goes live after the last one, as long as it does no worse than the

@@ -104,4 +104,16 @@ pub struct ImageFacts {
     pub volumes: Vec<String>,
     /// `HEALTHCHECK`, as a command line.
     pub health_command: Option<String>,
+    /// Only reported if [`BuildSpec::reports_tag`](crate::BuildSpec::reports_tag).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tag: Option<ImageTag>,
+}
+
+/// The tag of an app that runs an image from a registry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageTag {
+    /// As the user wrote it, such as `ghost:5`.
+    pub name: String,
+    /// What it pointed to when the release was built; `None` if the registry did not answer then.
+    pub digest: Option<String>,
 }

@@ -234,6 +234,9 @@ pub struct BuildSpec {
     /// Whether all hosts can run an image whose large layers are stored in pieces.
     #[since(6)]
     pub splits_layers: bool,
+    /// Whether the controllers can store [`crate::ImageFacts::tag`].
+    #[since(6)]
+    pub reports_tag: bool,
 }
 
 impl BuildSpec {
@@ -257,6 +260,7 @@ impl BuildSpec {
             layered: false,
             cache_owner: None,
             splits_layers: false,
+            reports_tag: false,
             wall: None,
         }
     }
