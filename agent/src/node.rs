@@ -25,7 +25,7 @@ use crate::apps::journal::{Journal, JournalError};
 use crate::apps::reconcile::{ListenSettings, Outputs, Reconciler};
 use crate::apps::writers;
 use crate::board::Board;
-use crate::builds::{Builds, base_images};
+use crate::builds::{Builds, base_images, image_tags};
 use crate::bundles::blobs::Blobs;
 use crate::config::{Config, ConfigError, RuntimeChoice};
 use crate::controllers::Controllers;
@@ -252,8 +252,11 @@ async fn run_on(
     let (usage, measured) = watch::channel(HostUsage::default());
     let (sizes, volumes) = watch::channel(Sizes::new());
     parts.spawn_boxed(volumes::measure(folders.volumes(), sizes, parts_end.clone()));
+    let (assigned_tags, tags) = watch::channel(Arc::default());
+    let (checks, tag_checks) = watch::channel(Vec::new());
+    parts.spawn_boxed(image_tags::check(Arc::clone(&runtime), tags, checks, parts_end.clone()));
     parts.spawn_boxed(
-        Meter { runtime: Arc::clone(&runtime), disks: measured_disks, volumes, lag: lag.subscribe() }
+        Meter { runtime: Arc::clone(&runtime), disks: measured_disks, volumes, lag: lag.subscribe(), tag_checks }
             .run(usage, parts_end.clone()),
     );
     let firewall = Firewall::new(&config).with(Arc::clone(&runtime));
@@ -295,6 +298,7 @@ async fn run_on(
         board: board_feed.clone(),
         assignments: assignment_sender,
         assigned_runtimes,
+        assigned_tags,
         introduce: introduce(&config, incarnation, Arc::clone(&runtime), [disk_feed.clone(), silence.clone()]),
         low_disk: disk_feed.clone(),
         silent: silence,

@@ -22,7 +22,7 @@ use tonic::{Code, Streaming};
 
 use crate::apps::terminals::Terminals;
 use crate::board::BoardFeed;
-use crate::builds::{base_images, build_log};
+use crate::builds::{base_images, build_log, image_tags};
 use crate::controllers::{Client, Controllers};
 use crate::data::replication::Reports;
 use crate::host::capacity;
@@ -87,6 +87,7 @@ pub(crate) struct Session {
     pub(crate) firewall_flushed: watch::Receiver<bool>,
     pub(crate) runtimes: watch::Sender<base_images::Wanted>,
     pub(crate) assigned_runtimes: watch::Sender<Option<base_images::Assigned>>,
+    pub(crate) assigned_tags: watch::Sender<image_tags::Tags>,
     pub(crate) usage: watch::Receiver<HostUsage>,
     pub(crate) members: watch::Receiver<Reports>,
     pub(crate) credentials: Credentials,
@@ -345,6 +346,7 @@ impl Open<'_> {
                 };
                 let runtimes = assignment.servos.iter().map(ServoSpec::runtime).filter(|runtime| !runtime.is_image());
                 self.session.assigned_runtimes.send_replace(Some(runtimes.collect()));
+                self.session.assigned_tags.send_replace(image_tags::of(&assignment));
                 if self.session.assignments.send(assignment).await.is_err() {
                     return Some("the agent is stopping".into());
                 }

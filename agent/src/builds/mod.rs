@@ -2,6 +2,7 @@
 
 pub(crate) mod base_images;
 pub(crate) mod build_log;
+pub(crate) mod image_tags;
 mod resolver;
 
 use std::collections::{BTreeMap, VecDeque};

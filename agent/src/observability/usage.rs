@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::statvfs::statvfs;
 use pontoon_model::{CollectMap, CpuMillis, MemoryBytes, Pressure, ServoId};
-use pontoon_proto::{HostUsage, ServoUsage, USAGE_EVERY};
+use pontoon_proto::{HostUsage, ServoUsage, TagCheck, USAGE_EVERY};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -24,6 +24,7 @@ pub(crate) struct Meter {
     pub(crate) disks: Vec<PathBuf>,
     pub(crate) volumes: watch::Receiver<Sizes>,
     pub(crate) lag: watch::Receiver<Lag>,
+    pub(crate) tag_checks: watch::Receiver<Vec<TagCheck>>,
 }
 
 /// Counters at one time, which only grow.
@@ -60,6 +61,7 @@ impl Meter {
                     .filter_map(|used| Some((used.servo, used.base_image?)))
                     .filter(|(_, age)| age.is_replaced || age.is_stale())
                     .collect(),
+                tag_checks: self.tag_checks.borrow().clone(),
             });
             before = now;
         }

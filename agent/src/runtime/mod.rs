@@ -339,6 +339,11 @@ pub trait Runtime: Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(None)))
     }
 
+    /// The digest that a tag points to in its registry. `logins` is the value of [`BuildSpec::REGISTRY_LOGINS`].
+    fn digest_of_tag<'a>(&'a self, _tag: &'a str, _logins: Option<&'a str>) -> BoxFuture<'a, Result<String, String>> {
+        Box::pin(std::future::ready(Err("it needs Docker".to_owned())))
+    }
+
     /// The address of this machine on the bridge.
     fn gateway(&self) -> BoxFuture<'_, Option<IpAddr>> {
         Box::pin(std::future::ready(None))

@@ -295,8 +295,16 @@ fn level_5(text: &mut String) {
         reports_tag: true,
         ..build_spec()
     };
-    let walled =
-        assignment(ServoSpec { wall, base_image_of: Some(pontoon_model::Timestamp(5)), ..self::servo() }, build, 6);
+    let walled = assignment(
+        ServoSpec {
+            wall,
+            image_tag: Some("ghost:5".into()),
+            base_image_of: Some(pontoon_model::Timestamp(5)),
+            ..self::servo()
+        },
+        build,
+        6,
+    );
     message(text, "AgentDirective::Assignment with walls", &AgentDirective::Assignment(walled));
     replicated_services(text);
 }

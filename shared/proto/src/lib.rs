@@ -61,7 +61,7 @@ pub use terminals::{ClientTerminal, TerminalPart, TerminalRequest};
 pub use tunnels::{DumpOrder, Purpose, Transfer, Tunnel, TunnelAnswer, TunnelPart, TunnelRequest};
 pub use usage::{
     BaseImageAge, HistoryReply, HistoryRequest, HostUsage, ReportedUsage, ScalingReply, ScalingRequest, ServoUsage,
-    USAGE_EVERY, UsageReply, UsageRequest,
+    TagCheck, USAGE_EVERY, UsageReply, UsageRequest,
 };
 
 pontoon_model::kinds!(Proto);

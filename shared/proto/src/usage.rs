@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use pontoon_model::{AppName, ControllerId, CpuMillis, HostName, MemberId, MemoryBytes, Pressure, ServoId, wire};
+use pontoon_model::{
+    AppName, ControllerId, CpuMillis, DeploymentId, HostName, MemberId, MemoryBytes, Pressure, ServoId, Timestamp, wire,
+};
 use serde::{Deserialize, Serialize};
 
 /// How often an agent reports.
@@ -37,6 +39,17 @@ pub struct HostUsage {
     /// The servos whose base image was replaced or is stale.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub old_base_images: BTreeMap<ServoId, BaseImageAge>,
+    /// For the deployments here that run an image from a registry.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tag_checks: Vec<TagCheck>,
+}
+
+/// What a registry has answered about the tag of a deployment's image.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TagCheck {
+    pub deployment: DeploymentId,
+    pub at: Timestamp,
+    pub digest: Result<String, String>,
 }
 
 /// How current the base image is that a servo runs on.

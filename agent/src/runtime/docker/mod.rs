@@ -416,6 +416,10 @@ impl Runtime for DockerRuntime {
         Box::pin(async move { self.facts_of(bundle).await.map(Some) })
     }
 
+    fn digest_of_tag<'a>(&'a self, tag: &'a str, logins: Option<&'a str>) -> BoxFuture<'a, Result<String, String>> {
+        Box::pin(async move { self.digest_in_registry(tag, &logins::Logins::parse(logins)?).await })
+    }
+
     fn gateway(&self) -> BoxFuture<'_, Option<std::net::IpAddr>> {
         Box::pin(async { network::gateway(&self.engine, &self.network()).await })
     }

@@ -184,6 +184,7 @@ fn servo_spec<E>(
         base_image_of: (state.deployment(servo.deployment))
             .filter(|_| state.feature_level() >= level::MAINTENANCE)
             .map(|row| row.base_image_of()),
+        image_tag: release.settings.image_tag.as_ref().map(|tag| tag.name.clone()),
     };
     if let Some(orders) = spec.member.as_ref().filter(|orders| !orders.standalone) {
         spec.env.insert(ReplicationRow::MEMBER_VARIABLE.to_owned(), orders.member.to_string());

@@ -133,6 +133,9 @@ pub struct ServoSpec {
     /// If its host has renewed the base image since this time, and still has the bundle on an earlier one, it runs on that.
     #[since(6)]
     pub base_image_of: Option<crate::Timestamp>,
+    /// The tag of its image, whose current digest the host reports.
+    #[since(6)]
+    pub image_tag: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -184,6 +187,7 @@ impl ServoSpec {
             entrypoint: None,
             arguments: None,
             base_image_of: None,
+            image_tag: None,
             wall: None,
         }
     }
