@@ -489,6 +489,8 @@ fn commands() -> Vec<Command> {
         NoteZone { zone: zone() }.into(),
         SetVolumeReplica { app: name("shop"), replica: Some(Failover::Auto) }.into(),
         SetCloudflare { name: "example.org".into(), token: Some("token".into()) }.into(),
+        DeployImage { app: name("shop"), build: BuildId(4) }.into(),
+        SetImageUpdates { app: name("shop"), is_automatic: true }.into(),
     ]
 }
 

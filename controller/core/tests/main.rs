@@ -13,6 +13,7 @@ mod edge;
 mod firewall;
 mod git;
 mod golden;
+mod image_updates;
 mod operations;
 mod outages;
 mod pools;

@@ -27,7 +27,7 @@ const KINDS: [Kind; 8] = [
 /// No operation here needs more.
 const MOST_MOVES: usize = 60;
 
-fn source(app: &AppName, settings: ReleaseSettings) -> BuildSource {
+pub(crate) fn source(app: &AppName, settings: ReleaseSettings) -> BuildSource {
     BuildSource {
         app: app.clone(),
         source: BlobRef { digest: Digest([7; 32]), size: MemoryBytes(1000) },
@@ -89,7 +89,7 @@ fn world() -> World {
     world
 }
 
-fn store(world: &mut World, plan: Plan, commands: Option<Vec<StepCommand>>) -> OperationId {
+pub(crate) fn store(world: &mut World, plan: Plan, commands: Option<Vec<StepCommand>>) -> OperationId {
     match world.apply(StartOperation { plan, commands }) {
         Ok(Reply::Operation(id)) => id,
         other => panic!("{other:?}"),
@@ -128,7 +128,7 @@ fn start(world: &mut World, kind: Kind) -> OperationId {
             store(world, steps::deploy_project(&name("wiki"), author), Some(compose_with_database()))
         }
         Kind::Drill => unreachable!("a new leader does not resume it"),
-        Kind::Rescue | Kind::Undelete | Kind::RollBackWithData => {
+        Kind::Rescue | Kind::Undelete | Kind::RollBackWithData | Kind::UpdateImage => {
             unreachable!("it needs a cluster with a past, and has its own tests")
         }
     }
@@ -162,16 +162,16 @@ fn compose_with_database() -> Vec<StepCommand> {
     vec![CreateApp { name: db.clone() }.into(), service_source(&db), deploy.into()]
 }
 
-fn operation(world: &World, id: OperationId) -> Operation {
+pub(crate) fn operation(world: &World, id: OperationId) -> Operation {
     Operation::clone(world.state.operation(id).unwrap())
 }
 
-fn running_builds(world: &World) -> Vec<Build> {
+pub(crate) fn running_builds(world: &World) -> Vec<Build> {
     let running = world.state.builds().filter(|build| !matches!(build.state, BuildState::Ended { .. }));
     running.map(|build| Build::clone(build)).collect()
 }
 
-fn volume_tasks(world: &World) -> Vec<(AppName, VolumeTask)> {
+pub(crate) fn volume_tasks(world: &World) -> Vec<(AppName, VolumeTask)> {
     world.state.copies().filter_map(|row| Some((row.app.clone(), row.copies.task.clone()?))).collect()
 }
 
@@ -198,7 +198,7 @@ fn work(world: &mut World) {
     world.tick(Duration::from_secs(2));
 }
 
-fn finish_task(world: &mut World, app: &AppName, task: &VolumeTask) {
+pub(crate) fn finish_task(world: &mut World, app: &AppName, task: &VolumeTask) {
     let volumes = BTreeSet::from(["data".to_owned()]);
     let steps = if task.action == VolumeAction::Snapshot {
         let location = Location::on(&name("b"), format!("{app}/_snapshot.{}", task.attempt));
@@ -234,7 +234,7 @@ fn take_move(world: &mut World, id: OperationId) -> Option<AdvanceOperation> {
 }
 
 /// The next leader has only what is stored, and takes over after an election.
-fn replace_leader(world: &mut World) {
+pub(crate) fn replace_leader(world: &mut World) {
     let records: Vec<Vec<u8>> = world.state.to_records().map(Result::unwrap).collect();
     world.restart_from(State::from_records(&records).unwrap());
     world.tick(Duration::from_secs(5));

@@ -411,6 +411,9 @@ fn take(world: &mut World, step: &Step) {
             drop(world.apply(RestartServo { app: app(a), servo }));
         }
         Step::Restart(a) if world.state.index().is_multiple_of(2) => drop(world.apply(RenewBaseImage { app: app(a) })),
+        Step::Restart(a) if world.state.index().is_multiple_of(5) => {
+            drop(world.apply(SetImageUpdates { app: app(a), is_automatic: false }))
+        }
         Step::Restart(a) => drop(world.apply(Restart { app: app(a) })),
         Step::Run(a) if world.state.index().is_multiple_of(3) => {
             drop(world.apply(set_job(a, "tidy", world.state.index().is_multiple_of(2))))

@@ -114,6 +114,7 @@ open_enums! {
         Rescue = "rescue",
         Undelete = "undelete",
         RollBackWithData = "roll_back_with_data",
+        UpdateImage = "update_image",
     }
 
     /// Of an operation, or of one of its steps.

@@ -112,6 +112,8 @@ impl State {
             Command::Purge(command) => self.as_a_whole(|state| state.purge(command)),
             Command::ProtectApp(command) => self.protect_app(command),
             Command::RenewBaseImage(command) => self.renew_base_image(command),
+            Command::DeployImage(command) => self.deploy_image(command),
+            Command::SetImageUpdates(command) => self.set_image_updates(command),
             Command::SetMaintenance(command) => self.set_maintenance(command),
             Command::SetScale(command) => self.set_scale(command),
             Command::ChangeEnv(command) => self.change_env(command),

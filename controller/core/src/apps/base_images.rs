@@ -34,8 +34,7 @@ impl State {
         is_window_open: bool,
         now: Timestamp,
     ) -> Option<&AppName> {
-        let is_quiet = self.apps().all(|app| app.deployment.is_none()) && self.running_operations().next().is_none();
-        (is_quiet && self.feature_level() >= level::MAINTENANCE && self.maintenance().schedule.is_some())
+        (self.is_quiet() && self.feature_level() >= level::MAINTENANCE && self.maintenance().schedule.is_some())
             .then_some(())?;
         let outdated = replaced.iter().filter_map(|id| self.servo(*id)).filter(|servo| self.is_live(servo));
         let apps: BTreeSet<_> = outdated.filter(|servo| servo.one_off.is_none()).map(|servo| &servo.app).collect();
@@ -45,12 +44,17 @@ impl State {
         })
     }
 
+    /// Whether no deployment and no operation is in progress.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.apps().all(|app| app.deployment.is_none()) && self.running_operations().next().is_none()
+    }
+
     pub fn last_base_image_move(&self, app: &AppName) -> Option<&Arc<Deployment>> {
         self.deployments().rfind(|row| row.app == *app && matches!(row.base_images, BaseImages::Renewed { .. }))
     }
 
     /// Whether nothing speaks against a restart. An app that is in trouble may not come back.
-    fn is_well(&self, app: &App) -> bool {
+    pub(crate) fn is_well(&self, app: &App) -> bool {
         let live = app.live.and_then(|live| self.deployment(live.deployment));
         let mut servos = self.servos_of(&app.name).filter(|servo| servo.one_off.is_none());
         live.is_some_and(|row| matches!(row.phase, Phase::Done { .. }))

@@ -1,6 +1,6 @@
 //! Folders in which an app means to keep files, although its settings name no volume for them.
 
-use pontoon_model::{App, Release, ReleaseSettings, VolumeSettings};
+use pontoon_model::{App, ImageFacts, Release, ReleaseSettings, VolumeSettings};
 
 use crate::placement::has_place_for_volumes;
 use crate::state::State;
@@ -33,6 +33,29 @@ pub(crate) fn add_volumes(state: &State, app: &App, release: &mut Release) {
         if volume.check(&name).is_ok() && settings.volumes.len() < VolumeSettings::MOST {
             settings.volumes.entry(name).or_insert(volume);
             settings.in_place = Some(true);
+        }
+    }
+}
+
+/// Gives a service the volumes and the health check that its image declares, as Docker Compose does.
+pub(crate) fn follow_image(settings: &mut ReleaseSettings, service: &str, image: Option<&ImageFacts>, is_single: bool) {
+    let image = image.cloned().unwrap_or_default();
+    if settings.container.uses_image_volumes && is_single {
+        add_image_volumes(settings, service, &image.volumes);
+    }
+    if settings.container.uses_image_health_check {
+        settings.health_command = image.health_command;
+    }
+}
+
+/// Each gets the name that an anonymous volume at its path would have.
+fn add_image_volumes(settings: &mut ReleaseSettings, service: &str, paths: &[String]) {
+    for path in paths {
+        let name = VolumeSettings::anonymous_name(service, path);
+        let volume = VolumeSettings { path: path.trim_end_matches('/').to_owned(), size: None };
+        let is_free = !settings.has_mount_at(&volume.path);
+        if is_free && volume.check(&name).is_ok() && settings.volumes.len() < VolumeSettings::MOST {
+            settings.volumes.entry(name).or_insert(volume);
         }
     }
 }

@@ -73,3 +73,19 @@ pub struct NoteUpload {
     pub app: AppName,
     pub source: pontoon_model::Digest,
 }
+
+/// Deploys the release that an image update has built.
+#[wire(kind = 293, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeployImage {
+    pub app: AppName,
+    pub build: BuildId,
+}
+
+/// Turns an app's automatic image updates on or off.
+#[wire(kind = 294, level = 6)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetImageUpdates {
+    pub app: AppName,
+    pub is_automatic: bool,
+}

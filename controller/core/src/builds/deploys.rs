@@ -194,6 +194,10 @@ impl State {
             self.hold_release(app, release, command.facts.image.as_ref());
             return Ok(Reply::Done);
         }
+        if self.is_build_of_image_update(build.id) {
+            self.hold_new_image(app, release, command.facts.image.as_ref());
+            return Ok(Reply::Done);
+        }
         let runs_beside =
             self.edge.beside_of(&app.name).iter().any(|beside| beside.what == SideReleaseOrigin::Build(build.id));
         data_folders::add_declared(

@@ -2,6 +2,7 @@
 
 pub(crate) mod commands;
 mod deploys;
+mod image_updates;
 pub(crate) mod legacy_commands;
 pub(crate) mod plan;
 mod promote;

@@ -220,6 +220,8 @@ commands! {
     NoteZone,
     SetVolumeReplica,
     SetCloudflare,
+    DeployImage,
+    SetImageUpdates,
     #[cfg(feature = "next-level")]
     NextLevelProbe,
 }

@@ -41,7 +41,7 @@ impl State {
             Kind::ImportService => matches!(other, Kind::ImportService | Kind::RotatePassword | Kind::UpdateService),
             Kind::RotatePassword => matches!(other, Kind::ImportService | Kind::RotatePassword),
             Kind::UpdateService => other == Kind::ImportService,
-            Kind::Drill | Kind::Rescue => other == plan.kind,
+            Kind::Drill | Kind::Rescue | Kind::UpdateImage => other == plan.kind,
             _ => false,
         };
         match self.running_operations().find(|other| conflicts(other.plan.kind) && other.plan.app == plan.app) {
@@ -104,7 +104,11 @@ impl State {
         let has_begun = operation.current_begun().is_some();
         let is_due = match command.advance {
             Advance::Begin(_) => !has_begun && operation.interrupted.is_none(),
-            Advance::Complete => has_begun && operation.interrupted.is_none(),
+            Advance::Complete | Advance::Finish(_) => has_begun && operation.interrupted.is_none(),
+            Advance::Revert(_) => {
+                operation.current_begun().is_some_and(|begun| begun.reverted.is_none())
+                    && operation.interrupted.is_none()
+            }
             Advance::Stop(_) => true,
         };
         if operation.step != command.step || !is_due {
@@ -124,6 +128,11 @@ impl State {
                 }
             }
             Advance::Stop(stop) => self.stop_operation(operation, stop.clone()),
+            Advance::Revert(commands) => {
+                operation.begun[command.step].reverted = Some(self.begin_step(&operation.plan.author, commands)?.index);
+                self.put_operation(operation);
+            }
+            Advance::Finish(why) => self.end_operation(operation, None, Some(why.clone())),
         }
         Ok(Reply::Done)
     }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::apps::commands::{ChangeEnv, CreateApp, RunOneOff, SetScale, StageEnv};
 use crate::apps::commands::{Rollback, RollbackFiles};
-use crate::builds::commands::BuildSource;
+use crate::builds::commands::{BuildSource, DeployImage};
 use crate::data::commands::{ChangeLinks, PlaceVolumes, SetReplicated, StartVolumeTask};
 use crate::projects::commands::{AddToProject, CreateProject, DeployProject};
 use crate::trash::commands::Undelete;
@@ -39,6 +39,10 @@ pub enum Advance {
     Complete,
     /// Ends the operation, and undoes what can be undone.
     Stop(Stop),
+    /// Begins to undo a step that has failed, where that takes time. The operation stops afterwards.
+    Revert(Vec<StepCommand>),
+    /// Ends the operation as a success, and says why the remaining steps are not needed.
+    Finish(String),
 }
 
 /// Like [`Advance::Stop`], at whichever step the operation is.
@@ -84,6 +88,7 @@ step_commands! {
     ChangeLinks,
     CreateApp,
     CreateProject,
+    DeployImage,
     DeployProject,
     PlaceVolumes,
     Rollback,

@@ -6,6 +6,7 @@
 mod apply;
 pub(crate) mod commands;
 pub mod data_rollback;
+pub mod image_update;
 pub mod import;
 mod next;
 pub mod rescue;

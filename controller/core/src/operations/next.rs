@@ -6,12 +6,12 @@ use std::time::Duration;
 use pontoon_model::operations::{Backup, Begun, ImportSource, Operation, Step, Stop};
 use pontoon_model::{
     AppName, Build, BuildId, BuildOutcome, BuildState, Deployment, EndedTask, HostState, Phase, ProjectName,
-    RecoveryTarget, ServiceSettings, Servo, ServoId, ServoStatus, StepState, TransferCommand, VolumeAction,
+    RecoveryTarget, ServiceSettings, Servo, ServoId, ServoStatus, StepState, Timestamp, TransferCommand, VolumeAction,
 };
 
 use super::commands::{Advance, StepCommand};
 use super::returning::{self, Returning};
-use super::{import, rescue};
+use super::{image_update, import, rescue};
 use crate::apps::commands::{ChangeEnv, RunOneOff};
 use crate::apps::commands::{Rollback, RollbackFiles};
 use crate::data::commands::StartVolumeTask;
@@ -43,17 +43,17 @@ pub enum Next {
     Drill,
 }
 
-const COMPLETE: Next = Next::Advance(Advance::Complete);
+pub(super) const COMPLETE: Next = Next::Advance(Advance::Complete);
 
-fn begin_with(commands: impl IntoIterator<Item = StepCommand>) -> Next {
+pub(super) fn begin_with(commands: impl IntoIterator<Item = StepCommand>) -> Next {
     Next::Advance(Advance::Begin(commands.into_iter().collect()))
 }
 
-fn wait(what: impl Into<String>) -> Next {
+pub(super) fn wait(what: impl Into<String>) -> Next {
     Next::Wait(what.into())
 }
 
-fn fail(reason: impl Into<String>) -> Next {
+pub(super) fn fail(reason: impl Into<String>) -> Next {
     Next::Advance(Advance::Stop(Stop::failed(reason)))
 }
 
@@ -69,8 +69,8 @@ pub fn next(state: &State, operation: &Operation, input: &PlanInput) -> Next {
     // The time without a leader does not count.
     let waited = input.now.since(operation.since.max(input.leader_since));
     let next = match operation.current_begun() {
-        None => begin(state, step),
-        Some(begun) => follow(state, operation, step, begun, waited),
+        None => begin(state, operation, step),
+        Some(begun) => follow(state, operation, step, begun, input.now, waited),
     };
     match (&next, time_limit(step)) {
         (Next::Advance(_), _) | (_, None) => next,
@@ -98,9 +98,9 @@ fn time_limit(step: &Step) -> Option<Duration> {
         Step::Start { .. } => Some(30 * MINUTE),
         Step::Create { .. } | Step::Update { .. } | Step::Link { .. } | Step::CopyProject { .. } => Some(2 * HOUR),
         Step::AddPassword { .. } | Step::GivePassword { .. } | Step::RevokePassword { .. } => Some(2 * HOUR),
-        Step::RollBack { .. } => Some(2 * HOUR),
+        Step::RollBack { .. } | Step::PullImage { .. } => Some(2 * HOUR),
         Step::Replicate { .. } => Some(6 * HOUR),
-        Step::BackUp { .. } | Step::Restore { .. } | Step::Import { .. } => Some(48 * HOUR),
+        Step::BackUp { .. } | Step::Restore { .. } | Step::Import { .. } | Step::DeployImage { .. } => Some(48 * HOUR),
         Step::Volumes { .. }
         | Step::DeployProject { .. }
         | Step::RescueData
@@ -109,7 +109,7 @@ fn time_limit(step: &Step) -> Option<Duration> {
     }
 }
 
-fn begin(state: &State, step: &Step) -> Next {
+fn begin(state: &State, operation: &Operation, step: &Step) -> Next {
     match step {
         Step::Create { .. }
         | Step::Update { .. }
@@ -125,7 +125,9 @@ fn begin(state: &State, step: &Step) -> Next {
         | Step::RescueData
         | Step::RescueApps => begin_with([]),
         Step::BackUp { service } if archived_state(state, service).is_some() => begin_with([]),
-        Step::BackUp { service } => begin_task(state, service, VolumeAction::Snapshot),
+        Step::BackUp { service } => begin_task(state, state.data_owner(service), VolumeAction::Snapshot),
+        Step::PullImage { app } => image_update::begin_pull(state, app),
+        Step::DeployImage { app } => image_update::begin_deploy(operation, app),
         Step::Restore { service, from, backup, host } => {
             let Some(Backup { snapshot, until }) = backup.or_else(|| newest_state(state, from)) else {
                 return fail(format!("{from} has no backup"));
@@ -175,7 +177,7 @@ fn newest_state(state: &State, service: &AppName) -> Option<Backup> {
     archived_state(state, service).or_else(last_snapshot)
 }
 
-fn follow(state: &State, operation: &Operation, step: &Step, begun: &Begun, waited: Duration) -> Next {
+fn follow(state: &State, operation: &Operation, step: &Step, begun: &Begun, now: Timestamp, waited: Duration) -> Next {
     match step {
         // Not the step's own build: the source of an own service is uploaded later, and may be replaced.
         Step::Create { service, .. } => match state.newest_build(service) {
@@ -188,7 +190,7 @@ fn follow(state: &State, operation: &Operation, step: &Step, begun: &Begun, wait
         },
         Step::Replicate { service } => follow_replicas(state, service, waited),
         Step::BackUp { service } => {
-            follow_task(state, service, begun).unwrap_or_else(|| match newest_state(state, service) {
+            follow_task(state, state.data_owner(service), begun).unwrap_or_else(|| match newest_state(state, service) {
                 Some(Backup { until: Some(_), .. }) => COMPLETE,
                 _ => fail(format!("{service} has stopped archiving its WAL")),
             })
@@ -200,6 +202,8 @@ fn follow(state: &State, operation: &Operation, step: &Step, begun: &Begun, wait
         Step::Volumes { app, .. } => {
             follow_task(state, app, begun).unwrap_or(Next::Advance(Advance::Stop(Stop::Cancelled)))
         }
+        Step::PullImage { app } => image_update::follow_pull(state, app, begun),
+        Step::DeployImage { app } => image_update::follow_deploy(state, operation, app, begun, now),
         Step::Start { service } => follow_start(state, service),
         Step::Link { .. } | Step::AddPassword { .. } | Step::RevokePassword { .. } | Step::RollBack { .. } => {
             follow_deployments(state, begun, follow_deployment)
@@ -227,7 +231,7 @@ pub(super) fn deployment_of_build<'a>(state: &'a State, app: &AppName, build: Bu
     state.first_deployment_of(app, state.release_of_build(app, build)?.number)
 }
 
-fn follow_build(state: &State, build: &Build) -> Next {
+pub(super) fn follow_build(state: &State, build: &Build) -> Next {
     match &build.state {
         BuildState::Queued => wait("the build is waiting for a host"),
         BuildState::Running { .. } => wait("building"),
@@ -251,7 +255,7 @@ fn follow_deployment(Deployment { app, release, phase, .. }: &Deployment) -> Nex
     }
 }
 
-fn follow_watched_deployment(deployment: &Deployment) -> Next {
+pub(super) fn follow_watched_deployment(deployment: &Deployment) -> Next {
     match deployment.phase {
         Phase::Watched { .. } => {
             wait(format!("{} {} is live; watching whether it stays up", deployment.app, deployment.release))

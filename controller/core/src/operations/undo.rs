@@ -4,6 +4,7 @@ use pontoon_model::operations::drill::Drill;
 use pontoon_model::operations::{Begun, Kind, Operation, Plan, Step, Stop};
 use pontoon_model::{AppName, EndedTask};
 
+use super::image_update;
 use super::next::deployment_of_build;
 use crate::apps::commands::{CancelDeployment, DestroyApp, EndOneOff};
 use crate::builds::commands::CancelBuild;
@@ -17,12 +18,15 @@ impl State {
         if let Some(begun) = operation.current_begun() {
             self.stop_step(&step, begun);
         }
+        if let Some(app) = operation.plan.app.as_ref().filter(|_| operation.plan.kind == Kind::UpdateImage) {
+            image_update::remove_unused_release(self, &operation, app);
+        }
         let left = match self.without_created(&operation.plan, &step) {
             Some(undone) => {
                 self.adopt(undone);
                 Some(removed(self, &operation.plan))
             }
-            None => what_is_left(self, &operation.plan, &step),
+            None => what_is_left(self, &operation, &step),
         };
         self.end_operation(operation, Some(stop), left);
     }
@@ -30,17 +34,22 @@ impl State {
     /// Each of these commands is refused if there is nothing left to stop. The deployments of apps and of passwords come to their own end.
     fn stop_step(&mut self, step: &Step, begun: &Begun) {
         match step {
-            Step::Create { service: app, .. } | Step::Update { service: app, .. } => {
+            Step::Create { service: app, .. } | Step::Update { service: app, .. } | Step::PullImage { app } => {
                 let Some(build) = begun.build else { return };
                 let _ = match deployment_of_build(self, app, build).map(|row| row.id) {
                     Some(deployment) => self.cancel_deployment(&CancelDeployment { app: app.clone(), deployment }),
                     None => self.cancel_build(&CancelBuild { app: app.clone(), build }),
                 };
             }
-            Step::BackUp { service: app } | Step::Restore { service: app, .. } | Step::Volumes { app, .. }
-                if self.volume_task(app).is_some_and(|task| task.id == begun.index) =>
-            {
-                self.end_volume_task(app, Some(EndedTask::CANCELLED.to_owned()));
+            Step::BackUp { service: app } => self.cancel_task(&self.data_owner(app).clone(), begun.index),
+            Step::Restore { service: app, .. } | Step::Volumes { app, .. } => self.cancel_task(app, begun.index),
+            Step::DeployImage { app } => {
+                for deployment in &begun.deployments {
+                    let _ = self.cancel_deployment(&CancelDeployment { app: app.clone(), deployment: *deployment });
+                }
+                if let Some(restore) = begun.reverted {
+                    self.cancel_task(&self.data_owner(app).clone(), restore);
+                }
             }
             Step::Import { service, .. } => {
                 let Some(servo) = begun.servo else { return };
@@ -53,6 +62,12 @@ impl State {
                 }
             }
             _ => {}
+        }
+    }
+
+    fn cancel_task(&mut self, owner: &AppName, id: u64) {
+        if self.volume_task(owner).is_some_and(|task| task.id == id) {
+            self.end_volume_task(owner, Some(EndedTask::CANCELLED.to_owned()));
         }
     }
 
@@ -96,8 +111,8 @@ fn removed(state: &State, plan: &Plan) -> String {
     text
 }
 
-fn what_is_left(state: &State, plan: &Plan, step: &Step) -> Option<String> {
-    let project = &plan.project;
+fn what_is_left(state: &State, operation: &Operation, step: &Step) -> Option<String> {
+    let (plan, project) = (&operation.plan, &operation.plan.project);
     if let Step::Undelete { what, .. } = step {
         return Some(format!("The cluster has taken {what} out of the trash, and keeps trying to start it"));
     }
@@ -139,6 +154,7 @@ fn what_is_left(state: &State, plan: &Plan, step: &Step) -> Option<String> {
         (Kind::RollBackWithData, _) => {
             format!("The data has gone back, but not the release; run `pontoon rollback --app {app}`")
         }
+        (Kind::UpdateImage, _) => image_update::what_is_left(state, operation, app),
         (Kind::CreateService, _) => format!("{app} was created, but has not started; {remove}"),
         (Kind::ForkService, _) => format!("{app} was created, but may not have the data; {remove}"),
         (Kind::UpdateService, _) => {

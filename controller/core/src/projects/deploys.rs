@@ -187,13 +187,8 @@ impl State {
         let (name, service) = (project.name.clone(), service.clone());
         // Docker gives each container its own.
         let is_single = step.change.as_ref().is_some_and(|change| change.scale.count.total() <= 1);
-        let (settings, image) = (&mut release.settings, image.cloned().unwrap_or_default());
-        if settings.container.uses_image_volumes && is_single {
-            add_image_volumes(settings, &service, &image.volumes);
-        }
-        if settings.container.uses_image_health_check {
-            settings.health_command = image.health_command;
-        }
+        let settings = &mut release.settings;
+        follow_image(settings, &service, image, is_single);
         if let Some(deploy) = project.deploy.as_ref().filter(|_| !settings.volumes.is_empty()) {
             (settings.replica, settings.snapshots) = (deploy.copies.replica, deploy.copies.snapshots);
             settings.in_place = Some(true);
@@ -309,6 +304,17 @@ impl State {
             }
         }
         Ok(Reply::Done)
+    }
+}
+
+/// Gives a service the volumes and the health check that its image declares, as Docker Compose does.
+pub(crate) fn follow_image(settings: &mut ReleaseSettings, service: &str, image: Option<&ImageFacts>, is_single: bool) {
+    let image = image.cloned().unwrap_or_default();
+    if settings.container.uses_image_volumes && is_single {
+        add_image_volumes(settings, service, &image.volumes);
+    }
+    if settings.container.uses_image_health_check {
+        settings.health_command = image.health_command;
     }
 }
 

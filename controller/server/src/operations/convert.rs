@@ -59,6 +59,7 @@ fn kind(kind: Kind) -> OperationKind {
         Kind::Rescue => OperationKind::Rescue,
         Kind::Undelete => OperationKind::Undelete,
         Kind::RollBackWithData => OperationKind::RollBackWithData,
+        Kind::UpdateImage => OperationKind::UpdateImage,
     }
 }
 

@@ -57,6 +57,9 @@ pub struct App {
     /// Gives its volumes a replica in releases whose source asks for none.
     #[since(6)]
     pub replica: Option<crate::Failover>,
+    /// It gets newer images of its tag in the maintenance window.
+    #[since(6)]
+    pub updates_image: bool,
     /// Stands in for a field of a later Pontoon version; exists only in test builds.
     #[cfg(feature = "next-level")]
     #[since(7)]
@@ -85,6 +88,7 @@ impl App {
             uploads: Vec::new(),
             is_protected: false,
             replica: None,
+            updates_image: false,
             #[cfg(feature = "next-level")]
             note: String::new(),
         }

@@ -63,6 +63,7 @@ pub enum Kind {
     Rescue,
     Undelete,
     RollBackWithData,
+    UpdateImage,
 }
 
 /// On whose authority the steps are taken.
@@ -85,6 +86,9 @@ pub struct Begun {
     pub build: Option<BuildId>,
     pub deployments: Vec<DeploymentId>,
     pub servo: Option<ServoId>,
+    /// Raft index of the commands that revert the step after its failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reverted: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,7 +96,7 @@ pub struct Outcome {
     pub at: Timestamp,
     /// `None` if it has succeeded.
     pub stop: Option<Stop>,
-    /// After a stop: what was undone or is left, and what to do next.
+    /// After a stop: what was undone or is left, and what to do next. After a success: why the remaining steps were not needed.
     pub left: Option<String>,
 }
 
@@ -146,6 +150,7 @@ impl Plan {
             Kind::DeployProject => format!("deploying {project}"),
             Kind::VolumeTask | Kind::Undelete => self.steps.first().map(Step::to_string).unwrap_or_default(),
             Kind::RollBackWithData => format!("rolling {app} back with its data"),
+            Kind::UpdateImage => format!("updating the image of {app}"),
             Kind::Rescue => "rescuing the cluster".to_owned(),
             Kind::Drill => {
                 format!("drilling the loss of {}", self.drill().map_or("a site", |drill| drill.site.as_str()))

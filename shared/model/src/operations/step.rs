@@ -28,7 +28,7 @@ pub enum Step {
     Replicate {
         service: AppName,
     },
-    /// Takes a snapshot, unless the service archives its WAL.
+    /// Takes a snapshot of the app or its group, unless it is a service that archives its WAL.
     BackUp {
         service: AppName,
     },
@@ -106,6 +106,14 @@ pub enum Step {
         to: ReleaseNumber,
         keep_env: bool,
     },
+    /// Builds the live release again from the newest image of its tag, without deploying that.
+    PullImage {
+        app: AppName,
+    },
+    /// Deploys what [`Self::PullImage`] has built. If that never becomes healthy, the snapshot of the step before is restored.
+    DeployImage {
+        app: AppName,
+    },
 }
 
 /// As in the REST API's `UpdateService`.
@@ -149,7 +157,11 @@ impl Step {
             | Self::AwaitOldServos { service }
             | Self::RevokePassword { service }
             | Self::Import { service, .. } => Some(service),
-            Self::Link { app, .. } | Self::Volumes { app, .. } | Self::RollBack { app, .. } => Some(app),
+            Self::Link { app, .. }
+            | Self::Volumes { app, .. }
+            | Self::RollBack { app, .. }
+            | Self::PullImage { app }
+            | Self::DeployImage { app } => Some(app),
             Self::CopyProject { .. }
             | Self::DeployProject { .. }
             | Self::LeadOutside { .. }
@@ -201,6 +213,8 @@ impl fmt::Display for Step {
             Self::DeployProject { project } => write!(f, "building and starting the services of {project}"),
             Self::Undelete { what, .. } => write!(f, "bringing back {what}"),
             Self::RollBack { app, to, .. } => write!(f, "rolling {app} back to {to}"),
+            Self::PullImage { app } => write!(f, "pulling the newest image of {app}"),
+            Self::DeployImage { app } => write!(f, "deploying {app} with the new image"),
             Self::RescueData => f.write_str("restoring volumes and databases"),
             Self::RescueApps => f.write_str("starting the apps"),
             Self::LeadOutside { site } => write!(f, "moving the leadership out of {site}"),

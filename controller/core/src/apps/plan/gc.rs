@@ -23,8 +23,13 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
         }
     }
     for app in &apps {
+        // An image update needs the source of the live release.
+        let live = draft.state.live_release(app).filter(|live| live.settings.image_tag.is_some());
+        let needed = live.and_then(|live| draft.state.build_of(app, live.bundle.digest)).map(|build| build.id);
         for build in surplus(draft.state.unsettled.ended_builds(app)) {
-            draft.decide(Op::ForgetBuild { build });
+            if Some(build) != needed {
+                draft.decide(Op::ForgetBuild { build });
+            }
         }
     }
     for app in &apps {
