@@ -72,6 +72,7 @@ pub enum ProblemKind {
     AppSlow,
     AppWaiting,
     BaseImageStale,
+    ImageUpdateFailed,
     /// The subject is `APP/PROCESS`.
     ProcessOutOfMemory,
     /// The subject is `APP/JOB`.

@@ -117,6 +117,17 @@ open_enums! {
         UpdateImage = "update_image",
     }
 
+    /// How an app's image compares with its tag in the registry.
+    ImageState {
+        Current = "current",
+        /// The tag points to another image.
+        Outdated = "outdated",
+        /// The same, but that image has failed or was rolled back. It is not tried again automatically.
+        Rejected = "rejected",
+        /// No host runs the app, or its registry has not answered.
+        Unchecked = "unchecked",
+    }
+
     /// Of an operation, or of one of its steps.
     OperationState {
         /// A step whose turn has not come.

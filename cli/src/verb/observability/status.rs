@@ -83,6 +83,10 @@ fn show(status: &Status) -> String {
         ("servos", figure(status.servos_ready, status.servos, "ready")),
         ("base domain", status.base_domain.clone()),
     ];
+    if !status.image_updates.is_empty() {
+        let apps = Vec::from_iter(status.image_updates.iter().map(|app| app.as_str())).join(", ");
+        lines.push(("newer images", format!("for {apps}; see `pontoon image list`")));
+    }
     lines.extend(status.problems.iter().map(|problem| ("problem", problem.clone())));
     pairs(lines)
 }
@@ -114,18 +118,20 @@ mod tests {
             problems: vec!["host-west has been silent for 12 s".into()],
             problems_since: vec![1],
             problem_details: vec![Problem::new(Severity::Warning, ProblemKind::ControllerDown, "east", "")],
+            image_updates: vec!["wiki".parse().unwrap()],
         };
         expect![[r#"
-            leader:       east (does not answer)
-            answered by:  north (version 0.1.0, index 42)
-            controllers:  3 (1 down)
-            hosts:        unknown without a leader (stale: 1 of 2 were up)
-            balancers:    2
-            apps:         1
-            servos:       unknown without a leader (stale: 1 of 2 were ready)
-            base domain:  localhost
-            problem:      host-west has been silent for 12 s"#]]
+            leader:        east (does not answer)
+            answered by:   north (version 0.1.0, index 42)
+            controllers:   3 (1 down)
+            hosts:         unknown without a leader (stale: 1 of 2 were up)
+            balancers:     2
+            apps:          1
+            servos:        unknown without a leader (stale: 1 of 2 were ready)
+            base domain:   localhost
+            newer images:  for wiki; see `pontoon image list`
+            problem:       host-west has been silent for 12 s"#]]
         .assert_eq(&show(&status));
-        assert!(show(&Status { leader_silent: false, ..status }).contains("hosts:        1 of 2 up\n"));
+        assert!(show(&Status { leader_silent: false, ..status }).contains("hosts:         1 of 2 up\n"));
     }
 }

@@ -21,7 +21,7 @@ use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Snapshot};
 use crate::rest::{Api, Cluster};
 
-const CHECK_EVERY: Duration = Duration::from_secs(30);
+pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(30);
 /// In bytes. It is part of every snapshot of the state.
 const MAX_SCHEDULE: usize = 200;
 
@@ -32,7 +32,7 @@ pub(crate) fn old_base_images(usage: Vec<ReportedUsage>) -> OldBaseImages {
     usage.into_iter().flat_map(|report| report.usage.old_base_images).collect_map()
 }
 
-fn window(Maintenance { schedule, timezone }: &Maintenance, now: Timestamp) -> MaintenanceWindow {
+pub(crate) fn window(Maintenance { schedule, timezone }: &Maintenance, now: Timestamp) -> MaintenanceWindow {
     // Checked when it was set.
     let times = schedule.as_ref().and_then(|text| Schedule::parse(text, timezone.as_deref()).ok());
     let (last, next) = times.map_or((None, None), |times| (times.last(now), times.next(now)));

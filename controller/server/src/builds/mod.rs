@@ -4,6 +4,7 @@ pub(crate) mod convert;
 pub(crate) mod download;
 pub(crate) mod git;
 pub(crate) mod handlers;
+pub(crate) mod image_updates;
 pub(crate) mod promote;
 mod release_storage;
 pub(crate) mod retry;
@@ -19,6 +20,7 @@ use crate::rest::Api;
 use release_storage::StorageKeeper;
 
 pub(crate) fn add_leader_tasks(runner: &mut Runner, api: &Api) {
+    runner.add(image_updates::ImageUpdater(api.clone()));
     runner.add(StorageKeeper {
         own: api.consensus.id(),
         peers: api.consensus.peers(),

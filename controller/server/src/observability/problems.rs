@@ -14,6 +14,7 @@ use pontoon_model::{App, AppName, CollectMap, Timestamp};
 use pontoon_proto::RequestCounts;
 
 use super::{log_drain, webhook};
+use crate::builds::image_updates;
 use crate::data::{backup, replication, volumes};
 use crate::machines::network::Graph;
 use crate::machines::problems::controllers::{self, ThisController};
@@ -31,6 +32,7 @@ pub(crate) struct MachineReports {
     pub(crate) responses: BTreeMap<AppName, RequestCounts>,
     pub(crate) volumes: Vec<Volume>,
     pub(crate) old_base_images: apps::maintenance::OldBaseImages,
+    pub(crate) tag_checks: image_updates::TagChecks,
     pub(crate) network: Graph,
 }
 
@@ -77,6 +79,7 @@ pub(crate) fn of_apps(state: &State, reports: &MachineReports, facts: &AppFacts,
         problems.extend(apps::problems::all(state, app, serving, responses, waiting.map(Vec::as_slice)));
         problems.extend(apps::job_problems::all(state, app, now));
         problems.extend(apps::maintenance::problem(state, app, &reports.old_base_images));
+        problems.extend(image_updates::problem(state, app, &reports.tag_checks));
         problems.extend(volumes::problems::all(state, app, &reports.volumes, now));
         problems.extend(volumes::problems::dump_failed(state, &app.name));
         problems.extend(crate::accounts::departure::problem(state, app));

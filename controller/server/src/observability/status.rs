@@ -8,13 +8,14 @@ use axum::extract::State as Context;
 use axum::response::Response;
 use pontoon_api::Status;
 use pontoon_api::problems::Problem;
-use pontoon_api::states::ControllerRole;
+use pontoon_api::states::{ControllerRole, ImageState};
 use pontoon_consensus::MemberStatus;
 use pontoon_core::State;
 use pontoon_model::{App, AppName, ControllerId, HostState, ProcessName, Servo};
 use pontoon_proto::RequestCounts;
 
 use super::problems::{self, AppFacts, MachineReports, ProblemTimes};
+use crate::builds::image_updates;
 use crate::data::volumes;
 use crate::machines::network::Graph;
 use crate::machines::problems::controllers::{ThisController, no_leader, spare_voters};
@@ -69,12 +70,13 @@ async fn gather(api: &Api, state: &State) -> MachineReports {
         api.usage.of_all(api.consensus.id(), &api.members.peers)
     );
     let volumes = state.volumes().flat_map(|row| volumes::describe::volumes(state, row, &usage)).collect();
+    let tag_checks = image_updates::tag_checks(&usage);
     let old_base_images = crate::apps::maintenance::old_base_images(usage);
     let mut responses: BTreeMap<AppName, RequestCounts> = BTreeMap::new();
     for row in merge(requests.into_iter().chain([api.requests.answer(None)])) {
         responses.entry(row.app).or_default().add(&row.windows[2]);
     }
-    MachineReports { responses, volumes, old_base_images, ..machines }
+    MachineReports { responses, volumes, old_base_images, tag_checks, ..machines }
 }
 
 fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, reports: &MachineReports) -> Status {
@@ -107,6 +109,7 @@ fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, repo
     for problem in &mut problems {
         problem.since = api.cluster.feed.to_local_time(times.since(problem, now));
     }
+    let images = apps.iter().filter_map(|app| image_updates::image(state, app, &reports.tag_checks));
     Status {
         version: pontoon_model::VERSION.to_owned(),
         controller: api.name.to_string(),
@@ -125,6 +128,7 @@ fn summary(api: &Api, times: &ProblemTimes, caller: &Caller, state: &State, repo
         problems: problems.iter().map(Problem::to_string).collect(),
         problems_since: problems.iter().map(|problem| problem.since).collect(),
         problem_details: problems,
+        image_updates: images.filter(|image| image.state == ImageState::Outdated).map(|image| image.app).collect(),
     }
 }
 

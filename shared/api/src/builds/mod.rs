@@ -1,5 +1,6 @@
 //! Sources and their builds.
 
+pub mod images;
 pub mod runtimes;
 pub mod source;
 

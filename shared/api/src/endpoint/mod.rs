@@ -164,6 +164,15 @@ generate::endpoints! {
         /// Says what a rollback with the app's PostgreSQL data would discard, or starts it. The token must cover the databases, too.
         RollBackWithData: POST "/v1/apps/{app}/rollback-with-data", OwnApp,
             roll_back_with_data(app: &AppName), body RollBackWithData => DataRollback;
+        /// The apps that run a tag from a registry, and whether it has a newer image. Hosts check that twice a day.
+        ListImages: GET "/v1/images", Any,
+            list_images(), query AppQuery => List<crate::builds::images::AppImage>;
+        /// Starts an operation that pulls the newest image of the app's tag, takes a snapshot of its volumes, and deploys it.
+        UpdateImage: POST "/v1/apps/{app}/image/update", OwnApp,
+            update_image(app: &AppName) => Changed;
+        /// Turns image updates in the maintenance window on or off.
+        SetAutoUpdate: PUT "/v1/apps/{app}/image", OwnApp,
+            set_auto_update(app: &AppName), body crate::builds::images::SetAutoUpdate => Changed;
         /// Deploys the build of another app, with this app's variables. The token must cover both apps.
         PromoteFrom: POST "/v1/apps/{app}/promote", DeployApp,
             promote_from(app: &AppName), body side_release::PromoteFrom => Changed;

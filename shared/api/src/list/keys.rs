@@ -39,6 +39,7 @@ macro_rules! keys {
 keys! {
     App: AppName = |app| app.name.clone();
     projects::Project: pontoon_model::ProjectName = |project| project.name.clone();
+    crate::builds::images::AppImage: AppName = |image| image.app.clone();
     Servo: ServoId = |servo| servo.id;
     Build: BuildId = |build| build.id, newest_first: true;
     Operation: OperationId = |operation| operation.id, newest_first: true;

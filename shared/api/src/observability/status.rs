@@ -41,6 +41,9 @@ pub struct Status {
     /// The same problems in the same order, for programs.
     #[serde(default)]
     pub problem_details: Vec<Problem>,
+    /// The apps whose tag has a newer image.
+    #[serde(default)]
+    pub image_updates: Vec<pontoon_model::AppName>,
 }
 
 impl Status {

@@ -51,6 +51,7 @@ fn remedy(problem: &Problem) -> Markup {
             of_app(Tab::Logs, "Read the logs")
         }
         AppSlow | AppWaiting | ProcessOutOfMemory | MemberOutOfMemory => of_app(Tab::Scaling, "Check the scale"),
+        ImageUpdateFailed => of_app(Tab::Deploy, "Check the image"),
         JobFailed | JobMissed => of_app(Tab::Jobs, "Open the jobs"),
         GitSyncFailing | GitDeployFailed => of_app(Tab::Deploy, "Check the repository"),
         VolumeHostLost => of_app(Tab::Data, "Recover"),
