@@ -1,136 +1,117 @@
-//! `pontoon image`: builds the base images for builds and servos, from recipes embedded in the binary.
+//! `pontoon image`: keeps the images of apps, compose services and templates current.
 
-use std::io::{self, BufRead, BufReader, Write};
-use std::path::Path;
-use std::process::{Command, Stdio};
+use anyhow::ensure;
+use clap::{Args, Subcommand, ValueEnum};
+use pontoon_api::builds::images::{AppImage, SetAutoUpdate};
+use pontoon_api::call;
+use pontoon_api::query::AppQuery;
+use pontoon_model::{AppName, ProjectName};
 
-use anyhow::{Context as _, anyhow, bail};
-use clap::{Args, Subcommand};
-use pontoon_api::builds::runtimes;
-use pontoon_api::manifest::check_packages;
-use pontoon_model::Runtime;
-
-/// Packed by build.rs.
-static RECIPES: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/images.tar"));
+use crate::args::{AppArg, GlobalArgs};
+use crate::output::{age, or_none, table};
+use crate::session::{Session, app_of};
+use crate::{operation, output};
 
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Build missing or outdated images with this machine's Docker engine
-    Build(BuildArgs),
+    /// List the apps that run a tag from a registry, and whether it has a newer image
+    List,
+    /// Pull the newest image of the tag, take a snapshot, and deploy; go back if it does not become healthy
+    Update(Target),
+    /// Do that in the maintenance window, whenever there is a newer image
+    AutoUpdate {
+        /// Whether to update automatically
+        state: Switch,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Build missing or outdated base images with this machine's Docker engine
+    #[cfg(feature = "server")]
+    Build(super::base_images::BuildArgs),
 }
 
-/// Arguments of `image build`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Switch {
+    On,
+    Off,
+}
+
 #[derive(Debug, Args)]
-pub struct BuildArgs {
-    /// Build only the images of this runtime, e.g. python-3.13, or python-3.13,ffmpeg with a Debian package; can be
-    /// repeated [default: the most common runtimes]
-    #[arg(long, value_name = "NAME", value_parser = parse_runtime)]
-    pub runtime: Vec<String>,
-    /// Rebuild images even if their recipe has not changed
-    #[arg(long)]
-    pub force: bool,
-    /// Rebuild images that are more than a day old, with the newest packages, as hosts do every week
-    #[arg(long, conflicts_with = "force")]
-    pub renew: bool,
-    /// Build only the images that servos run in, not those for builds
-    #[arg(long)]
-    pub run_only: bool,
+pub struct Target {
+    /// All apps of this project that run a tag, one after the other, instead of one app
+    #[arg(long, value_name = "NAME")]
+    project: Option<ProjectName>,
+    #[command(flatten)]
+    app: AppArg,
 }
 
-/// A name of `images/runtimes`, or `base`, the former name of `procfile`, and packages.
-fn parse_runtime(text: &str) -> Result<String, String> {
-    let runtime = Runtime::from(text.to_owned());
-    let name = runtime.name();
-    let packages: Vec<String> = runtime.packages().filter(|name| !name.is_empty()).map(str::to_owned).collect();
-    check_packages(&packages).map_err(|why| format!("the list of packages {why}"))?;
-    if name == "base" || runtimes::all().any(|known| known.name == name) {
-        return Ok(text.to_owned());
+pub fn run(global: &GlobalArgs, verb: Verb) -> anyhow::Result<()> {
+    #[cfg(feature = "server")]
+    if let Verb::Build(args) = &verb {
+        return super::base_images::run(args);
     }
-    let names: Vec<&str> = runtimes::all().map(|known| known.name).collect();
-    Err(format!("valid runtimes: {}", names.join(", ")))
+    Session::run(global, async |session| match &verb {
+        Verb::Update(target) => update(session, target).await,
+        Verb::AutoUpdate { state, target } => set_auto_update(session, target, *state).await,
+        _ => Ok(output::print(session.format, &all(session).await?, |images| list(images))?),
+    })
 }
 
-/// Unpacks the recipes and runs their build script.
-pub fn run(verb: &Verb) -> anyhow::Result<()> {
-    let Verb::Build(args) = verb;
-    let folder = tempfile::Builder::new()
-        .prefix("pontoon-images-")
-        .tempdir()
-        .context("cannot create a temporary directory for the image recipes")?;
-    tar::Archive::new(RECIPES).unpack(folder.path()).map_err(|error| cannot_unpack(error, &std::env::temp_dir()))?;
-    let mut script = Command::new("bash");
-    script.arg(folder.path().join("build.sh"));
-    for runtime in &args.runtime {
-        script.args(["--runtime", runtime]);
-    }
-    if args.force {
-        script.arg("--force");
-    }
-    if args.renew {
-        script.arg("--renew");
-    }
-    if args.run_only {
-        script.arg("--run-only");
-    }
-    let mut running = script.stderr(Stdio::piped()).spawn().context("cannot run bash: is it installed?")?;
-    let reason = running.stderr.take().and_then(|errors| relay(BufReader::new(errors), io::stderr()));
-    let status = running.wait().context("cannot wait for the build script")?;
-    if !status.success() {
-        // An agent reports only this line.
-        bail!("the images could not be built: {}", reason.unwrap_or_else(|| status.to_string()));
-    }
-    Ok(())
+async fn all(session: &Session) -> anyhow::Result<Vec<AppImage>> {
+    Ok(session.client.send(call::list_images(&AppQuery::default())).await?)
 }
 
-/// Copies the script's error output. Returns its first error, which causes the later ones, or else its last line.
-fn relay(errors: impl BufRead, mut to: impl Write) -> Option<String> {
-    let (mut first_error, mut last_line) = (None, None);
-    for line in errors.split(b'\n').map_while(Result::ok) {
-        let line = String::from_utf8_lossy(&line).into_owned();
-        // The script goes on if nobody reads this.
-        let _ = writeln!(to, "{line}");
-        first_error = first_error.or_else(|| line.strip_prefix("images: ").map(str::to_owned));
-        last_line = Some(line);
-    }
-    first_error.or(last_line)
-}
-
-fn cannot_unpack(error: io::Error, folder: &Path) -> anyhow::Error {
-    match error.kind() {
-        io::ErrorKind::StorageFull => {
-            anyhow!(
-                "the disk of {} is full: free some space, or set TMPDIR to a folder with more free space",
-                folder.display()
-            )
-        }
-        _ => anyhow!(error).context(format!("cannot unpack the image recipes in {}", folder.display())),
+impl Target {
+    async fn apps(&self, session: &Session) -> anyhow::Result<Vec<AppName>> {
+        let Some(project) = &self.project else { return Ok(vec![app_of(&self.app)?]) };
+        let own = all(session).await?.into_iter().filter(|image| image.project == *project);
+        let apps: Vec<_> = own.map(|image| image.app).collect();
+        ensure!(!apps.is_empty(), "no app of a project {project} runs a tag from a registry; see `pontoon image list`");
+        Ok(apps)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_full_disk_is_reported_with_what_to_do() {
-        let error = cannot_unpack(io::ErrorKind::StorageFull.into(), Path::new("/tmp"));
-        assert!(error.to_string().contains("TMPDIR") && error.chain().count() == 1, "{error:#}");
+async fn update(session: &Session, target: &Target) -> anyhow::Result<()> {
+    let (client, mut lines, mut ended) = (&session.client, Vec::new(), Vec::new());
+    for app in target.apps(session).await? {
+        let started = client.send(call::update_image(&app)).await?;
+        let done = operation::until_done(client, operation::started(started.operation)?).await;
+        let done = done.inspect_err(|_| lines.iter().for_each(|line: &String| output::note(line)))?;
+        lines.push(done.left.clone().unwrap_or_else(|| format!("{app} now runs the newest image of its tag")));
+        ended.push(done);
     }
+    Ok(output::print(session.format, &ended, |_| lines.join("\n"))?)
+}
 
-    #[test]
-    fn the_reason_is_the_first_error_of_the_script() {
-        let reason = |errors: &str| relay(errors.as_bytes(), io::sink());
-        let errors = "I: Extracting\nimages: debootstrap failed: tar: Cannot change mode\nimages: not all images could be made\n";
-        assert_eq!(reason(errors).unwrap(), "debootstrap failed: tar: Cannot change mode");
-        assert_eq!(reason("one\nmktemp: failed\n").unwrap(), "mktemp: failed");
+async fn set_auto_update(session: &Session, target: &Target, state: Switch) -> anyhow::Result<()> {
+    let (client, apps) = (&session.client, target.apps(session).await?);
+    for app in &apps {
+        client.send(call::set_auto_update(app, &SetAutoUpdate { auto_update: state == Switch::On })).await?;
     }
-
-    #[test]
-    fn the_recipes_are_in_the_binary() {
-        let folder = tempfile::tempdir().unwrap();
-        tar::Archive::new(RECIPES).unpack(folder.path()).unwrap();
-        for name in ["build.sh", "build-lib.sh", "base/Dockerfile.run", "python/Dockerfile.build"] {
-            assert!(folder.path().join(name).is_file(), "{name}");
+    let names = Vec::from_iter(apps.iter().map(AppName::as_str)).join(", ");
+    let mut done = format!("automatic updates are off for {names}");
+    if state == Switch::On {
+        done = format!("automatic updates are on for {names}");
+        // A member of a project may not read it.
+        if let Ok(window) = client.send(call::show_maintenance()).await {
+            done.push_str(&format!("\n{}", crate::verb::machines::maintenance::show(&window)));
         }
     }
+    Ok(output::print(session.format, &apps, |_| done)?)
+}
+
+fn list(images: &[AppImage]) -> String {
+    if images.is_empty() {
+        return "no app runs a tag from a registry".to_owned();
+    }
+    let row = |image: &AppImage| {
+        let checked = or_none(image.checked_at.map(|at| format!("{} ago", age(at))));
+        let auto_update = if image.auto_update { "on" } else { "off" }.to_owned();
+        [image.app.to_string(), image.tag.clone(), image.state_text().to_owned(), checked, auto_update]
+    };
+    let mut text = table(["APP", "TAG", "STATE", "CHECKED", "AUTO-UPDATE"], images.iter().map(row));
+    for image in images {
+        text.extend(image.error.iter().map(|error| format!("\n{}: {}", image.app, output::one_line(error))));
+    }
+    text
 }

@@ -1,5 +1,7 @@
 //! From source to a live release: builds, deployments, rollbacks, previews and canaries.
 
+#[cfg(feature = "server")]
+mod base_images;
 mod build;
 mod canary;
 mod compose;
@@ -7,7 +9,6 @@ pub(crate) mod deploy;
 mod deployments;
 mod dry_run;
 mod git;
-#[cfg(feature = "server")]
 mod images;
 mod import;
 mod project;
@@ -61,8 +62,7 @@ pub enum Command {
     Canary(canary::Canary),
     /// Make a preview, a canary or the build of another app the live release
     Promote(canary::PromoteArgs),
-    /// Build the base images for builds and servos
-    #[cfg(feature = "server")]
+    /// Update apps to newer images of their tags, or build base images
     #[command(subcommand, alias = "images")]
     Image(images::Verb),
 
@@ -100,8 +100,7 @@ pub fn run(command: Command, global: &GlobalArgs) -> anyhow::Result<u8> {
         Command::Preview(verb) => Session::run(global, async |session| canary::preview(session, verb).await),
         Command::Canary(verb) => Session::run(global, async |session| canary::canary(session, verb).await),
         Command::Promote(args) => Session::run(global, async |session| canary::promote(session, args).await),
-        #[cfg(feature = "server")]
-        Command::Image(verb) => images::run(&verb),
+        Command::Image(verb) => images::run(global, verb),
     }
     .map(|()| 0)
 }

@@ -1,4 +1,4 @@
-//! `pontoon maintenance-window`: when apps are restarted for renewed base images.
+//! `pontoon maintenance-window`: when apps get renewed base images and automatic image updates.
 
 use clap::Subcommand;
 use pontoon_api::call;
@@ -21,7 +21,7 @@ pub enum Verb {
         #[arg(long, value_name = "ZONE")]
         timezone: Option<String>,
     },
-    /// Restart no app for a renewed base image; they get it with their next deploy or restart
+    /// Update no image automatically, and restart no app for a renewed base image
     Off,
 }
 
@@ -40,9 +40,9 @@ pub async fn run(session: &Session, verb: Verb) -> anyhow::Result<()> {
     Ok(output::print(session.format, &session.client.send(call::show_maintenance()).await?, show)?)
 }
 
-fn show(MaintenanceWindow { schedule, timezone, is_open, next }: &MaintenanceWindow) -> String {
+pub(crate) fn show(MaintenanceWindow { schedule, timezone, is_open, next }: &MaintenanceWindow) -> String {
     let Some(schedule) = schedule else {
-        return "the maintenance window is off: apps get a renewed base image only with their next deploy or restart; `pontoon maintenance-window set` turns it on"
+        return "the maintenance window is off: no image is updated automatically, and apps get a renewed base image only with their next deploy or restart; `pontoon maintenance-window set` turns it on"
             .to_owned();
     };
     let when = match next.filter(|_| !is_open) {

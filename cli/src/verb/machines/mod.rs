@@ -15,7 +15,7 @@ mod install;
 #[cfg(feature = "server")]
 pub(crate) mod join;
 mod machine;
-mod maintenance;
+pub(crate) mod maintenance;
 mod network;
 mod reboot;
 #[cfg(feature = "server")]
