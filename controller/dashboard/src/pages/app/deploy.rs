@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use axum::extract::Request;
 use pontoon_api::apps::side_release::{PromoteFrom, SetSideRelease};
 use pontoon_api::data::services::ChangeLinks;
-use pontoon_api::query::UploadQuery;
+use pontoon_api::query::{AppQuery, UploadQuery};
 use pontoon_api::{ChangeEnv, Source, StartBuild};
+use pontoon_model::Project;
 
 use super::git;
 use crate::pages::prelude::*;
@@ -21,7 +22,15 @@ pub(super) fn routes() -> Routes {
 }
 
 async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
-    let (row, status) = try_join!(api.send(call::show_app(&app)), api.send(call::show_git(&app)))?;
+    let (row, images) = try_join!(api.send(call::show_app(&app)), api.send(call::list_images(&AppQuery::of(&app))))?;
+    let image_card = html! { @for image in &images { (super::image::draw(image)) } };
+    if let Some(project) = row.project.as_ref().filter(|_| row.labels.get(Project::LABEL).is_some()) {
+        let open = ui::offer(Endpoint::ShowProject, format!("/projects/{project}"), "Open the project");
+        let about = format!("It is a service of {project}, and is deployed with that.");
+        let source = card("Source").about(&about).action(open);
+        return Ok(Page::of_app(&app, Tab::Deploy).show(html! { (image_card) (source.show("")) }));
+    }
+    let status = api.send(call::show_git(&app)).await?;
     let preview = row.live.map(|_| Field::switch("preview", "As a preview, beside the live release", false));
     let upload = Form::new(Endpoint::StartBuild, Tab::Deploy.of(&app), "Deploy the files")
         .fields(upload_fields())
@@ -32,6 +41,7 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
     let other = Form::new(Endpoint::PromoteFrom, format!("/apps/{app}/deploy/promote"), "Deploy its build");
     let other = other.fields([Field::text("from", "Other app").example("shop-staging").required().wide()]);
     Ok(Page::of_app(&app, Tab::Deploy).busy(git::is_busy(&status)).show(html! {
+        (image_card)
         (git::cards(&app, &status))
         (card("From your computer").show(upload))
         div.columns { (card("From an image").show(image)) (card("From another app").about("Its live build, with this app's variables.").show(other)) }

@@ -3,6 +3,7 @@
 pub(crate) mod deploy;
 pub(crate) mod domains;
 pub(crate) mod git;
+pub(crate) mod image;
 mod jobs;
 mod logs;
 mod metrics;
@@ -28,6 +29,7 @@ pub(super) fn routes() -> Routes {
         deploy::routes(),
         domains::routes(),
         git::routes(),
+        image::routes(),
         pull_requests::routes(),
         jobs::routes(),
         logs::routes(),

@@ -35,13 +35,14 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
         logs::newest(&api, &app, 12),
         progress::latest(&api, &app),
     );
-    let (usage, project) = (usage.unwrap_or_default(), super::project_of(&row));
+    let (status, usage, project) = (status?, usage.unwrap_or_default(), super::project_of(&row));
     let restart = Form::new(Endpoint::Restart, format!("/apps/{app}/restart"), "Restart").subject(&app);
     let page = Page::of_app(&app, Tab::Overview).action(html! { @if row.live.is_some() { (restart.dialog(&effect)) } });
     let deploy =
         html! { @if Tab::Deploy.is_open() { (ui::offer(Endpoint::StartBuild, Tab::Deploy.of(&app), "New deploy")) } };
     Ok(page.action(deploy).show(html! {
-        (problems::draw(status?.problem_details.iter().filter(|problem| problem.app.as_ref() == Some(&app))))
+        (problems::draw(status.problem_details.iter().filter(|problem| problem.app.as_ref() == Some(&app))))
+        (super::image::offers(status.image_updates.iter().filter(|other| **other == app)))
         (notices(Tone::Warning, traffic.settings.maintenance.then_some("Maintenance mode is on. It is turned off under Traffic.")))
         (latest)
         div.card #summary {

@@ -31,7 +31,10 @@ async fn show(api: Api) -> Answer<Markup> {
     };
     let page = page.action(ui::offer(Endpoint::CreateApp, "/new", "New app"));
     Ok(page.show(
-        html! { (problems::draw(problems)) (steps) (content) (recent(&builds)) @if may(Endpoint::ShowOutages) { (totals(&status)) } },
+        html! {
+            (problems::draw(problems)) (steps) (super::app::image::offers(status.image_updates.iter())) (content) (recent(&builds))
+            @if may(Endpoint::ShowOutages) { (totals(&status)) }
+        },
     ))
 }
 
