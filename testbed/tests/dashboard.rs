@@ -30,8 +30,8 @@ fn driver_or_skip(what: &str) -> Option<PathBuf> {
 fn visit(options: Options, journey: &str) -> Result<()> {
     let Some(python) = driver_or_skip("the dashboard in a browser") else { return Ok(()) };
     let (mut cluster, folder) = (Cluster::start(options)?, tempfile::tempdir()?);
-    if journey == "sources" {
-        cluster.configure_controllers("source_networks = [\"127.0.0.1\"]")?;
+    if ["sources", "settings"].contains(&journey) {
+        cluster.configure_controllers("source_networks = [\"127.0.0.1\"]\ndefault_catalogues = {}")?;
     }
     let source = app::copy_of("procfile-hello", folder.path())?;
     let web = r#"web: [ -z "$BROKEN" ] || { echo "broken: $BROKEN"; exit 3; }; sleep ${SLOW:-0}; printf 'greeting: \033[32m%s\n' "$GREETING"; exec perl server.pl"#;
@@ -142,7 +142,7 @@ fn a_private_repository_is_picked_from_a_list_in_a_browser() -> Result<()> {
         return Ok(());
     }
     let (mut cluster, gitea, folder) = (Cluster::start(Options::process())?, Gitea::start()?, tempfile::tempdir()?);
-    cluster.configure_controllers("source_networks = [\"127.0.0.1\"]")?;
+    cluster.configure_controllers("source_networks = [\"127.0.0.1\"]\ndefault_catalogues = {}")?;
     for name in ["blog", "shop"] {
         gitea.send("owner", "POST", "/user/repos", &serde_json::json!({ "name": name, "private": true }))?;
     }

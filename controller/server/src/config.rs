@@ -1,5 +1,6 @@
 //! Reads and checks a controller's configuration file.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
@@ -88,6 +89,9 @@ pub struct Config {
     /// Private networks from which sources may be downloaded and pulled, for example that of a Gitea server.
     #[serde(default)]
     pub source_networks: Vec<Network>,
+    /// The URLs of the catalogues of templates, by name, for as long as no admin has added one.
+    #[serde(default = "default_catalogues")]
+    pub default_catalogues: BTreeMap<String, String>,
     /// The program `pontoon`, which deploys what is pushed with git. Set by the caller, not in the file.
     #[serde(skip)]
     pub program: Option<PathBuf>,
@@ -113,6 +117,10 @@ fn bytes<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Mem
 }
 
 /// Outside the range that agents use for servos (20000 to 29999), and the kernel's ephemeral ports.
+fn default_catalogues() -> BTreeMap<String, String> {
+    pontoon_api::projects::TemplateSource::PUBLIC.map(|(name, url)| (name.to_owned(), url.to_owned())).into()
+}
+
 fn default_tcp_ports() -> (u16, u16) {
     (10_000, 10_999)
 }

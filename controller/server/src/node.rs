@@ -122,7 +122,7 @@ async fn serve(config: Config, shutdown: CancellationToken) -> Result<(), Contro
         api,
         scaling: parts.scaling.clone(),
         repositories: parts.repositories.clone(),
-        downloads: Downloads::new(&parts.config.source_networks),
+        downloads: Downloads::new(&parts.config.source_networks).with_catalogues(&parts.config.default_catalogues),
         problem_times,
         guesses: Default::default(),
     };

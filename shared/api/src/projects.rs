@@ -128,6 +128,17 @@ pub struct PutTemplateSource {
 pub struct TemplateSource {
     pub name: String,
     pub url: String,
+    /// It is listed only until an admin adds a source.
+    #[serde(default)]
+    pub default: bool,
+}
+
+impl TemplateSource {
+    /// Names and URLs.
+    pub const PUBLIC: [(&str, &str); 2] = [
+        ("coolify", "https://cdn.coollabs.io/coolify/service-templates-latest.json"),
+        ("dokploy", "https://templates.dokploy.com"),
+    ];
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -121,13 +121,17 @@ async fn source(client: &Client, format: Format, verb: Source) -> anyhow::Result
         }
         Source::Create { url, name } => {
             let usual = if url.ends_with(".json") && !url.ends_with("/meta.json") { "coolify" } else { "dokploy" };
-            if let Some(other) =
-                known.iter().find(|other| name.is_none() && other.name == usual && !other.url.starts_with(&url))
+            if let Some(other) = known
+                .iter()
+                .find(|other| name.is_none() && !other.default && other.name == usual && !other.url.starts_with(&url))
             {
                 return Err(Usage(format!("the source {usual} is {}; name this one with --name", other.url)).into());
             }
             let name = name.unwrap_or(usual.into());
             let changed = client.send(call::put_template_source(&name, &PutTemplateSource { url })).await?;
+            if known.iter().any(|source| source.default) {
+                output::note("note: the default catalogues are no longer searched, unless you add them, too");
+            }
             (changed, format!("added the source {name}; `pontoon template search WORD` finds its templates"))
         }
         Source::Remove { name } => {

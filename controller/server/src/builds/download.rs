@@ -1,6 +1,7 @@
 //! Downloads sources from URLs that users give. A controller may reach services that those users cannot, so it refuses private
 //! addresses, unless its configuration allows their network.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -53,12 +54,18 @@ pub enum DownloadError {
 #[derive(Debug, Clone, Default)]
 pub struct Downloads {
     allowed: Arc<[Network]>,
+    /// As in the controller's configuration.
+    pub(crate) default_catalogues: Arc<BTreeMap<String, String>>,
 }
 
 impl Downloads {
     /// Also from private addresses in the `allowed` networks.
     pub fn new(allowed: &[Network]) -> Self {
-        Self { allowed: allowed.into() }
+        Self { allowed: allowed.into(), default_catalogues: Arc::default() }
+    }
+
+    pub(crate) fn with_catalogues(self, urls: &BTreeMap<String, String>) -> Self {
+        Self { default_catalogues: Arc::new(urls.clone()), ..self }
     }
 
     fn check(&self, host: &str, address: IpAddr) -> Result<(), DownloadError> {

@@ -1,5 +1,6 @@
 //! Downloads catalogues and their templates, anew for each request, so that none is ever outdated.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pontoon_api::projects::Template;
@@ -16,6 +17,13 @@ use crate::rest::worker::on_worker;
 /// Of each file. Coolify's catalogue has about 1 MB.
 const MAX_SIZE: MemoryBytes = MemoryBytes::mib(16);
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The URLs by name: those that admins have added, or else the defaults.
+pub(super) fn listed(downloads: &Downloads, state: &State) -> BTreeMap<String, String> {
+    Some(state.template_sources())
+        .filter(|own| !own.is_empty())
+        .unwrap_or_else(|| (*downloads.default_catalogues).clone())
+}
 
 /// Dokploy's catalogue is usually named by its folder.
 pub(super) fn url_of(text: &str) -> ApiResult<Url> {
@@ -77,7 +85,8 @@ pub(super) async fn find(
     source: &str,
     name: &str,
 ) -> ApiResult<(Template, Definition)> {
-    let url = state.template_sources().remove(source);
+    // The projects of a default catalogue can still be updated after an admin has added another.
+    let url = state.template_sources().remove(source).or_else(|| downloads.default_catalogues.get(source).cloned());
     let url = url.ok_or_else(|| {
         ApiError::not_found(format!("there is no source {source}; see `pontoon template source list`"))
     })?;

@@ -33,10 +33,15 @@ use crate::rest::{Api, Cluster};
 /// Catalogues that one search downloads at the same time.
 const AT_ONCE: usize = 4;
 
-pub(crate) async fn sources(caller: Caller, Snapshot(state): Snapshot) -> Json<Vec<TemplateSource>> {
+pub(crate) async fn sources(
+    Context(downloads): Context<Downloads>,
+    caller: Caller,
+    Snapshot(state): Snapshot,
+) -> Json<Vec<TemplateSource>> {
     // That of a private catalogue may have a token.
     let shown = |url| if caller.can_read_all() { url } else { "(hidden)".to_owned() };
-    Json(state.template_sources().into_iter().map(|(name, url)| TemplateSource { name, url: shown(url) }).collect())
+    let (all, default) = (catalogues::listed(&downloads, &state), state.template_sources().is_empty());
+    Json(all.into_iter().map(|(name, url)| TemplateSource { name, url: shown(url), default }).collect())
 }
 
 pub(crate) async fn put_source(
@@ -55,9 +60,16 @@ pub(crate) async fn put_source(
 
 pub(crate) async fn remove_source(
     Context(cluster): Context<Cluster>,
+    Context(downloads): Context<Downloads>,
     key: Key,
     Path(name): Path<String>,
 ) -> ApiResult<Applied<Changed>> {
+    if downloads.default_catalogues.contains_key(&name) && cluster.newest_state().await?.template_sources().is_empty() {
+        return Err(ApiError::conflict(format!(
+            "{name} is a default catalogue. Adding a source replaces these, and `default_catalogues = {{}}` in the controllers' \
+             configuration turns them off"
+        )));
+    }
     cluster.require_level(level::PROJECTS, "a template").await?;
     cluster.change(key, command::SetTemplateSource { name, url: None }).await
 }
@@ -71,8 +83,9 @@ pub(crate) async fn search(
     let (_permit, words) = (permit(&api)?, search.unwrap_or_default());
     let downloads = &downloads;
     let read = |(name, url): (String, String)| async move { catalogues::read(downloads, &name, &url).await };
-    let mut all =
-        futures_util::stream::iter(api.cluster.feed.look(State::template_sources)).map(read).buffered(AT_ONCE);
+    let mut all = futures_util::stream::iter(api.cluster.feed.look(|state| catalogues::listed(downloads, state)))
+        .map(read)
+        .buffered(AT_ONCE);
     let mut found = FoundTemplates { templates: Vec::new(), errors: Vec::new() };
     while let Some(catalogue) = all.next().await {
         match catalogue {

@@ -169,6 +169,7 @@ impl Cluster {
             acme_dns_hook: None,
             dns_failover: None,
             source_networks: Vec::new(),
+            default_catalogues: Default::default(),
             program: None,
         }
     }

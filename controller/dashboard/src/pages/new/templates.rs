@@ -16,12 +16,6 @@ pub(super) fn routes() -> Routes {
     ]
 }
 
-/// Nothing is fetched from these until an admin adds one.
-const PUBLIC: [(&str, &str); 2] = [
-    ("coolify", "https://cdn.coollabs.io/coolify/service-templates-latest.json"),
-    ("dokploy", "https://templates.dokploy.com"),
-];
-
 async fn gallery(api: Api) -> Answer<Markup> {
     let sources = api.send(call::list_template_sources()).await?;
     let (templates, errors) = match api.send(call::search_templates(&TemplateQuery::default())).await {
@@ -43,15 +37,15 @@ fn catalogues(sources: &[TemplateSource]) -> Markup {
     let add = |verb| Form::new(Endpoint::PutTemplateSource, "/templates", verb);
     let own = add("Add a catalogue".to_owned())
         .fields([Field::text("name", "Name").required(), Field::text("url", "URL").main()]);
-    let public = PUBLIC
+    let public = TemplateSource::PUBLIC
         .into_iter()
         .filter(|(name, url)| sources.iter().all(|source| source.name != *name && source.url != *url));
     let public = html! { @for (name, url) in public { (add(format!("Add the {name} catalogue")).hidden("name", name).hidden("url", url)) } };
     let list = List::new("catalogues", sources, |source| source.name.clone()).table(&["Name", "URL", ""], |source| {
         let remove = Form::new(Endpoint::RemoveTemplateSource, "/templates/remove", "Remove").item(&source.name);
-        html! { th scope="row" { (source.name) } td.prose { (source.url) } td { div.actions { (remove.ask("Its projects stay, but cannot be updated.")) } } }
+        html! { th scope="row" { (source.name) } td.prose { (source.url) } td { div.actions { @if source.default { (badge(Tone::Neutral, "default")) } @else { (remove.ask("Its projects stay, but cannot be updated.")) } } } }
     });
-    let own = own.dialog("In the format of Coolify's `service-templates-latest.json` or Dokploy's `meta.json`.");
+    let own = own.dialog("In the format of Coolify's `service-templates-latest.json` or Dokploy's `meta.json`. It replaces the default catalogues, which you can add again.");
     card("Catalogues")
         .about("Others maintain them; read a template before you deploy it.")
         .action(public)

@@ -11,7 +11,9 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::{TWO, cluster, deploy, refused};
+use crate::builds::download::Downloads;
 use crate::fixture::{Fixture, TOKEN, from_json, parsed};
+use crate::projects::catalogues;
 
 const WIKI: &str = "
 services:
@@ -156,4 +158,15 @@ services:
     let (state, db) = (api.state(), parsed("wiki-db"));
     assert!(state.replication_of(&db).is_some() && state.project_of(&db).is_some());
     assert_eq!(state.builds().count(), 2);
+}
+
+#[tokio::test]
+async fn the_default_catalogues_are_listed_until_one_is_added_and_still_found_after_that() {
+    let (api, Catalogue { url, .. }) = (cluster().await, Catalogue::start().await);
+    let defaults = [("public".to_owned(), format!("{url}/all.json"))].into();
+    let downloads = Downloads::new(&["127.0.0.2".parse().unwrap()]).with_catalogues(&defaults);
+    assert_eq!(catalogues::listed(&downloads, &api.state()), defaults);
+    assert_eq!(add(&api, &format!("{url}/all.json")).await.0, 200);
+    assert_eq!(Vec::from_iter(catalogues::listed(&downloads, &api.state()).into_keys()), ["own"]);
+    assert!(catalogues::find(&downloads, &api.state(), "public", "wiki").await.is_ok());
 }
