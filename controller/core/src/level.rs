@@ -139,3 +139,6 @@ pub const ZONE: u32 = 6;
 
 /// From this level on a release knows the tag of its image, and can be updated to the tag's newest image (decision 0058).
 pub const IMAGE_UPDATES: u32 = 6;
+
+/// From this level on a project can be connected to a repository with its compose file.
+pub const CONNECTED_PROJECTS: u32 = 6;

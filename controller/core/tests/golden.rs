@@ -540,8 +540,13 @@ fn operation() -> operations::Operation {
         Step::RollBack { app: name("web"), to: ReleaseNumber(2), keep_env: true },
     ];
     let author = Author::Person { email: user().email, scopes: [Scope::Admin].into() };
-    let begun =
-        Begun { index: 8, build: Some(BuildId(1)), deployments: vec![DeploymentId(2)], servo: Some(ServoId(3)) };
+    let begun = Begun {
+        index: 8,
+        build: Some(BuildId(1)),
+        deployments: vec![DeploymentId(2)],
+        servo: Some(ServoId(3)),
+        reverted: None,
+    };
     operations::Operation {
         id: OperationId(1),
         started_at: Timestamp(5),
@@ -700,7 +705,17 @@ fn git_row() -> git::GitRow {
     let (commit, at) = (Commit::new(&"a".repeat(40), "Tea", "Add tea").unwrap(), Timestamp(9));
     let attempt = |outcome| {
         let (commit, tree, notes) = (commit.clone(), Some("b".into()), vec!["note".into()]);
-        Some(git::Attempt { commit, at, asked: 2, tree, build: Some(BuildId(3)), outcome, notes, reported: true })
+        Some(git::Attempt {
+            commit,
+            at,
+            asked: 2,
+            tree,
+            build: Some(BuildId(3)),
+            outcome,
+            notes,
+            reported: true,
+            operation: None,
+        })
     };
     git::GitRow {
         source: git::GitSource { branch: Some("main".into()), dir: Some("web".into()), ..Default::default() },
@@ -1211,6 +1226,13 @@ fn golden_bytes_of_every_row() {
         .flat_map(|pull| &mut pull.attempt)
         .for_each(|attempt| attempt.outcome = git::Outcome::Skipped);
     row(&mut text, "GitRow of level 6", &git);
+    (git.is_compose, git.author, git.pulls) = (true, Some(user().email), BTreeMap::new());
+    git.head
+        .iter_mut()
+        .for_each(|head| (head.outcome, head.operation) = (git::Outcome::ProjectLive, Some(OperationId(4))));
+    row(&mut text, "GitRow of a project", &git);
+    let preview_of = Some(git::PreviewOf { app: name("shop"), number: 7, trusted: true });
+    row(&mut text, "Project of a preview", &Project { preview_of, ..Project::new(name("shop-pr-7"), Timestamp(9)) });
     let servo = Servo {
         id: ServoId(3),
         app: app.clone(),

@@ -1,5 +1,6 @@
 //! Projects: their deploys, their groups and their grants.
 
+mod previews;
 mod properties;
 
 use std::collections::BTreeSet;

@@ -90,8 +90,11 @@ impl State {
 
     pub(crate) fn remove_app_with_rows(&mut self, app: &App) {
         self.interrupt_operations_of(&app.name);
-        self.close_previews(&app.name);
-        self.git.remove(&app.name);
+        // A service may have the name of its project.
+        if self.git_of(&app.name).is_some_and(|row| !row.is_compose) {
+            self.close_previews(&app.name);
+            self.git.remove(&app.name);
+        }
         if self.group_of(&app.name).is_none() {
             self.release_volumes(&app.name);
         }

@@ -2,4 +2,5 @@
 
 pub(crate) mod commands;
 mod previews;
+mod projects;
 mod settings;

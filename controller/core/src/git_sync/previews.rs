@@ -19,8 +19,11 @@ const MOST_PREVIEWS: u32 = 50;
 const HIGHEST_NUMBER: u32 = 99_999;
 
 impl State {
-    /// The preview of a pull request and its database, as far as they exist.
+    /// The preview of a pull request and its database, as far as they exist. For a compose file, its main service stands for all.
     pub fn preview_apps(&self, app: &AppName, number: u32) -> [Option<&Arc<App>>; 2] {
+        if let Some(project) = self.preview_project(app, number) {
+            return [self.main_service(project), None];
+        }
         let is_ours = |row: &&Arc<App>| row.preview_of.as_ref().is_some_and(|of| of.app == *app && of.number == number);
         preview_names(app, number).map_or([None, None], |names| names.map(|name| self.app(&name).filter(is_ours)))
     }
@@ -46,14 +49,14 @@ impl State {
     }
 
     pub(super) fn check_preview_rules(&self, row: &GitRow, rules: &PreviewRules) -> Result<(), Rejected> {
-        let (app, invalid) = (self.app_or_reject(&row.app)?, |why: String| Err(Rejected::invalid(why)));
+        let (app, invalid) = (&row.app, |why: String| Err(Rejected::invalid(why)));
         if row.remote.as_ref().is_none_or(|remote| remote.forge.is_none()) {
             return invalid("previews need the API of GitHub, GitLab, Gitea or Forgejo; connect the repository again with --token-stdin".into());
         }
-        if preview_names(&app.name, HIGHEST_NUMBER).is_none() {
+        if preview_names(app, HIGHEST_NUMBER).is_none() {
             return invalid(format!(
                 "{0} is too long a name for previews: {0}-pr-{HIGHEST_NUMBER}-db must fit into {1} characters",
-                app.name,
+                app,
                 AppName::MAX_LEN
             ));
         }
@@ -70,7 +73,11 @@ impl State {
             return invalid(format!("the variables of previews may have {MAX_ENV_TOTAL} bytes together"));
         }
         rules.env.iter().try_for_each(|(name, value)| check_env_name(name).and(self.check_secret(value)))?;
+        if row.is_compose {
+            self.check_project_previews(app, rules)?;
+        }
         for (process, count) in &rules.processes {
+            let app = self.app_or_reject(app)?;
             self.check_process(&app, process)?;
             check_scale(&Scale { count: Count::anywhere(*count), ..app.scale_of(process) })?;
         }
@@ -81,7 +88,7 @@ impl State {
             (Some(service), false) => {
                 invalid(format!("a fork of {service} would show its data to anybody; do not make the previews public"))
             }
-            (Some(service), true) => self.attachments(&app.name, service).map(drop),
+            (Some(service), true) => self.attachments(app, service).map(drop),
             (None, _) => Ok(()),
         }
     }
@@ -98,6 +105,10 @@ impl State {
         let [name, database] = preview_names(&row.app, number)
             .ok_or_else(|| Rejected::invalid(format!("{}-pr-{number} is too long a name for a preview", row.app)))?;
         let of = PreviewOf { app: row.app.clone(), number, trusted };
+        if row.is_compose {
+            self.check_project_previews(&row.app, rules)?;
+            return self.open_preview_project(&(&name).into(), of, env);
+        }
         if self.preview_apps(&row.app, number).iter().flatten().any(|app| app.preview_of.as_ref() != Some(&of)) {
             self.close_preview(&row.app, number);
         }
@@ -118,15 +129,24 @@ impl State {
         if trusted {
             self.set_env(&name, env, &[])?;
         }
-        // The previews of an app with a password are not public either.
-        let inherited = self.edge.access_of(&row.app).0;
-        let members = rules.members || (inherited.members && rules.login.is_none());
-        let access = Access { www: None, login: rules.login.clone().or(inherited.login), members, ..inherited };
-        self.set_access(&SetAccess { app: name.clone(), access, after: None })?;
+        self.restrict_preview(&name, &row.app, rules)?;
         let sleeps =
             AutoscaleRules { min: 1, max: 1, sleep_after_s: Some(rules.sleep_after_secs), ..AutoscaleRules::default() };
         self.put_autoscale_rules(&name, [(ProcessName::web(), sleeps)].into());
         Ok(())
+    }
+
+    /// The previews of an app with a password are not public either.
+    pub(super) fn restrict_preview(
+        &mut self,
+        name: &AppName,
+        original: &AppName,
+        rules: &PreviewRules,
+    ) -> Result<(), Rejected> {
+        let inherited = self.edge.access_of(original).0;
+        let members = rules.members || (inherited.members && rules.login.is_none());
+        let access = Access { www: None, login: rules.login.clone().or(inherited.login), members, ..inherited };
+        self.set_access(&SetAccess { app: name.clone(), access, after: None }).map(drop)
     }
 
     fn add_preview_app(
@@ -154,6 +174,9 @@ impl State {
     }
 
     pub(super) fn close_preview(&mut self, app: &AppName, number: u32) {
+        if let Some(project) = self.preview_project(app, number).map(|project| project.name.clone()) {
+            return self.remove_preview_project(&project);
+        }
         for row in self.preview_apps(app, number).map(|row| row.cloned()).iter().flatten() {
             self.remove_app_with_rows(row);
         }

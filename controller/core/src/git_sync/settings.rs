@@ -24,10 +24,12 @@ impl State {
 
     /// Refuses an app that gets its source in another way.
     pub fn check_takes_git(&self, name: &AppName) -> Result<(), Rejected> {
-        if self.project_of(name).is_some() || (self.app(name).is_none() && self.project(&name.into()).is_some()) {
-            return Err(Rejected::invalid(format!(
-                "{name} comes from a compose file, which has no git settings; deploy it with `git push` or `pontoon git webhook`"
-            )));
+        if let Some(project) = self.pushed_project(name) {
+            return self.check_project_takes_git(project);
+        }
+        if let Some(project) = self.project_of(name) {
+            let whole = project.preview_of.as_ref().map_or(project.name.as_str(), |of| of.app.as_str());
+            return Err(Rejected::invalid(format!("{name} comes from a compose file; use --app {whole}")));
         }
         match self.app_or_reject(name)?.preview_of {
             Some(of) => Err(Rejected::invalid(format!("{name} is a preview; use --app {}", of.app))),
@@ -42,7 +44,13 @@ impl State {
             self.check_takes_git(app)?;
         }
         let (index, now) = (self.header.index, self.header.time);
+        let is_compose = self.pushed_project(app).is_some();
         match change {
+            GitChange::Source(_) if is_compose => {
+                return Err(Rejected::invalid(format!(
+                    "a push to {app} deploys the compose file at the top of main or master; `pontoon git connect` has more settings"
+                )));
+            }
             GitChange::Source(_) if row.remote.is_some() => {
                 return Err(Rejected::conflict(format!(
                     "{app} is connected to a repository; change its branch and folder with `pontoon git connect`"
@@ -59,7 +67,9 @@ impl State {
             GitChange::Connect(source, remote) => {
                 remote.secrets().try_for_each(|secret| self.check_secret(secret))?;
                 // Previews give data and variables to those who may push to one certain repository.
-                if row.remote.as_ref().is_none_or(|old| old.url != remote.url || remote.forge.is_none()) {
+                if row.remote.as_ref().is_none_or(|old| old.url != remote.url || remote.forge.is_none())
+                    || row.is_compose != is_compose
+                {
                     self.close_previews(app);
                     row = GitRow::new(app.clone());
                 } else if row.source != *source {
@@ -67,12 +77,21 @@ impl State {
                 }
                 (row.source, row.remote, row.since) = (source.clone(), Some((**remote).clone()), now);
                 (row.head, row.generation) = (None, self.next_id());
-                self.set_author(app, Work::Repository, self.author());
+                if is_compose {
+                    self.reserve_name_of_project(app)?;
+                    (row.is_compose, row.author) = (true, self.author());
+                } else {
+                    self.set_author(app, Work::Repository, self.author());
+                }
             }
             _ if row.remote.is_none() => {
                 return Err(Rejected::conflict(format!(
                     "{app} is not connected to a repository; `pontoon git connect URL --app {app}` connects one"
                 )));
+            }
+            GitChange::Disconnect if row.is_compose => {
+                self.disconnect_project(&app.into());
+                return Ok(());
             }
             GitChange::Disconnect => {
                 self.close_previews(app);
@@ -103,9 +122,10 @@ impl State {
     }
 
     pub fn check_repository_not_paused(&self, app: &AppName) -> Result<(), Rejected> {
-        self.paused_for(app, Work::Repository).map_or(Ok(()), |author| {
+        let of_app = self.paused_for(app, Work::Repository).map(|author| (author, "a developer"));
+        of_app.or(self.former_admin_of(app).map(|author| (author, "an admin"))).map_or(Ok(()), |(author, role)| {
             Err(Rejected::conflict(format!(
-                "the repository of {app} is paused, because {author} has connected it and is no longer a developer there; check who can \
+                "the repository of {app} is paused, because {author} has connected it and is no longer {role} there; check who can \
                  push to it, and run `pontoon git connect` again"
             )))
         })
@@ -116,7 +136,8 @@ impl State {
         self.close_previews(&row.app);
         row.checks.remove(&Part::PullRequests);
         for attempt in row.pulls.values_mut().filter_map(|pull| pull.attempt.as_mut()) {
-            (attempt.outcome, attempt.build, attempt.reported) = (Outcome::Closed, None, false);
+            (attempt.outcome, attempt.build, attempt.operation, attempt.reported) =
+                (Outcome::Closed, None, None, false);
         }
     }
 

@@ -94,6 +94,9 @@ impl State {
         }
         if self.app(app).is_none() {
             self.add_app(name, app)?;
+            if let Some(of) = &project.preview_of {
+                self.add_to_preview(of, service, app)?;
+            }
         }
         let mut row = self.app_or_reject(app)?;
         if self.project_of(app).is_none() {

@@ -55,7 +55,7 @@ impl State {
         command.grant.iter().try_for_each(|(service, grant)| self.grant(name, service, grant))
     }
 
-    pub(super) fn set_project_variables<'a>(
+    pub(crate) fn set_project_variables<'a>(
         &mut self,
         name: &ProjectName,
         changes: impl Iterator<Item = (&'a String, Option<&'a Secret>)>,
@@ -189,6 +189,7 @@ impl State {
                 service.app
             )));
         }
+        self.disconnect_project(name);
         let had_volumes = owners.iter().chain(project.apps()).any(|owner| self.volumes_of(owner).is_some());
         for app in project.apps() {
             self.destroy_app(&DestroyApp { name: app.clone() })?;

@@ -56,7 +56,7 @@ impl State {
     pub(crate) fn dashboard_entry(&self) -> Option<DashboardEntry> {
         let address = self.edge.dashboard()?.clone();
         let apps = self.apps_for_members().filter_map(|name| self.app(name));
-        let apps: BTreeMap<_, _> = apps.map(|app| (app.name.clone(), app.project_name())).collect_map();
+        let apps: BTreeMap<_, _> = apps.map(|app| (app.name.clone(), self.governing_project(app))).collect_map();
         let mut visitors = BTreeMap::new();
         for token in self.api_tokens.values().filter(|token| token.session.is_some() && !apps.is_empty()) {
             if let (Some(email), Some(ends), Ok(roles)) = (&token.owner, token.expires_at, self.roles_behind(token)) {

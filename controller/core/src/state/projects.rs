@@ -26,6 +26,17 @@ impl State {
         self.project(self.app(app)?.project.as_ref()?).filter(|project| project.service_of(app).is_some())
     }
 
+    /// The project that git deploys under this name. An app of that name comes first, unless it is one of its services.
+    pub fn pushed_project(&self, name: &AppName) -> Option<&Arc<Project>> {
+        self.project(&name.into()).filter(|project| self.app(name).is_none() || project.service_of(name).is_some())
+    }
+
+    /// The project whose members and tokens have rights in an app: its own, or the one that this is a preview of.
+    pub(crate) fn governing_project(&self, app: &App) -> ProjectName {
+        let original = self.project_of(&app.name).and_then(|project| project.preview_of.as_ref());
+        original.map_or_else(|| app.project_name(), |of| (&of.app).into())
+    }
+
     /// Also of `default`.
     pub fn apps_in<'a>(&'a self, project: &'a ProjectName) -> impl Iterator<Item = &'a Arc<App>> {
         let stored = Some(project).filter(|name| **name != ProjectName::of_other_apps());
@@ -72,11 +83,14 @@ impl State {
         Some(owner.map_or_else(ProjectName::of_other_apps, |project| project.name.clone()))
     }
 
-    /// Its apps, and the names under which it keeps the data of its group and of destroyed apps.
+    /// Its apps, those of its previews, and the names under which it keeps the data of its group and of destroyed apps.
     pub fn names_in<'a>(&'a self, project: &'a ProjectName) -> impl Iterator<Item = &'a AppName> {
         let data = |row: &'a Arc<Project>| row.group.iter().map(|group| &group.name).chain(&row.former_apps);
         let data = self.project(project).into_iter().flat_map(data).filter(|name| self.app(name).is_none());
-        self.apps_in(project).map(|app| &app.name).chain(data)
+        let is_preview =
+            |row: &&Arc<Project>| row.preview_of.as_ref().is_some_and(|of| of.app.as_str() == project.as_str());
+        let previews = self.projects().filter(is_preview).flat_map(|row| row.apps());
+        self.apps_in(project).map(|app| &app.name).chain(previews).chain(data)
     }
 
     /// The group that the app is a member of.

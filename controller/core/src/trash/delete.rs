@@ -42,6 +42,10 @@ impl State {
     pub(crate) fn delete_project(&mut self, command: &DestroyProject) -> Result<(), Rejected> {
         let (before, name) = (self.clone(), &command.project);
         let project = before.project_or_reject(name)?;
+        if project.preview_of.is_some() {
+            self.remove_preview_project(name);
+            return Ok(());
+        }
         self.destroy_project(command)?;
         let mut rows = before.no_rows();
         project.apps().for_each(|app| before.copy_rows_of(app, &mut rows));
@@ -134,7 +138,7 @@ impl State {
             rows.deployments.insert(live.id, done.into());
         }
         rows.autoscale.extend(self.autoscale.get(name).map(|row| (name.clone(), row.clone())));
-        rows.git.extend(self.git.get(name).map(|row| (name.clone(), row.clone())));
+        rows.git.extend(self.git.get(name).filter(|row| !row.is_compose).map(|row| (name.clone(), row.clone())));
         rows.replication.extend(self.replication.get(name).map(|row| (name.clone(), row.clone())));
         let outgoing = self.links_of(name).map(|(label, link)| (name, label, link));
         for (from, label, link) in outgoing.chain(self.links_to(name)) {

@@ -15,7 +15,7 @@ use pontoon_model::{ApiToken, AppName, Project, ProjectName, Scope, TokenAccess,
 
 use super::auth::{self, TokenHash};
 use super::error::{ApiError, ApiResult};
-use super::params::{find_app, pushed_project};
+use super::params::find_app;
 use super::person::Person;
 use super::scopes::ScopedApps;
 
@@ -331,7 +331,7 @@ impl Caller {
             return Ok(());
         }
         let whole = match (is_push, state.app(name)) {
-            (true, _) => pushed_project(state, name),
+            (true, _) => state.pushed_project(name),
             (false, None) => state.group_named(name),
             (false, Some(_)) => None,
         };

@@ -19,12 +19,6 @@ pub(crate) fn find_app<'a>(state: &'a State, name: &AppName) -> ApiResult<&'a Ar
     })
 }
 
-/// The project that a push to this name deploys. An app that is not one of its own comes first.
-pub(crate) fn pushed_project<'a>(state: &'a State, name: &AppName) -> Option<&'a Arc<Project>> {
-    let is_its_own = |project: &&Arc<Project>| state.app(name).is_none() || project.service_of(name).is_some();
-    state.project(&name.into()).filter(is_its_own)
-}
-
 /// Parses an id in a path, with or without its letter.
 pub(crate) fn parse_id<T: std::str::FromStr<Err = String>>(text: &str) -> ApiResult<T> {
     text.parse().map_err(ApiError::invalid)

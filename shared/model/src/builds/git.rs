@@ -30,6 +30,12 @@ pub struct GitRow {
     /// The branch's newest commit.
     pub head: Option<Attempt>,
     pub pulls: BTreeMap<u32, PullRequest>,
+    /// `app` is the name of a project, whose compose file is deployed.
+    #[since(6)]
+    pub is_compose: bool,
+    /// Who has connected that project. An app has [`crate::Authors`] for it.
+    #[since(6)]
+    pub author: Option<crate::accounts::Email>,
 }
 
 /// What is deployed of a repository.
@@ -41,7 +47,7 @@ pub struct GitSource {
     pub branch: Option<String>,
     /// The app's folder, from the top of the repository.
     pub dir: Option<String>,
-    /// The file that is used as its pontoon.toml, from the top of the repository.
+    /// The file that is used as its pontoon.toml, or the compose file of a project, from the top of the repository.
     #[since(6)]
     pub manifest: Option<String>,
     /// Only with a connection: files and folders, from the top of the repository. Commits that change neither them nor the manifest are
@@ -130,6 +136,7 @@ pub struct Check {
 }
 
 /// A commit, and what became of it.
+#[wire]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
     pub commit: Commit,
@@ -144,6 +151,9 @@ pub struct Attempt {
     pub notes: Vec<String>,
     /// Whether the forge knows the outcome.
     pub reported: bool,
+    /// The deploy of a compose file, which has no single build.
+    #[since(6)]
+    pub operation: Option<crate::OperationId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -157,10 +167,18 @@ pub enum Outcome {
     Unchanged,
     Failed(String),
     Closed,
-    /// Its message asks for that. From feature level 6 on, as is the next.
+    /// Its message asks for that. From feature level 6 on, as are the next ones.
     Skipped,
     /// Its checks have not all passed. One that has failed may be run again.
     AwaitsCi,
+    /// All services of its compose file are live.
+    ProjectLive,
+}
+
+impl Outcome {
+    pub fn is_live(&self) -> bool {
+        matches!(self, Self::Live(_) | Self::ProjectLive)
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -170,7 +188,7 @@ pub struct PullRequest {
     pub comment: Option<u64>,
 }
 
-/// Marks the app that is the preview of a pull request, and its database.
+/// Marks the app that is the preview of a pull request and its database, or the project and its services.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreviewOf {
     pub app: AppName,
@@ -201,6 +219,8 @@ impl GitRow {
             checks,
             head,
             pulls,
+            is_compose: false,
+            author: None,
         }
     }
 
@@ -215,7 +235,7 @@ impl GitRow {
             && match attempt.outcome {
                 Outcome::NeedsApproval | Outcome::Waiting | Outcome::Closed | Outcome::AwaitsCi => false,
                 Outcome::Failed(_) | Outcome::Skipped => attempt.asked >= self.retry,
-                Outcome::Deploying | Outcome::Live(_) | Outcome::Unchanged => true,
+                Outcome::Deploying | Outcome::Live(_) | Outcome::ProjectLive | Outcome::Unchanged => true,
             }
     }
 

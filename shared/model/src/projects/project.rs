@@ -40,6 +40,9 @@ pub struct Project {
     /// As the leader has last measured it, if there is a quota for that.
     #[since(6)]
     pub disk_used: Option<crate::MemoryBytes>,
+    /// Set if the cluster has made it for a pull request, and will destroy it.
+    #[since(6)]
+    pub preview_of: Option<crate::git::PreviewOf>,
 }
 
 /// Limits of all apps and databases of a project together.
@@ -76,6 +79,7 @@ impl Project {
             former_apps,
             network: None,
             disk_used: None,
+            preview_of: None,
         }
     }
 

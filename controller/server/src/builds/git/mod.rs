@@ -27,7 +27,7 @@ pub use repositories::{Repositories, remove_unused};
 use crate::rest::caller::Caller;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{CaughtUp, Path, Query};
-use crate::rest::params::{find_app, pushed_project};
+use crate::rest::params::find_app;
 use crate::rest::{Api, Rest, auth, serve, worker};
 use backend::Running;
 use repositories::GitError;
@@ -100,7 +100,7 @@ pub(crate) async fn push(git: Git, caller: Caller, Path(name): Path<String>, req
 async fn open(git: &Git, name: &AppName) -> ApiResult<Arc<App>> {
     let state = git.api.cluster.feed.snapshot();
     let app = owner(&state, name)?;
-    let live = match pushed_project(&state, name) {
+    let live = match state.pushed_project(name) {
         Some(project) => project.deploy.as_ref().map(|deploy| Digest::of(&deploy.id.to_be_bytes())),
         None => state.live_release(name).map(|release| release.bundle.digest),
     };
@@ -112,14 +112,14 @@ async fn open(git: &Git, name: &AppName) -> ApiResult<Arc<App>> {
 fn source_of(state: &State, name: &AppName) -> GitSource {
     state
         .git_of(name)
-        .filter(|_| pushed_project(state, name).is_none())
+        .filter(|_| state.pushed_project(name).is_none())
         .map(|row| row.source.clone())
         .unwrap_or_default()
 }
 
 /// The app that a repository belongs to. A project counts as an app of its name and age.
 fn owner(state: &State, name: &AppName) -> ApiResult<Arc<App>> {
-    match pushed_project(state, name) {
+    match state.pushed_project(name) {
         Some(project) => Ok(App::new(name.clone(), project.created_at).into()),
         None => find_app(state, name).cloned(),
     }
@@ -151,7 +151,7 @@ async fn deploy_with(
     let folder = git.repositories.temporary_folder()?;
     command.env("PONTOON_URL", format!("http://{}", listener.local_addr()?));
     command.env("PONTOON_TOKEN", token).env("PONTOON_APP", app.as_str()).env("TMPDIR", folder.path());
-    if git.api.cluster.feed.look(|state| pushed_project(state, app).is_some()) {
+    if git.api.cluster.feed.look(|state| state.pushed_project(app).is_some()) {
         command.env("PONTOON_PUSHED_PROJECT", app.as_str());
     }
     let GitSource { branch, dir, manifest, .. } = git.api.cluster.feed.look(|state| source_of(state, app));

@@ -20,7 +20,7 @@ use crate::apps::env;
 use crate::builds::download::Downloads;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Path, Query};
-use crate::rest::params::{find_app, pushed_project};
+use crate::rest::params::find_app;
 use crate::rest::{Cluster, auth};
 
 /// Largest event in bytes. GitHub sends up to 25 MB, but for a push at most 2,048 commits.
@@ -184,7 +184,7 @@ async fn settings(
     url: &str,
 ) -> ApiResult<Vec<(&'static str, String)>> {
     let (mut settings, state) = (remote_settings(downloads, url).await?, cluster.feed.snapshot());
-    let (variables, place) = match pushed_project(&state, app) {
+    let (variables, place) = match state.pushed_project(app) {
         Some(project) => {
             (&project.variables, SecretPlace::Project { project: project.name.clone(), name: PASSWORD.into() })
         }
