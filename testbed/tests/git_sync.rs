@@ -390,6 +390,51 @@ fn pull_requests_get_previews_and_outsiders_no_secrets() -> Result<()> {
 }
 
 #[test]
+fn a_compose_file_is_deployed_and_previewed_with_volumes_of_its_own() -> Result<()> {
+    const COMPOSE: &str = r#"
+services:
+  site:
+    image: pontoon/run-python-3.13:1
+    command: sh -c 'echo "$$(cat /web/page) $$KEY" >>/data/index.html; exec python3 -m http.server 8000 -d /data'
+    environment: ["KEY=${KEY:?}"]
+    ports: ["8000:8000"]
+    volumes: ["./web:/web:ro", "data:/data"]
+volumes: { data: {} }
+"#;
+    if !skip::gitea_or_skip("connected compose files") || !skip::root_or_skip("connected compose files") {
+        return Ok(());
+    }
+    let scene = Scene::new(Options::docker())?;
+    let cluster = &scene.cluster;
+    cluster.run(&["app", "remove", "shop", "--yes"])?.ok()?;
+    cluster.run(&["project", "env", "set", "shop", "KEY=production"])?.ok()?;
+    refused(scene.connect("--token-stdin"), "needs a compose file")?;
+    scene.push("main", "compose.yaml", COMPOSE)?;
+    let printed = scene.connect("--token-stdin")?;
+    ensure!(printed.contains("shop-site: http://shop-site.localhost"), "{printed}");
+    scene.until_status(&scene.push("main", "web/page", "second")?, "success", "Deployed")?;
+    cluster.until_serves("shop-site.localhost", "first production\nsecond production")?;
+
+    scene.pontoon("git previews on --public --env KEY=test", "")?;
+    scene.until_status(&scene.pull("one", "web/page")?, "success", "Deployed")?;
+    scene.until_comment(1, "http://shop-pr-1-site.localhost")?;
+    ensure!(cluster.get(0, "shop-pr-1-site.localhost", "/")?.1 == "one test\n");
+    scene.close(1)?;
+
+    // A commit cannot take over an app of another project.
+    cluster.run(&["app", "create", "shop-other"])?.ok()?;
+    scene.git(&["reset", "--hard", "origin/main"])?;
+    scene.until_status(
+        &scene.push("main", "compose.yaml", &COMPOSE.replace("site:", "other:"))?,
+        "failure",
+        "Failed",
+    )?;
+    let status = cluster.run(&["status"])?.stdout;
+    ensure!(status.contains("`pontoon git show --app shop` says why"), "{status}");
+    cluster.until_serves("shop-site.localhost", "second production")
+}
+
+#[test]
 fn a_preview_gets_a_fork_of_a_service_behind_a_password() -> Result<()> {
     if !skip::root_or_skip("forks for previews") || !skip::gitea_or_skip("forks for previews") {
         return Ok(());

@@ -103,6 +103,9 @@ pub struct GitStatus {
     pub source: GitSource,
     pub connection: Option<GitConnection>,
     pub previews: Option<Previews>,
+    /// Whether the name is that of a project, whose compose file is deployed.
+    #[serde(default)]
+    pub compose: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -161,6 +164,9 @@ pub struct CommitDeploy {
     pub commit: Commit,
     pub state: CommitState,
     pub build: Option<BuildId>,
+    /// The deploy of a compose file, which has no single build or release.
+    #[serde(default)]
+    pub operation: Option<pontoon_model::OperationId>,
     pub release: Option<ReleaseNumber>,
     /// Why it failed.
     pub reason: Option<String>,

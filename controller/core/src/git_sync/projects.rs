@@ -65,13 +65,15 @@ impl State {
 
     /// The service that visitors are sent to, or else the first one.
     pub fn main_service(&self, project: &Project) -> Option<&Arc<App>> {
-        let is_web = |app: &&Arc<App>| {
-            let planned = self.step_of(&app.name).and_then(|(_, step)| step.change.as_ref());
-            app.scale.contains_key(&ProcessName::web())
-                || planned.is_some_and(|change| change.process == ProcessName::web())
-        };
         let apps = || project.apps().filter_map(|name| self.app(name));
-        apps().find(is_web).or_else(|| apps().next())
+        apps().find(|app| self.is_web_service(app)).or_else(|| apps().next())
+    }
+
+    /// Whether it has an address, or gets one from the deploy in progress.
+    pub fn is_web_service(&self, app: &App) -> bool {
+        let planned = self.step_of(&app.name).and_then(|(_, step)| step.change.as_ref());
+        app.scale.contains_key(&ProcessName::web())
+            || planned.is_some_and(|change| change.process == ProcessName::web())
     }
 
     pub(super) fn preview_project(&self, original: &AppName, number: u32) -> Option<&Arc<Project>> {

@@ -10,8 +10,8 @@ use pontoon_model::{AppName, Build, BuildOutcome, BuildState, Commit, Phase};
 use pontoon_source::packed::secret_warning;
 
 use super::forge::{Status, Verdict};
-use super::shortened;
 use super::task::Watcher;
+use super::{compose, shortened};
 use crate::apps::convert::urls;
 use crate::builds::source;
 use crate::builds::start::Builder;
@@ -24,12 +24,15 @@ pub(super) const FETCHED: &str = "refs/fetched/head";
 /// Of the notes about one commit. The most important ones come first.
 const MOST_NOTES: usize = 20;
 /// Of a note or a reason, in characters.
-const LONGEST_TEXT: usize = 1_000;
+pub(super) const LONGEST_TEXT: usize = 1_000;
 
 /// The attempt with the outcome of its build and deployment, if that is news.
 pub(super) fn advanced(state: &State, attempt: &Attempt) -> Option<Attempt> {
     let build = attempt.build.and_then(|id| state.build(id));
     let outcome = match (&attempt.outcome, build) {
+        (Outcome::Deploying, None) if let Some(operation) = attempt.operation => {
+            compose::outcome_of(state, operation).unwrap_or_else(|| Outcome::Failed("its deploy was removed".into()))
+        }
         (Outcome::Deploying, None) => Outcome::Failed("its build was removed".into()),
         (Outcome::Deploying, Some(build)) => {
             outcome_of(state, build).unwrap_or_else(|| Outcome::Failed("its release was removed".into()))
@@ -67,7 +70,18 @@ fn outcome_of(state: &State, build: &Build) -> Option<Outcome> {
 }
 
 pub(super) fn url_of(state: &State, app: &AppName) -> Option<String> {
-    urls(state, &default_host(state, state.app(app)?)).into_iter().next()
+    let app = match state.git_of(app).filter(|row| row.is_compose) {
+        Some(_) => state.main_service(state.pushed_project(app)?)?,
+        None => state.app(app)?,
+    };
+    let has_address = state.project_of(&app.name).is_none() || state.is_web_service(app);
+    urls(state, &default_host(state, app)).into_iter().next().filter(|_| has_address)
+}
+
+/// The notes of a commit as they are stored.
+pub(super) fn noted(notes: Vec<String>) -> Vec<String> {
+    let more = (notes.len() > MOST_NOTES).then(|| format!("and {} more warnings", notes.len() - MOST_NOTES));
+    notes.iter().take(MOST_NOTES).map(|note| shortened(note, LONGEST_TEXT)).chain(more).collect()
 }
 
 /// Makes a refusal the outcome of `attempt`. Errors that may pass are returned, so that the commit is tried again.
@@ -85,7 +99,7 @@ pub(super) fn conclude(mut attempt: Attempt, result: ApiResult<()>) -> ApiResult
 pub(super) fn is_unchanged(row: &GitRow, attempt: &Attempt, before: &Attempt) -> bool {
     !row.source.watched().is_empty()
         && attempt.tree == before.tree
-        && matches!(before.outcome, Outcome::Live(_) | Outcome::Unchanged)
+        && (before.outcome.is_live() || before.outcome == Outcome::Unchanged)
 }
 
 /// Never with a reason or a text of the commit: the forge's readers may be strangers, and it would render markup.
@@ -95,6 +109,7 @@ pub(super) fn summary(app: &AppName, outcome: &Outcome) -> (Verdict, String) {
         Outcome::Waiting => (Verdict::Pending, "Waiting until another preview is removed".into()),
         Outcome::Deploying => (Verdict::Pending, "Deploying".into()),
         Outcome::Live(release) => (Verdict::Success, format!("Deployed as {release}")),
+        Outcome::ProjectLive => (Verdict::Success, "Deployed".into()),
         Outcome::Unchanged => (Verdict::Success, "No changes in the app's folder".into()),
         Outcome::Failed(_) => (Verdict::Failure, format!("Failed; `pontoon git show --app {app}` says why")),
         Outcome::Closed => (Verdict::Success, "The preview was removed".into()),
@@ -106,7 +121,17 @@ pub(super) fn summary(app: &AppName, outcome: &Outcome) -> (Verdict, String) {
 impl Watcher {
     pub(super) fn attempt(&self, row: &GitRow, commit: Commit, outcome: Outcome) -> Attempt {
         let at = self.connection.api.cluster.feed.now();
-        Attempt { commit, at, asked: row.asked, tree: None, build: None, outcome, notes: Vec::new(), reported: false }
+        Attempt {
+            commit,
+            at,
+            asked: row.asked,
+            tree: None,
+            build: None,
+            outcome,
+            notes: Vec::new(),
+            reported: false,
+            operation: None,
+        }
     }
 
     /// A new attempt for the fetched commit. It has failed already if the commit lacks the app's folder.
@@ -143,6 +168,9 @@ impl Watcher {
         before: Option<&Attempt>,
         trusted: bool,
     ) -> ApiResult<()> {
+        if self.connection.row()?.is_compose {
+            return self.deploy_compose(app.into(), attempt, trusted).await;
+        }
         let api = &self.connection.api;
         let packed = self.checkout.pack(&attempt.commit.id, &self.connection.row()?.source, trusted).await?;
         let source =
@@ -155,10 +183,7 @@ impl Watcher {
             .chain(packed.docker_note(&source.runtime))
             .chain(packed.warnings)
             .collect();
-        attempt.notes = notes.iter().take(MOST_NOTES).map(|note| shortened(note, LONGEST_TEXT)).collect();
-        attempt
-            .notes
-            .extend((notes.len() > MOST_NOTES).then(|| format!("and {} more warnings", notes.len() - MOST_NOTES)));
+        attempt.notes = noted(notes);
 
         // A previous leader may have started it, and not got to note that.
         let since = before.map_or(self.connection.row()?.since, |before| before.at);

@@ -10,6 +10,7 @@ use pontoon_core::command::{ChangeGit, GitChange};
 use pontoon_core::{State, level};
 use pontoon_kit::network::is_public;
 use pontoon_model::AppName;
+use pontoon_model::accounts::Role;
 use pontoon_model::git::{Forge, ForgeKind, GitRemote, GitRow, GitSource};
 use reqwest::Url;
 
@@ -18,8 +19,9 @@ use super::attempt::FETCHED;
 use super::branch::NEEDS_FORGE;
 use super::checkout::{Checkout, Credentials};
 use super::forge::{ForgeClient, ForgeError};
-use super::{GitSync, open, seal};
+use super::{GitSync, compose, open, seal};
 use crate::builds::source;
+use crate::rest::caller::Caller;
 use crate::rest::change::Applied;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Json, Key, Path};
@@ -31,6 +33,7 @@ const LONGEST_SECRET: usize = 16 * 1024;
 
 pub(crate) async fn connect(
     Context(sync): Context<GitSync>,
+    caller: Caller,
     key: Key,
     Path(app): Path<AppName>,
     Json(body): Json<ConnectGit>,
@@ -39,6 +42,12 @@ pub(crate) async fn connect(
     api.cluster.require_level(level::GIT, "connecting a repository").await?;
     let state = api.cluster.newest_state().await?;
     state.check_takes_git(&app)?;
+    let project = state.pushed_project(&app).map(|project| &project.name);
+    if let Some(project) = project {
+        // Its commits may add services.
+        caller.check_role(project, Role::Admin)?;
+        compose::check_no_root(&state, project)?;
+    }
     let before = state.git_of(&app).map_or_else(|| GitRow::new(app.clone()), |row| GitRow::clone(row));
     // Credentials never go to another server than the one that they were given for.
     let same = before.remote.as_ref().filter(|remote| remote.url == address.text);
@@ -54,6 +63,9 @@ pub(crate) async fn connect(
 
     let mut checkout = Checkout::new(&sync, address.clone(), credentials.clone()).await?;
     let source = tried(&mut checkout, source.checked().map_err(ApiError::invalid)?).await?;
+    if let Some(project) = project {
+        checkout.check_has_compose_file(project, &source).await?;
+    }
     let mut notes = Vec::new();
     let forge = find_forge(&sync, &address, &body, same.and_then(|remote| remote.forge.clone()), &mut notes).await?;
     if source.wait_for_ci.is_some() && forge.is_none() {

@@ -38,7 +38,12 @@ pub(crate) async fn show(Path(app): Path<AppName>, Snapshot(state): Snapshot) ->
         head: row.head.as_ref().map(|attempt| head(&state, &row.app, attempt)),
     });
     let previews = row.previews.as_ref().map(|rules| previews(&state, &row, rules));
-    Ok(Json(GitStatus { source: row.source.clone(), connection, previews }))
+    Ok(Json(GitStatus {
+        source: row.source.clone(),
+        connection,
+        previews,
+        compose: state.pushed_project(&row.app).is_some(),
+    }))
 }
 
 /// The newest commit of the branch, with a warning if something else has replaced it.
@@ -82,6 +87,7 @@ fn deploy(attempt: &Attempt) -> CommitDeploy {
         Outcome::Waiting => (CommitState::Waiting, None, None),
         Outcome::Deploying => (CommitState::Deploying, None, None),
         Outcome::Live(release) => (CommitState::Deployed, Some(*release), None),
+        Outcome::ProjectLive => (CommitState::Deployed, None, None),
         Outcome::Unchanged => (CommitState::Unchanged, None, None),
         Outcome::Failed(reason) => (CommitState::Failed, None, Some(reason.clone())),
         Outcome::Closed => (CommitState::Removed, None, None),
@@ -92,6 +98,7 @@ fn deploy(attempt: &Attempt) -> CommitDeploy {
         commit: attempt.commit.clone(),
         state,
         build: attempt.build,
+        operation: attempt.operation,
         release,
         reason,
         notes: attempt.notes.clone(),

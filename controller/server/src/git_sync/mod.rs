@@ -5,6 +5,7 @@ mod address;
 mod attempt;
 mod branch;
 mod checkout;
+mod compose;
 pub(crate) mod connect;
 pub(crate) mod events;
 mod forge;

@@ -16,6 +16,7 @@ use super::open;
 use super::task::Watcher;
 use crate::apps::env;
 use crate::data::fork;
+use crate::projects::variables;
 use crate::rest::error::{ApiError, ApiResult};
 use crate::rest::extract::{Key, state_at};
 
@@ -107,7 +108,7 @@ impl Watcher {
         if let Some(before) = before {
             let is_same = before.commit.id == pull.head.id;
             match before.outcome {
-                Outcome::Live(_) if is_same && !has_app => {
+                Outcome::Live(_) | Outcome::ProjectLive if is_same && !has_app => {
                     let outcome =
                         Outcome::Failed("its app was destroyed; a push or `pontoon git sync` brings it back".into());
                     return Ok(Some(self.attempt(&row, before.commit.clone(), outcome)));
@@ -177,13 +178,11 @@ impl Watcher {
         let rules = row.previews.as_ref().filter(|_| trusted);
         let command = |state: &State| {
             let sealed = rules.iter().flat_map(|rules| &rules.env).map(|(name, value)| {
+                let place =
+                    if row.is_compose { variables::place(&(&app).into(), name) } else { env::place(&app, name) };
                 Ok((
                     name.clone(),
-                    api.cluster.sealing.seal(
-                        state.trust(),
-                        &env::place(&app, name),
-                        &open(&api.cluster, &row.app, value)?,
-                    )?,
+                    api.cluster.sealing.seal(state.trust(), &place, &open(&api.cluster, &row.app, value)?)?,
                 ))
             });
             Ok(self.connection.command(GitNote::OpenPreview {

@@ -38,6 +38,10 @@ impl Checkout {
             manifest: source.manifest.clone(),
             with_ignored: false,
         };
+        self.pack_wanted(wanted, trusted).await
+    }
+
+    pub(super) async fn pack_wanted(&self, wanted: Wanted, trusted: bool) -> ApiResult<Packed> {
         let packing = async {
             for _ in 0..MOST_ROUNDS {
                 let wanted = wanted.clone();

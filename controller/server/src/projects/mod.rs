@@ -15,7 +15,7 @@ pub(crate) mod templates;
 #[cfg(test)]
 mod tests;
 pub(crate) mod upload;
-mod variables;
+pub(crate) mod variables;
 
 use std::fmt::Display;
 

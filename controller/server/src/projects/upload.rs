@@ -1,6 +1,7 @@
 //! Deploys of compose files.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use axum::body::Body;
 use axum::extract::State as Context;
@@ -37,8 +38,25 @@ pub(crate) async fn deploy(
     let allowed = api.cluster.feed.look(|state| caller.check_project_if_any(state, &name));
     let (_permit, mut incoming) = source::receive(&api, allowed, &headers, body).await?;
     let path = incoming.flushed().await?.to_owned();
-    let mut upload = on_worker(move || Upload::read(&path, file.as_deref()).map_err(refused)).await?;
+    let upload = read(path, file).await?;
     drop(incoming);
+    deploy_upload(&api, &sources, &caller, name, upload, pull, dry_run).await
+}
+
+/// `file` is the compose file in the archive, if it has none of the usual names.
+pub(crate) async fn read(archive: PathBuf, file: Option<String>) -> ApiResult<Upload> {
+    on_worker(move || Upload::read(&archive, file.as_deref()).map_err(refused)).await
+}
+
+pub(crate) async fn deploy_upload(
+    api: &Api,
+    sources: &GitSources,
+    caller: &Caller,
+    name: ProjectName,
+    mut upload: Upload,
+    pull: bool,
+    dry_run: bool,
+) -> ApiResult<Applied<ProjectPlan>> {
     api.cluster.require_level(level::PROJECTS, "a compose file").await?;
     let state = api.cluster.state_to_seal_by().await?;
     caller.check_project_if_any(&state, &name)?;
@@ -46,13 +64,24 @@ pub(crate) async fn deploy(
     let mut variables = variables(&api.cluster, &state, &name)?;
     variables.append(&mut upload.settings.variables);
     let is_of_cli = upload.is_of_cli;
-    let mut wanted = load(&state, &sources, upload, Options::new(name, variables)).await?;
+    let mut wanted = load(&state, sources, upload, Options::new(name, variables)).await?;
     wanted.pulls = pull;
+    if state.project(&wanted.project.name).is_some_and(|project| project.preview_of.is_some()) {
+        keep_small(&mut wanted.project);
+    }
     match is_of_cli {
         true => wanted.local_variables = local_variables(&state, &wanted.project),
         false => check_none_is_lost(&state, &wanted.project)?,
     }
-    deploy::run(&api, &caller, wanted, dry_run).await
+    deploy::run(api, caller, wanted, dry_run).await
+}
+
+/// Takes out of a preview what is meant for production.
+fn keep_small(project: &mut Project) {
+    project.copies.replica = None;
+    for service in &mut project.services {
+        service.scale.count = service.scale.count.map(|count| count.min(1));
+    }
 }
 
 /// A folder that happens to have the name of a template must not replace it.

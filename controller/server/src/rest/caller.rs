@@ -31,6 +31,8 @@ pub(crate) struct Caller {
     scoped: Arc<ScopedApps>,
     /// In a request that deploys, `deploy-only` counts like `deploy`.
     is_deploying: bool,
+    /// The cluster acts as an admin of the project in the token's scope.
+    is_connection: bool,
 }
 
 impl Caller {
@@ -49,7 +51,14 @@ impl Caller {
 
     pub(crate) fn new(token: Arc<ApiToken>, from: IpAddr, state: &State) -> Self {
         let (person, scoped) = (Person::behind(&token, state), ScopedApps::of(&token, Some(state)));
-        Self { person: person.map(Arc::new), scoped: Arc::new(scoped), token, from, is_deploying: false }
+        Self {
+            person: person.map(Arc::new),
+            scoped: Arc::new(scoped),
+            token,
+            from,
+            is_deploying: false,
+            is_connection: false,
+        }
     }
 
     /// The same caller, in a request to an endpoint at `path`. To deploy a database is to touch its data.
@@ -66,6 +75,12 @@ impl Caller {
     /// For what the cluster does by itself with these apps, such as deploying a commit.
     pub(crate) fn for_apps<'a>(apps: impl IntoIterator<Item = &'a AppName>) -> Self {
         Self::of_the_cluster(apps.into_iter().cloned().map(Scope::Deploy).collect())
+    }
+
+    /// For the commits of a connected compose file. They may add services, but reach nothing outside the project.
+    pub(crate) fn for_project(project: &ProjectName, state: &State) -> Self {
+        let scopes = [Scope::Project(project.clone(), TokenAccess::Deploy)].into();
+        Self { is_connection: true, ..Self::new(Arc::new(stand_in("the cluster", scopes)), NO_ADDRESS, state) }
     }
 
     /// For the later steps of an operation: its author, with the rights that they have now.
@@ -89,6 +104,7 @@ impl Caller {
 
     pub(crate) fn as_author(&self) -> Author {
         match self.user() {
+            None if self.is_connection => Author::Cluster,
             Some(email) => Author::Person { email: email.clone(), scopes: self.token.scopes.clone() },
             None => Author::Token { id: self.token.id, name: self.token.name.clone() },
         }
@@ -97,7 +113,7 @@ impl Caller {
     fn of_the_cluster(scopes: BTreeSet<Scope>) -> Self {
         let token = Arc::new(stand_in("the cluster", scopes));
         let scoped = Arc::new(ScopedApps::of(&token, None));
-        Self { token, from: NO_ADDRESS, person: None, scoped, is_deploying: false }
+        Self { token, from: NO_ADDRESS, person: None, scoped, is_deploying: false, is_connection: false }
     }
 
     pub(crate) fn token(&self) -> &Arc<ApiToken> {
@@ -154,7 +170,7 @@ impl Caller {
             Role::Developer => {
                 access == TokenAccess::Deploy || (access == TokenAccess::DeployOnly && self.is_deploying)
             }
-            Role::Admin => false,
+            Role::Admin => self.is_connection,
         }
     }
 
@@ -318,7 +334,8 @@ impl Caller {
         let Ok(name) = app_in(path).parse::<AppName>() else {
             return if role == Role::Viewer && self.can_read_all() { Ok(()) } else { self.check_admin("") };
         };
-        self.check_name(state, &name, role, path.starts_with("/git/"))
+        let is_git = path.starts_with("/git/") || path.split('/').nth(4) == Some("git");
+        self.check_name(state, &name, role, is_git)
     }
 
     /// Checks an app that a body names, as if it were in the path.
@@ -326,11 +343,11 @@ impl Caller {
         if self.is_admin() { Ok(()) } else { self.check_name(state, app, role, false) }
     }
 
-    fn check_name(&self, state: &State, name: &AppName, role: Role, is_push: bool) -> ApiResult<()> {
+    fn check_name(&self, state: &State, name: &AppName, role: Role, is_git: bool) -> ApiResult<()> {
         if state.app(name).and_then(|app| app.preview_of.as_ref()).is_some_and(|of| self.can(&of.app, role)) {
             return Ok(());
         }
-        let whole = match (is_push, state.app(name)) {
+        let whole = match (is_git, state.app(name)) {
             (true, _) => state.pushed_project(name),
             (false, None) => state.group_named(name),
             (false, Some(_)) => None,
@@ -341,7 +358,7 @@ impl Caller {
             None => !self.is_of_projects() || self.can_read(name) || self.can_read_project(project),
         };
         match (role, whole.or(with_root).filter(is_visible)) {
-            (Role::Viewer, _) if whole.is_some_and(|project| self.covers(project, role)) => Ok(()),
+            (Role::Viewer, _) if whole.is_some_and(|project| self.can_read_project(project)) => Ok(()),
             (Role::Viewer, _) | (_, None) => self.check_app(name, role),
             (Role::Developer, Some(project)) => self.check_project(state, &project.name),
             (Role::Admin, Some(project)) => self.check_app(name, role).and(self.check_project(state, &project.name)),

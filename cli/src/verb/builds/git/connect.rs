@@ -26,7 +26,7 @@ pub struct SourceArgs {
     /// Folder of the app, from the top of the repository, e.g. apps/web
     #[arg(long, value_name = "FOLDER")]
     dir: Option<String>,
-    /// Use this file as the app's pontoon.toml, from the top of the repository, e.g. apps/web/pontoon.toml
+    /// Use this file as the app's pontoon.toml, or as the project's compose file; from the top of the repository, e.g. apps/web/pontoon.toml
     #[arg(long, value_name = "FILE")]
     manifest: Option<String>,
     #[command(flatten)]

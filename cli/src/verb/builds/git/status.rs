@@ -6,14 +6,14 @@ use anyhow::{bail, ensure};
 use pontoon_api::call;
 use pontoon_api::git_sync::{CommitDeploy, GitStatus, Previews, PullRequest};
 use pontoon_api::states::CommitState;
-use pontoon_model::{AppName, Commit};
+use pontoon_model::{AppName, Commit, OperationId};
 
 use crate::args::AppArg;
 use crate::output::{self, age, exactly, or_none, pairs, table};
 use crate::progress::Progress;
 use crate::session::{Session, app_of};
 use crate::verb::builds::deploy::follow_build;
-use crate::wait;
+use crate::{operation, wait};
 
 const POLL: Duration = Duration::from_millis(250);
 /// Longer than a fetch and a build may take.
@@ -54,6 +54,10 @@ pub(super) async fn follow(session: &Session, app: &AppName, head: &CommitDeploy
     head.notes.iter().for_each(|note| progress.line(&output::escaped(note)));
     let build = match (&head.state, head.build) {
         (CommitState::Deploying, Some(build)) => build,
+        (CommitState::Deploying, None) if let Some(id) = head.operation => {
+            drop(progress);
+            return follow_project(session, id).await;
+        }
         (CommitState::Failed | CommitState::NeedsApproval, _) => {
             bail!("{} was not deployed: {}", head.commit.short(), head.reason.as_deref().unwrap_or("it needs approval"))
         }
@@ -72,14 +76,22 @@ pub(super) async fn follow(session: &Session, app: &AppName, head: &CommitDeploy
     wait::live(session, app, &deployment, progress).await
 }
 
+async fn follow_project(session: &Session, id: OperationId) -> anyhow::Result<()> {
+    let name = operation::until_done(&session.client, id).await?.project;
+    let project = session.client.send(call::show_project(&name)).await?;
+    let urls =
+        project.services.iter().filter_map(|service| Some(format!("\n{}: {}", service.app, service.url.as_ref()?)));
+    Ok(output::print(session.format, &project, |_| format!("{name} is live{}", urls.collect::<String>()))?)
+}
+
 fn commit(commit: &Commit) -> String {
     format!("{} {} ({})", commit.short(), commit.subject, commit.author)
 }
 
 fn state(head: &CommitDeploy) -> String {
     match head.state {
-        CommitState::Deployed => format!("deployed as {}", or_none(head.release)),
-        CommitState::Deploying => format!("deploying build {}", or_none(head.build)),
+        CommitState::Deployed if let Some(release) = head.release => format!("deployed as {release}"),
+        CommitState::Deploying if let Some(build) = head.build => format!("deploying build {build}"),
         CommitState::NeedsApproval => "needs approval".into(),
         CommitState::Waiting => "waiting: limit of previews reached".into(),
         CommitState::Unchanged => "no changes in the app's folder".into(),
@@ -89,7 +101,7 @@ fn state(head: &CommitDeploy) -> String {
     }
 }
 
-fn text(app: &AppName, GitStatus { source, connection, previews }: &GitStatus) -> String {
+fn text(app: &AppName, GitStatus { source, connection, previews, compose }: &GitStatus) -> String {
     let mut rows = vec![
         ("repository", connection.as_ref().map_or("not connected".into(), |connection| connection.url.clone())),
         ("branch", source.branch.clone().unwrap_or("main or master".into())),
@@ -105,7 +117,7 @@ fn text(app: &AppName, GitStatus { source, connection, previews }: &GitStatus) -
         .map_or("no webhook has arrived yet".into(), |at| format!("last webhook {} ago", age(at)));
     rows.push(("polled", format!("every {}; {webhook}", exactly(Duration::from_secs(connection.poll_seconds.into())))));
     rows.extend(connection.head.iter().flat_map(|head| [("commit", commit(&head.commit)), ("state", state(head))]));
-    rows.push(("previews", previews.as_ref().map_or("off".into(), rules)));
+    rows.push(("previews", previews.as_ref().map_or("off".into(), |previews| rules(previews, *compose))));
     let errors = connection.error.iter().chain(previews.iter().flat_map(|previews| &previews.error));
     rows.extend(errors.map(|error| ("error", error.clone())));
     let mut parts = vec![pairs(rows)];
@@ -122,9 +134,10 @@ fn text(app: &AppName, GitStatus { source, connection, previews }: &GitStatus) -
     parts.join("\n\n")
 }
 
-fn rules(previews: &Previews) -> String {
+fn rules(previews: &Previews, is_compose: bool) -> String {
     let idle = exactly(Duration::from_secs(previews.sleep_after_seconds.into()));
-    let mut parts = vec![format!("at most {}", previews.limit), format!("scale to zero after {idle}")];
+    let mut parts = vec![format!("at most {}", previews.limit)];
+    parts.push(if is_compose { "no scale to zero".to_owned() } else { format!("scale to zero after {idle}") });
     parts.extend(previews.processes.iter().map(|(process, count)| format!("{process}={count}")));
     parts.extend(previews.members.then(|| "only for members".to_owned()));
     parts.extend(previews.user.iter().map(|user| format!("basic auth as {user}")));
