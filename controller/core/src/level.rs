@@ -142,3 +142,6 @@ pub const IMAGE_UPDATES: u32 = 6;
 
 /// From this level on a project can be connected to a repository with its compose file.
 pub const CONNECTED_PROJECTS: u32 = 6;
+
+/// From this level on a compose service keeps its image if only its variables, command or scale change.
+pub const RECONFIGURED_SERVICES: u32 = 6;

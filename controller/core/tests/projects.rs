@@ -406,3 +406,30 @@ fn overrides_follow_their_release_from_a_variable_into_its_settings_and_to_a_new
     world.apply(Reseal { values }).unwrap();
     assert!(live(&world).is_sealed() && world.state.secrets().all(|(_, secret)| secret.is_sealed()));
 }
+
+#[test]
+fn a_service_that_is_only_reconfigured_is_not_built() {
+    let mut world = world();
+    begin(&mut world, &[service("db").with_volume()], "old").unwrap();
+    finish_builds(&mut world, "none");
+    world.converge();
+    let mut plan = service("db").plan("new");
+    let ServiceAction::Deploy(both) = plan.action else { unreachable!() };
+    plan.action = ServiceAction::Reconfigure(both);
+    let (services, (variables, local_variables, copies, template)) = ([("db".into(), plan)].into(), Default::default());
+    world
+        .apply(DeployProject {
+            project: name("shop"),
+            is_group: true,
+            services,
+            variables,
+            local_variables,
+            copies,
+            template,
+        })
+        .unwrap();
+    world.converge();
+    let live = world.state.live_release(&app("db")).unwrap();
+    assert_eq!((&live.env["V"], live.settings.volumes.len(), world.state.builds().count()), (&"new".into(), 1, 1));
+    assert_eq!(project(&world).services["db"].deployed.as_ref().unwrap().bundle, Some(live.bundle.digest));
+}

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 
 use pontoon_model::{
     App, AppName, BuildState, Group, ImageFacts, Link, ProjectDeploy, ProjectName, ProjectService, Release,
-    ReleaseNumber, ReleaseSettings, Secret, ServiceChange, Step, StepState, VolumeSettings,
+    ReleaseNumber, ReleaseReason, ReleaseSettings, Secret, ServiceChange, Step, StepState,
 };
 
 use super::commands::{CancelProjectDeploy, DeployProject, ServiceAction, ServicePlan};
 use crate::apps::commands::CancelDeployment;
-use crate::apps::lifecycle::check_scale;
+use crate::apps::data_folders::follow_image;
+use crate::apps::lifecycle::{check_scale, nothing_live};
+use crate::apps::undo::difference;
 use crate::builds::commands::CancelBuild;
 use crate::outcome::{Outcome, Rejected, Reply};
 use crate::placement::groups;
@@ -139,7 +141,7 @@ impl State {
             ServiceAction::Keep => return Ok(step(StepState::Unchanged)),
             ServiceAction::Managed if self.live_release(app).is_some() => return Ok(step(StepState::Unchanged)),
             ServiceAction::Managed => return Ok(step(StepState::Starting)),
-            ServiceAction::Deploy(both) => &**both,
+            ServiceAction::Deploy(both) | ServiceAction::Reconfigure(both) => &**both,
         };
         if command.copies.replica.is_some() {
             crate::data::volume_replica::check_sites(self, app)?;
@@ -150,8 +152,38 @@ impl State {
         let mut scaled = trial.app_or_reject(app)?;
         scaled.scale.insert(change.process.clone(), change.scale.clone());
         trial.check_limits(&scaled, 0)?;
+        if matches!(plan.action, ServiceAction::Reconfigure(_)) {
+            let (release, mut change) = (self.reconfigure(&source.settings, scaled)?, change.clone());
+            change.deployed.bundle = Some(release.bundle.digest);
+            return Ok(Step { change: Some(change), ..step(StepState::Built(release.number)) });
+        }
         let build = self.queue_build(source)?;
         Ok(Step { change: Some(change.clone()), build: Some(build), ..step(StepState::Building) })
+    }
+
+    /// Makes a release with the live image. `changed` is the app as it will be.
+    fn reconfigure(&mut self, wanted: &ReleaseSettings, changed: App) -> Result<Release, Rejected> {
+        let mut app = self.app_or_reject(&changed.name)?;
+        let live = self.live_release(&app.name).ok_or_else(|| nothing_live(&app.name))?;
+        wanted.overrides.iter().try_for_each(|overrides| self.check_secret(overrides))?;
+        let keys: Vec<_> = difference(&live.env, &changed.env).into_keys().collect();
+        app.releases_made += 1;
+        let release = Release {
+            number: ReleaseNumber(app.releases_made),
+            created_at: self.header.time,
+            env: changed.env,
+            reason: if keys.is_empty() { live.reason.clone() } else { ReleaseReason::Env { keys } },
+            settings: ReleaseSettings {
+                overrides: wanted.overrides.clone(),
+                start_retries: wanted.start_retries,
+                user: self.actor.clone(),
+                ..live.settings.clone()
+            },
+            ..Release::clone(live)
+        };
+        self.put_release(release.clone());
+        self.put_app(app);
+        Ok(release)
     }
 
     /// Those that the file has set before, and no longer does.
@@ -307,28 +339,5 @@ impl State {
             }
         }
         Ok(Reply::Done)
-    }
-}
-
-/// Gives a service the volumes and the health check that its image declares, as Docker Compose does.
-pub(crate) fn follow_image(settings: &mut ReleaseSettings, service: &str, image: Option<&ImageFacts>, is_single: bool) {
-    let image = image.cloned().unwrap_or_default();
-    if settings.container.uses_image_volumes && is_single {
-        add_image_volumes(settings, service, &image.volumes);
-    }
-    if settings.container.uses_image_health_check {
-        settings.health_command = image.health_command;
-    }
-}
-
-/// Each gets the name that an anonymous volume at its path would have.
-fn add_image_volumes(settings: &mut ReleaseSettings, service: &str, paths: &[String]) {
-    for path in paths {
-        let name = VolumeSettings::anonymous_name(service, path);
-        let volume = VolumeSettings { path: path.trim_end_matches('/').to_owned(), size: None };
-        let is_free = !settings.has_mount_at(&volume.path);
-        if is_free && volume.check(&name).is_ok() && settings.volumes.len() < VolumeSettings::MOST {
-            settings.volumes.entry(name).or_insert(volume);
-        }
     }
 }

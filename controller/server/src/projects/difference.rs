@@ -4,7 +4,8 @@ use std::fmt;
 
 use pontoon_core::State;
 use pontoon_model::{
-    Completion, Deployed, Overrides, ProcessName, ReleaseNumber, Scale, Secret, ServiceChange, ServoStatus,
+    Completion, Deployed, Overrides, ProcessName, ReleaseNumber, ReleaseSettings, Scale, Secret, ServiceChange,
+    ServoStatus,
 };
 use pontoon_source::compose::Service;
 
@@ -36,6 +37,23 @@ pub(super) enum Difference {
     RunsAgain,
     PulledAgain,
     RestartsWith(String),
+}
+
+impl Difference {
+    pub(super) fn needs_build(&self, settings: &ReleaseSettings) -> bool {
+        match self {
+            Self::Variables(names) => settings.build_secrets.values().any(|secret| names.contains(secret)),
+            // Only a single servo gets the volumes that its image declares.
+            Self::Scale { from, to } => (from.count.total() > 1) != (to.count.total() > 1),
+            Self::Overrides | Self::RunsAgain | Self::RestartsWith(_) => false,
+            Self::New { .. }
+            | Self::Joins { .. }
+            | Self::Image { .. }
+            | Self::Source
+            | Self::OtherRelease(_)
+            | Self::PulledAgain => true,
+        }
+    }
 }
 
 impl fmt::Display for Difference {

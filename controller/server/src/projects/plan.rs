@@ -58,7 +58,11 @@ impl Plan {
                     change.env.insert(Overrides::VARIABLE.to_owned(), overrides);
                     change.deployed.variables.insert(Overrides::VARIABLE.to_owned());
                 }
-                action = ServiceAction::Deploy(Box::new((build, change)));
+                let keeps_image = !wanted.pulls
+                    && state.feature_level() >= level::RECONFIGURED_SERVICES
+                    && !own.iter().any(|difference| difference.needs_build(&build.settings));
+                let both = Box::new((build, change));
+                action = if keeps_image { ServiceAction::Reconfigure(both) } else { ServiceAction::Deploy(both) };
             }
             planned.push((service, action));
             changes.insert(service.name.clone(), own);
@@ -67,7 +71,7 @@ impl Plan {
         let planned = planned.into_iter().map(|(service, mut action)| {
             if starts_many
                 && service.completion != Completion::Always
-                && let ServiceAction::Deploy(both) = &mut action
+                && let ServiceAction::Deploy(both) | ServiceAction::Reconfigure(both) = &mut action
             {
                 both.0.settings.start_retries = START_RETRIES;
             }
