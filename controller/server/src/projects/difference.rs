@@ -4,8 +4,8 @@ use std::fmt;
 
 use pontoon_core::State;
 use pontoon_model::{
-    Completion, Deployed, Overrides, ProcessName, ReleaseNumber, ReleaseSettings, Scale, Secret, ServiceChange,
-    ServoStatus,
+    Completion, Deployed, Overrides, ProcessName, Release, ReleaseNumber, ReleaseSettings, Scale, Secret,
+    ServiceChange, ServoStatus,
 };
 use pontoon_source::compose::Service;
 
@@ -97,7 +97,7 @@ pub(super) fn find(
         found.push(Difference::Image { from: old.image.clone(), to: new.image.clone() });
     } else if old.fingerprint != new.fingerprint {
         found.push(Difference::Source);
-    } else if old.bundle != Some(live.bundle.digest) {
+    } else if old.bundle != Some(live.bundle.digest) && !is_image_update(state, old, live) {
         found.push(Difference::OtherRelease(live.number));
     }
     let differs = |name: &&String| [&app.env, &live.env].iter().any(|env| env.get(*name) != change.env.get(*name));
@@ -117,6 +117,13 @@ pub(super) fn find(
         found.push(Difference::RunsAgain);
     }
     found
+}
+
+/// Whether the live release differs from what the file has built only by a newer image of its tag.
+fn is_image_update(state: &State, old: &Deployed, live: &Release) -> bool {
+    let source_of = |bundle| state.build_of(&live.app, bundle).map(|build| build.source);
+    let built = old.bundle.and_then(source_of);
+    live.settings.image_tag.is_some() && built.is_some() && built == source_of(live.bundle.digest)
 }
 
 /// `docker compose up` runs these again, too.
