@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::extract::Request;
+use axum::response::Redirect;
 use pontoon_api::apps::side_release::{PromoteFrom, SetSideRelease};
 use pontoon_api::data::services::ChangeLinks;
 use pontoon_api::query::{AppQuery, UploadQuery};
@@ -12,6 +13,7 @@ use pontoon_model::Project;
 use super::git;
 use crate::pages::prelude::*;
 use crate::upload::{self, Archive};
+use crate::visit::Subject;
 
 pub(super) fn routes() -> Routes {
     vec![
@@ -21,7 +23,15 @@ pub(super) fn routes() -> Routes {
     ]
 }
 
-async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
+async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Response> {
+    // The forms for a project's repository lead here, too.
+    if visit::subject() == Subject::Data && api.send(call::show_git(&app)).await?.compose {
+        return Ok(Redirect::to(&format!("/projects/{app}")).into_response());
+    }
+    page(&api, app).await.map(Markup::into_response)
+}
+
+async fn page(api: &Api, app: AppName) -> Answer<Markup> {
     let (row, images) = try_join!(api.send(call::show_app(&app)), api.send(call::list_images(&AppQuery::of(&app))))?;
     let image_card = html! { @for image in &images { (super::image::draw(image)) } };
     if let Some(project) = row.project.as_ref().filter(|_| row.labels.get(Project::LABEL).is_some()) {

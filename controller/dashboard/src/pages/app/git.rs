@@ -52,7 +52,7 @@ pub(crate) fn with_fields(form: Form, status: Option<&GitStatus>) -> Form {
 fn source_fields(source: GitSource) -> [Field; 5] {
     [
         Field::text("folder", "Folder of the app").example("services/web").maybe(source.dir),
-        Field::text("manifest", "Its pontoon.toml, if it is elsewhere")
+        Field::text("manifest", "Its pontoon.toml or compose file, if it is elsewhere")
             .example("apps/web/pontoon.toml")
             .maybe(source.manifest),
         Field::area("watch", "Deploy only for changes in", 2)
@@ -103,14 +103,14 @@ fn notes(app: &AppName, title: &str, changed: &GitChanged) -> Markup {
     Page::new(Section::Apps, app).result(title, notices(Tone::Neutral, &changed.notes), &Tab::Deploy.of(app))
 }
 
-pub(super) fn is_busy(status: &GitStatus) -> bool {
+pub(crate) fn is_busy(status: &GitStatus) -> bool {
     status.connection.as_ref().is_some_and(|one| {
         one.error.is_none()
             && one.head.as_ref().map_or(status.source.tags.is_none(), |head| head.state == CommitState::Deploying)
     })
 }
 
-pub(super) fn cards(app: &AppName, status: &GitStatus) -> Markup {
+pub(crate) fn cards(app: &AppName, status: &GitStatus) -> Markup {
     let form = |endpoint, action, verb| Form::new(endpoint, format!("/apps/{app}/git{action}"), verb);
     let connect = |opener| {
         with_fields(form(Endpoint::ConnectGit, "", "Connect"), Some(status))
@@ -120,6 +120,11 @@ pub(super) fn cards(app: &AppName, status: &GitStatus) -> Markup {
         let advice = format!(
             "No repository is connected. To push straight to the cluster, run `pontoon git remote --app {app}`."
         );
+        let advice = if status.compose {
+            "Connect a repository to deploy its compose file after each push.".to_owned()
+        } else {
+            advice
+        };
         return card("Repository").action(connect("Connect a repository")).show(ui::empty(Icon::Branch, &advice));
     };
     let disconnect = form(Endpoint::DisconnectGit, "/disconnect", "Disconnect")
@@ -148,6 +153,7 @@ pub(super) fn commit(app: &AppName, head: Option<&CommitDeploy>) -> Markup {
         div.actions {
             (head.state.badge()) code { (head.commit.short()) } span { (head.commit.subject) } span.hint { (head.commit.author) }
             @if let Some(build) = head.build { a.button href={ "/apps/" (app) "/builds/" (build.0) } { "Show the deploy" } }
+            @if let Some(id) = head.operation { a.button href=(crate::pages::operations::page_of(id)) { "Show the deploy" } }
         }
         (notices(Tone::Bad, &head.reason))
         (notices(Tone::Warning, &head.notes))

@@ -4,10 +4,12 @@ pub(crate) mod members;
 pub(crate) mod settings;
 
 use pontoon_api::escaped::Escaped;
+use pontoon_api::git_sync::GitStatus;
 use pontoon_api::projects::{NamedProject, Project, ProjectDeploy};
 use pontoon_api::states::ProjectDeployState;
 use pontoon_model::{MemoryBytes, ProjectName};
 
+use crate::pages::app::git;
 use crate::pages::prelude::*;
 
 pub(super) fn routes() -> Routes {
@@ -55,6 +57,7 @@ async fn create(form: Submitted) -> Answer<Done> {
 async fn show(api: Api, Path(name): Path<ProjectName>) -> Answer<Markup> {
     let project = api.send(call::show_project(&name)).await?;
     let (members, settings) = try_join!(members::draw(&api, &name), settings::draw(&api, &project))?;
+    let git = git_status(&api, &project).await;
     let is_running = project.deploy.as_ref().is_some_and(|deploy| deploy.state == ProjectDeployState::Running);
     let deploy = match &project.template {
         Some(one) => ui::offer(
@@ -72,10 +75,24 @@ async fn show(api: Api, Path(name): Path<ProjectName>) -> Answer<Markup> {
             (ui::offer(Endpoint::CreateService, format!("/new/database?project={name}"), "New database"))
         }
     };
-    Ok(Page::new(Section::Projects, &name).action(new).action(deploy).busy(is_running).show(html! {
-        @if let Some(deploy) = &project.deploy { (steps(&name, deploy)) }
-        (apps(&project)) (members) (settings)
-    }))
+    Ok(Page::new(Section::Projects, &name)
+        .action(new)
+        .action(deploy)
+        .busy(is_running || git.as_ref().is_some_and(|(_, status)| git::is_busy(status)))
+        .show(html! {
+            @if let Some(deploy) = &project.deploy { (steps(&name, deploy)) }
+            (apps(&project))
+            @if let Some((name, status)) = &git { (git::cards(name, status)) }
+            (members) (settings)
+        }))
+}
+
+/// `None` for a project whose apps have their own repositories, or that cannot be connected.
+async fn git_status(api: &Api, project: &Project) -> Option<(AppName, GitStatus)> {
+    let is_compose = project.deploy.is_some() || project.services.is_empty();
+    let name = project.name.as_str().parse().ok().filter(|_| is_compose)?;
+    let status = api.send(call::show_git(&name)).await.ok().filter(|status| status.compose)?;
+    Some((name, status))
 }
 
 fn apps(project: &Project) -> Markup {
