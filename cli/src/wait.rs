@@ -298,6 +298,8 @@ mod tests {
         let mut app = App {
             protected: false,
             members: None,
+            released_at: None,
+            commit: None,
             name: "queue".parse().unwrap(),
             created_at: 0,
             domains: vec!["queue.localhost".into()],

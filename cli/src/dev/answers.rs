@@ -83,6 +83,8 @@ mod tests {
         App {
             protected: false,
             members: None,
+            released_at: None,
+            commit: None,
             name: name.parse().unwrap(),
             created_at: 0,
             domains: vec![format!("{name}.localhost")],

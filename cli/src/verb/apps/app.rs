@@ -244,6 +244,8 @@ mod tests {
             project: None,
             protected: false,
             members: None,
+            released_at: None,
+            commit: None,
         }
     }
 

@@ -31,12 +31,15 @@ pub(crate) fn app(state: &State, app: &App, waiting: &WaitReasons) -> api::App {
         (process.clone(), scale)
     });
     let ready = state.servos_of(&app.name).filter(|servo| state.is_ready(servo) && state.is_live(servo)).count();
+    let live = state.live_release(&app.name);
     api::App {
         project: app.project.clone(),
         name: app.name.clone(),
         created_at: app.created_at.0,
         urls: urls(state, &host),
         live: app.live.map(|live| live.release),
+        released_at: live.map(|live| live.created_at.0),
+        commit: live.and_then(|live| live.settings.commit.clone()),
         deployment: app.deployment,
         scale: scale.collect(),
         labels: app.labels.clone(),

@@ -96,6 +96,12 @@ pub struct App {
     pub urls: Vec<String>,
     /// The live release.
     pub live: Option<ReleaseNumber>,
+    /// When that was made, in Unix milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub released_at: Option<u64>,
+    /// What it was built from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<pontoon_model::Commit>,
     /// The deployment in progress.
     pub deployment: Option<DeploymentId>,
     /// Wanted number and size, by process type.

@@ -45,20 +45,28 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
     }))
 }
 
+fn url_of(app: &App, one: &Domain) -> String {
+    let port = app.urls.first().and_then(|url| url.parse::<http::Uri>().ok()?.port_u16());
+    let (host, path) = one.domain.split_once('/').unwrap_or((&one.domain, ""));
+    match port {
+        _ if host.starts_with('*') => one.domain.clone(),
+        Some(port) => format!("http://{host}:{port}/{path}"),
+        None if one.certificate.fingerprint.is_some() => format!("https://{host}/{path}"),
+        None => format!("http://{host}/{path}"),
+    }
+}
+
+/// Its first own domain among those of all apps, or else its default address.
+pub(super) fn main_address(app: &App, all: &[Domain]) -> Option<String> {
+    let own = all.iter().find(|one| one.app == app.name && !one.domain.starts_with('*')).map(|one| url_of(app, one));
+    own.or_else(|| app.urls.first().cloned()).filter(|_| app.scale.contains_key(&ProcessName::web()))
+}
+
 /// Its first domains, and its default address.
 pub(super) fn addresses(app: &App, domains: &[Domain]) -> Markup {
     const MOST: usize = 3;
     let default = app.urls.first().filter(|_| app.live.is_none() || app.scale.contains_key(&ProcessName::web()));
-    let port = default.and_then(|url| url.parse::<http::Uri>().ok()?.port_u16());
-    let url = |one: &Domain| {
-        let (host, path) = one.domain.split_once('/').unwrap_or((&one.domain, ""));
-        match port {
-            _ if host.starts_with('*') => one.domain.clone(),
-            Some(port) => format!("http://{host}:{port}/{path}"),
-            None if one.certificate.fingerprint.is_some() => format!("https://{host}/{path}"),
-            None => format!("http://{host}/{path}"),
-        }
-    };
+    let url = |one| url_of(app, one);
     html! {
         @for url in domains.iter().take(MOST).map(url).chain(default.cloned()) { div { (ui::web_link(&url)) } }
         @if domains.len() > MOST { a href=(Tab::Domains.of(&app.name)) { (domains.len() - MOST) " more" } }

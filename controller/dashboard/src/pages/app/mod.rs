@@ -18,7 +18,9 @@ mod traffic;
 pub(crate) mod variables;
 
 use pontoon_api::App;
-use pontoon_model::{ProcessName, ProjectName};
+use pontoon_api::query::AppQuery;
+use pontoon_api::traffic::edge::Domain;
+use pontoon_model::ProjectName;
 
 use crate::pages::prelude::*;
 
@@ -47,14 +49,18 @@ pub(super) fn routes() -> Routes {
 }
 
 async fn show(api: Api) -> Answer<Markup> {
-    let (mut apps, services) = try_join!(api.send(call::list_apps()), api.send(call::list_services()))?;
+    let (mut apps, services, domains) = try_join!(
+        api.send(call::list_apps()),
+        api.send(call::list_services()),
+        api.send(call::list_domains(&AppQuery::ALL))
+    )?;
     apps.retain(|app| services.iter().all(|service| service.name != app.name));
     Ok(Page::of(Section::Apps)
         .action(ui::offer(Endpoint::CreateApp, "/new", "New app"))
-        .show(html! { div.card { (list(&apps)) } }))
+        .show(html! { div.card { (list(&apps, &domains)) } }))
 }
 
-pub(super) fn list(apps: &[App]) -> Markup {
+pub(super) fn list(apps: &[App], domains: &[Domain]) -> Markup {
     let advice = match may(Endpoint::CreateApp) {
         true => "There are no apps yet. Choose New app, or run `pontoon deploy`.",
         false => "You have no apps. To see those of a project, ask one of its admins for a role.",
@@ -62,13 +68,14 @@ pub(super) fn list(apps: &[App]) -> Markup {
     let list = List::new("apps", apps, |app| {
         format!("{} {} {}", app.name, project_of(app), text::as_lines(app.labels.iter()))
     });
-    list.or(Icon::App, advice).table(&["App", "State", "Project", "Release", "Address"], |app| {
+    list.or(Icon::App, advice).table(&["App", "State", "Project", "Release", "Deployed", "Address"], |app| {
         html! {
             th scope="row" { (ui::app_link(&app.name)) }
             td { (state(app)) }
             td { (project_of(app)) }
-            td { (or_dash(app.live)) }
-            td { @if let Some(url) = app.urls.first().filter(|_| app.scale.contains_key(&ProcessName::web())) { (ui::web_link(url)) } @else { "–" } }
+            td { (or_dash(app.live)) @if let Some(commit) = &app.commit { " " code title=(commit.subject) { (commit.short()) } } }
+            td { (time_or(app.released_at, "–")) }
+            td { @if let Some(url) = domains::main_address(app, domains) { (ui::web_link(&url)) } @else { "–" } }
         }
     })
 }

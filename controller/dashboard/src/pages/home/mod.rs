@@ -21,7 +21,10 @@ async fn show(api: Api) -> Answer<Markup> {
     let status = api.send(call::show_status()).await?;
     let (steps, content) = match may(Endpoint::ShowOutages) {
         true => try_join!(checklist::draw(&api, &status), map::draw(&api, &status.problem_details))?,
-        false => (html! {}, card("Your apps").show(super::app::list(&api.send(call::list_apps()).await?))),
+        false => (html! {}, {
+            let (apps, domains) = try_join!(api.send(call::list_apps()), api.send(call::list_domains(&AppQuery::ALL)))?;
+            card("Your apps").show(super::app::list(&apps, &domains))
+        }),
     };
     let builds = api.send(call::list_builds(&AppQuery::ALL).page(&ListQuery::first(RECENT))).await?;
     let problems = &status.problem_details;
