@@ -171,6 +171,7 @@ pub(crate) async fn accept(
             &detected.manifest,
             app.and_then(|app| state.app(app)).map(AsRef::as_ref),
         ),
+        name: detected.manifest.name.clone(),
         digest: blob.digest,
         size: blob.size.0,
         files: inspection.files,

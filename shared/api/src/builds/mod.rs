@@ -92,6 +92,9 @@ pub struct Source {
     /// The folder that all files were in. It was left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub top_folder: Option<String>,
+    /// The app's name in its pontoon.toml.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<pontoon_model::AppName>,
     /// What the source asks for and does not get, the most important first. Each begins with `warning:` or `note:`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,

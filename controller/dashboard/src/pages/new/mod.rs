@@ -114,7 +114,13 @@ async fn choose_repository(form: Submitted) -> Answer<Markup> {
 }
 
 async fn ask_folder(api: Api) -> Answer<Markup> {
-    form_page(Section::Apps, "New app from a folder", new_app(&api).await?.fields(deploy::upload_fields()))
+    let name = Field::text("name", "Name")
+        .hint("Lower-case letters, digits and hyphens. Empty: the name in its pontoon.toml.");
+    form_page(
+        Section::Apps,
+        "New app from a folder",
+        new_app(&api).await?.replacing(name).fields(deploy::upload_fields()),
+    )
 }
 
 async fn ask_image(api: Api) -> Answer<Markup> {
@@ -134,7 +140,10 @@ async fn ask_name(api: Api) -> Answer<Markup> {
 }
 
 async fn free_name(form: &Submitted) -> Answer<AppName> {
-    let name = form.get("name")?;
+    check_free(form, form.get("name")?).await
+}
+
+async fn check_free(form: &Submitted, name: AppName) -> Answer<AppName> {
     match form.send(call::show_app(&name)).await.if_allowed()? {
         Some(_) => Err(Failure::of_field(
             "name",
@@ -171,8 +180,10 @@ async fn of_repository(form: Submitted) -> Answer<Markup> {
 }
 
 async fn of_archive(form: &Submitted, archive: &Archive) -> Answer<Done> {
-    let app = free_name(form).await?;
-    let setup = Setup::agreed(form, &form.api.upload(call::inspect_source(), archive.body()?).await?).await?;
+    let (given, source) = (form.optional("name")?, form.api.upload(call::inspect_source(), archive.body()?).await?);
+    let unnamed = || Failure::of_field("name", "Enter a name. The source has no pontoon.toml with one.");
+    let app = check_free(form, given.or(source.name.clone()).ok_or_else(unnamed)?).await?;
+    let setup = Setup::agreed(form, &source).await?;
     create(form, &app, setup, async { deploy::build(form, &app, &deploy::store(form, &app, archive).await?).await })
         .await
 }
