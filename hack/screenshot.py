@@ -102,7 +102,7 @@ def pages(page: Page, app: str) -> Iterator[str]:
         kind = re.sub(r"^/(hosts|sites|projects|reference|templates)/.*|\d+", r"\1", path)
         is_other_app = path.startswith("/apps/") and path.split("/")[2] != app and not path.endswith("-db/data")
         # The templates would be fetched from the internet.
-        if kind in seen or is_other_app or path.endswith(("/terminal", "/files", "/templates")):
+        if kind in seen or is_other_app or path.endswith(("/terminal", "/files", "/download", "/templates")):
             continue
         seen.add(kind)
         response = page.goto(base + path)

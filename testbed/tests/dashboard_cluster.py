@@ -92,7 +92,7 @@ def every_page(visitor: Visitor) -> None:
     paths, seen = ["/", "/apps/nothing", f"/search?q={MARKUP}"], set()
     for path in paths:
         kind = path.rpartition("/")[0] + "/*" if path.startswith(("/hosts/", "/sites/", "/reference/")) else path
-        if kind not in seen and not path.endswith("/terminal"):
+        if kind not in seen and not path.endswith(("/terminal", "/download")):
             seen.add(kind)
             visitor.open(path)
             assert visitor.page.locator(".refusal").count() == (path == "/apps/nothing"), f"{path}: {visitor.text()}"

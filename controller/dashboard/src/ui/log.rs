@@ -89,9 +89,39 @@ fn coloured(text: &str) -> Markup {
     }
 }
 
+/// The class for a line that begins with the level of a warning or an error, as most loggers write it.
+fn level(text: &str) -> Option<&'static str> {
+    let start = text.get(..text.floor_char_boundary(80))?;
+    let is_named =
+        |word: &&str| word.len() > 3 && (start.contains(&format!("level={word}")) || *word == word.to_uppercase());
+    start.split(|sign: char| !sign.is_ascii_alphabetic()).filter(is_named).find_map(|word| {
+        match &*word.to_ascii_lowercase() {
+            "error" | "fatal" | "critical" | "panic" => Some(Some("ansi-1")),
+            "warn" | "warning" => Some(Some("ansi-3")),
+            "info" | "debug" => Some(None),
+            _ => None,
+        }
+    })?
+}
+
+/// As a file, without escape sequences.
+pub(crate) fn plain(log: &Log) -> String {
+    let mut text = String::new();
+    if !log.is_complete || log.lines.len() < log.found {
+        text.push_str("Some lines are missing; `pontoon logs` gets all of them.\n");
+    }
+    for line in &log.lines {
+        let (mut parser, mut spans) = (Parser::<DefaultCharAccumulator>::new(), Spans::default());
+        line.text.bytes().for_each(|byte| parser.advance(&mut spans, byte));
+        text.push_str(&format!("{} {} ", line.at.map(utc).unwrap_or_default(), line.source));
+        text.extend(spans.all.iter().map(|(_, part)| part.as_str()).chain(["\n"]));
+    }
+    text
+}
+
 pub(crate) fn line(line: &LogLine) -> Markup {
     html! {
-        div data-at=[line.at] {
+        div class=[level(&line.text)] data-at=[line.at] {
             span.source { @if let Some(at) = line.at { (utc(at).get(5..).unwrap_or_default()) " " } (line.source) } " " (coloured(&line.text))
         }
     }
@@ -148,5 +178,17 @@ mod tests {
         let line = LogLine { at: None, source: "web".into(), stderr: false, text: "<".repeat(9_000) };
         let shown = lines(&Log { lines: vec![line; 500], found: 500, is_complete: true }, None).0;
         assert!(shown.len() < 190_000 && shown.contains("the newest 11 lines") && shown.contains("5000 more bytes"));
+    }
+
+    #[test]
+    fn the_first_level_of_a_line_gives_its_colour() {
+        for (text, expected) in [
+            ("[2026-01-01 12:00] [7] [ERROR] no database", Some("ansi-1")),
+            ("time=12:00 level=warn msg=slow", Some("ansi-3")),
+            ("INFO GET /ERROR 404", None),
+            ("GET /error 200", None),
+        ] {
+            assert_eq!(super::level(text), expected, "{text}");
+        }
     }
 }

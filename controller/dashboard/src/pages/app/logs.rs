@@ -13,11 +13,14 @@ pub(super) fn routes() -> Routes {
     vec![
         ("/apps/{app}/logs", get(show)),
         ("/apps/{app}/logs/follow", get(follow)),
+        ("/apps/{app}/logs/download", get(download)),
         ("/apps/{app}/servos/{servo}", get(of_servo)),
     ]
 }
 
 const SHOWN: u32 = 500;
+/// They are sorted in memory. `pontoon logs` streams any number.
+const DOWNLOADED: usize = 20_000;
 
 fn filter() -> Answer<LogFilter> {
     let query = visit::query();
@@ -49,6 +52,7 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
                 (Field::moment("until", "Until (UTC)").value(query.raw("until")))
                 button.primary { "Filter" }
                 @if is_search { a.button href=(Tab::Logs.of(&app)) { "Clear" } }
+                a.button download href={ "/apps/" (app) "/logs/download?" (kept) } { "Download" }
             }
             @match &log {
                 Ok(log) => {
@@ -63,6 +67,12 @@ async fn show(api: Api, Path(app): Path<AppName>) -> Answer<Markup> {
             }
         }
     }))
+}
+
+async fn download(api: Api, Path(app): Path<AppName>) -> Answer<Response> {
+    let query = LogQuery { past: true, ..LogQuery::default() };
+    let log = api.log(call::app_logs(&app, &query).filter(&filter()?), DOWNLOADED).await?;
+    Ok(crate::pages::data::transfer::download(format!("{app}.log"), ui::log::plain(&log).into()))
 }
 
 async fn follow(api: Api, Path(app): Path<AppName>) -> Answer<Response> {

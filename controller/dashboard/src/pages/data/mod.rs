@@ -5,7 +5,7 @@ mod links;
 mod recovery;
 mod restore;
 pub(crate) mod service;
-mod transfer;
+pub(crate) mod transfer;
 mod trash;
 mod volumes;
 

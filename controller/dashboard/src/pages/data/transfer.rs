@@ -61,7 +61,7 @@ async fn with_dumps(api: &Api, app: &AppName) -> Answer<Service> {
     found.ok_or_else(|| Failure::invalid(format!("{app} cannot import or export dumps. Use its snapshots.")))
 }
 
-fn download(name: String, body: Body) -> Response {
+pub(crate) fn download(name: String, body: Body) -> Response {
     (
         [
             (CONTENT_TYPE, "application/octet-stream".to_owned()),
