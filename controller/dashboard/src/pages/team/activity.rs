@@ -14,10 +14,10 @@ async fn show(api: Api) -> Answer<Markup> {
         api.send(call::show_audit(&AuditQuery { limit: Some(Audit::MOST as usize), ..AuditQuery::default() })).await?;
     let list = List::new("changes", audit.records.iter().rev(), |record| columns(record).join(" "))
         .or(Icon::Pulse, "Nothing has been changed yet.");
-    let list = list.table(&["When", "What", "App or address", "Who", "Result"], |record| {
+    let list = list.table(&["When", "What", "Subject", "Who", "Result"], |record| {
         html! {
             td { (time(record.at)) }
-            @for text in columns(record) { td { (text) } }
+            @for text in columns(record) { td.wraps { (text) } }
             td { @if record.status < 400 { (badge(Tone::Good, "accepted")) } @else { (badge(Tone::Bad, format!("refused ({})", record.status))) } }
         }
     });
@@ -29,7 +29,13 @@ async fn show(api: Api) -> Answer<Markup> {
 fn columns(record: &AuditRecord) -> [String; 3] {
     let who =
         record.user.as_ref().map(|user| user.as_str()).or(record.token_name.as_deref()).or(record.machine.as_deref());
-    [words(&record.action), or_dash(record.app.as_ref().or(record.path.as_ref())), or_dash(who)]
+    [words(&record.action), or_dash(record.app.clone().or(record.path.as_deref().map(subject))), or_dash(who)]
+}
+
+/// `/v1/users/me%40example.org` becomes "users me@example.org".
+fn subject(path: &str) -> String {
+    let escaped = path.trim_start_matches("/v1").replace('+', "%2B").replace('=', "%3D").replace(['/', '&'], " ");
+    form_urlencoded::parse(escaped.trim().as_bytes()).map(|(text, _)| text).collect()
 }
 
 /// `StartBuild` becomes "Start build".
@@ -49,5 +55,6 @@ mod tests {
     #[test]
     fn the_name_of_an_action_becomes_words() {
         assert_eq!(super::words("CreateApiToken"), "Create api token");
+        assert_eq!(super::subject("/v1/users/me+x%40example.org"), "users me+x@example.org");
     }
 }
