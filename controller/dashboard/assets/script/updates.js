@@ -127,3 +127,7 @@ document.getElementById("pause")?.addEventListener("click", ({ target }) => {
     target.textContent = isPaused ? "Refresh again" : "Stop refreshing";
 });
 
+
+// On a phone, the tabs are one row that scrolls.
+const currentTab = document.querySelector(".tabs a[aria-current]");
+currentTab?.parentElement.scrollBy(currentTab.getBoundingClientRect().left - innerWidth / 3, 0);
