@@ -28,7 +28,7 @@ async fn show(api: Api, Path((app, servo)): Path<(AppName, String)>) -> Answer<R
 
 fn page(app: &AppName, servo: &Servo, nonce: &str) -> Markup {
     let name = format!("{}.{}", servo.process, servo.id);
-    Page::new(Section::Apps, format!("Terminal in {name}")).without_updates().show(
+    Page::new(Section::Apps, format!("Terminal in {name} of {app}")).without_updates().show(
         html! {
             p { "On host " (servo.host) ". " kbd { "F6" } " leaves the terminal. " a #leave href={ "/apps/" (app) } { "Back to " (app) } }
             noscript { p.error { "The terminal needs JavaScript. " code { "pontoon exec " (servo.id) " bash" } " works without a browser." } }
