@@ -47,7 +47,7 @@ places!(Section {
     Operations: "/operations", "Operations", Clock, ListOperations, "tasks progress cancel";
     Trash: "/trash", "Trash", Archive, ListTrash, "deleted undo restore";
     Machines: "/hosts", "Machines", Machine, ListHosts, "hosts controllers balancers network join";
-    Pools: "/pools", "Pools", Cloud, ListPools, "cloud ec2 hetzner digitalocean";
+    Pools: "/pools", "Cloud pools", Cloud, ListPools, "cloud ec2 hetzner digitalocean";
     Https: "/https", "HTTPS", Lock, ShowAcme, "base domain certificates acme tls ssl";
     Backups: "/backups", "Backups", Archive, ShowBackups, "s3";
     Alerts: "/alerts", "Alerts", Bell, ListWebhooks, "webhooks notifications slack mail";

@@ -58,7 +58,7 @@ pub(super) fn draw(data: &AppData, service: Option<&Service>, hosts: &[pontoon_a
     let take = html! { @if can_take { (action(Endpoint::StartVolumeTask, app, "snapshot", "Take a snapshot")) } };
     html! {
         @if let Some(service) = service.filter(|_| !data.restorable.is_empty()) { (timeline(data, service)) }
-        @if !data.volumes.is_empty() || !data.snapshots.is_empty() { (card("Snapshots").action(take).show(list)) }
+        @if !data.volumes.is_empty() || !data.snapshots.is_empty() { (card("Snapshots").about("Its backups. A restore keeps the replaced files on the host until you delete them.").action(take).show(list)) }
     }
 }
 
@@ -72,6 +72,7 @@ fn spans(data: &AppData, service: &Service) -> Vec<(u64, u64)> {
     let mut all = Vec::from_iter(
         data.restorable.iter().map(|range| (range.from.0.next_multiple_of(1_000), end_of(range, service))),
     );
+    all.retain(|(from, until)| from <= until);
     all.sort_unstable();
     all.dedup_by(|next, kept| {
         let overlaps = next.0 <= kept.1;
@@ -96,7 +97,7 @@ fn timeline(data: &AppData, service: &Service) -> Markup {
     let form = form
         .fields([Field::moment("at", "Time (UTC)").required()])
         .fields(may(Endpoint::CreateService).then_some(into));
-    card("Restore to a point in time").about(&format!("Any second {} (UTC). Dots are base backups.", in_words(&spans))).show(html! {
+    card("Restore to a point in time").about(&format!("Any second {} (UTC). Dots are snapshots, from which the later changes are replayed.", in_words(&spans))).show(html! {
         (notices(Tone::Bad, &data.archive_error))
         svg.timeline aria-hidden="true" data-from=[may(Endpoint::StartVolumeTask).then_some(whole.start)] data-until=(whole.end) {
             @for (from, until) in spans.iter().map(|span| (place(&whole, span.0), place(&whole, span.1))) {

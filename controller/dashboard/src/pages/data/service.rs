@@ -115,8 +115,8 @@ fn actions(service: &Service, primary: Option<&Service>, data: &AppData) -> Mark
             @if is_postgres { (members("Change members")) }
             (replicas(1, "Stop replicating").ask("Its other copies are removed, so it no longer survives the loss of its host. It may restart."))
         } @else if service.standby.is_none() && service.is_running() {
-            @if is_postgres { (members("Replicate")) } @else {
-                (replicas(2, "Replicate").subject(name).fields([failover]).dialog("It gets a copy in another site, and may restart once."))
+            @if is_postgres { (members("Add replicas")) } @else {
+                (replicas(2, "Add replicas").subject(name).fields([failover]).dialog("It gets a copy in another site, and may restart once."))
             }
             @if service.supports_standby {
                 (action(Endpoint::CreateService, name, "standby", "Add a standby").dialog("A second database follows this one. Unlike a member, it only takes over when you promote it, and may lack the last commits."))
