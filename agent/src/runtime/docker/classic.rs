@@ -55,7 +55,7 @@ impl DockerRuntime {
             let answer: BuildInfo = serde_json::from_str(&answer?)?;
             if let Some(error) = answer.error_detail {
                 let error = error.message.unwrap_or_default();
-                return Err(Cause::explain(output.cause(&error), &error, job.spec.size.memory).into());
+                return Err(Cause::explain(output.cause(&error), &error, job.spec.size.memory));
             }
             image = answer.aux.and_then(|aux| aux.id).or(image);
             if let Some(status) = answer.status.filter(|_| answer.progress_detail.is_none()) {

@@ -33,8 +33,13 @@ use crate::runtime::{BuildJob, RuntimeError};
 /// That of Docker 23, whose BuildKit knows heredocs and `cgroup-parent`.
 const RECENT_API: ClientVersion = ClientVersion { major_version: 1, minor_version: 42 };
 
-const RATE_LIMITED: &str = "a registry limits the rate of pulls";
 const RATE_LIMIT_PAUSES: [Duration; 2] = [Duration::from_secs(15), Duration::from_secs(45)];
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "a registry limits the rate of pulls: {0}. Deploy again later, or get a higher limit with `pontoon registry login`"
+)]
+struct RateLimited(String);
 
 /// What a builder gets.
 pub(super) struct Recipe<'a> {
@@ -74,9 +79,11 @@ impl DockerRuntime {
     async fn build_patiently(&self, path: &str, job: &BuildJob) -> Result<String, String> {
         let mut pauses = RATE_LIMIT_PAUSES.into_iter();
         loop {
-            let built = self.build_dockerfile(path, job).await.map_err(|error| with_causes(&*error));
-            let is_limited = built.as_ref().is_err_and(|why| why.starts_with(RATE_LIMITED));
-            let Some(pause) = pauses.next().filter(|_| is_limited) else { return built };
+            let built = self.build_dockerfile(path, job).await;
+            let is_limited = built.as_ref().is_err_and(|error| error.is::<RateLimited>());
+            let Some(pause) = pauses.next().filter(|_| is_limited) else {
+                return built.map_err(|error| with_causes(&*error));
+            };
             say(job, &format!("-----> A registry limits the rate of pulls; trying again in {} s", pause.as_secs()))
                 .await;
             tokio::time::sleep(pause).await;
@@ -221,20 +228,18 @@ pub(super) enum Cause {
 
 impl Cause {
     /// Adds to an error of Docker what to do.
-    pub(super) fn explain(cause: Option<Self>, error: &str, memory: MemoryBytes) -> String {
+    pub(super) fn explain(cause: Option<Self>, error: &str, memory: MemoryBytes) -> Failure {
         let error = error.find(super::downloads::REFUSAL).map_or(error, |start| &error[start..]);
         // Docker quotes the command of a failed step. It may hold a secret, and viewers read the reason.
         let code = error.rsplit_once(" code: ").and_then(|(_, code)| code.trim().parse::<i32>().ok());
         let error = code.map_or_else(|| error.to_owned(), |code| format!("a RUN step ended with exit code: {code}"));
         let has = |parts: &[&str]| parts.iter().any(|part| error.contains(part));
-        match cause {
+        let text = match cause {
             _ if has(&["invalid tar header", "tar+zstd"]) => format!(
                 "Docker cannot unpack an image: {error}. Its layers are probably compressed with zstd, which needs Docker 23; upgrade Docker \
                  on this host, or choose another tag"
             ),
-            _ if has(&["toomanyrequests", "429 Too Many Requests"]) => format!(
-                "{RATE_LIMITED}: {error}. Deploy again later, or get a higher limit with `pontoon registry login`"
-            ),
+            _ if has(&["toomanyrequests", "429 Too Many Requests"]) => return RateLimited(error).into(),
             Some(Self::BaseImage) => format!(
                 "Docker cannot pull a base image: {error}. Check its name and tag, and that this host reaches its registry; a private \
                  one needs `pontoon registry login`"
@@ -246,6 +251,7 @@ impl Cause {
             // That of an `ADD` may hold a token.
             None => Vec::from_iter(error.split(' ').map(|word| if word.contains("://") { "its URL" } else { word }))
                 .join(" "),
-        }
+        };
+        text.into()
     }
 }
