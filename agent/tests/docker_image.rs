@@ -187,6 +187,19 @@ async fn heredocs_modes_and_secrets_work_as_with_docker_build() {
 }
 
 #[tokio::test]
+async fn wildcards_work_as_with_buildkit_on_every_engine() {
+    let Some(scene) = Scene::new("22950-22959").await else { return };
+    for (id, copy) in [(1, "COPY *.txt /srv/\nCOPY .npmrc* /srv/"), (2, "COPY *.txt /srv")] {
+        let dockerfile = format!("FROM pontoon/base:bookworm\n{copy}\nCMD ls /srv");
+        let source =
+            scene.controller.put(bundle::source(&[("Dockerfile", &*dockerfile), ("a.txt", ""), ("b.txt", "")]));
+        let bundle = built(&scene, image_build(id, source, "dockerfile")).await;
+        scene.controller.assign(vec![one_off(id, bundle, "")], vec![]);
+        assert_eq!(exited(&scene, id).await.last_lines, ["a.txt", "b.txt"], "{copy}");
+    }
+}
+
+#[tokio::test]
 async fn a_build_has_its_memory_limit_also_above_two_gigabytes() {
     let Some(scene) = Scene::new("22470-22479").await else { return };
     let build = |id, limit, used| {

@@ -26,12 +26,19 @@ use crate::runtime::BuildJob;
 
 /// The classic builder colours what a command writes to stderr.
 const COLOURS: [&str; 2] = ["\u{1b}[91m", "\u{1b}[0m"];
+/// BuildKit accepts a wildcard that matches nothing, and several files for a folder without a slash at its end.
+const ONLY_FOR_BUILDKIT: [&str; 2] =
+    ["no source files were specified", "the destination must be a directory and end with a /"];
+
+#[derive(Debug, thiserror::Error)]
+#[error("the classic builder refuses a wildcard that BuildKit accepts")]
+pub(super) struct NeedsBuildKit;
 
 impl DockerRuntime {
     /// Returns the id of the image. Docker stops the build if this future is dropped.
     pub(super) async fn build_classic(
         &self,
-        mut recipe: Recipe<'_>,
+        recipe: &mut Recipe<'_>,
         dockerfile: &Dockerfile,
         job: &BuildJob,
     ) -> Result<String, Failure> {
@@ -42,7 +49,7 @@ impl DockerRuntime {
         }
         let context = ReaderStream::with_capacity(tokio::fs::File::from_std(recipe.context.reopen()?), 256 * 1024);
         let request =
-            Request::post(format!("/v{}/build?{}", self.api_version(), self.query(&recipe, &job.spec, network)))
+            Request::post(format!("/v{}/build?{}", self.api_version(), self.query(recipe, &job.spec, network)))
                 .header("host", "docker")
                 .header("content-type", "application/x-tar")
                 .header("x-registry-config", BASE64URL.encode(&serde_json::to_vec(&recipe.logins)?))
@@ -55,6 +62,9 @@ impl DockerRuntime {
             let answer: BuildInfo = serde_json::from_str(&answer?)?;
             if let Some(error) = answer.error_detail {
                 let error = error.message.unwrap_or_default();
+                if ONLY_FOR_BUILDKIT.iter().any(|words| error.contains(words)) && !error.contains("non-zero code") {
+                    return Err(NeedsBuildKit.into());
+                }
                 return Err(Cause::explain(output.cause(&error), &error, job.spec.size.memory));
             }
             image = answer.aux.and_then(|aux| aux.id).or(image);

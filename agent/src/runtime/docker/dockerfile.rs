@@ -20,6 +20,7 @@ use tar::{Archive, Builder, Header};
 use tempfile::NamedTempFile;
 
 use super::build::{PROXY_VARIABLES, failed, with_causes};
+use super::classic::NeedsBuildKit;
 use super::downloads::{Downloader, Relay};
 use super::image::REPOSITORY;
 use super::image_rights::was_pulled;
@@ -136,26 +137,33 @@ impl DockerRuntime {
 
     async fn build_on_old_engine(
         &self,
-        recipe: Recipe<'_>,
+        mut recipe: Recipe<'_>,
         parsed: &Dockerfile,
         job: &BuildJob,
     ) -> Result<String, Failure> {
         let path = recipe.path;
         let heredoc_image = format!("{REPOSITORY}:build-{}-{}-heredocs", self.settings.cluster, job.spec.id);
         let too_old = |why| format!("{path}, {why}; upgrade Docker on {}, or change the line", self.settings.host);
-        let mut old = parsed.for_old_engine(&heredoc_image).map_err(too_old)?;
-        if let Some(owner) = job.spec.cache_owner.as_ref().filter(|_| !old.needs_buildkit) {
-            let mut separate = Dockerfile::parse(&old.text).map_err(|why| format!("{path}, {why}"))?;
-            separate.separate_cache(owner);
-            old.text = separate.to_string();
-        }
+        let old = parsed.for_old_engine(&heredoc_image).map_err(too_old)?;
         if !old.heredocs.is_empty() {
             self.import_files(&heredoc_image, &old.heredocs).await?;
         }
-        match old.needs_buildkit {
-            true => self.build_with_buildkit(recipe.with_text(&old.text)?, job).await,
-            false => self.build_classic(recipe.with_text(&old.text)?, parsed, job).await,
+        if !old.needs_buildkit {
+            let mut text = old.text.clone();
+            if let Some(owner) = &job.spec.cache_owner {
+                let mut separate = Dockerfile::parse(&text).map_err(|why| format!("{path}, {why}"))?;
+                separate.separate_cache(owner);
+                text = separate.to_string();
+            }
+            recipe = recipe.with_text(&text)?;
+            match self.build_classic(&mut recipe, parsed, job).await {
+                Err(error) if error.is::<NeedsBuildKit>() => {
+                    say(job, &format!("-----> Starting again with BuildKit: {error}")).await
+                }
+                built => return built,
+            }
         }
+        self.build_with_buildkit(recipe.with_text(&old.text)?, job).await
     }
 
     /// Makes an image that has only these files. It is removed like an unused bundle.
