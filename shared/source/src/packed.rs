@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use tar::{EntryType, Header};
 use tempfile::NamedTempFile;
 
 use crate::ignore_rules::{DOCKER_IGNORE_FILE, IGNORE_FILE};
@@ -82,4 +83,14 @@ pub fn secret_warning(path: &Path) -> String {
         "warning: {path} looks like a secret and is uploaded with the source, so an app that serves its folder would expose it; \
          unless the app needs it, add it to .pontoonignore{instead}"
     )
+}
+
+/// The same files give the same bytes.
+pub(crate) fn header(kind: EntryType, is_executable: bool, size: u64) -> Header {
+    let mut header = Header::new_gnu();
+    header.set_entry_type(kind);
+    header.set_mode(if is_executable { 0o755 } else { 0o644 });
+    header.set_mtime(0);
+    header.set_size(size);
+    header
 }

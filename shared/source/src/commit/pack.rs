@@ -13,11 +13,11 @@ use flate2::write::GzEncoder;
 use ignore::gitignore::Gitignore;
 use pontoon_api::builds::source::{MAX_ENTRIES, MAX_UNPACKED};
 use pontoon_model::Digest;
-use tar::{Archive, Builder, Entry, EntryType, Header};
+use tar::{Archive, Builder, Entry, EntryType};
 
 use super::Repository;
 use crate::ignore_rules::{DOCKER_IGNORE_FILE, IGNORE_FILE, MAX_RULES, leave_out, rules_of};
-use crate::packed::{Packed, SEARCHED_BYTES, is_secret};
+use crate::packed::{Packed, SEARCHED_BYTES, header, is_secret};
 use crate::platforms::FLY_FILE;
 
 /// The folder with the files of Git LFS that were fetched, by their digests. It is within that for temporary files.
@@ -272,15 +272,6 @@ impl Packer<'_> {
         }
         Ok(found)
     }
-}
-
-fn header(kind: EntryType, is_program: bool, size: u64) -> Header {
-    let mut header = Header::new_gnu();
-    header.set_entry_type(kind);
-    header.set_mode(if is_program { 0o755 } else { 0o644 });
-    header.set_mtime(0);
-    header.set_size(size);
-    header
 }
 
 /// The digest and the size in a pointer of Git LFS.

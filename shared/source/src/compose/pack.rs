@@ -7,9 +7,10 @@ use anyhow::Context;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use pontoon_model::Runtime;
-use tar::{Builder, EntryType, Header};
+use tar::{Builder, EntryType};
 
 use super::{Kind, Selection, Service, Tree, shown};
+use crate::packed::header;
 
 impl Service {
     /// Writes a tar.gz.
@@ -57,13 +58,4 @@ fn append(archive: &mut Builder<impl Write>, tree: &dyn Tree, path: &Path, name:
         ),
     };
     appended.with_context(|| format!("cannot pack {}", shown(path)))
-}
-
-fn header(kind: EntryType, is_executable: bool, size: u64) -> Header {
-    let mut header = Header::new_gnu();
-    header.set_entry_type(kind);
-    header.set_mode(if is_executable { 0o755 } else { 0o644 });
-    header.set_mtime(0);
-    header.set_size(size);
-    header
 }
