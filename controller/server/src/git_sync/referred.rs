@@ -128,7 +128,9 @@ impl Checkout {
         while let Some(part) = response.chunk().await.map_err(failed)?.filter(|_| bytes.len() < MAX_ANSWER) {
             bytes.extend_from_slice(&part);
         }
-        let answer: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        let answer: Value = serde_json::from_slice(&bytes).map_err(|_| {
+            refused(&format!("{url} does not answer as Git LFS does; check that the server has it turned on"))
+        })?;
         for (missing, (digest, size)) in batch.iter().zip(files) {
             let object =
                 answer["objects"].as_array().into_iter().flatten().find(|object| object["oid"] == digest.to_string());
