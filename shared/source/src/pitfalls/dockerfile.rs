@@ -24,7 +24,7 @@ pub(super) fn notes(files: &Inspection, manifest: &Manifest, commands: &Commands
     let web = commands.get(&ProcessName::web());
     match dockerfile.base_without_command() {
         Some(base) if web.is_some_and(String::is_empty) && has_no_server(base) => notes.push(Note::startup(format!(
-            "{path} has no CMD, and its base image starts no server. Add one, as in CMD [\"npm\", \"start\"], {INSTEAD}"
+            "{path} has no CMD, and its base image starts no server. Add a CMD that starts yours, {INSTEAD}"
         ))),
         None if files.procfile().is_some()
             && manifest.processes.is_empty()
